@@ -7,14 +7,13 @@
 use std::ops::ControlFlow;
 
 use ilmenite_error::Error;
-use sqlparser::ast::{
-    self as sql, OptimizerHint, Query, SetExpr, TableFactor, TableIndexHints, VisitMut, VisitorMut,
-};
+use sqlparser::ast::{self as sql, OptimizerHint, Query, SetExpr, TableFactor, TableIndexHints};
 
 use crate::ast::{BindingStatement, Statement};
 use crate::cursor::{Cursor, Parse, ParseFailure};
 use crate::lexer::lossy;
 use crate::update_delete::is_delete_ignore;
+use crate::walk::{AstVisitorMut, WalkMut};
 
 /// Parses a binding statement. Returns `None` if the statement is of another kind.
 pub(crate) fn binding(c: &mut Cursor, text: &[u8]) -> Parse<Option<Statement>> {
@@ -67,7 +66,7 @@ impl Hints {
             given: self,
             taken: Hints::default(),
         };
-        let _ = statement.visit(&mut exchange);
+        let _ = statement.walk_mut(&mut exchange);
         exchange.taken
     }
 }
@@ -82,9 +81,7 @@ fn exchange<T: Clone>(own: &mut Vec<T>, given: &[Vec<T>], taken: &mut Vec<Vec<T>
     taken.push(std::mem::replace(own, given));
 }
 
-impl VisitorMut for HintExchanger<'_> {
-    type Break = ();
-
+impl AstVisitorMut for HintExchanger<'_> {
     fn pre_visit_statement(&mut self, statement: &mut sql::Statement) -> ControlFlow<()> {
         let (given, taken) = (&self.given.of_selects, &mut self.taken.of_selects);
         match statement {

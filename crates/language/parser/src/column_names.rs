@@ -2,12 +2,13 @@
 
 use std::ops::{ControlFlow, Range};
 
+use sqlparser::ast as sql;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{self as sql, VisitMut, VisitorMut};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::canonical::without_parentheses;
+use super::walk::{AstVisitorMut, WalkMut};
 
 /// The maximum length in bytes of a column name derived from an expression.
 const MAX_AUTOMATIC_NAME_BYTES: usize = 256;
@@ -115,7 +116,7 @@ fn ends_list(word: Keyword) -> bool {
 /// Gives an alias to every unnamed expression in the statement's select lists, including those of subqueries.
 pub(crate) fn name_columns(statement: &mut sql::Statement, text: &[u8], lists: &[SelectList]) {
     if !lists.is_empty() {
-        let _ = statement.visit(&mut ColumnNamer { text, lists });
+        let _ = statement.walk_mut(&mut ColumnNamer { text, lists });
     }
 }
 
@@ -124,9 +125,7 @@ struct ColumnNamer<'a> {
     lists: &'a [SelectList],
 }
 
-impl VisitorMut for ColumnNamer<'_> {
-    type Break = ();
-
+impl AstVisitorMut for ColumnNamer<'_> {
     fn pre_visit_select(&mut self, select: &mut sql::Select) -> ControlFlow<()> {
         let place = select.select_token.0.span.start.column;
         if let Ok(at) = self.lists.binary_search_by_key(&place, |list| list.select)

@@ -1,7 +1,6 @@
 //! The token cursor for one statement, with the parsing primitives that the whole grammar uses.
 
 use sqlparser::ast as sql;
-use sqlparser::ast::VisitMut;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -12,6 +11,7 @@ use super::dialect::Mysql;
 use super::features;
 use super::lexer::{LexMode, NotText};
 use super::reserved::is_reserved;
+use super::walk::WalkMut;
 use ilmenite_error::Error;
 
 /// The reason why parsing failed. `At` is a syntax error at a byte offset in the text. Like MySQL, the parser
@@ -117,7 +117,7 @@ impl Cursor {
     }
 
     /// Runs a rule of sqlparser's grammar, and then limits the depth of the resulting tree.
-    pub(crate) fn sql<T: VisitMut>(
+    pub(crate) fn sql<T: WalkMut>(
         &mut self,
         parse: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
     ) -> Parse<T> {

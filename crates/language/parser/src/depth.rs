@@ -12,13 +12,13 @@
 use std::ops::ControlFlow;
 
 use sqlparser::ast as sql;
-use sqlparser::ast::{VisitMut, VisitorMut};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::ParserError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::{Parse, ParseFailure};
 use super::lexer::NotText;
+use super::walk::{AstVisitor, AstVisitorMut, Walk, WalkMut};
 
 /// Trees up to this depth need no balancing or checking.
 const SHALLOW: usize = 64;
@@ -97,7 +97,7 @@ pub(crate) fn with_stack<T>(bound: usize, parse: impl FnOnce() -> Parse<T>) -> P
 /// uses much stack per level.
 pub(crate) fn copy_of(operand: &sql::Expr) -> Result<sql::Expr, ParserError> {
     let mut levels = DepthCounter::default();
-    if sql::Visit::visit(operand, &mut levels).is_break() {
+    if operand.walk(&mut levels).is_break() {
         return Err(ParserError::RecursionLimitExceeded);
     }
     let bytes = (levels.most + 1) * COPIED_LEVEL_BYTES;
@@ -137,9 +137,7 @@ impl DepthCounter {
     }
 }
 
-impl sql::Visitor for DepthCounter {
-    type Break = ();
-
+impl AstVisitor for DepthCounter {
     fn pre_visit_query(&mut self, query: &sql::Query) -> ControlFlow<()> {
         self.enter(DepthCounter::of(query))
     }
@@ -166,11 +164,11 @@ impl sql::Visitor for DepthCounter {
 }
 
 /// Balances the operator chains in a tree, and fails if the tree is still too deep.
-pub(crate) fn settle(bound: usize, tree: &mut impl VisitMut) -> Parse<()> {
+pub(crate) fn settle(bound: usize, tree: &mut dyn WalkMut) -> Parse<()> {
     if bound <= SHALLOW {
         return Ok(());
     }
-    match tree.visit(&mut TreeBalancer { depth: 0 }) {
+    match tree.walk_mut(&mut TreeBalancer { depth: 0 }) {
         ControlFlow::Continue(()) => Ok(()),
         ControlFlow::Break(()) => Err(ParseFailure::TooDeep),
     }
@@ -180,9 +178,7 @@ struct TreeBalancer {
     depth: usize,
 }
 
-impl VisitorMut for TreeBalancer {
-    type Break = ();
-
+impl AstVisitorMut for TreeBalancer {
     fn pre_visit_query(&mut self, query: &mut sql::Query) -> ControlFlow<()> {
         balance_set_operations(&mut query.body)
     }

@@ -21,6 +21,7 @@
 //! - `ast` defines the syntax trees, and `canonical` prints expressions in the form that the catalog stores.
 //! - `cursor` is the token cursor that the grammar uses, and `reserved` lists the reserved words.
 //! - `depth` bounds the depth of syntax trees, however long the text is.
+//! - `walk` traverses sqlparser's syntax trees. All crates use it instead of sqlparser's own visitors.
 //! - `features` lists the parts of MySQL's grammar that are supported, rejected, or ignored with a warning.
 //! - `digest` fingerprints statements that differ only in their literals, and `template` replaces literals
 //!   with `?` without parsing.
@@ -81,6 +82,7 @@ mod tests;
 mod update_delete;
 mod values;
 mod view;
+mod walk;
 mod with_options;
 
 use std::ops::Range;
@@ -106,6 +108,7 @@ use secrets::{has_secrets, masked};
 pub use template::Template;
 pub use update_delete::{is_delete_ignore, with_before};
 pub use values::{Literal, packed_rows};
+pub use walk::{AstVisitor, Walk, walk_expressions, walk_expressions_mut, walk_relations};
 
 /// The maximum number of characters that a syntax error quotes, as in MySQL.
 const MAX_QUOTED_CHARS: usize = 80;

@@ -19,10 +19,12 @@ use ilmenite_ddl::{ImportPreview, ImportRowSample, find_files, local_path};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_infoschema::show::import_jobs;
-use ilmenite_parser::{DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
+use ilmenite_parser::{
+    DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate, walk_expressions,
+};
 use ilmenite_planner::Privilege;
 use ilmenite_session::SessionContext;
-use sqlparser::ast::{Expr, visit_expressions};
+use sqlparser::ast::Expr;
 
 use crate::admin::setting;
 use crate::ddl_translate::{PreviewRow, in_the_way, job_settings, wait_for_end};
@@ -364,16 +366,19 @@ fn check_variables(load: &LoadData) -> Result<()> {
         fields.any(|field| matches!(field, LoadTarget::Variable(field) if field.eq_ignore_ascii_case(name)))
     };
     for (_, value) in &load.assignments {
-        let other = visit_expressions(value, |expr| match expr {
-            Expr::Identifier(name) if name.quote_style.is_none() && name.value.starts_with('@') => {
-                match is_field(&name.value[1..]) {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(name.value.clone()),
-                }
+        let mut other = None;
+        walk_expressions(value, &mut |expr| {
+            if let Expr::Identifier(name) = expr
+                && name.quote_style.is_none()
+                && name.value.starts_with('@')
+                && !is_field(&name.value[1..])
+            {
+                other = Some(name.value.clone());
+                return ControlFlow::Break(());
             }
-            _ => ControlFlow::Continue(()),
+            ControlFlow::Continue(())
         });
-        if let ControlFlow::Break(name) = other {
+        if let Some(name) = other {
             return Err(Error::unsupported_ddl(format!(
                 "variable {name} in IMPORT INTO: SET may use only variables from the column list"
             )));

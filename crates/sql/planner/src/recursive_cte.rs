@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    JoinOperator, ObjectName, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor,
-    TableWithJoins, Visit, visit_relations,
+    JoinOperator, ObjectName, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins,
 };
 
 use super::binder::{Binder, CteDef, same_name};
@@ -15,6 +14,7 @@ use crate::physical::node_builders::limited;
 use crate::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SubqueryPlan, Union};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, SubqueryId, common_type};
+use ilmenite_parser::{Walk, walk_relations};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 /// The anchor query (`seeds`) and the recursive members (`steps`) of a recursive CTE.
@@ -190,9 +190,8 @@ fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<RecursiveCteParts<'q>> {
 /// the nullable side of an outer join. Its output then depends on each row of the CTE independently.
 fn check_step(step: &SetExpr, cte: &str) -> Result<()> {
     let mut count = 0;
-    let _ = sqlparser::ast::visit_relations(step, |relation: &ObjectName| {
+    walk_relations(step, &mut |relation| {
         count += usize::from(is_named(relation, cte));
-        std::ops::ControlFlow::<()>::Continue(())
     });
     let mut body = step;
     while let SetExpr::Query(query) = body {
@@ -258,11 +257,10 @@ fn groups(node: &Node) -> bool {
 }
 
 /// Returns whether the query references an unqualified table with this name.
-pub(crate) fn refers_to(query: &impl Visit, name: &str) -> bool {
+pub(crate) fn refers_to(query: &dyn Walk, name: &str) -> bool {
     let mut found = false;
-    let _ = visit_relations(query, |relation: &ObjectName| {
+    walk_relations(query, &mut |relation| {
         found |= is_named(relation, name);
-        std::ops::ControlFlow::<()>::Continue(())
     });
     found
 }

@@ -1,14 +1,12 @@
 //! Translates column definitions into `ColumnInfo` and enforces MySQL's limits.
 
-use std::ops::ControlFlow;
-
 use ilmenite_catalog::{CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaState};
 use ilmenite_types::{Charset, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast as sql;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
-use ilmenite_parser::{CheckDef, ColumnDef, expression_text};
+use ilmenite_parser::{CheckDef, ColumnDef, expression_text, walk_expressions_mut};
 
 use super::field_type::{CollationDefaults, field_type};
 
@@ -287,13 +285,12 @@ fn name_sequence(function: &mut sql::Function, ctx: &ColumnContext) {
 /// Returns the SQL text of a default expression, with every sequence name qualified by its database.
 fn default_text(expr: &sql::Expr, ctx: &ColumnContext) -> String {
     let mut expr = expr.clone();
-    let _ = sql::visit_expressions_mut(&mut expr, |expr| {
+    walk_expressions_mut(&mut expr, &mut |expr| {
         if is_next_value(expr)
             && let sql::Expr::Function(function) = expr
         {
             name_sequence(function, ctx);
         }
-        ControlFlow::<()>::Continue(())
     });
     expression_text(&expr)
 }
@@ -305,14 +302,13 @@ pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<
     }
     let mut expr = ilmenite_parser::parse_expression(default)?;
     // Defaults cannot refer to columns, so every two-part name is a sequence.
-    let _ = sql::visit_expressions_mut(&mut expr, |expr| {
+    walk_expressions_mut(&mut expr, &mut |expr| {
         if let sql::Expr::CompoundIdentifier(parts) = expr
             && let [database, _] = &mut parts[..]
             && database.value.to_lowercase() == from.lower
         {
             database.value = to.to_owned();
         }
-        ControlFlow::<()>::Continue(())
     });
     Ok(expression_text(&expr))
 }

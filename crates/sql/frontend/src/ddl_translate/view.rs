@@ -10,13 +10,13 @@ use ilmenite_alter::{CreateView as NewView, DdlStatement};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{self as parser, CreateView, Statement as Parsed, parse_single};
+use ilmenite_parser::{self as parser, AstVisitor, CreateView, Statement as Parsed, Walk, parse_single};
 use ilmenite_planner::{
     PlannedStatementKind, Privilege, ResultColumn, WildcardExpansion, is_updatable, same_name,
 };
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{TEXT_MODES, describe_for_view, view_columns};
-use sqlparser::ast::{ObjectName, Query, Statement, Visit, Visitor};
+use sqlparser::ast::{ObjectName, Query, Statement};
 use sqlparser::tokenizer::Location;
 
 const MAX_NAME_CHARS: usize = 64;
@@ -184,7 +184,7 @@ fn lasting_text(
     }
     if let Some(current) = current.filter(|current| !same_name(current, database)) {
         let mut tables = UnqualifiedTableFinder::default();
-        let _ = query.visit(&mut tables);
+        let _ = query.walk(&mut tables);
         let qualified = |start: usize| (start..start, format!("{}.", identifier(current)));
         edits.extend(tables.starts.into_iter().map(qualified));
     }
@@ -210,9 +210,7 @@ struct UnqualifiedTableFinder {
     starts: Vec<usize>,
 }
 
-impl Visitor for UnqualifiedTableFinder {
-    type Break = ();
-
+impl AstVisitor for UnqualifiedTableFinder {
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         let ctes = query.with.iter().flat_map(|with| {
             with.cte_tables.iter().map(|cte| match with.recursive {

@@ -3,22 +3,23 @@
 
 use std::ops::ControlFlow;
 
-use sqlparser::ast::{Expr, Query, TableFactor, Visit, Visitor};
+use ilmenite_parser::{AstVisitor, Walk};
+use sqlparser::ast::{Expr, Query, TableFactor};
 
 /// The maximum depth of a syntax tree. The parser rejects deeper trees.
 const MAX_LEVELS: usize = 2000;
 const LEVEL_BYTES: usize = 16 << 10;
 
-pub(crate) fn copied<Q: Visit + Clone>(query: &Q) -> Q {
+pub(crate) fn copied<Q: Walk + Clone>(query: &Q) -> Q {
     let bytes = (parts_up_to(MAX_LEVELS, query) + 1) * LEVEL_BYTES;
     stacker::maybe_grow(bytes, bytes, || query.clone())
 }
 
 /// Counts the expressions, tables and queries in a syntax tree. Counting stops at `most`, which bounds the
 /// running time.
-pub(crate) fn parts_up_to(most: usize, query: &impl Visit) -> usize {
+pub(crate) fn parts_up_to(most: usize, query: &dyn Walk) -> usize {
     let mut count = AstNodeCounter { parts: 0, most };
-    let _ = query.visit(&mut count);
+    let _ = query.walk(&mut count);
     count.parts
 }
 
@@ -37,9 +38,7 @@ impl AstNodeCounter {
     }
 }
 
-impl Visitor for AstNodeCounter {
-    type Break = ();
-
+impl AstVisitor for AstNodeCounter {
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
         self.one()
     }

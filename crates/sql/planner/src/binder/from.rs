@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins, Visit,
+    self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
 };
 
 pub(crate) use super::join_tree::FromTree;
@@ -22,6 +22,7 @@ use crate::{JoinKind, Node, NodeKind, QueryPlan, ResolvedTable};
 use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
+use ilmenite_parser::{Walk, walk_relations};
 
 impl Binder<'_> {
     /// Binds a FROM list into block `level` and returns its join tree. Returns `None` if the list is empty.
@@ -473,7 +474,7 @@ impl Binder<'_> {
     /// Brings the CTEs of a WITH clause into scope. Returns the number of CTEs that were in scope before.
     pub(crate) fn with(
         &mut self,
-        whole: &impl Visit,
+        whole: &dyn Walk,
         with: &ast::With,
         parent: Option<usize>,
     ) -> Result<usize> {
@@ -543,15 +544,14 @@ pub(crate) fn derived(
 /// Counts how often each lowercase name is used as an unqualified table name. Names that are shadowed in an
 /// inner query are counted too. This is harmless, because materializing a CTE unnecessarily does not change
 /// the result.
-fn names_in(whole: &impl Visit) -> BTreeMap<String, usize> {
+fn names_in(whole: &dyn Walk) -> BTreeMap<String, usize> {
     let mut names = BTreeMap::new();
-    let _ = ast::visit_relations(whole, |relation: &ObjectName| {
+    walk_relations(whole, &mut |relation| {
         if let [name] = &relation.0[..]
             && let Some(name) = name.as_ident()
         {
             *names.entry(name.value.to_lowercase()).or_default() += 1;
         }
-        std::ops::ControlFlow::<()>::Continue(())
     });
     names
 }

@@ -4,13 +4,14 @@
 
 use sqlparser::ast::{
     Distinct, Expr as Ast, GroupByExpr, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SelectItem,
-    SetExpr, TableFactor, TableWithJoins, Visit, Visitor,
+    SetExpr, TableFactor, TableWithJoins,
 };
 use std::ops::ControlFlow;
 
 use ilmenite_catalog::{ViewAlgorithm, ViewCheck};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
+use ilmenite_parser::{AstVisitor, Walk};
 use ilmenite_types::{Collation, FieldType};
 
 use super::from::{FromTree, derived};
@@ -356,7 +357,7 @@ pub(crate) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: b
     let mut found = MergeBlockerVisitor;
     let rows = select.projection.iter().all(|item| {
         !matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
-            && item.visit(&mut found).is_continue()
+            && item.walk(&mut found).is_continue()
     });
     (plain && rows).then_some(select.as_ref())
 }
@@ -370,9 +371,7 @@ pub fn is_updatable(query: &Query, algorithm: ViewAlgorithm) -> Option<&[TableWi
 /// A visitor that stops at constructs that prevent view merging: aggregates, window functions and subqueries.
 struct MergeBlockerVisitor;
 
-impl Visitor for MergeBlockerVisitor {
-    type Break = ();
-
+impl AstVisitor for MergeBlockerVisitor {
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
         ControlFlow::Break(())
     }

@@ -5,10 +5,9 @@ use std::ops::ControlFlow;
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Coercibility, words_of_call};
+use ilmenite_parser::{AstVisitor, Walk};
 use ilmenite_types::FieldType;
-use sqlparser::ast::{
-    Assignment, Expr as Ast, GroupByExpr, Ident, Query, SelectItem, SetExpr, Visit, Visitor,
-};
+use sqlparser::ast::{Assignment, Expr as Ast, GroupByExpr, Ident, Query, SelectItem, SetExpr};
 
 use super::assignment::own_source;
 use crate::binder::{Binder, DerivedColumn, SourceKind, VisibleColumn, same_name};
@@ -60,7 +59,7 @@ impl SourceColumns {
             names: &mut self.names,
         };
         for update in updates {
-            let _ = update.value.visit(&mut found);
+            let _ = update.value.walk(&mut found);
         }
         if self.names.is_empty() {
             return None;
@@ -128,9 +127,7 @@ struct SourceColumnCollector<'n> {
     names: &'n mut Vec<Vec<Ident>>,
 }
 
-impl Visitor for SourceColumnCollector<'_> {
-    type Break = ();
-
+impl AstVisitor for SourceColumnCollector<'_> {
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
         self.depth += 1;
         ControlFlow::Continue(())

@@ -1,22 +1,20 @@
 //! Resolves the tables that a statement uses against a schema version, pins their definitions with metadata
 //! locks until the transaction ends, and loads their statistics.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{ForeignKeyBackReference, PinOutcome, SchemaView, TableId, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
+use ilmenite_parser::{Walk, walk_relations};
 use ilmenite_planner::{
     PlanContext, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualTable, same_name,
     split_name, virtual_schema,
 };
 use ilmenite_store::TxnMode;
 use ilmenite_types::{Collation, FieldType};
-use sqlparser::ast::{
-    Expr, FromTable, Insert, ObjectName, SetExpr, Statement, TableWithJoins, Visit, visit_relations,
-};
+use sqlparser::ast::{Expr, FromTable, Insert, SetExpr, Statement, TableWithJoins};
 
 use super::eval_context::variable_type;
 use super::lock_wait::TableLockWait;
@@ -69,14 +67,14 @@ fn written(statement: &Statement) -> usize {
 }
 
 /// Returns the distinct (database, table) names in a syntax tree.
-pub(super) fn names_in(tree: &impl Visit, current: Option<&str>) -> Vec<(String, String)> {
+pub(super) fn names_in(tree: &dyn Walk, current: Option<&str>) -> Vec<(String, String)> {
     let mut names = Vec::new();
     add_names(tree, current, &mut names);
     names
 }
 
-fn add_names(tree: &impl Visit, current: Option<&str>, names: &mut Vec<(String, String)>) {
-    let _ = visit_relations(tree, |name: &ObjectName| {
+fn add_names(tree: &dyn Walk, current: Option<&str>, names: &mut Vec<(String, String)>) {
+    walk_relations(tree, &mut |name| {
         if let Ok((database, table)) = split_name(name)
             && let Some(database) = database.or(current)
             && !names
@@ -85,7 +83,6 @@ fn add_names(tree: &impl Visit, current: Option<&str>, names: &mut Vec<(String, 
         {
             names.push((database.to_owned(), table.to_owned()));
         }
-        ControlFlow::<()>::Continue(())
     });
 }
 
