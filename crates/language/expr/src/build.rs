@@ -18,10 +18,10 @@ pub use calls::words_of_call;
 use std::cell::OnceCell;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::CmpOp;
+use ilmenite_kernel::context::EvalContext;
 use sqlparser::ast::Expr as Ast;
 
-use crate::context::EvalContext;
-use crate::kernel::compare::CmpOp;
 use crate::node::{Expr, Op, SubqueryUse};
 use crate::options::BuildOptions;
 use crate::scope::Scope;

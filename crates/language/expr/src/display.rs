@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value;
 use ilmenite_types::Datum;
 
 use crate::node::{Expr, Op, SubqueryUse};
-use crate::types::{self, EvalType};
-use crate::value;
 
 impl fmt::Display for Expr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

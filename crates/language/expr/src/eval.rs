@@ -8,16 +8,16 @@ mod subquery;
 use std::borrow::Cow;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::{self, ArithOp, ArithResultInfo, NumberKind};
+use ilmenite_kernel::compare::{self, CmpOp, Comparer};
+use ilmenite_kernel::context::{EvalContext, UserVariable};
+use ilmenite_kernel::time_unit::IntervalUnit;
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value;
+use ilmenite_kernel::{binary_bitwise, cast, time_arith};
 use ilmenite_types::{Datum, TypeCode};
 
-use crate::context::{EvalContext, UserVariable};
-use crate::kernel::arith::{self, ArithOp, ArithResultInfo, NumberKind};
-use crate::kernel::compare::{self, CmpOp, Comparer};
-use crate::kernel::time_unit::IntervalUnit;
-use crate::kernel::{binary_bitwise, cast, time_arith};
 use crate::node::{Args, Expr, Op, Purity};
-use crate::types::{self, EvalType};
-use crate::value;
 
 impl Expr {
     /// Evaluates the expression for one row. A decimal result is rounded to the scale of its type.

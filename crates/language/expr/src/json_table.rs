@@ -3,16 +3,15 @@
 use ilmenite_base::ErrorClass;
 use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result, code};
+use ilmenite_kernel::assign::convert_for_column;
+use ilmenite_kernel::context::{EvalContext, StatementFacts};
+use ilmenite_kernel::mode::SqlMode;
+use ilmenite_kernel::types;
+use ilmenite_kernel::value::{self, json};
 use ilmenite_types::{Collation, Datum, FieldType, Json, JsonKind, JsonPath, JsonRef, TypeCode};
 use sqlparser::ast::{
     CharacterLength, DataType, ExactNumberInfo, JsonTableColumn, JsonTableColumnErrorHandling, Value,
 };
-
-use crate::context::{EvalContext, StatementFacts};
-use crate::kernel::assign::convert_for_column;
-use crate::mode::SqlMode;
-use crate::types;
-use crate::value::{self, json};
 
 /// A compiled `JSON_TABLE`: the row path, and the columns to extract from each value that the path selects.
 #[derive(Debug)]

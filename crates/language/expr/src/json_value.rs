@@ -2,14 +2,14 @@
 
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::assign::convert_for_column;
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value::{self, json};
 use ilmenite_types::{Collation, Datum, FieldType, Json, JsonKind, JsonPath};
 
-use crate::context::EvalContext;
 use crate::json_table::{JsonFallback, path_of, strict, typed};
-use crate::kernel::assign::convert_for_column;
 use crate::node::{Expr, Op};
-use crate::types::{self, EvalType};
-use crate::value::{self, json};
 
 /// The compiled path, result type, and ON EMPTY and ON ERROR clauses of a `JSON_VALUE` call.
 #[derive(Debug, PartialEq)]

@@ -3,34 +3,27 @@
 //!
 //! The modules, in the order in which data flows through them (AST → `build` → `Expr` → `eval` → value):
 //!
-//! 1. Inputs. `options.rs` and `mode.rs` hold the session settings that affect compilation. `scope.rs` is the
-//!    name resolution interface, which the planner implements. `context.rs` holds the state that evaluation
-//!    needs besides the row: the statement's time, session values and warnings.
+//! 1. Inputs. `options.rs` holds the session settings that affect compilation. `scope.rs` is the name
+//!    resolution interface, which the planner implements.
 //! 2. `build` compiles the AST into nodes, with one file for each kind of syntax, and folds constants.
 //!    `sort_order.rs` turns an ORDER BY item into sort keys.
 //! 3. `typing` does type inference: it selects the operator for the operand types, inserts implicit casts,
-//!    and derives the collation and the result type. `types.rs` constructs the result types.
+//!    and derives the collation and the result type.
 //! 4. `node.rs` defines the compiled form, `Expr`: an operator with its operands and type. All typing
 //!    decisions are made at compile time, not per row. `display.rs` formats an expression, `equal.rs`
 //!    compares two expressions, and `nullability.rs` infers nullability.
 //! 5. `eval` evaluates an `Expr` for one row. It evaluates the operands and passes their values to a kernel
-//!    or a function. Evaluation is synchronous, so `blocking_calls.rs` handles functions that must block,
-//!    such as `SLEEP`.
-//! 6. `kernel` implements the operators on values: arithmetic, comparison, pattern matching, casts, intervals
-//!    and column assignment. Kernels do not depend on expressions. They use `value` for conversions between
-//!    value types.
-//! 7. `func` is the registry of built-in functions, with the result type and implementation of each.
-//! 8. `agg` implements aggregate calls, their accumulators and group keys. `json_table.rs` and
+//!    or a function. The kernels and the evaluation context are in [`ilmenite_kernel`].
+//! 6. `func` is the registry of built-in functions, with the result type and implementation of each.
+//! 7. `agg` implements aggregate calls, their accumulators and group keys. `json_table.rs` and
 //!    `json_value.rs` implement `JSON_TABLE` and `JSON_VALUE`.
-//! 9. `vectorized` evaluates expressions and aggregates over batches of rows.
+//! 8. `vectorized` evaluates expressions and aggregates over batches of rows.
 //!
 //! To add a function, add an entry to `FUNCTIONS` in a file under `func`, write the `fn` that the entry
 //! names, and add test cases under `src/tests/values`.
 
 mod agg;
-mod blocking_calls;
 mod build;
-mod context;
 mod display;
 mod equal;
 mod eval;
@@ -38,8 +31,6 @@ mod func;
 mod json_elements;
 mod json_table;
 mod json_value;
-mod kernel;
-mod mode;
 mod node;
 mod nullability;
 mod options;
@@ -47,26 +38,15 @@ mod scope;
 mod sort_order;
 #[cfg(test)]
 mod tests;
-mod types;
 mod typing;
-pub mod value;
 pub mod vectorized;
 mod window;
 
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
-pub use blocking_calls::RecordedCalls;
 pub use build::{ExprBuilder, words_of_call};
-pub use context::{
-    DeferredWarnings, EvalContext, LockWait, SequenceFuture, Sequences, StatementFacts, Subqueries,
-    SubqueryId, UserLocks, UserNames, UserVariable, Variables,
-};
 pub use func::function_names;
 pub use json_elements::RequiredElements;
 pub use json_table::JsonTable;
-pub use kernel::assign::convert_for_column;
-pub use kernel::assign::fast_path::FastTextConverter;
-pub use kernel::compare::{CmpOp, Comparer};
-pub use mode::SqlMode;
 pub use node::{Coercibility, Expr, Op, SubqueryUse};
 pub use options::BuildOptions;
 pub use scope::{BoundSubquery, ColumnName, NoColumns, Scope};
@@ -74,5 +54,16 @@ pub use sort_order::SortOrder;
 pub use typing::cast::coerced;
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
-pub use value::text_of;
 pub use window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
+
+// The kernel items that callers need in order to evaluate expressions and to use their results.
+pub use ilmenite_kernel::assign::convert_for_column;
+pub use ilmenite_kernel::assign::fast_path::FastTextConverter;
+pub use ilmenite_kernel::blocking_calls::RecordedCalls;
+pub use ilmenite_kernel::compare::{CmpOp, Comparer};
+pub use ilmenite_kernel::context::{
+    DeferredWarnings, EvalContext, LockWait, SequenceFuture, Sequences, StatementFacts, Subqueries,
+    SubqueryId, UserLocks, UserNames, UserVariable, Variables,
+};
+pub use ilmenite_kernel::mode::SqlMode;
+pub use ilmenite_kernel::value::{self, text_of};

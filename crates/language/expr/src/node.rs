@@ -5,17 +5,17 @@ use std::fmt;
 use std::sync::Arc;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::arith::{ArithOp, BitOp, NumberKind};
+use ilmenite_kernel::cast::CastTarget;
+use ilmenite_kernel::compare::{CmpOp, Comparer, InSet};
+use ilmenite_kernel::context::{EvalContext, SubqueryId};
+use ilmenite_kernel::like::LikePattern;
+use ilmenite_kernel::time_unit::IntervalUnit;
+use ilmenite_kernel::{types, value};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
-use crate::context::{EvalContext, SubqueryId};
 use crate::json_value::JsonValue;
-use crate::kernel::arith::{ArithOp, BitOp, NumberKind};
-use crate::kernel::cast::CastTarget;
-use crate::kernel::compare::{CmpOp, Comparer, InSet};
-use crate::kernel::like::LikePattern;
-use crate::kernel::time_unit::IntervalUnit;
 use crate::options::BuildOptions;
-use crate::{types, value};
 
 /// A compiled expression. It is immutable during evaluation, cheap to share and fairly cheap to clone.
 #[derive(Debug, Clone)]

@@ -1,11 +1,11 @@
 //! Infers which expressions are never NULL, for the column metadata of result sets. The analysis is
 //! conservative: it reports NOT NULL only where MySQL does too.
 
+use ilmenite_kernel::arith::ArithOp;
+use ilmenite_kernel::cast::CastTarget;
+use ilmenite_kernel::compare::CmpOp;
 use ilmenite_types::{Datum, TypeCode};
 
-use crate::kernel::arith::ArithOp;
-use crate::kernel::cast::CastTarget;
-use crate::kernel::compare::CmpOp;
 use crate::node::{Expr, Op, SubqueryUse};
 
 /// The functions that return NULL only if an argument is NULL. Functions that build strings of unbounded

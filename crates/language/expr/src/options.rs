@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::mode::SqlMode;
+use ilmenite_kernel::types;
 use ilmenite_types::{Charset, Collation};
-
-use crate::mode::SqlMode;
-use crate::types;
 
 /// The session settings that affect how expressions are compiled.
 #[derive(Debug, Clone)]

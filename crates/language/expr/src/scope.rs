@@ -3,14 +3,14 @@
 use std::fmt;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::Comparer;
+use ilmenite_kernel::context::SubqueryId;
+use ilmenite_kernel::types;
 use ilmenite_types::FieldType;
 use sqlparser::ast::{Query, WindowSpec, WindowType};
 
 use crate::agg::call::AggregateCall;
-use crate::context::SubqueryId;
-use crate::kernel::compare::Comparer;
 use crate::node::{Coercibility, Expr, SubqueryUse};
-use crate::types;
 use crate::window::WindowCall;
 
 /// A column name of the form `[[schema.]table.]column`, in the letter case used in the statement.

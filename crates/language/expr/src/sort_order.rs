@@ -1,9 +1,9 @@
 //! The direction and NULL placement of an ORDER BY item.
 
+use ilmenite_kernel::types;
 use sqlparser::ast::{OrderByExpr, OrderBySort};
 
 use crate::node::{Expr, Op};
-use crate::types;
 
 /// The ASC or DESC and the NULLS FIRST or NULLS LAST options of an ORDER BY item.
 #[derive(Debug, Clone, Copy)]

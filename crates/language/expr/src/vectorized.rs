@@ -17,11 +17,11 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::value;
 use ilmenite_types::{Column, Datum, TypeCode};
 
-use crate::context::EvalContext;
 use crate::node::{Expr, Op};
-use crate::value;
 
 pub use aggregate::GroupedStates;
 pub use int_keys::NO_KEY;

@@ -3,11 +3,11 @@
 use std::fmt;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::Comparer;
+use ilmenite_kernel::context::EvalContext;
 use ilmenite_types::{Datum, FieldType};
 
 use crate::agg::call::AggregateCall;
-use crate::context::EvalContext;
-use crate::kernel::compare::Comparer;
 use crate::node::Expr;
 
 #[derive(Debug, Clone, PartialEq)]

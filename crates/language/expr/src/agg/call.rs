@@ -4,11 +4,11 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::BitOp;
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
-use crate::kernel::arith::BitOp;
 use crate::node::{Coercibility, Expr, Op};
-use crate::types::{self, EvalType};
 use crate::typing::{cast, collation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -4,11 +4,11 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::Comparer;
+use ilmenite_kernel::context::EvalContext;
 use ilmenite_types::Datum;
 
 use super::call::AggregateCall;
-use crate::context::EvalContext;
-use crate::kernel::compare::Comparer;
 
 /// Returns the length of `text` as counted against `group_concat_max_len`: in bytes of the result's character
 /// set, which may differ from the internal encoding.

@@ -1,11 +1,10 @@
 //! Encodes values as hash keys for grouping, DISTINCT and hash joins.
 
 use ilmenite_error::Result;
+use ilmenite_kernel::compare::{Comparer, is_number};
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::value::{self, json};
 use ilmenite_types::{Collation, Datum};
-
-use crate::context::EvalContext;
-use crate::kernel::compare::{Comparer, is_number};
-use crate::value::{self, json};
 
 /// Appends the hash key of `value` to `out`. Values that are equal under `comparer` produce identical bytes.
 /// Used for grouping, DISTINCT and hash joins.

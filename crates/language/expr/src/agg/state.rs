@@ -5,18 +5,18 @@ use std::cmp::Ordering;
 use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::divide;
+use ilmenite_kernel::binary_bitwise::bit;
+use ilmenite_kernel::compare::Comparer;
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value::{self, json};
 use ilmenite_types::{Datum, Decimal, Json, JsonRef};
 
 use super::call::{AggregateCall, AggregateKind};
 use super::concat;
 use super::key::append_group_key;
-use crate::context::EvalContext;
-use crate::kernel::arith::divide;
-use crate::kernel::binary_bitwise::bit;
-use crate::kernel::compare::Comparer;
 use crate::node::Expr;
-use crate::types::{self, EvalType};
-use crate::value::{self, json};
 
 /// The accumulator of one aggregate for one group.
 #[derive(Debug, Clone)]

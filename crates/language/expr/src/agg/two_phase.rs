@@ -2,12 +2,12 @@
 //! results.
 
 use ilmenite_error::Result;
+use ilmenite_kernel::arith::{ArithOp, NumberKind};
+use ilmenite_kernel::types;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::call::{AggregateCall, AggregateKind};
-use crate::kernel::arith::{ArithOp, NumberKind};
 use crate::node::{Expr, Op};
-use crate::types;
 use crate::typing::cast;
 
 impl AggregateCall {

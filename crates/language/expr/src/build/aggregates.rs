@@ -1,6 +1,7 @@
 //! Compiles aggregate calls. The scope supplies the expression that represents each call's result.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::value::to_text;
 use sqlparser::ast::{Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArgumentClause, Value};
 
 use super::ExprBuilder;
@@ -60,7 +61,7 @@ impl ExprBuilder<'_> {
                     separator = match &value.value {
                         Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => text.clone(),
                         Value::HexStringLiteral(_) => {
-                            let bytes = self.value(&value.value)?.const_value().map(crate::value::to_text);
+                            let bytes = self.value(&value.value)?.const_value().map(to_text);
                             String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
                         }
                         other => return Err(Error::syntax(format!("'{other}'"))),

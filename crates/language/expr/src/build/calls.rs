@@ -2,6 +2,8 @@
 //! values.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::time_unit::IntervalUnit;
+use ilmenite_kernel::types;
 use sqlparser::ast::{
     BinaryOperator, DuplicateTreatment, Expr as Ast, Function, FunctionArg, FunctionArgExpr,
     FunctionArguments,
@@ -11,9 +13,7 @@ use super::ExprBuilder;
 use super::names::{column_name, object_name};
 use crate::agg::call::AggregateKind;
 use crate::func;
-use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Expr, Op};
-use crate::types;
 use crate::typing::{control_flow, time};
 use crate::window::WindowFunction;
 

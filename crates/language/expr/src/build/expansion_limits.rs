@@ -4,10 +4,10 @@
 use std::sync::atomic::Ordering;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::CmpOp;
 
 use super::volatile_bindings::VolatileBindings;
 use super::{ExprBuilder, MAX_DEPTH};
-use crate::kernel::compare::CmpOp;
 use crate::node::{Expr, Op};
 use crate::options::BuildOptions;
 use crate::scope::ColumnName;

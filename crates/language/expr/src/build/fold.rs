@@ -1,16 +1,16 @@
 //! Constant folding: evaluates constant subexpressions at compile time.
 
 use ilmenite_error::Result;
+use ilmenite_kernel::cast::CastTarget;
+use ilmenite_kernel::compare::Comparer;
+use ilmenite_kernel::context::{EvalContext, StatementFacts};
+use ilmenite_kernel::time_unit::IntervalUnit;
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value::{TimeConstant, time_of_constant};
 use ilmenite_types::Datum;
 
 use super::ExprBuilder;
-use crate::context::{EvalContext, StatementFacts};
-use crate::kernel::cast::CastTarget;
-use crate::kernel::compare::Comparer;
-use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Coercibility, ConstantOrigin, Expr, Op, Purity};
-use crate::types::{self, EvalType};
-use crate::value::{TimeConstant, time_of_constant};
 
 /// The maximum size of an operand or result of constant folding. Larger values are computed at run time,
 /// where evaluation does not hold up other tasks and can be cancelled.

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::cast::{characters, hex_of};
+use ilmenite_kernel::mode::SqlMode;
+use ilmenite_kernel::{types, value};
 use ilmenite_types::{Collation, Datum, Decimal, Duration, TimeKind};
 use sqlparser::ast::{DataType, Expr as Ast, Ident, TypedString, Value};
 
 use super::ExprBuilder;
-use crate::kernel::cast::{characters, hex_of};
-use crate::mode::SqlMode;
 use crate::node::{Coercibility, ConstantOrigin, Expr, Op};
 use crate::scope::ColumnName;
 use crate::typing::cast;
-use crate::{types, value};
 
 impl ExprBuilder<'_> {
     pub(super) fn value(&mut self, value: &Value) -> Result<Expr> {

@@ -1,12 +1,12 @@
 //! Compiles references to columns and variables.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::types;
 use sqlparser::ast::{Expr as Ast, Ident, ObjectName};
 
 use super::ExprBuilder;
 use crate::node::{Coercibility, Expr, Op};
 use crate::scope::ColumnName;
-use crate::types;
 use crate::typing::cast;
 
 impl ExprBuilder<'_> {

@@ -1,13 +1,13 @@
 //! Compiles logical, comparison, arithmetic and bitwise operators.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::{ArithOp, BitOp};
+use ilmenite_kernel::compare::CmpOp;
+use ilmenite_kernel::types;
 use sqlparser::ast::{BinaryOperator, Expr as Ast, UnaryOperator};
 
 use super::ExprBuilder;
-use crate::kernel::arith::{ArithOp, BitOp};
-use crate::kernel::compare::CmpOp;
 use crate::node::{Expr, Op};
-use crate::types;
 use crate::typing::arith;
 
 impl ExprBuilder<'_> {

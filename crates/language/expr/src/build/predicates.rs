@@ -1,16 +1,16 @@
 //! Compiles the IN, BETWEEN, LIKE and REGEXP predicates.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::{CmpOp, Comparer, InSet};
+use ilmenite_kernel::like::escape_of;
+use ilmenite_kernel::mode::SqlMode;
+use ilmenite_kernel::types;
 use ilmenite_types::Datum;
 use sqlparser::ast::Expr as Ast;
 
 use super::ExprBuilder;
 use super::volatile_bindings::VolatileBindings;
-use crate::kernel::compare::{CmpOp, Comparer, InSet};
-use crate::kernel::like::escape_of;
-use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
-use crate::types;
 use crate::typing::pattern::Escape;
 use crate::typing::{compare, pattern};
 

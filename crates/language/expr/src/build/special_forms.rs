@@ -1,6 +1,8 @@
 //! Compiles functions with special syntax, such as CASE, CAST, EXTRACT and TRIM.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::time_unit::IntervalUnit;
+use ilmenite_kernel::types;
 use ilmenite_types::{Collation, Datum};
 use sqlparser::ast::{
     CaseWhen, CeilFloorKind, DataType, DateTimeField, Expr as Ast, Interval, ObjectName, TrimWhereField,
@@ -11,9 +13,7 @@ use super::names::object_name;
 use super::volatile_bindings::VolatileBindings;
 use crate::func;
 use crate::json_value::JsonValue;
-use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Expr, Op};
-use crate::types;
 use crate::typing::{cast, compare, control_flow, time};
 
 impl ExprBuilder<'_> {
@@ -198,7 +198,7 @@ impl ExprBuilder<'_> {
 
     fn extract(&mut self, field: &DateTimeField, x: &Ast) -> Result<Expr> {
         let x = self.operand(x)?;
-        let unit = IntervalUnit::from_ast(field)?;
+        let unit = IntervalUnit::from_name(&field.to_string())?;
         let ty = types::int(unit.extract_width());
         self.finish(Expr::new(Op::Extract(unit), vec![x.into_moment()], ty))
     }
@@ -220,7 +220,7 @@ pub(super) fn unit_of(interval: &Interval) -> Result<IntervalUnit> {
         .ok_or_else(|| Error::syntax("INTERVAL"))?;
     match &interval.last_field {
         Some(last) => IntervalUnit::from_name(&format!("{leading}_{last}")),
-        None => IntervalUnit::from_ast(leading),
+        None => IntervalUnit::from_name(&leading.to_string()),
     }
 }
 

@@ -1,14 +1,14 @@
 //! Compiles subquery expressions, including the comparisons with the subquery's rows.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::CmpOp;
+use ilmenite_kernel::types;
 use sqlparser::ast::{BinaryOperator, Expr as Ast, Query, SelectItem, SetExpr, Value};
 
 use super::ExprBuilder;
 use super::names::object_name;
 use super::operators::comparison_op;
-use crate::kernel::compare::CmpOp;
 use crate::node::{Coercibility, Expr, Op, SubqueryUse};
-use crate::types;
 use crate::typing::{cast, compare};
 
 impl ExprBuilder<'_> {

@@ -1,6 +1,8 @@
 //! Compiles window function calls: the function, the window specification and the frame.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::ArithOp;
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Datum, Decimal, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast::{
     Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, NullTreatment, Value,
@@ -9,10 +11,8 @@ use sqlparser::ast::{
 
 use super::{ExprBuilder, WindowCallPart};
 use crate::agg::call::AggregateKind;
-use crate::kernel::arith::ArithOp;
 use crate::node::{Coercibility, Expr};
 use crate::sort_order::SortOrder;
-use crate::types::{self, EvalType};
 use crate::typing::{arith, cast, collation, compare, time};
 use crate::window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
 

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::compare::{self, CmpOp, Comparer, InSet};
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::like::{LikePattern, escape_of};
+use ilmenite_kernel::mode::SqlMode;
+use ilmenite_kernel::value;
 use ilmenite_types::{Collation, Datum, Duration};
 
-use crate::context::EvalContext;
-use crate::kernel::compare::{self, CmpOp, Comparer, InSet};
-use crate::kernel::like::{LikePattern, escape_of};
-use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
-use crate::value;
 
 impl Expr {
     /// Evaluates the expression as a predicate. `None` means UNKNOWN.

@@ -8,11 +8,11 @@
 use std::borrow::Cow;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::value;
 use ilmenite_types::{Datum, TypeCode};
 
-use crate::context::EvalContext;
 use crate::node::{Expr, Op};
-use crate::value;
 
 impl Expr {
     /// Returns the operand if this expression is an implicit cast of a JSON, temporal, ENUM, SET or BIT value

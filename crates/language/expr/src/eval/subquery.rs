@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::compare::{self, CmpOp, Comparer};
+use ilmenite_kernel::context::{EvalContext, SubqueryId};
 use ilmenite_types::Datum;
 
-use crate::context::{EvalContext, SubqueryId};
-use crate::kernel::compare::{self, CmpOp, Comparer};
 use crate::node::{Expr, SubqueryUse};
 
 /// Evaluates a subquery according to `usage`. `args` are the left-hand operands that are compared with its

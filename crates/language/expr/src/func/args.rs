@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::{types, value};
 use ilmenite_types::{Datum, Decimal, Duration, FieldType, Time, TypeCode};
 
 use crate::node::{Args, FuncDef, Op};
-use crate::{types, value};
 
 /// The string length above which reading an argument also checks for statement cancellation.
 const LONG_BYTES: usize = 64 << 10;

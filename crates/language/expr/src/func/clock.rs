@@ -2,18 +2,18 @@
 
 use ilmenite_base::clock::since_epoch;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::cast::checked_fsp;
+use ilmenite_kernel::time_format;
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value;
 use ilmenite_types::{Datum, Decimal, Time, TimeKind, time_zone};
 use jiff::tz::TimeZone;
 
 use super::args::{arg, int};
 use super::define::{ResultType, of_calendar, of_statement, t_date, t_formatted, volatile};
 use super::fsp::{fsp_of, fsp_of_arg};
-use crate::kernel::cast::checked_fsp;
-use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
-use crate::types::{self, EvalType};
-use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_statement("NOW", 0, 1, t_now, now),

@@ -4,13 +4,13 @@ use aes::cipher::{Block, BlockCipherDecrypt, BlockCipherEncrypt, BlockSizeUser, 
 use aes::{Aes128, Aes192, Aes256};
 use ilmenite_base::rng;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::types;
 use ilmenite_types::Datum;
 
 use super::args::{arg, text};
 use super::define::{ResultType, of_bytes, pure, volatile};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::types;
 
 /// The cryptographic functions. For AES, the argument counts include `@@block_encryption_mode`, which the
 /// builder appends as a hidden last argument.

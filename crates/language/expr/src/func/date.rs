@@ -1,6 +1,9 @@
 //! Date functions: field extraction, calendar calculations, formatting and parsing.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::cast::{self, CastTarget};
+use ilmenite_kernel::time_format;
+use ilmenite_kernel::{types, value};
 use ilmenite_types::time::{date_of_day_number, day_number, days_in_month};
 use ilmenite_types::{DateFlags, Datum, Duration, Time, TimeKind, TypeCode};
 
@@ -8,12 +11,9 @@ use super::args::{arg, int, text};
 use super::define::{ResultType, of_calendar, pure, t_ascii, t_date, t_formatted, t_int, t_short_int};
 use super::fsp::fsp_of_arg;
 use super::time::added;
-use crate::kernel::cast::{self, CastTarget};
-use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::typing::time::addend;
-use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     of_calendar("DATE", 1, 1, t_date, date),

@@ -2,12 +2,12 @@
 //! share.
 
 use ilmenite_error::Result;
+use ilmenite_kernel::time_format;
+use ilmenite_kernel::types;
 use ilmenite_types::{Collation, Datum, FieldType};
 
-use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Purity, TypeFn};
 use crate::options::BuildOptions;
-use crate::types;
 use crate::typing::collation::string_type;
 
 /// The result type and collation coercibility of a function call.

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::read::{ZlibDecoder, ZlibEncoder};
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::{types, value};
 use ilmenite_types::{Datum, TypeCode};
 use md5::Md5;
 use sha1::Sha1;
@@ -18,7 +19,6 @@ use super::locale::NumberLocale;
 use super::math::round_real;
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("HEX", 1, 1, t_ascii_long, hex_of),

@@ -1,9 +1,9 @@
 //! Infers the fractional seconds precision (fsp) of temporal function arguments.
 
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::Datum;
 
 use crate::node::{Expr, Op};
-use crate::types::{self, EvalType};
 use crate::typing::time::fsp_of_fraction;
 
 /// Returns the fractional seconds precision of `arg` when it is used as a temporal value. A string is assumed

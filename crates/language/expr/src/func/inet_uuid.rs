@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ilmenite_base::rng;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::value;
 use ilmenite_types::Datum;
 use uuid::{Builder, Uuid};
 
@@ -13,7 +14,6 @@ use super::args::{arg, int, text};
 use super::define::{ResultType, of_bytes, pure, t_ascii, t_bool, t_uint, volatile};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("INET_ATON", 1, 1, t_uint, inet_aton),

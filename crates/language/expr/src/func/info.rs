@@ -4,14 +4,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::context::{LockWait, UserLocks};
+use ilmenite_kernel::types;
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
 use super::define::{ResultType, of_statement, pure, t_bool, t_int, t_system, t_uint, volatile, waiting};
-use crate::context::{LockWait, UserLocks};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::types;
 use crate::typing::cast;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[

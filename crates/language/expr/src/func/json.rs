@@ -3,15 +3,15 @@
 use ilmenite_base::memory::MemoryReservation;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::types;
+use ilmenite_kernel::value::{self, json};
 use ilmenite_types::{ArrayIndex, Datum, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg, TypeCode};
 
 use super::args::{arg, int, text};
 use super::define::{MANY, ResultType, pure, t_bool, t_int, t_json};
-use crate::context::EvalContext;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::types;
-use crate::value::{self, json};
 
 pub(crate) const JSON_CONTAINS: &str = "JSON_CONTAINS";
 

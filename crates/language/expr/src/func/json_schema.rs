@@ -3,15 +3,15 @@
 use std::collections::HashMap;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::regex::{Regex, RegexFlags};
+use ilmenite_kernel::value::json;
 use ilmenite_types::{Datum, Json, JsonKind, JsonRef};
 
 use super::args::{arg, int};
 use super::define::{pure, t_bool, t_json};
 use super::json::document;
-use crate::context::EvalContext;
-use crate::kernel::regex::{Regex, RegexFlags};
 use crate::node::{Args, FuncDef};
-use crate::value::json;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("JSON_SCHEMA_VALID", 2, 2, t_bool, valid),

@@ -4,15 +4,15 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::like::LikePattern;
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Collation, Datum, Json, JsonKind, JsonRef};
 
 use super::args::{arg, int, text};
 use super::define::{MANY, pure, t_bool, t_json, t_uint};
 use super::json::{document, element, one_or_all, path, t_text};
-use crate::context::EvalContext;
-use crate::kernel::like::LikePattern;
 use crate::node::{Args, Coercibility, FuncDef};
-use crate::types::{self, EvalType};
 
 /// The registry name of the `MEMBER OF` operator. The space in the name prevents calling it as a function.
 pub(crate) const MEMBER_OF: &str = "MEMBER OF";

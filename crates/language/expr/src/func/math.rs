@@ -4,20 +4,20 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::{self, NumberKind, is_unsigned, number_kind};
+use ilmenite_kernel::compare::{Comparer, is_number};
+use ilmenite_kernel::types::EvalType;
+use ilmenite_kernel::{types, value};
 use ilmenite_types::{Datum, Decimal, FieldType, Time, TimeKind, TypeCode};
 
 use super::args::{arg, int};
 use super::define::{MANY, ResultType, pure, t_double, t_int, volatile};
 use super::fsp::fsp_of_arg;
-use crate::kernel::arith::{self, NumberKind, is_unsigned, number_kind};
-use crate::kernel::compare::{Comparer, is_number};
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
-use crate::types::EvalType;
 use crate::typing::arith::numeric_operand;
 use crate::typing::time::is_of_variable;
 use crate::typing::{cast, collation, compare};
-use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("ABS", 1, 1, t_same_number, abs),

@@ -2,13 +2,13 @@
 //! compute string keys (`SOUNDEX`, `WEIGHT_STRING`).
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::types;
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
 use super::define::{MANY, ResultType, pure, t_ascii, t_int};
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::types;
 use crate::typing::cast;
 use crate::typing::collation::string_type;
 

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::regex::{CaptureRanges, Regex, RegexFlags};
+use ilmenite_kernel::value;
 use ilmenite_types::Datum;
 
 use super::args::{arg, int, text};
 use super::define::{ResultType, pure, t_bool, t_first, t_int, t_long_first};
-use crate::kernel::regex::{CaptureRanges, Regex, RegexFlags};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
 use crate::typing::collation;
-use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("REGEXP_LIKE", 2, 3, t_like, regexp_like),

@@ -2,11 +2,11 @@
 //! name as the first two arguments.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::context::Sequences;
 use ilmenite_types::Datum;
 
 use super::args::arg;
 use super::define::{t_int, volatile, waiting};
-use crate::context::Sequences;
 use crate::node::{Args, FuncDef};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[

@@ -4,6 +4,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ilmenite_error::Result;
+use ilmenite_kernel::compare::Comparer;
+use ilmenite_kernel::search::{find, find_chars, places};
+use ilmenite_kernel::{types, value};
 use ilmenite_types::{Collation, Datum, TypeCode};
 
 use super::args::{arg, int, text};
@@ -12,11 +15,8 @@ use super::string_types::{
     t_char, t_concat_ws, t_elt, t_field, t_find_in_set, t_insert, t_make_set, t_pad, t_part, t_quote,
     t_repeat, t_replace, t_space, t_strcmp,
 };
-use crate::kernel::compare::Comparer;
-use crate::kernel::search::{find, find_chars, places};
 use crate::node::{Args, FuncDef};
 use crate::typing::collation;
-use crate::{types, value};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("CONCAT", 1, MANY, t_sum, concat),

@@ -1,10 +1,11 @@
 //! Result types of the string functions. Each length must be an upper bound, because table columns and keys
 //! are derived from these types.
 
+use ilmenite_kernel::types;
+
 use super::define::{ResultType, count_of, of_connection, t_short_int, t_sum};
 use crate::node::{Coercibility, Expr};
 use crate::options::BuildOptions;
-use crate::types;
 use crate::typing::{cast, collation};
 
 fn length(arg: &Expr) -> i32 {

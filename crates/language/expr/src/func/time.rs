@@ -1,17 +1,17 @@
 //! Functions on TIME values, which represent times of day and durations.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::time_format;
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value;
 use ilmenite_types::{Datum, Decimal, Duration, TimeKind};
 
 use super::args::{arg, int, text};
 use super::define::{ResultType, of_connection, pure, t_formatted, t_short_int};
 use super::fsp::{fsp_of, fsp_of_arg};
-use crate::kernel::time_format;
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
-use crate::types::{self, EvalType};
 use crate::typing::time::addend;
-use crate::value;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("TIME", 1, 1, t_time_of, time),

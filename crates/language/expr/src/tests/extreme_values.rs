@@ -1,13 +1,13 @@
 //! Tests that evaluation with extreme arguments returns a value or an error, and never panics.
 
+use ilmenite_kernel::arith::ArithOp;
+use ilmenite_kernel::time_unit::IntervalUnit;
+use ilmenite_kernel::types;
 use ilmenite_types::{DateFlags, Decimal, Duration, Json, Time, TimeKind};
 
 use super::*;
 use crate::func;
-use crate::kernel::arith::ArithOp;
-use crate::kernel::time_unit::IntervalUnit;
 use crate::node::FuncDef;
-use crate::types;
 use crate::typing::{arith, time};
 
 fn pool() -> Vec<Expr> {

@@ -114,7 +114,7 @@ impl Section {
             .enumerate()
             .map(|(at, name)| {
                 let types: Vec<&FieldType> = built.iter().map(|row| row[at].field_type()).collect();
-                let mut ty = crate::types::common(&types);
+                let mut ty = ilmenite_kernel::types::common(&types);
                 ty.collation = self.options.collation;
                 (name.trim().to_string(), ty)
             })

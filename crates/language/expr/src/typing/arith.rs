@@ -1,14 +1,14 @@
 //! Type inference for arithmetic: operand conversions and result types.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
+use ilmenite_kernel::mode::SqlMode;
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Datum, Decimal};
 
 use super::cast;
 use super::time::is_of_variable;
-use crate::kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
-use crate::mode::SqlMode;
 use crate::node::{Expr, Op};
-use crate::types::{self, EvalType};
 
 /// Builds the node for `l op r`.
 pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment: u8) -> Result<Expr> {

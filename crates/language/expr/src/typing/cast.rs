@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::cast::{CastTarget, checked_fsp};
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
 use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo};
 
-use crate::kernel::cast::{CastTarget, checked_fsp};
 use crate::node::{Coercibility, Expr, Op};
-use crate::types::{self, EvalType};
 
 fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
     let coercibility = x.coercibility;
@@ -85,7 +85,7 @@ pub(crate) fn is_text_for_a_parameter(x: &Expr) -> bool {
                     ..
                 },
                 _,
-            ) => return crate::value::exact_number(text).is_some(),
+            ) => return ilmenite_kernel::value::exact_number(text).is_some(),
             _ => arg,
         };
         of.ty.is_integer() || of.ty.tp == TypeCode::NewDecimal
@@ -341,7 +341,7 @@ impl Expr {
     /// that a date-only string is not misread as a time of day.
     pub(crate) fn into_moment(self) -> Expr {
         let is_date = match &self.op {
-            Op::Const { value, .. } => !crate::value::to_text(value).contains(&b':'),
+            Op::Const { value, .. } => !ilmenite_kernel::value::to_text(value).contains(&b':'),
             op => matches!(op, Op::DateArith { .. }) || self.is_extreme_of_dates(),
         };
         if is_date && self.is_moment_as_text() {

@@ -1,10 +1,10 @@
 //! Collation derivation: decides which collation applies when strings are compared or combined.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::types;
 use ilmenite_types::{Collation, FieldType, TypeCode};
 
 use crate::node::{Coercibility, Expr};
-use crate::types;
 
 /// The collation and coercibility derived for a list of operands.
 #[derive(Clone, Copy)]

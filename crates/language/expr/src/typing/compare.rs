@@ -1,14 +1,14 @@
 //! Type inference for comparisons: chooses the comparison method for two operands at compile time.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::{ArithOp, NumberKind};
+use ilmenite_kernel::compare::{CmpOp, Comparer};
+use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_kernel::value::{self, TimeConstant};
 use ilmenite_types::{Collation, Datum, TimeKind, TypeCode};
 
 use super::{cast, collation};
-use crate::kernel::arith::{ArithOp, NumberKind};
-use crate::kernel::compare::{CmpOp, Comparer};
 use crate::node::{Expr, Op};
-use crate::types::{self, EvalType};
-use crate::value::{self, TimeConstant};
 
 /// Decides how `l` and `r` are compared. Operators, IN, BETWEEN, CASE, joins and index ranges all use this
 /// logic. Operands are converted in place where that avoids a conversion for every row. MySQL's rules apply

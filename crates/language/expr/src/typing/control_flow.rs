@@ -1,12 +1,12 @@
 //! Type inference for CASE, IF, COALESCE and NULLIF, which convert their possible results to a common type.
 
 use ilmenite_error::Result;
+use ilmenite_kernel::types;
 use ilmenite_types::TypeCode;
 
 use super::compare::{self, equality};
 use super::{cast, collation};
 use crate::node::{Expr, Op};
-use crate::types;
 
 /// Builds the node for IF or CASE, and casts the results to their common type. `args` has the operand layout
 /// of `Op::Case`.

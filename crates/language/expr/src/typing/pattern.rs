@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::like::LikePattern;
+use ilmenite_kernel::types;
 use ilmenite_types::Datum;
 
 use super::{cast, collation};
-use crate::kernel::like::LikePattern;
 use crate::node::{Expr, Op};
-use crate::types;
 
 /// The ESCAPE clause of a LIKE: either a character known at compile time, or an expression evaluated at run
 /// time.

@@ -1,10 +1,10 @@
 //! Type inference for date and interval arithmetic.
 
+use ilmenite_kernel::time_unit::IntervalUnit;
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::TypeCode;
 
-use crate::kernel::time_unit::IntervalUnit;
 use crate::node::{Coercibility, Expr, Op};
-use crate::types::{self, EvalType};
 
 /// Returns the fractional seconds precision of a temporal value computed from a decimal or double. A user
 /// variable has no declared scale, so it gets the maximum of 6.

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum, Decimal};
 
 use super::{Batch, BatchValues};
 use crate::agg::call::{AggregateCall, AggregateKind};
 use crate::agg::state::{AggregateState, total};
-use crate::context::EvalContext;
 use crate::node::Expr;
-use crate::types::{self, EvalType};
 
 /// The accumulators of one aggregate, indexed by group number.
 pub struct GroupedStates(GroupAccumulators);

@@ -5,14 +5,14 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::arith::{self, ArithOp, NumberKind};
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::types;
 use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum};
 
 use super::{Batch, BatchValues};
-use crate::context::EvalContext;
-use crate::kernel::arith::{self, ArithOp, NumberKind};
 use crate::node::Expr;
-use crate::types;
 
 /// A numeric operand: either one constant for all rows, or one value per row.
 pub(super) enum NumericOperand<'a, T: Copy> {

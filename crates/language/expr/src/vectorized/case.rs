@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::context::EvalContext;
 use ilmenite_types::Column;
 use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
 
 use super::{Batch, BatchValues};
-use crate::context::EvalContext;
 use crate::node::Expr;
 
 impl Expr {

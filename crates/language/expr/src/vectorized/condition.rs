@@ -3,14 +3,14 @@
 use std::cmp::Ordering;
 
 use ilmenite_error::Result;
+use ilmenite_kernel::compare::{self, CmpOp, Comparer, InSet};
+use ilmenite_kernel::context::EvalContext;
+use ilmenite_kernel::like::LikePattern;
 use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Collation, Datum};
 
 use super::arith::zip;
 use super::{Batch, BatchValues};
-use crate::context::EvalContext;
-use crate::kernel::compare::{self, CmpOp, Comparer, InSet};
-use crate::kernel::like::LikePattern;
 use crate::node::{Expr, Op};
 
 type TruthValues = Vec<Option<bool>>;

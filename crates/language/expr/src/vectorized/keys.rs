@@ -5,14 +5,14 @@ use std::hash::{BuildHasher, Hasher};
 use ahash::RandomState;
 use hashbrown::HashTable;
 use ilmenite_error::Result;
+use ilmenite_kernel::compare::Comparer;
+use ilmenite_kernel::context::EvalContext;
 use ilmenite_types::column::Values as Of;
 use ilmenite_types::{Column, Datum};
 
 use super::int_keys::{IntKeys, NO_KEY};
 use super::short_keys::{FEW_KEYS, ShortKeyCache};
 use crate::agg::key::{append_group_key, append_int, append_small_decimal, append_text};
-use crate::context::EvalContext;
-use crate::kernel::compare::Comparer;
 
 /// A set of distinct keys, numbered in order of first appearance.
 pub struct KeyTable {

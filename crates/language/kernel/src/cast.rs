@@ -63,7 +63,7 @@ pub enum CastTarget {
 
 impl CastTarget {
     /// Returns the type name as written in a CAST.
-    pub(crate) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         let with = |name: &str, n: Option<usize>| n.map_or_else(|| name.into(), |n| format!("{name}({n})"));
         let fsp = |name: &str, fsp: u8| {
             if fsp == 0 {
@@ -94,7 +94,7 @@ impl CastTarget {
     }
 
     /// Returns the cast target that produces a value of type `ty`.
-    pub(crate) fn for_type(ty: &FieldType) -> CastTarget {
+    pub fn for_type(ty: &FieldType) -> CastTarget {
         let fsp = ty.decimal.clamp(0, 6) as u8;
         match types::eval_type(ty) {
             EvalType::Int if ty.tp == TypeCode::Year => CastTarget::Year,
@@ -128,7 +128,7 @@ impl CastTarget {
     }
 }
 
-pub(crate) fn checked_fsp(fsp: u64, what: &str) -> Result<u8> {
+pub fn checked_fsp(fsp: u64, what: &str) -> Result<u8> {
     match u8::try_from(fsp) {
         Ok(fsp) if fsp <= 6 => Ok(fsp),
         _ => Err(Error::too_big_precision(fsp, what, 6)),
@@ -136,7 +136,7 @@ pub(crate) fn checked_fsp(fsp: u64, what: &str) -> Result<u8> {
 }
 
 /// Rounds to `scale` fractional digits, as a `DOUBLE(M,D)` column does.
-pub(super) fn rounded(number: f64, scale: i32) -> f64 {
+pub(crate) fn rounded(number: f64, scale: i32) -> f64 {
     let unit = 10f64.powi(scale);
     // From 2^53 upwards there is no fraction to round, and scaling up and back down could change the last
     // bit.
@@ -155,7 +155,7 @@ fn shown_float(number: f64, scale: u8) -> f64 {
 }
 
 /// Casts `x`, a value of type `from`, to `target`.
-pub(crate) fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext) -> Result<Datum> {
+pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext) -> Result<Datum> {
     if *x == Datum::Null {
         return Ok(Datum::Null);
     }
@@ -376,7 +376,7 @@ fn to_char(
 }
 
 /// Decodes `bytes` from `charset` into the internal encoding, UTF-8. Returns `None` if the bytes are invalid.
-pub(crate) fn characters(bytes: &Bytes, charset: &Charset) -> Option<Bytes> {
+pub fn characters(bytes: &Bytes, charset: &Charset) -> Option<Bytes> {
     let text = match charset.decode(bytes) {
         Cow::Borrowed(_) => bytes.clone(),
         Cow::Owned(text) => text.into(),
@@ -396,7 +396,7 @@ pub(crate) fn narrow(text: Bytes, charset: &Charset) -> Bytes {
 
 /// Formats up to six bytes as hexadecimal escapes for an error message, starting at the first invalid UTF-8
 /// byte.
-pub(crate) fn hex_of(bytes: &[u8]) -> String {
+pub fn hex_of(bytes: &[u8]) -> String {
     let from = std::str::from_utf8(bytes).err().map_or(0, |e| e.valid_up_to());
     let shown: String = bytes[from..]
         .iter()

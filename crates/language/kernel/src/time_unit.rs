@@ -2,7 +2,6 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal};
-use sqlparser::ast::DateTimeField;
 
 use crate::context::EvalContext;
 use crate::value;
@@ -67,14 +66,14 @@ impl IntervalUnit {
         ("YEAR_MONTH", IntervalUnit::YearMonth),
     ];
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         Self::NAMES
             .iter()
             .find(|(_, unit)| *unit == self)
             .map_or("MICROSECOND", |(name, _)| name)
     }
 
-    pub(crate) fn from_name(name: &str) -> Result<IntervalUnit> {
+    pub fn from_name(name: &str) -> Result<IntervalUnit> {
         let bare = match name.get(..8) {
             Some(prefix) if prefix.eq_ignore_ascii_case("SQL_TSI_") => &name[8..],
             _ => name,
@@ -86,10 +85,6 @@ impl IntervalUnit {
             .ok_or_else(|| Error::syntax(format!("'{name}'")))
     }
 
-    pub(crate) fn from_ast(field: &DateTimeField) -> Result<IntervalUnit> {
-        IntervalUnit::from_name(&field.to_string())
-    }
-
     /// Returns whether the unit has a fixed length, meaning that it involves no months or years.
     pub(crate) fn is_exact(self) -> bool {
         !matches!(
@@ -99,7 +94,7 @@ impl IntervalUnit {
     }
 
     /// Returns whether the unit is a whole number of days, so that adding it to a DATE gives a DATE.
-    pub(crate) fn keeps_dates(self) -> bool {
+    pub fn keeps_dates(self) -> bool {
         matches!(
             self,
             IntervalUnit::Day
@@ -112,7 +107,7 @@ impl IntervalUnit {
     }
 
     /// Returns whether the unit involves only hours and smaller fields.
-    pub(crate) fn is_time_of_day(self) -> bool {
+    pub fn is_time_of_day(self) -> bool {
         use IntervalUnit::*;
         matches!(
             self,
@@ -129,7 +124,7 @@ impl IntervalUnit {
         )
     }
 
-    pub(crate) fn has_micros(self) -> bool {
+    pub fn has_micros(self) -> bool {
         use IntervalUnit::*;
         matches!(
             self,
@@ -138,7 +133,7 @@ impl IntervalUnit {
     }
 
     /// Returns the display width, in digits, of the result of EXTRACT with this unit.
-    pub(crate) fn extract_width(self) -> i32 {
+    pub fn extract_width(self) -> i32 {
         use IntervalUnit::*;
         match self {
             Year => 4,
@@ -183,7 +178,7 @@ impl IntervalUnit {
         }
     }
 
-    pub(crate) fn is_composite(self) -> bool {
+    pub fn is_composite(self) -> bool {
         self.parts().len() > 1
     }
 

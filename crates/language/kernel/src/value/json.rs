@@ -21,7 +21,7 @@ pub(crate) fn compare(l: &Datum, r: &Datum) -> Result<Ordering> {
     }
 }
 
-pub(crate) fn unquoted(j: &Json) -> String {
+pub fn unquoted(j: &Json) -> String {
     j.root().unquoted()
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn as_number(document: &Json) -> Option<Datum> {
 }
 
 /// Converts a value to a JSON scalar. Strings become JSON strings, and JSON values are unchanged.
-pub(crate) fn from_datum(value: &Datum) -> Result<Json> {
+pub fn from_datum(value: &Datum) -> Result<Json> {
     Ok(match value {
         Datum::Null => Json::null(),
         Datum::Int(n) => Json::int(*n),
@@ -89,7 +89,7 @@ pub(crate) fn from_datum(value: &Datum) -> Result<Json> {
 
 /// Works like `from_datum`, but takes the SQL type into account: binary strings become opaque values, and
 /// ENUM and SET values become their names.
-pub(crate) fn of_type(value: &Datum, ty: &FieldType) -> Result<Json> {
+pub fn of_type(value: &Datum, ty: &FieldType) -> Result<Json> {
     match value {
         Datum::Enum(_) | Datum::Set(_) => from_datum(&Datum::Bytes(text_of(value, ty))),
         Datum::Bytes(b) if ty.collation.is_binary() && types::eval_type(ty) == types::EvalType::String => {
@@ -107,7 +107,7 @@ pub(crate) fn of_type(value: &Datum, ty: &FieldType) -> Result<Json> {
 
 /// Reserves memory for the tree that is built when a document is parsed or modified. Every value takes a
 /// whole node, however short its text. Small documents are not tracked.
-pub(crate) fn room_for_nodes(
+pub fn room_for_nodes(
     document: &[u8],
     is_text: bool,
     ctx: &EvalContext,
@@ -129,13 +129,13 @@ pub(crate) fn room_for_nodes(
 }
 
 /// A JSON syntax error, with its byte offset in the input.
-pub(crate) struct JsonSyntaxError {
-    pub(crate) detail: String,
-    pub(crate) position: usize,
+pub struct JsonSyntaxError {
+    pub detail: String,
+    pub position: usize,
 }
 
 /// Parses JSON text.
-pub(crate) fn parse(text: &[u8]) -> Result<Json, JsonSyntaxError> {
+pub fn parse(text: &[u8]) -> Result<Json, JsonSyntaxError> {
     Json::parse(text).map_err(|e| {
         // `Json::parse` does not report the error position, which users need, so parse again with
         // `serde_json` to find it.

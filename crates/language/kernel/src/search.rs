@@ -4,19 +4,19 @@ use ilmenite_types::Collation;
 use memchr::memmem;
 
 /// Returns the offset of the first occurrence of `needle` in `text` at or after byte `from`.
-pub(crate) fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
+pub fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
     Some(from + memmem::find(text.get(from..)?, needle)?)
 }
 
 /// Returns the offsets of all non-overlapping occurrences of `needle` in `text`. The needle must not be
 /// empty.
-pub(crate) fn places<'a>(text: &'a [u8], needle: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
+pub fn places<'a>(text: &'a [u8], needle: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
     memmem::find_iter(text, needle)
 }
 
 /// Works like `find`, but compares characters under `collation` and counts positions in characters. As in
 /// MySQL, a match must have the same byte length as the needle, so é matches É but not e.
-pub(crate) fn find_chars(text: &str, needle: &str, from: usize, collation: Collation) -> Option<usize> {
+pub fn find_chars(text: &str, needle: &str, from: usize, collation: Collation) -> Option<usize> {
     let classes: Vec<u64> = needle.chars().map(|c| collation.char_class(c)).collect();
     if classes.is_empty() {
         return Some(from);

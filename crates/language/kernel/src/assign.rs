@@ -1,13 +1,13 @@
 //! Converts values to a column's type for storage, following MySQL's rules for assignment.
 
 mod enum_set;
-pub(crate) mod fast_path;
+pub mod fast_path;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Duration, FieldType, Time, TimeKind, TypeCode, format_double_within};
 
-use super::cast;
+use crate::cast;
 use crate::context::EvalContext;
 use crate::mode::SqlMode;
 use crate::types::{self, EvalType};
@@ -244,7 +244,7 @@ impl ColumnConverter<'_> {
         }
         // `FLOAT(M,D)` rounds to D fractional digits and allows M digits in total.
         if (0..types::FLOATING_DECIMALS).contains(&self.ty.decimal) && self.ty.flen > 0 {
-            number = super::cast::rounded(number, self.ty.decimal);
+            number = cast::rounded(number, self.ty.decimal);
             let limit = 10f64.powi(self.ty.flen - self.ty.decimal) - 1.0 / 10f64.powi(self.ty.decimal);
             if number.abs() > limit {
                 self.out_of_range()?;

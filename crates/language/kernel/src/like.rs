@@ -90,7 +90,7 @@ impl LiteralSegments {
 }
 
 impl LikePattern {
-    pub(crate) fn compile(pattern: &[u8], escape: Option<char>, collation: Collation) -> LikePattern {
+    pub fn compile(pattern: &[u8], escape: Option<char>, collation: Collation) -> LikePattern {
         let mut pieces = Vec::with_capacity(pattern.len());
         let mut at = 0;
         while at < pattern.len() {
@@ -120,7 +120,7 @@ impl LikePattern {
         LikePattern { pieces, plain }
     }
 
-    pub(crate) fn matches(&self, text: &[u8], collation: Collation, ctx: &EvalContext) -> Result<bool> {
+    pub fn matches(&self, text: &[u8], collation: Collation, ctx: &EvalContext) -> Result<bool> {
         if let Some(plain) = &self.plain {
             return Ok(plain.fits(text).is_some());
         }
@@ -188,7 +188,7 @@ impl LikePattern {
 
 /// Returns the escape character that an ESCAPE clause specifies. An empty string disables escaping, and NULL
 /// selects the default.
-pub(crate) fn escape_of(given: &Datum, no_backslash: bool) -> Result<Option<char>> {
+pub fn escape_of(given: &Datum, no_backslash: bool) -> Result<Option<char>> {
     if *given == Datum::Null {
         return Ok((!no_backslash).then_some('\\'));
     }

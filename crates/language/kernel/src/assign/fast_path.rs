@@ -144,7 +144,9 @@ mod tests {
     use ilmenite_types::FieldFlags;
 
     use super::*;
-    use crate::{EvalContext, SqlMode, StatementFacts, convert_for_column};
+    use crate::assign::convert_for_column;
+    use crate::context::{EvalContext, StatementFacts};
+    use crate::mode::SqlMode;
 
     /// Returns typical values, and variants of each with one character deleted, inserted or replaced.
     fn texts() -> Vec<Vec<u8>> {

@@ -11,7 +11,7 @@ use crate::context::{EvalContext, StatementFacts};
 use crate::mode::SqlMode;
 
 /// Returns which zero and invalid dates the SQL mode allows when a value is stored or cast.
-pub(crate) fn date_flags(mode: SqlMode) -> DateFlags {
+pub fn date_flags(mode: SqlMode) -> DateFlags {
     DateFlags {
         zero_date: !mode.has(SqlMode::NO_ZERO_DATE),
         zero_in_date: !mode.has(SqlMode::NO_ZERO_IN_DATE),
@@ -21,7 +21,7 @@ pub(crate) fn date_flags(mode: SqlMode) -> DateFlags {
 
 /// Returns which irregular dates are allowed when a value is only read. Zero dates and zero fields are always
 /// allowed.
-pub(crate) fn reading_flags(mode: SqlMode) -> DateFlags {
+pub fn reading_flags(mode: SqlMode) -> DateFlags {
     DateFlags {
         invalid_dates: mode.has(SqlMode::ALLOW_INVALID_DATES),
         ..DateFlags::ZEROS
@@ -29,14 +29,14 @@ pub(crate) fn reading_flags(mode: SqlMode) -> DateFlags {
 }
 
 /// The result of parsing a constant as a datetime at compile time, for comparison with a column.
-pub(crate) enum TimeConstant {
+pub enum TimeConstant {
     Time(Time),
     Invalid,
     /// The constant has a UTC offset, so its value depends on the session time zone.
     AtRunTime,
 }
 
-pub(crate) fn time_of_constant(value: &Datum) -> TimeConstant {
+pub fn time_of_constant(value: &Datum) -> TimeConstant {
     let flags = DateFlags::ZEROS;
     let parsed = match value {
         Datum::Bytes(b) => match Time::parse(b, TimeKind::DateTime, 6, flags) {
@@ -59,7 +59,7 @@ pub(crate) fn time_of_constant(value: &Datum) -> TimeConstant {
     parsed.map_or(TimeConstant::Invalid, TimeConstant::Time)
 }
 
-pub(crate) fn duration_of_constant(value: &Datum) -> Option<Duration> {
+pub fn duration_of_constant(value: &Datum) -> Option<Duration> {
     match value {
         Datum::Bytes(b) => Duration::parse(b, 6)
             .ok()
@@ -76,7 +76,7 @@ pub(crate) fn duration_of_constant(value: &Datum) -> Option<Duration> {
 }
 
 /// Returns the statement's current date in the session time zone.
-pub(crate) fn today(ctx: &StatementFacts) -> Result<Time> {
+pub fn today(ctx: &StatementFacts) -> Result<Time> {
     Ok(Time::from_unix_micros(
         ctx.now_micros,
         &ctx.time_zone,
@@ -103,7 +103,7 @@ fn no_time_in_json(ctx: &EvalContext) -> Error {
 
 /// Converts a value to a DATE or DATETIME (`kind`) with `fsp` fractional digits. Returns `None` with a
 /// warning if the value is invalid.
-pub(crate) fn to_time_of(
+pub fn to_time_of(
     value: &Datum,
     kind: TimeKind,
     fsp: u8,
@@ -178,12 +178,12 @@ pub(crate) fn to_time_of(
 }
 
 /// Returns whether a number represents a date without a time of day, such as 20240131.
-pub(crate) fn is_number_of_date(number: &Datum) -> bool {
+pub fn is_number_of_date(number: &Datum) -> bool {
     whole_part(number).is_some_and(Time::is_number_of_date)
 }
 
 /// Returns whether a number is long enough to be read as a datetime even in TIME context, such as 20240131120000.
-pub(crate) fn is_number_of_moment(number: &Datum) -> bool {
+pub fn is_number_of_moment(number: &Datum) -> bool {
     whole_part(number).is_some_and(|n| Time::of_long_number(n).is_some())
 }
 
@@ -250,7 +250,7 @@ pub fn to_duration(value: &Datum, ctx: &EvalContext) -> Result<Option<Duration>>
 }
 
 /// Parses the string result of date or time arithmetic back into a DATE, DATETIME or TIME.
-pub(crate) fn moment_of_text(text: &Datum) -> Option<Datum> {
+pub fn moment_of_text(text: &Datum) -> Option<Datum> {
     let Datum::Bytes(bytes) = text else {
         return None;
     };
@@ -271,6 +271,6 @@ pub(crate) fn moment_of_text(text: &Datum) -> Option<Datum> {
 
 /// Returns the numeric value of a temporal result that is represented as a string. For example, '2024-01-31'
 /// gives 20240131.
-pub(crate) fn number_of_moment(text: &Datum, ctx: &EvalContext) -> Result<f64> {
+pub fn number_of_moment(text: &Datum, ctx: &EvalContext) -> Result<f64> {
     moment_of_text(text).map_or(Ok(0.0), |moment| to_f64(&moment, ctx))
 }

@@ -414,7 +414,7 @@ impl EvalContext {
         &self.params
     }
 
-    pub(crate) fn outer(&self) -> &[Datum] {
+    pub fn outer(&self) -> &[Datum] {
         &self.outer
     }
 }
@@ -468,7 +468,7 @@ impl StatementFacts {
     /// Charges a newly computed value to the memory tracker if it is large. The charge lasts until the last
     /// reference to the value is dropped.
     #[inline]
-    pub(crate) fn made(&self, value: Datum) -> Result<Datum> {
+    pub fn made(&self, value: Datum) -> Result<Datum> {
         Ok(match value {
             Datum::Bytes(bytes) if bytes.len() >= LARGE_VALUE_BYTES => {
                 Datum::Bytes(self.memory.counted(bytes)?)
@@ -493,13 +493,13 @@ impl StatementFacts {
         self.row_number.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn random(&self) -> f64 {
+    pub fn random(&self) -> f64 {
         rng::fraction()
     }
 
     /// Returns the next value of `RAND(seed)` at the call site `call`. A non-constant seed restarts the
     /// generator on every call.
-    pub(crate) fn seeded_random(&self, call: usize, seed: u32, constant_seed: bool) -> f64 {
+    pub fn seeded_random(&self, call: usize, seed: u32, constant_seed: bool) -> f64 {
         if !constant_seed {
             return SeededRandom::new(seed).next();
         }

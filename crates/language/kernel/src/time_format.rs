@@ -6,7 +6,7 @@ use ilmenite_types::time::{date_of_day_number, day_number};
 use ilmenite_types::{Duration, Time};
 
 /// The weekday names, starting with Monday.
-pub(crate) const WEEKDAYS: [&str; 7] = [
+pub const WEEKDAYS: [&str; 7] = [
     "Monday",
     "Tuesday",
     "Wednesday",
@@ -16,7 +16,7 @@ pub(crate) const WEEKDAYS: [&str; 7] = [
     "Sunday",
 ];
 
-pub(crate) const MONTHS: [&str; 12] = [
+pub const MONTHS: [&str; 12] = [
     "January",
     "February",
     "March",
@@ -68,7 +68,7 @@ impl TimeOfDayFields {
 
 /// Formats a date or datetime. Returns `None` if the format needs a month name or weekday that is undefined
 /// because the date has zero fields.
-pub(crate) fn format(t: &Time, format: &[u8]) -> Option<String> {
+pub fn format(t: &Time, format: &[u8]) -> Option<String> {
     let clock = TimeOfDayFields {
         hour: t.hour().into(),
         minute: t.minute().into(),
@@ -120,10 +120,10 @@ pub(crate) fn format(t: &Time, format: &[u8]) -> Option<String> {
 }
 
 /// The maximum ratio of output length to format string length.
-pub(crate) const MAX_GROWTH: i32 = 6;
+pub const MAX_GROWTH: i32 = 6;
 
 /// Returns the maximum number of characters that `format` can produce.
-pub(crate) fn max_length(format: &[u8]) -> i32 {
+pub fn max_length(format: &[u8]) -> i32 {
     let mut bytes = format.iter();
     let mut length = 0i32;
     while let Some(byte) = bytes.next() {
@@ -152,7 +152,7 @@ fn ordinal(day: u8) -> &'static str {
 }
 
 /// Formats a TIME. Returns `None` if the format needs a calendar value, such as a month name or week number.
-pub(crate) fn format_duration(d: &Duration, format: &[u8]) -> Option<String> {
+pub fn format_duration(d: &Duration, format: &[u8]) -> Option<String> {
     let clock = TimeOfDayFields {
         hour: d.hour().into(),
         minute: d.minute().into(),
@@ -186,7 +186,7 @@ pub(crate) fn format_duration(d: &Duration, format: &[u8]) -> Option<String> {
 }
 
 /// Returns whether `format` contains specifiers for a date, a time of day and microseconds, in that order.
-pub(crate) fn parts_of(format: &[u8]) -> (bool, bool, bool) {
+pub fn parts_of(format: &[u8]) -> (bool, bool, bool) {
     let (mut date, mut time, mut micros) = (false, false, false);
     let mut bytes = format.iter();
     while let Some(b) = bytes.next() {
@@ -211,7 +211,7 @@ pub(crate) fn parts_of(format: &[u8]) -> (bool, bool, bool) {
 
 /// The fields parsed by `STR_TO_DATE`. Fields missing from the input are 0 or `None`.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct ParsedDateFields {
+pub struct ParsedDateFields {
     year: u16,
     month: u16,
     day: u16,
@@ -266,7 +266,7 @@ impl ParsedDateFields {
 
     /// Returns `[year, month, day, hour, minute, second]` and the microseconds, resolving a day of the year
     /// or a week number to a date.
-    pub(crate) fn fields(&self) -> Option<([u16; 6], u32)> {
+    pub fn fields(&self) -> Option<([u16; 6], u32)> {
         let (mut year, mut month, mut day) = (self.year, self.month, self.day);
         if let Some(number) = self.day_of_year {
             let first = day_number(year, 1, 1);
@@ -291,7 +291,7 @@ impl ParsedDateFields {
         ))
     }
 
-    pub(crate) fn time_micros(&self) -> i64 {
+    pub fn time_micros(&self) -> i64 {
         let hour = self.hour24();
         (i64::from(hour) * 3600 + i64::from(self.minute) * 60 + i64::from(self.second)) * 1_000_000
             + i64::from(self.micros)
@@ -350,7 +350,7 @@ impl DateTextReader<'_> {
 
 /// Parses `text` according to `format`, and also returns whether unparsed text remains. Returns `None` if the
 /// text does not match. If the text ends early, the remaining fields are 0.
-pub(crate) fn parse(text: &[u8], format: &[u8]) -> Option<(ParsedDateFields, bool)> {
+pub fn parse(text: &[u8], format: &[u8]) -> Option<(ParsedDateFields, bool)> {
     let mut read = ParsedDateFields::default();
     let mut reader = DateTextReader { text };
     follow(&mut reader, format, &mut read)?;

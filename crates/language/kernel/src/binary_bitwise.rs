@@ -3,11 +3,11 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Datum;
 
-use super::arith::BitOp;
+use crate::arith::BitOp;
 use crate::context::EvalContext;
 use crate::value;
 
-pub(crate) fn bit(op: BitOp, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<Datum> {
+pub fn bit(op: BitOp, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<Datum> {
     if *l == Datum::Null || *r == Datum::Null {
         return Ok(Datum::Null);
     }
@@ -29,7 +29,7 @@ pub(crate) fn bit(op: BitOp, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<
     Ok(value::of_text(made))
 }
 
-pub(crate) fn bit_not(x: &Datum) -> Datum {
+pub fn bit_not(x: &Datum) -> Datum {
     match x {
         Datum::Null => Datum::Null,
         other => value::of_text(value::to_text(other).iter().map(|b| !b).collect::<Vec<u8>>()),

@@ -3,13 +3,13 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Duration, FieldType, Time, TimeKind, TypeCode};
 
-use super::time_unit::{IntervalSpan, IntervalUnit};
 use crate::context::EvalContext;
+use crate::time_unit::{IntervalSpan, IntervalUnit};
 use crate::types::{self, EvalType};
 use crate::value;
 
 /// Computes `date + INTERVAL amount unit`, or the subtraction, as a value of type `to`.
-pub(crate) fn date_arith(
+pub fn date_arith(
     date: &Datum,
     amount: &Datum,
     (unit, subtract): (IntervalUnit, bool),
@@ -114,7 +114,7 @@ fn is_date_text(value: &Datum) -> bool {
 const FULL_TIME_LEN: usize = 12;
 
 /// Implements `EXTRACT(unit FROM from)`.
-pub(crate) fn extract(from: &Datum, unit: IntervalUnit, ctx: &EvalContext) -> Result<Datum> {
+pub fn extract(from: &Datum, unit: IntervalUnit, ctx: &EvalContext) -> Result<Datum> {
     if *from == Datum::Null {
         return Ok(Datum::Null);
     }
@@ -194,7 +194,7 @@ fn compose(unit: IntervalUnit, day: i64, hour: i64, minute: i64, second: i64, mi
 }
 
 /// Implements `TIMESTAMPDIFF(unit, a, b)`, the number of whole units from `a` to `b`.
-pub(crate) fn timestamp_diff(a: &Datum, b: &Datum, unit: IntervalUnit, ctx: &EvalContext) -> Result<Datum> {
+pub fn timestamp_diff(a: &Datum, b: &Datum, unit: IntervalUnit, ctx: &EvalContext) -> Result<Datum> {
     if *a == Datum::Null || *b == Datum::Null {
         return Ok(Datum::Null);
     }

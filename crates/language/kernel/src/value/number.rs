@@ -9,7 +9,7 @@ use crate::context::EvalContext;
 use crate::types;
 
 /// Returns the truth value of `value`, or `None` for NULL.
-pub(crate) fn truth(value: &Datum, ctx: &EvalContext) -> Result<Option<bool>> {
+pub fn truth(value: &Datum, ctx: &EvalContext) -> Result<Option<bool>> {
     Ok(Some(match value {
         Datum::Null => return Ok(None),
         Datum::Int(n) => *n != 0,
@@ -181,13 +181,13 @@ fn decimal_to_i128(d: &Decimal) -> i128 {
 }
 
 /// Converts a value to a signed integer, clamping without a warning. Used for lengths, counts and positions.
-pub(crate) fn to_i64(value: &Datum, ctx: &EvalContext) -> Result<i64> {
+pub fn to_i64(value: &Datum, ctx: &EvalContext) -> Result<i64> {
     let number = to_i128(value, ctx)?;
     Ok(number.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64)
 }
 
 /// Converts a value to the 64-bit pattern that bitwise operators use.
-pub(crate) fn to_bits(value: &Datum, ctx: &EvalContext) -> Result<u64> {
+pub fn to_bits(value: &Datum, ctx: &EvalContext) -> Result<u64> {
     let number = to_i128(value, ctx)?;
     Ok(if number < 0 {
         number.max(i128::from(i64::MIN)) as i64 as u64
@@ -197,7 +197,7 @@ pub(crate) fn to_bits(value: &Datum, ctx: &EvalContext) -> Result<u64> {
 }
 
 /// Interprets the last 8 bytes of a hexadecimal or bit literal as a big-endian integer.
-pub(crate) fn bits_of_bytes(bytes: &[u8]) -> u64 {
+pub fn bits_of_bytes(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0u64, |n, b| n << 8 | u64::from(*b))
 }
 

@@ -8,7 +8,7 @@ use ilmenite_types::{Datum, Decimal, FieldFlags, FieldType, TypeCode, format_dou
 use crate::types;
 
 /// Formats bytes for an error message, truncated to 128 characters.
-pub(crate) fn shown(text: &[u8]) -> String {
+pub fn shown(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     text.chars().take(128).collect()
 }
@@ -42,7 +42,7 @@ fn bit_bytes(n: u64, width: i32) -> Bytes {
 
 /// Rounds or pads a decimal to `decimals` fractional digits. The value is unchanged if the scale is
 /// unspecified.
-pub(crate) fn round_decimal(d: &Decimal, decimals: i32) -> Decimal {
+pub fn round_decimal(d: &Decimal, decimals: i32) -> Decimal {
     match u8::try_from(decimals) {
         Ok(scale) if i32::from(scale) <= types::MAX_DECIMAL_SCALE => d.with_scale(scale),
         _ => *d,
@@ -69,11 +69,11 @@ pub fn text_of(value: &Datum, ty: &FieldType) -> Bytes {
 }
 
 /// Converts a value to a string, encoded in the character set of `ty`.
-pub(crate) fn bytes_of(value: &Datum, ty: &FieldType) -> Bytes {
+pub fn bytes_of(value: &Datum, ty: &FieldType) -> Bytes {
     in_own_bytes(text_of(value, ty), ty)
 }
 
-pub(crate) fn in_own_bytes(text: Bytes, ty: &FieldType) -> Bytes {
+pub fn in_own_bytes(text: Bytes, ty: &FieldType) -> Bytes {
     if ty.charset().is_kept() {
         return text;
     }
@@ -86,7 +86,7 @@ pub(crate) fn in_own_bytes(text: Bytes, ty: &FieldType) -> Bytes {
 
 /// Converts ENUM and SET values to their names and BIT values to bytes. Temporal conversions parse these
 /// types in that form.
-pub(crate) fn by_name<'v>(value: &'v Datum, ty: &FieldType) -> Cow<'v, Datum> {
+pub fn by_name<'v>(value: &'v Datum, ty: &FieldType) -> Cow<'v, Datum> {
     match value {
         Datum::Enum(_) | Datum::Set(_) | Datum::Bit(_) => Cow::Owned(Datum::Bytes(text_of(value, ty))),
         other => Cow::Borrowed(other),
@@ -94,7 +94,7 @@ pub(crate) fn by_name<'v>(value: &'v Datum, ty: &FieldType) -> Cow<'v, Datum> {
 }
 
 /// Maps each byte of a binary string (`are_bytes`) to one Unicode character. A character string is unchanged.
-pub(crate) fn by_characters(text: Bytes, are_bytes: bool) -> Bytes {
+pub fn by_characters(text: Bytes, are_bytes: bool) -> Bytes {
     if !are_bytes || text.is_ascii() {
         return text;
     }
@@ -102,6 +102,6 @@ pub(crate) fn by_characters(text: Bytes, are_bytes: bool) -> Bytes {
 }
 
 /// Wraps a string in a datum.
-pub(crate) fn of_text(text: impl Into<Bytes>) -> Datum {
+pub fn of_text(text: impl Into<Bytes>) -> Datum {
     Datum::Bytes(text.into())
 }

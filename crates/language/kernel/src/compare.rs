@@ -25,7 +25,7 @@ pub enum CmpOp {
 
 impl CmpOp {
     #[inline]
-    pub(crate) fn holds(self, ordering: Ordering) -> bool {
+    pub fn holds(self, ordering: Ordering) -> bool {
         // The mask has one bit for each ordering (greater, equal, less), which is set if the operator is true
         // for that ordering. Loops over rows can thus apply the operator without branching.
         let holds_of: u8 = match self {
@@ -52,7 +52,7 @@ impl CmpOp {
 
     /// Returns the opposite operator: `NOT (a op b)` is equivalent to `a op.negated() b`. `<=>` has no
     /// opposite.
-    pub(crate) fn negated(self) -> Option<CmpOp> {
+    pub fn negated(self) -> Option<CmpOp> {
         Some(match self {
             CmpOp::Eq => CmpOp::Ne,
             CmpOp::Ne => CmpOp::Eq,
@@ -64,7 +64,7 @@ impl CmpOp {
         })
     }
 
-    pub(crate) fn symbol(self) -> &'static str {
+    pub fn symbol(self) -> &'static str {
         match self {
             CmpOp::Eq => "=",
             CmpOp::Ne => "<>",
@@ -185,7 +185,7 @@ impl Comparer {
     }
 }
 
-pub(crate) fn is_number(value: &Datum) -> bool {
+pub fn is_number(value: &Datum) -> bool {
     matches!(
         value,
         Datum::Int(_) | Datum::UInt(_) | Datum::Decimal(_) | Datum::Float(_) | Datum::Double(_)
@@ -194,7 +194,7 @@ pub(crate) fn is_number(value: &Datum) -> bool {
 
 /// Evaluates `l op r`. `None` means UNKNOWN.
 #[inline]
-pub(crate) fn compare(
+pub fn compare(
     op: CmpOp,
     comparer: &Comparer,
     l: &Datum,
@@ -236,7 +236,7 @@ impl InSet {
     /// Builds a hash set from the `constants` of an IN list. Returns `None` if the list is too short to
     /// benefit. Also returns `None` unless the `comparers` all compare integers or all compare strings in a
     /// `_bin` collation.
-    pub(crate) fn build(constants: &[&Datum], comparers: &[Comparer]) -> Option<InSet> {
+    pub fn build(constants: &[&Datum], comparers: &[Comparer]) -> Option<InSet> {
         const WORTH_IT: usize = 4;
         if constants.len() < WORTH_IT {
             return None;
@@ -284,7 +284,7 @@ impl InSet {
 
     /// Tests whether `value` is in the set. `Some(None)` means UNKNOWN, and `None` means that the set does
     /// not support the value's type.
-    pub(crate) fn contains(&self, value: &Datum) -> Option<Option<bool>> {
+    pub fn contains(&self, value: &Datum) -> Option<Option<bool>> {
         let found = match (&self.members, value) {
             (_, Datum::Null) => return Some(None),
             (InSetMembers::Ints(set), Datum::Int(n)) => set.contains(&i128::from(*n)),

@@ -40,7 +40,7 @@ const FEW_STEPS: usize = 1 << 19;
 
 /// The options in the `match_type` argument of MySQL's regular expression functions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(crate) struct RegexFlags {
+pub struct RegexFlags {
     pub ignores_case: bool,
     pub by_lines: bool,
     pub dot_is_all: bool,
@@ -53,7 +53,7 @@ enum RegexEngine {
     Backtracking(fancy_regex::Regex),
 }
 
-pub(crate) struct Regex {
+pub struct Regex {
     engine: RegexEngine,
     bytes: usize,
     places: usize,
@@ -62,7 +62,7 @@ pub(crate) struct Regex {
 
 /// The byte ranges of the whole match (index 0) and of each capture group. A group that did not participate
 /// is `None`.
-pub(crate) type CaptureRanges = Vec<Option<Range<usize>>>;
+pub type CaptureRanges = Vec<Option<Range<usize>>>;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct RegexCacheKey {
@@ -99,7 +99,7 @@ static KEPT: LazyLock<Cache<RegexCacheKey, Arc<Regex>, RegexMemoryWeighter>> = L
 impl Regex {
     /// Returns the compiled form of `pattern` that is suitable for searching `text`, from the cache if
     /// possible.
-    pub(crate) fn of(pattern: Bytes, flags: RegexFlags, text: &str) -> Result<Arc<Regex>> {
+    pub fn of(pattern: Bytes, flags: RegexFlags, text: &str) -> Result<Arc<Regex>> {
         // In ICU syntax, `$` also matches before a final line terminator. Emulating that needs a lookahead
         // and thus the backtracking engine, so it is done only for texts that end with a line terminator.
         let ends_line = text.ends_with(['\n', '\r']) && pattern.contains(&b'$');
@@ -168,7 +168,7 @@ impl Regex {
         }
     }
 
-    pub(crate) fn is_match(&self, text: &str, ctx: &EvalContext) -> Result<bool> {
+    pub fn is_match(&self, text: &str, ctx: &EvalContext) -> Result<bool> {
         self.bounded(text.len(), 0, || match &self.engine {
             RegexEngine::Linear(regex) => Ok(regex.is_match(text)),
             RegexEngine::Backtracking(regex) => Ok(backtrack::find(regex, text, 0, ctx)?.is_some()),
@@ -177,7 +177,7 @@ impl Regex {
 
     /// Iterates over the matches starting at byte `from`. An empty match may directly follow a non-empty
     /// match.
-    pub(crate) fn matches<'a>(
+    pub fn matches<'a>(
         &'a self,
         text: &'a str,
         from: usize,
@@ -212,7 +212,7 @@ impl Regex {
     }
 
     /// Returns the index of the capture group with this name.
-    pub(crate) fn group(&self, name: &str) -> Option<usize> {
+    pub fn group(&self, name: &str) -> Option<usize> {
         match &self.engine {
             RegexEngine::Linear(regex) => regex.group_info().to_index(PatternID::ZERO, name),
             RegexEngine::Backtracking(regex) => regex.capture_names().position(|own| own == Some(name)),

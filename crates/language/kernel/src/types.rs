@@ -4,7 +4,7 @@ use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 /// The representation in which values of a SQL type are computed and compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EvalType {
+pub enum EvalType {
     Int,
     Real,
     Decimal,
@@ -17,12 +17,12 @@ pub(crate) enum EvalType {
 }
 
 impl EvalType {
-    pub(crate) fn is_number(self) -> bool {
+    pub fn is_number(self) -> bool {
         matches!(self, EvalType::Int | EvalType::Real | EvalType::Decimal)
     }
 }
 
-pub(crate) fn eval_type(ty: &FieldType) -> EvalType {
+pub fn eval_type(ty: &FieldType) -> EvalType {
     use TypeCode::*;
     match ty.tp {
         Tiny | Short | Int24 | Long | LongLong | Year | Bit => EvalType::Int,
@@ -35,17 +35,17 @@ pub(crate) fn eval_type(ty: &FieldType) -> EvalType {
     }
 }
 
-pub(crate) fn is_null_type(ty: &FieldType) -> bool {
+pub fn is_null_type(ty: &FieldType) -> bool {
     ty.tp == TypeCode::Null
 }
 
-pub(crate) const MAX_DECIMAL_PRECISION: i32 = 65;
-pub(crate) const MAX_DECIMAL_SCALE: i32 = 30;
+pub const MAX_DECIMAL_PRECISION: i32 = 65;
+pub const MAX_DECIMAL_SCALE: i32 = 30;
 /// The value of `FieldType::decimal` for a double without a fixed number of fractional digits.
 pub(crate) const FLOATING_DECIMALS: i32 = 31;
 /// The maximum length of a LONGTEXT in characters, capped to fit in an `i32`.
-pub(crate) const MAX_TEXT: i32 = i32::MAX;
-pub(crate) const DEFAULT_COLLATION: Collation = Collation::UTF8MB4_BIN;
+pub const MAX_TEXT: i32 = i32::MAX;
+pub const DEFAULT_COLLATION: Collation = Collation::UTF8MB4_BIN;
 
 fn make(tp: TypeCode, flen: i32, decimal: i32) -> FieldType {
     let mut ty = FieldType::new(tp);
@@ -58,40 +58,40 @@ fn make(tp: TypeCode, flen: i32, decimal: i32) -> FieldType {
 }
 
 /// Returns a BIGINT type with a display width of `flen`.
-pub(crate) fn int(flen: i32) -> FieldType {
+pub fn int(flen: i32) -> FieldType {
     make(TypeCode::LongLong, flen, 0)
 }
 
-pub(crate) fn uint(flen: i32) -> FieldType {
+pub fn uint(flen: i32) -> FieldType {
     let mut ty = int(flen);
     ty.flags.set(FieldFlags::UNSIGNED, true);
     ty
 }
 
-pub(crate) fn int_signed_or_not(flen: i32, unsigned: bool) -> FieldType {
+pub fn int_signed_or_not(flen: i32, unsigned: bool) -> FieldType {
     if unsigned { uint(flen) } else { int(flen) }
 }
 
 /// Returns the type of comparisons and logical operators, whose value is 0 or 1.
-pub(crate) fn boolean() -> FieldType {
+pub fn boolean() -> FieldType {
     int(1)
 }
 
-pub(crate) fn null() -> FieldType {
+pub fn null() -> FieldType {
     make(TypeCode::Null, 0, 0)
 }
 
-pub(crate) fn double() -> FieldType {
+pub fn double() -> FieldType {
     make(TypeCode::Double, 23, FLOATING_DECIMALS)
 }
 
-pub(crate) fn double_with(decimals: i32) -> FieldType {
+pub fn double_with(decimals: i32) -> FieldType {
     make(TypeCode::Double, 17 + decimals.clamp(0, 6), decimals)
 }
 
 /// Returns the number of fractional digits if `ty` always displays the same number, as `FLOAT(M,D)` and sums
 /// of such values do.
-pub(crate) fn fixed_digits(ty: &FieldType) -> Option<i32> {
+pub fn fixed_digits(ty: &FieldType) -> Option<i32> {
     match eval_type(ty) {
         EvalType::Real => (0..FLOATING_DECIMALS).contains(&ty.decimal).then_some(ty.decimal),
         EvalType::String | EvalType::Json => None,
@@ -101,7 +101,7 @@ pub(crate) fn fixed_digits(ty: &FieldType) -> Option<i32> {
 
 /// Returns the type of a double computed from `operands`. If every operand has a fixed scale, the result has
 /// the largest of those scales plus `more`.
-pub(crate) fn double_of(operands: &[&FieldType], more: i32) -> FieldType {
+pub fn double_of(operands: &[&FieldType], more: i32) -> FieldType {
     let finest = operands
         .iter()
         .try_fold(0, |most, ty| Some(fixed_digits(ty)?.max(most)));
@@ -112,7 +112,7 @@ pub(crate) fn double_of(operands: &[&FieldType], more: i32) -> FieldType {
 }
 
 /// Returns a DECIMAL type, with the precision and scale clamped to their allowed ranges.
-pub(crate) fn decimal(precision: i32, scale: i32) -> FieldType {
+pub fn decimal(precision: i32, scale: i32) -> FieldType {
     let scale = scale.clamp(0, MAX_DECIMAL_SCALE);
     make(
         TypeCode::NewDecimal,
@@ -122,7 +122,7 @@ pub(crate) fn decimal(precision: i32, scale: i32) -> FieldType {
 }
 
 /// Returns a string type of at most `flen` characters. Lengths beyond the VARCHAR limit give a LONGTEXT.
-pub(crate) fn string(flen: i32, collation: Collation) -> FieldType {
+pub fn string(flen: i32, collation: Collation) -> FieldType {
     let tp = if flen > 65_535 {
         TypeCode::LongBlob
     } else {
@@ -134,27 +134,27 @@ pub(crate) fn string(flen: i32, collation: Collation) -> FieldType {
     ty
 }
 
-pub(crate) fn ascii(flen: i32) -> FieldType {
+pub fn ascii(flen: i32) -> FieldType {
     string(flen, DEFAULT_COLLATION)
 }
 
-pub(crate) fn binary(flen: i32) -> FieldType {
+pub fn binary(flen: i32) -> FieldType {
     string(flen, Collation::BINARY)
 }
 
-pub(crate) fn date() -> FieldType {
+pub fn date() -> FieldType {
     make(TypeCode::Date, 10, 0)
 }
 
-pub(crate) fn datetime(fsp: i32) -> FieldType {
+pub fn datetime(fsp: i32) -> FieldType {
     make(TypeCode::DateTime, 19 + fsp_width(fsp), fsp)
 }
 
-pub(crate) fn time(fsp: i32) -> FieldType {
+pub fn time(fsp: i32) -> FieldType {
     make(TypeCode::Duration, 10 + fsp_width(fsp), fsp)
 }
 
-pub(crate) fn json() -> FieldType {
+pub fn json() -> FieldType {
     let mut ty = make(TypeCode::Json, i32::MAX, 0);
     ty.collation = DEFAULT_COLLATION;
     ty
@@ -165,7 +165,7 @@ fn fsp_width(fsp: i32) -> i32 {
 }
 
 /// Returns the maximum numbers of integer digits and fractional digits of a value of type `ty`.
-pub(crate) fn digits(ty: &FieldType) -> (i32, i32) {
+pub fn digits(ty: &FieldType) -> (i32, i32) {
     match eval_type(ty) {
         EvalType::Int => {
             let width = match ty.tp {
@@ -194,7 +194,7 @@ pub(crate) fn digits(ty: &FieldType) -> (i32, i32) {
 }
 
 /// Returns the maximum length in characters of a value of type `ty` when it is converted to a string.
-pub(crate) fn text_length(ty: &FieldType) -> i32 {
+pub fn text_length(ty: &FieldType) -> i32 {
     use TypeCode::*;
     let wide = match ty.tp {
         Null => 0,
@@ -230,7 +230,7 @@ pub(crate) fn text_length(ty: &FieldType) -> i32 {
 
 /// Returns a type that can hold values of all `types`, as needed for CASE, COALESCE, IF and UNION. The caller
 /// must set the collation.
-pub(crate) fn common(types: &[&FieldType]) -> FieldType {
+pub fn common(types: &[&FieldType]) -> FieldType {
     let mut known = types.iter().copied().filter(|ty| !is_null_type(ty)).peekable();
     let Some(first) = known.peek().copied() else {
         return null();
@@ -337,7 +337,7 @@ fn common_int(types: &[&FieldType]) -> FieldType {
 
 /// Converts a column's type to the type of a computed value, by clearing column attributes such as key flags,
 /// NOT NULL and ZEROFILL.
-pub(crate) fn without_key_flags(ty: &FieldType) -> FieldType {
+pub fn without_key_flags(ty: &FieldType) -> FieldType {
     let mut ty = ty.clone();
     // Client drivers treat `TINYINT(1)` as a boolean. Widen the type so that computed values, such as MAX of
     // the column, are read as numbers.

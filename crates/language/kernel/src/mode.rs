@@ -14,7 +14,7 @@ impl SqlMode {
     pub const ANSI_QUOTES: u64 = 1 << 2;
     pub(crate) const IGNORE_SPACE: u64 = 1 << 3;
     pub const ONLY_FULL_GROUP_BY: u64 = 1 << 5;
-    pub(crate) const NO_UNSIGNED_SUBTRACTION: u64 = 1 << 6;
+    pub const NO_UNSIGNED_SUBTRACTION: u64 = 1 << 6;
     pub(crate) const NO_DIR_IN_CREATE: u64 = 1 << 7;
     pub(crate) const ANSI: u64 = 1 << 18;
     pub const NO_AUTO_VALUE_ON_ZERO: u64 = 1 << 19;

@@ -105,7 +105,7 @@ impl EvalContext {
 impl BlockingCalls {
     /// Runs a volatile or side-effecting call, or replays its recorded result if the row is being evaluated
     /// again after a wait.
-    pub(crate) fn once(&self, call: usize, make: impl FnOnce() -> Result<Datum>) -> Result<Datum> {
+    pub fn once(&self, call: usize, make: impl FnOnce() -> Result<Datum>) -> Result<Datum> {
         if !self.any.load(Ordering::Relaxed) {
             return make();
         }
@@ -144,7 +144,7 @@ impl BlockingCallState {
 impl EvalContext {
     /// Suspends the evaluation at `call` until `wait` completes, and uses the future's output as the call's
     /// value. The caller must propagate the returned error.
-    pub(crate) fn wait(
+    pub fn wait(
         &self,
         call: usize,
         wait: impl Future<Output = Result<Option<Datum>>> + Send + 'static,
@@ -160,7 +160,7 @@ impl EvalContext {
     }
 
     /// Runs `eval` `count` times on behalf of `call`, yielding to other tasks after each time slice.
-    pub(crate) fn repeat(&self, call: usize, count: i64, eval: impl Fn() -> Result<Datum>) -> Result<()> {
+    pub fn repeat(&self, call: usize, count: i64, eval: impl Fn() -> Result<Datum>) -> Result<()> {
         let state = &self.waits.state;
         if !state.lock().resumable {
             return Err(nobody_waits());

@@ -20,7 +20,7 @@ pub enum ArithOp {
 }
 
 impl ArithOp {
-    pub(crate) fn symbol(self) -> &'static str {
+    pub fn symbol(self) -> &'static str {
         match self {
             ArithOp::Add => "+",
             ArithOp::Sub => "-",
@@ -34,7 +34,7 @@ impl ArithOp {
     /// Applies the operator to signed integers. Returns `None` on overflow, on division by zero, and for `/`,
     /// whose result is not an integer.
     #[inline]
-    pub(crate) fn on_ints(self, l: i64, r: i64) -> Option<i64> {
+    pub fn on_ints(self, l: i64, r: i64) -> Option<i64> {
         match self {
             ArithOp::Add => l.checked_add(r),
             ArithOp::Sub => l.checked_sub(r),
@@ -56,7 +56,7 @@ pub enum BitOp {
 }
 
 impl BitOp {
-    pub(crate) fn symbol(self) -> &'static str {
+    pub fn symbol(self) -> &'static str {
         match self {
             BitOp::And => "&",
             BitOp::Or => "|",
@@ -77,7 +77,7 @@ pub enum NumberKind {
 
 /// Returns the numeric type of an operand of type `ty` in arithmetic. Strings become doubles. Temporal values
 /// become integers, or decimals if they have fractional seconds.
-pub(crate) fn number_kind(ty: &FieldType) -> NumberKind {
+pub fn number_kind(ty: &FieldType) -> NumberKind {
     match types::eval_type(ty) {
         EvalType::Int => NumberKind::Int,
         EvalType::Decimal => NumberKind::Decimal,
@@ -88,21 +88,21 @@ pub(crate) fn number_kind(ty: &FieldType) -> NumberKind {
     }
 }
 
-pub(crate) fn is_unsigned(ty: &FieldType) -> bool {
+pub fn is_unsigned(ty: &FieldType) -> bool {
     use ilmenite_types::TypeCode::{Bit, Year};
     ty.is_unsigned() || matches!(ty.tp, Bit | Year)
 }
 
 /// The signedness of an arithmetic result, and the expression to name in an overflow error.
 #[derive(Clone, Copy)]
-pub(crate) struct ArithResultInfo<'a> {
-    pub(crate) unsigned: bool,
+pub struct ArithResultInfo<'a> {
+    pub unsigned: bool,
     /// The expression to display in error messages.
-    pub(crate) shown: &'a dyn Display,
+    pub shown: &'a dyn Display,
 }
 
 impl ArithResultInfo<'_> {
-    pub(crate) fn out_of_range(self) -> Error {
+    pub fn out_of_range(self) -> Error {
         let kind = if self.unsigned {
             "BIGINT UNSIGNED"
         } else {
@@ -113,7 +113,7 @@ impl ArithResultInfo<'_> {
 }
 
 /// Returns `result` as a datum. Fails with error 1690 (out of range) if it is not finite.
-pub(crate) fn finite(shown: &dyn Display, result: f64) -> Result<Datum> {
+pub fn finite(shown: &dyn Display, result: f64) -> Result<Datum> {
     if result.is_finite() {
         Ok(Datum::Double(result))
     } else {
@@ -121,7 +121,7 @@ pub(crate) fn finite(shown: &dyn Display, result: f64) -> Result<Datum> {
     }
 }
 
-pub(crate) fn arith(
+pub fn arith(
     to: ArithResultInfo<'_>,
     op: ArithOp,
     kind: NumberKind,
@@ -208,11 +208,7 @@ fn decimal(
 
 /// Divides with MySQL's intermediate precision: the scale is a multiple of nine digits, and the quotient is
 /// truncated. The result is rounded to the displayed scale later.
-pub(crate) fn divide(
-    l: &Decimal,
-    r: &Decimal,
-    increment: u8,
-) -> Result<Option<Decimal>, ilmenite_types::Error> {
+pub fn divide(l: &Decimal, r: &Decimal, increment: u8) -> Result<Option<Decimal>, ilmenite_types::Error> {
     let group = |digits: i32| (digits + 8) / 9 * 9;
     let (ls, rs) = (i32::from(l.scale()), i32::from(r.scale()));
     let (lg, rg) = (group(ls), group(rs));
@@ -243,12 +239,7 @@ fn real(to: ArithResultInfo<'_>, op: ArithOp, l: f64, r: f64, ctx: &EvalContext)
     finite(to.shown, result)
 }
 
-pub(crate) fn negate(
-    to: ArithResultInfo<'_>,
-    kind: NumberKind,
-    x: &Datum,
-    ctx: &EvalContext,
-) -> Result<Datum> {
+pub fn negate(to: ArithResultInfo<'_>, kind: NumberKind, x: &Datum, ctx: &EvalContext) -> Result<Datum> {
     if *x == Datum::Null {
         return Ok(Datum::Null);
     }
@@ -259,7 +250,7 @@ pub(crate) fn negate(
     }
 }
 
-pub(crate) fn bit(op: BitOp, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<Datum> {
+pub fn bit(op: BitOp, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<Datum> {
     if *l == Datum::Null || *r == Datum::Null {
         return Ok(Datum::Null);
     }
@@ -274,7 +265,7 @@ pub(crate) fn bit(op: BitOp, l: &Datum, r: &Datum, ctx: &EvalContext) -> Result<
     }))
 }
 
-pub(crate) fn bit_not(x: &Datum, ctx: &EvalContext) -> Result<Datum> {
+pub fn bit_not(x: &Datum, ctx: &EvalContext) -> Result<Datum> {
     if *x == Datum::Null {
         return Ok(Datum::Null);
     }
