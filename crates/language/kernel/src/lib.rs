@@ -11,7 +11,7 @@
 //! 3. [`value`] converts implicitly between value types, and raises MySQL's warnings.
 //! 4. The kernels compute the results:
 //!    - Numbers and comparison: [`arith`], [`binary_bitwise`] and [`compare`].
-//!    - Strings: [`like`], [`regex`] and [`search`].
+//!    - Strings: [`like`], [`regex`], [`search`] and [`cipher`].
 //!    - Dates and times: [`time_arith`], [`time_format`] and [`time_unit`].
 //!    - Conversion to a given type: [`cast`] for `CAST`, and [`assign`] for storing a value in a column.
 
@@ -20,6 +20,7 @@ pub mod assign;
 pub mod binary_bitwise;
 pub mod blocking_calls;
 pub mod cast;
+pub mod cipher;
 pub mod compare;
 pub mod context;
 pub mod like;
