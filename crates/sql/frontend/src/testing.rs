@@ -25,6 +25,17 @@ pub(crate) struct Node {
     _directory: tempfile::TempDir,
 }
 
+/// Creates a node's data directory. The fast tier keeps it in memory if a large enough tmpfs is available,
+/// because creating a store, a table or an index syncs files even when commits are not synced.
+pub(crate) fn data_directory() -> tempfile::TempDir {
+    let memory = std::path::Path::new("/dev/shm");
+    let is_large = ilmenite_base::disk::free_bytes(memory).is_ok_and(|free| free >= 4 << 30);
+    match ilmenite_testkit::by_tier(is_large, false) {
+        true => tempfile::tempdir_in(memory).unwrap(),
+        false => tempfile::tempdir().unwrap(),
+    }
+}
+
 pub(crate) fn embedded_store(directory: &std::path::Path) -> StoreRef {
     let options = EmbeddedOptions {
         sync: false,
@@ -37,7 +48,7 @@ pub(crate) fn embedded_store(directory: &std::path::Path) -> StoreRef {
 
 impl Node {
     pub(crate) async fn open() -> Node {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = data_directory();
         Node::open_on(embedded_store(directory.path()), directory).await
     }
 

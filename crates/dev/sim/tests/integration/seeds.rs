@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::run::{Trace, run_seed};
+use ilmenite_testkit::by_tier;
 
 /// Runs seeds on all cores until the range or the time is exhausted, and returns the number of seeds run. A
 /// failing seed panics with the command that reproduces it.
@@ -35,11 +36,14 @@ fn run(seeds: std::ops::Range<u64>, time: Duration) -> u64 {
     ran.into_inner()
 }
 
-/// Runs enough seeds to cover every kind of fault. Regression tests for bugs that seeds exposed are in
-/// `scenarios.rs`.
+/// The long tier runs enough seeds to cover every kind of fault. Regression tests for bugs that seeds exposed
+/// are in `scenarios.rs`.
 #[test]
 fn fixed_seeds_pass() {
-    assert_eq!(run(0..40, Duration::from_secs(600)), 40);
+    // In the fast tier, `new_seeds_pass` runs seed 1.
+    let seeds = by_tier(2..6, 0..40);
+    let count = seeds.end - seeds.start;
+    assert_eq!(run(seeds, Duration::from_secs(600)), count);
 }
 
 /// Guards against a "snapshot too old" error rolling back a job instead of being retried. In this seed, a
@@ -64,30 +68,23 @@ fn seed_whose_faults_end_with_an_unreadable_table_passes() {
     run(869..870, Duration::from_secs(600));
 }
 
-/// Runs different seeds on each invocation. Set `ILMENITE_SIM_SEED` to rerun one seed.
+/// Runs consecutive seeds from the seed of the test run, which is new on each run of the long tier.
 #[test]
 fn new_seeds_pass() {
-    match std::env::var("ILMENITE_SIM_SEED")
-        .ok()
-        .and_then(|s| s.parse().ok())
-    {
-        Some(seed) => drop(run(seed..seed + 1, Duration::from_secs(600))),
-        None => {
-            let from = ilmenite_base::clock::wall_ms();
-            assert!(run(from..u64::MAX, Duration::from_secs(8)) > 0);
-        }
-    }
+    let from = ilmenite_testkit::seed();
+    assert!(run(from..by_tier(from + 1, u64::MAX), Duration::from_secs(8)) > 0);
 }
 
 #[test]
 fn same_seed_produces_the_same_events() {
-    for seed in [3, 7, 11] {
+    let mut hashes = vec![run_seed(4, None, Trace::No).hash];
+    for seed in by_tier(vec![3], vec![3, 7, 11]) {
         let (one, two) = (run_seed(seed, None, Trace::No), run_seed(seed, None, Trace::Keep));
         assert_eq!((one.hash, one.events), (two.hash, two.events), "seed {seed}");
         assert!(one.events > 1000);
+        assert!(!hashes.contains(&one.hash), "seed {seed}");
+        hashes.push(one.hash);
     }
-    let (one, other) = (run_seed(3, None, Trace::No), run_seed(4, None, Trace::No));
-    assert_ne!(one.hash, other.hash);
 }
 
 /// Checks that the simulation detects each deliberate bug. It first tries a seed that is known to expose the

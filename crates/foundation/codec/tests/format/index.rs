@@ -530,7 +530,7 @@ impl Case {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1500))]
+    #![proptest_config(ProptestConfig::with_cases(ilmenite_testkit::by_tier(256, 1500)))]
 
     #[test]
     fn entries_round_trip_values_and_handle(case in any_case()) {

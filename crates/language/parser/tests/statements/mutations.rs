@@ -113,7 +113,7 @@ impl Worker {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(4000))]
+    #![proptest_config(ProptestConfig::with_cases(ilmenite_testkit::by_tier(500, 4000)))]
 
     #[test]
     fn mutated_statements_parse_or_fail_without_panic_or_hang(

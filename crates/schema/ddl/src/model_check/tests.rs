@@ -1,6 +1,8 @@
 //! Runs the model checker on correct configurations, which must pass, and on deliberately broken ones, in
 //! which it must find a violation.
 
+use ilmenite_testkit::by_tier;
+
 use super::tables::versions;
 use super::{ExtraAlterAction, ModelCheckConfig, ModelChecker, Stats};
 
@@ -42,7 +44,7 @@ const UNIQUE: ModelCheckConfig = ModelCheckConfig {
 /// a tombstone hiding an entry from a uniqueness check.
 #[test]
 fn unique_index_is_consistent_in_every_interleaving() {
-    for composite in [false, true] {
+    for composite in by_tier(vec![true], vec![false, true]) {
         let stats = search(ModelCheckConfig {
             composite,
             depth: depth(2),
@@ -56,7 +58,7 @@ fn unique_index_is_consistent_in_every_interleaving() {
 /// Guards against races between DML and the build on a key of a non-unique index.
 #[test]
 fn non_unique_index_is_consistent_in_every_interleaving() {
-    for composite in [false, true] {
+    for composite in by_tier(vec![false], vec![false, true]) {
         let stats = search(ModelCheckConfig {
             unique: false,
             composite,
@@ -93,7 +95,9 @@ fn checker_finds_a_violation_without_the_barrier() {
 #[test]
 fn rewritten_rows_are_consistent_in_every_interleaving() {
     for beside in [ExtraAlterAction::Modify, ExtraAlterAction::DropPrimaryKey] {
-        for unique in [false, true] {
+        // The fast tier combines each rewrite with one kind of index.
+        let fast = matches!(beside, ExtraAlterAction::Modify);
+        for unique in by_tier(vec![fast], vec![false, true]) {
             let stats = search(ModelCheckConfig {
                 unique,
                 beside,

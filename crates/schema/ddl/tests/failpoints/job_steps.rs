@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use ilmenite_alter::{DdlError, JobChange, JobSettings};
 use ilmenite_ddl::*;
-use tempfile::TempDir;
 
 use crate::TURN;
 use crate::common::*;
@@ -16,7 +15,7 @@ use crate::common::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn persistently_failing_step_is_reported_and_fails_the_job() {
     let _turn = TURN.lock().await;
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.insert("t", &[row(1, Some(1), "x"), row(2, Some(2), "y")])
@@ -54,7 +53,7 @@ async fn persistently_failing_step_is_reported_and_fails_the_job() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn resume_during_snapshot_release_continues_without_a_restart() {
     let _turn = TURN.lock().await;
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let options = Options {
         pause_hold: Duration::from_millis(1500),
         ..Default::default()
@@ -104,7 +103,7 @@ async fn resume_during_snapshot_release_continues_without_a_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn admin_command_succeeds_if_its_commit_of_unknown_outcome_was_applied() {
     let _turn = TURN.lock().await;
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.insert("t", &(0..2000).map(|i| row(i, Some(i), "x")).collect::<Vec<_>>())

@@ -6,7 +6,8 @@
 //! complete cleanup.
 //!
 //! The test cases (*cells*) are generated from an undisturbed run of each scenario, which counts how often
-//! each failpoint is hit. `cargo test` runs one randomly chosen cell for each action in each scenario.
+//! each failpoint is hit. The long tier runs one randomly chosen cell for each action in each scenario. The
+//! fast tier runs one cell for each kind of job, and covers every action and table size at least once.
 //! `ILMENITE_TEST_SEED` reproduces the choice, and
 //! `ILMENITE_TEST_CELLS='task::write::after#3/kill/small/unique …'` runs the named cells.
 
@@ -19,9 +20,10 @@ use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cell::{Action, Cell, Counts, STATE_WRITES, Scenario, Size, cells, points, sample};
+use cell::{Action, Cell, Counts, STATE_WRITES, Scenario, Size, cells, one_per_scenario, points, sample};
 use fixture::MatrixFixture;
 use futures::FutureExt;
+use ilmenite_testkit::{by_tier, seed};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -44,15 +46,6 @@ const ELSEWHERE: [&str; 4] = [
     "catalog::load::before",
 ];
 
-fn seed() -> u64 {
-    let seed = match std::env::var("ILMENITE_TEST_SEED") {
-        Ok(text) => text.parse().expect("ILMENITE_TEST_SEED is a number"),
-        Err(_) => u32::from_le_bytes(ilmenite_base::rng::bytes()).into(),
-    };
-    println!("repeat with ILMENITE_TEST_SEED={seed}");
-    seed
-}
-
 /// Guards against retries that resume from the wrong position, workers that keep writing after a cancel, and
 /// a cancel succeeding together with the job that it cancels.
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
@@ -68,8 +61,9 @@ async fn random_sample_of_the_failpoint_matrix_passes() {
         Some(cells) => cells,
         None => {
             let found = FOUND.iter().map(|name| name.parse().unwrap());
-            let counts = matrix.counts(Size::ALL).await;
+            let counts = matrix.counts(by_tier(Scenario::few(), Scenario::all())).await;
             let drawn = sample(cells(&counts, 1, &mut rng), &mut rng);
+            let drawn = by_tier(one_per_scenario(&drawn), drawn);
             found.chain(drawn).collect()
         }
     };
@@ -99,7 +93,8 @@ async fn whole_matrix(size: Size) {
     let _turn = TURN.lock().await;
     let mut rng = StdRng::seed_from_u64(seed());
     let mut matrix = Matrix::default();
-    let counts = matrix.counts(&[size]).await;
+    let scenarios = Scenario::all().into_iter().filter(|s| s.size == size);
+    let counts = matrix.counts(scenarios.collect()).await;
     for (scenario, counts) in &counts {
         println!("{scenario:?}: {counts:?}");
     }
@@ -197,9 +192,9 @@ impl Matrix {
         world
     }
 
-    async fn counts(&mut self, sizes: &[Size]) -> Vec<(Scenario, Counts)> {
+    async fn counts(&mut self, scenarios: Vec<Scenario>) -> Vec<(Scenario, Counts)> {
         let mut counts = Vec::new();
-        for scenario in Scenario::all().into_iter().filter(|s| sizes.contains(&s.size)) {
+        for scenario in scenarios {
             let world = self.world(scenario.size).await;
             counts.push((scenario, world.count(scenario.kind).await));
         }

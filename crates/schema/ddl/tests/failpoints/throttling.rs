@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use ilmenite_alter::JobSettings;
 use ilmenite_base::background;
 use ilmenite_base::pacing::ALL;
-use tempfile::TempDir;
 
 use crate::TURN;
 use crate::common::*;
@@ -14,7 +13,7 @@ use crate::common::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn throttled_build_reports_monotonic_progress() {
     let _turn = TURN.lock().await;
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let rows: Vec<_> = (0..20_000)

@@ -70,6 +70,17 @@ impl Default for Options {
     }
 }
 
+/// Creates a node's data directory. The fast tier keeps it in memory if a large enough tmpfs is available,
+/// because creating a store, a table or an index syncs files even when commits are not synced.
+pub(crate) fn data_directory() -> tempfile::TempDir {
+    let memory = Path::new("/dev/shm");
+    let is_large = ilmenite_base::disk::free_bytes(memory).is_ok_and(|free| free >= 4 << 30);
+    match ilmenite_testkit::by_tier(is_large, false) {
+        true => tempfile::tempdir_in(memory).unwrap(),
+        false => tempfile::tempdir().unwrap(),
+    }
+}
+
 impl Node {
     pub(crate) async fn open(directory: &Path) -> Node {
         Node::open_with(directory, Options::default()).await

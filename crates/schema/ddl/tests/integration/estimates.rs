@@ -2,7 +2,6 @@
 
 use ilmenite_alter::{IndexSpec, JobRequest, JobSettings};
 use ilmenite_ddl::*;
-use tempfile::TempDir;
 
 use crate::common::*;
 
@@ -39,7 +38,7 @@ async fn compare(node: &Node, case: &str, indexes: Vec<IndexSpec>, settings: Job
 
 #[tokio::test(flavor = "multi_thread")]
 async fn estimates_match_measured_cost_and_earlier_builds_predict_duration() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let options = Options {
         memory_bytes: 12 << 20,
         ..Default::default()

@@ -8,6 +8,7 @@ use ilmenite_alter::{AlterAction, JobId, JobSettings};
 use ilmenite_ddl::*;
 use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{Op as StorageOp, StorageErrorKind};
+use ilmenite_testkit::by_tier;
 use tempfile::TempDir;
 
 use crate::common::*;
@@ -61,7 +62,7 @@ async fn pauses(node: &Node, id: JobId) -> String {
 /// job rather than fail it.
 #[tokio::test(flavor = "multi_thread")]
 async fn object_storage_errors_retry_fail_or_pause_the_job() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let faults = Faults::new();
     let node = Node::open_with(dir.path(), small(&faults)).await;
     fill(&node).await;
@@ -112,7 +113,7 @@ async fn object_storage_errors_retry_fail_or_pause_the_job() {
 /// the build has stalled.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_pauses_a_build_and_is_reported_as_the_reason() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let rows: Vec<_> = (0..500).map(|i| row(i, Some(i), &format!("{i}"))).collect();
@@ -143,7 +144,7 @@ async fn full_disk_pauses_a_build_and_is_reported_as_the_reason() {
 /// A restarted node must resume the job from the correct checkpoint and find its storage URI in the store.
 #[tokio::test(flavor = "multi_thread")]
 async fn job_resumes_after_a_node_restart_at_any_moment() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     {
         let node = Node::open(dir.path()).await;
         node.create(plain("t")).await;
@@ -156,7 +157,9 @@ async fn job_resumes_after_a_node_restart_at_any_moment() {
         .await;
         node.stop().await;
     }
-    for round in 0..24u64 {
+    // Both tiers spread the restarts over the first 70 ms of a job.
+    let (rounds, step_ms): (u64, u64) = by_tier((8, 9), (24, 3));
+    for round in 0..rounds {
         let actions = match round % 4 {
             0 => vec![add(key("k", &["a"])), add(unique("u", &["b"]))],
             // This job fails with error 1062, because every value of `a` occurs twice.
@@ -174,7 +177,7 @@ async fn job_resumes_after_a_node_restart_at_any_moment() {
         let fails = round % 4 == 1;
         let node = Node::open(dir.path()).await;
         let id = node.submit(alter("t", actions), cloud(&dir)).await;
-        tokio::time::sleep(Duration::from_millis(round * 3)).await;
+        tokio::time::sleep(Duration::from_millis(round * step_ms)).await;
         node.stop().await;
         let node = Node::open(dir.path()).await;
         match node.wait(id).await {

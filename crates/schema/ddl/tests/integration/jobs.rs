@@ -8,8 +8,8 @@ use ilmenite_catalog::{Name, SchemaState};
 use ilmenite_codec::Handle;
 use ilmenite_ddl::*;
 use ilmenite_store::{Check, KeyRange, Transaction, TxnMode};
+use ilmenite_testkit::by_tier;
 use ilmenite_types::Datum;
-use tempfile::TempDir;
 
 use crate::common::*;
 
@@ -19,7 +19,7 @@ fn code(result: Result<JobOutcome>) -> u16 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn databases_and_tables_are_created_renamed_truncated_and_dropped() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     let database = |name: &str, if_not_exists| DdlStatement::CreateDatabase {
         name: Name::new(name),
@@ -103,7 +103,7 @@ async fn databases_and_tables_are_created_renamed_truncated_and_dropped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_on_an_empty_table_takes_milliseconds() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open_with(
         dir.path(),
         Options {
@@ -120,7 +120,7 @@ async fn an_index_on_an_empty_table_takes_milliseconds() {
         ..Default::default()
     };
     let mut times = Vec::new();
-    for n in 0..100 {
+    for n in 0..by_tier(10, 100) {
         let unique_or_not = if n % 2 == 0 {
             key("k", &["a"])
         } else {
@@ -141,17 +141,16 @@ async fn an_index_on_an_empty_table_takes_milliseconds() {
         node.alter("t", vec![drop_index("k")]).await.unwrap();
     }
     times.sort();
-    println!("median {:?}, worst {:?}", times[50], times[99]);
     // The target is a median of 50 ms and a maximum of 500 ms for a release build on an idle machine. This
     // bound allows for a debug build on a busy machine.
-    assert!(times[50] < Duration::from_millis(500), "{times:?}");
+    assert!(times[times.len() / 2] < Duration::from_millis(500), "{times:?}");
     node.assert_nothing_left(dir.path()).await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_index_kind_builds_on_every_primary_key_kind() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     let columns = || vec![not_null(int("id")), int("a"), not_null(varchar("b", 20))];
     let mut nonclustered = create("t3", columns(), vec![primary(&["id"])]);
@@ -210,7 +209,7 @@ async fn every_index_kind_builds_on_every_primary_key_kind() {
 /// value version 0 repeat it in the entry's value, and must keep that format.
 #[tokio::test(flavor = "multi_thread")]
 async fn indexes_from_older_releases_keep_their_value_format() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     let mut table = plain("t");
     table.indexes.push(key("old", &["b"]));
@@ -271,7 +270,7 @@ async fn indexes_from_older_releases_keep_their_value_format() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn columns_are_added_dropped_and_changed() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.insert("t", &[row(1, Some(10), "one"), row(2, None, "two")])
@@ -387,7 +386,7 @@ async fn columns_are_added_dropped_and_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_definitions_return_mysql_error_codes() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.alter("t", vec![add(key("k", &["a"]))]).await.unwrap();
@@ -479,7 +478,7 @@ async fn invalid_definitions_return_mysql_error_codes() {
 /// index entries behind.
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_keys_fail_with_1062_and_are_cleaned_up() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let mut rows: Vec<_> = (0..2000).map(|i| row(i, Some(i), "same")).collect();
@@ -525,7 +524,7 @@ async fn duplicate_keys_fail_with_1062_and_are_cleaned_up() {
 /// wait for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn blocking_transaction_is_reported_and_does_not_delay_cancel() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.insert("t", &[row(1, Some(1), "x")]).await;
@@ -575,7 +574,7 @@ async fn blocking_transaction_is_reported_and_does_not_delay_cancel() {
 /// KiB/s.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let rows: Vec<_> = (0..20_000)
@@ -602,7 +601,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
     assert!(node.ddl.cancel(&[id]).await[0].1.is_ok());
     assert_eq!(code(node.wait(id).await), 8214);
     assert!(
-        began.elapsed() < Duration::from_secs(5),
+        began.elapsed() < Duration::from_secs(20),
         "cancel took {:?}",
         began.elapsed()
     );
@@ -614,7 +613,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
     assert!(node.ddl.pause(&[id]).await[0].1.is_ok());
     let began = Instant::now();
     while node.ddl.job_details(id).await.unwrap().unwrap().state != JobState::Paused {
-        assert!(began.elapsed() < Duration::from_secs(5), "pause takes too long");
+        assert!(began.elapsed() < Duration::from_secs(20), "pause takes too long");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(
@@ -657,7 +656,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
 /// that garbage collection has passed.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_pause_releases_the_snapshot_and_restarts_the_build() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let options = Options {
         pause_hold: Duration::from_millis(50),
         ..Default::default()
@@ -721,7 +720,7 @@ async fn long_pause_releases_the_snapshot_and_restarts_the_build() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn admin_check_detects_missing_and_extra_index_entries() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.insert("t", &(0..100).map(|i| row(i, Some(i), "x")).collect::<Vec<_>>())

@@ -12,7 +12,6 @@ use ilmenite_store::{KeyRange, Transaction, TxnMode};
 use ilmenite_table::{Row, RowChange, RowOutcome, TableWriter, WriteOptions};
 use ilmenite_types::{Collation, DateFlags, Datum, FieldType, Time, TimeKind, TypeCode};
 use jiff::tz::TimeZone;
-use tempfile::TempDir;
 
 use crate::common::*;
 
@@ -84,7 +83,7 @@ async fn lift_the_limit(node: &Node, id: JobId) {
 /// running and blocked.
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_build_can_be_cancelled_at_the_concurrent_build_limit() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     fill(&node, "paused", 20_000).await;
     let paused = node
@@ -124,7 +123,7 @@ async fn paused_build_can_be_cancelled_at_the_concurrent_build_limit() {
 /// immediately, and the index is rolled back after the transaction ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn build_rolls_back_after_lock_wait_timeout() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 20_000).await;
     let settings = JobSettings {
@@ -148,7 +147,7 @@ async fn build_rolls_back_after_lock_wait_timeout() {
 /// Cancelling a queued ADD INDEX whose name is already in use must not affect the existing index.
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelling_a_queued_duplicate_add_index_keeps_the_existing_index() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 100).await;
     node.alter("t", vec![add(key("k", &["a"]))]).await.unwrap();
@@ -188,7 +187,7 @@ async fn cancelling_a_queued_duplicate_add_index_keeps_the_existing_index() {
 /// and reports a duplicate key name only after the index is public.
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_add_index_fails_with_1061_only_after_the_first_finishes() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 20_000).await;
     let first = node.submit(alter("t", vec![add(key("k", &["a"]))]), slow()).await;
@@ -212,7 +211,7 @@ async fn repeated_add_index_fails_with_1061_only_after_the_first_finishes() {
 /// state, and it must report the blocking connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelling_job_still_reports_the_blocking_connection() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 10).await;
     let mut first = pin(&node, 42, &["t"]);
@@ -241,7 +240,7 @@ async fn cancelling_job_still_reports_the_blocking_connection() {
 /// value in readable form. The same applies if both rows existed before the build.
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_inserted_during_the_build_is_reported_with_its_value() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     fill(&node, "t", 20_000).await;
     for also_before in [false, true] {
@@ -301,7 +300,7 @@ fn timestamp(fields: [u16; 6]) -> Datum {
 /// clustered key columns with a non-binary collation.
 #[tokio::test(flavor = "multi_thread")]
 async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     let folded = |name: &str| {
         let mut column = not_null(varchar(name, 20));
@@ -420,7 +419,7 @@ async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
 /// and reinserted during the build.
 #[tokio::test(flavor = "multi_thread")]
 async fn extreme_handles_and_reinserted_rows_are_indexed() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     let bigint = |name: &str| column(name, FieldType::new(TypeCode::LongLong));
     let table = create(
@@ -467,7 +466,7 @@ async fn extreme_handles_and_reinserted_rows_are_indexed() {
 /// build must scan the table several times instead of exceeding the budget.
 #[tokio::test(flavor = "multi_thread")]
 async fn sixty_four_indexes_in_one_alter_stay_within_the_memory_budget() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let bucket = dir.path().join("bucket");
     std::fs::create_dir_all(&bucket).unwrap();
     let options = Options {
@@ -515,7 +514,7 @@ async fn sixty_four_indexes_in_one_alter_stay_within_the_memory_budget() {
 /// a large index would not fit in one transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn run_metadata_in_ingest_subtasks_stays_small() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let bucket = dir.path().join("bucket");
     std::fs::create_dir_all(&bucket).unwrap();
     let options = Options {

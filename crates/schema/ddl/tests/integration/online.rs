@@ -11,10 +11,10 @@ use ilmenite_base::ErrorClass;
 use ilmenite_codec::Handle;
 use ilmenite_store::{Transaction, TxnMode};
 use ilmenite_table::RowOutcome;
+use ilmenite_testkit::by_tier;
 use ilmenite_types::Datum;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tempfile::TempDir;
 
 use crate::common::*;
 
@@ -86,7 +86,7 @@ async fn check_acknowledged(node: &Node, acknowledged: Vec<AcknowledgedRows>) {
 }
 
 async fn build_under_fire(seed: u64, cloud: bool, actions: Vec<AlterAction>, values: i64) -> bool {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Arc::new(Node::open(dir.path()).await);
     node.create(plain("t")).await;
     // These rows make the build take a while. Their ids and values are far from those that the writers use.
@@ -150,7 +150,7 @@ async fn build_under_fire(seed: u64, cloud: bool, actions: Vec<AlterAction>, val
 /// Guards against races between DML and the build on a key of a non-unique index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn non_unique_indexes_are_always_built() {
-    for seed in 0..3 {
+    for seed in 0..by_tier(1, 3) {
         let actions = vec![add(key("k", &["a"])), add(key("kp", &["b(1)", "a"]))];
         assert!(
             build_under_fire(seed, seed % 2 == 0, actions, 30).await,
@@ -163,7 +163,7 @@ async fn non_unique_indexes_are_always_built() {
 /// never be applied to another index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn unique_indexes_without_true_duplicates_are_built() {
-    for seed in 10..13 {
+    for seed in 10..by_tier(12, 13) {
         // The handle is part of each unique key, so the writers can never create a duplicate.
         let actions = vec![
             add(unique("u", &["a", "id"])),
@@ -182,7 +182,7 @@ async fn unique_indexes_without_true_duplicates_are_built() {
 /// partial indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn indexes_on_expressions_are_built() {
-    for seed in 40..43 {
+    for seed in 40..by_tier(41, 43) {
         let actions = vec![
             add(key("k", &["=a * 2 + id", "b"])),
             add(unique("u", &["=concat(b, '-', id)", "a"])),
@@ -203,7 +203,7 @@ async fn indexes_on_expressions_are_built() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn multi_valued_indexes_are_consistent_or_fail_with_1062() {
     let array = "=cast(if(a is null, null, json_array(a * 2, a * 2 + 1, a * 2)) as unsigned array)";
-    for seed in 50..52 {
+    for seed in 50..by_tier(51, 52) {
         let actions = vec![add(key("k", &["b", array])), add(unique("u", &[array, "id"]))];
         assert!(
             build_under_fire(seed, seed % 2 == 0, actions, 30).await,
@@ -212,6 +212,10 @@ async fn multi_valued_indexes_are_consistent_or_fail_with_1062() {
     }
     let mut built = 0;
     for seed in 52..60 {
+        // The fast tier stops after the first successful build.
+        if by_tier(built > 0, false) {
+            break;
+        }
         built += build_under_fire(seed, false, vec![add(unique("u", &[array]))], 400_000).await as u32;
     }
     assert!(built > 0, "no build ever succeeded: nothing was tested");
@@ -222,6 +226,10 @@ async fn multi_valued_indexes_are_consistent_or_fail_with_1062() {
 async fn unique_index_under_colliding_writes_is_consistent_or_fails_with_1062() {
     let mut built = 0;
     for seed in 20..32 {
+        // The fast tier stops after the first successful build.
+        if by_tier(built > 0, false) {
+            break;
+        }
         // With a wide range of values, there is often no duplicate when the build starts.
         built += build_under_fire(seed, false, vec![add(unique("u", &["a"]))], 400_000).await as u32;
         built += build_under_fire(seed + 100, false, vec![add(unique("u", &["a", "b"]))], 40).await as u32;
@@ -232,7 +240,7 @@ async fn unique_index_under_colliding_writes_is_consistent_or_fails_with_1062() 
 /// A build must finish even if one row is updated continuously throughout the build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn build_finishes_despite_a_hot_row() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Arc::new(Node::open(dir.path()).await);
     node.create(plain("t")).await;
     let rows: Vec<_> = (0..6000).map(|i| row(i, Some(1_000_000 + i), "base")).collect();

@@ -12,10 +12,10 @@ use ilmenite_codec::Handle;
 use ilmenite_codec::key::record_range;
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
 use ilmenite_table::RowOutcome;
+use ilmenite_testkit::rounds;
 use ilmenite_types::Datum;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tempfile::TempDir;
 
 use crate::common::*;
 
@@ -90,8 +90,8 @@ async fn write_until(
 /// rebuilt indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn indexed_column_converts_to_varchar_under_concurrent_dml() {
-    for seed in 0..4 {
-        let dir = TempDir::new().unwrap();
+    for seed in 0..rounds(1, 4) {
+        let dir = data_directory();
         let node = Arc::new(Node::open(dir.path()).await);
         node.create(plain("t")).await;
         let rows: Vec<_> = (0..6000).map(|i| row(1_000_000 + i, Some(i), "base")).collect();
@@ -166,7 +166,7 @@ async fn indexed_column_converts_to_varchar_under_concurrent_dml() {
 /// The first row that cannot be converted fails the job and leaves the table unchanged.
 #[tokio::test(flavor = "multi_thread")]
 async fn unconvertible_row_fails_the_job() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let rows: Vec<_> = (1..=3000)
@@ -200,7 +200,7 @@ async fn unconvertible_row_fails_the_job() {
 /// A job that rewrites a column and rebuilds its index does both in a single scan.
 #[tokio::test(flavor = "multi_thread")]
 async fn column_rewrite_and_index_rebuild_share_one_scan() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let rows: Vec<_> = (0..300).map(|i| row(i, Some(i), "b")).collect();
@@ -240,7 +240,7 @@ async fn column_rewrite_and_index_rebuild_share_one_scan() {
 /// drop states.
 #[tokio::test(flavor = "multi_thread")]
 async fn replacing_a_unique_index_cleans_up_its_reconciliation_notes() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let rows: Vec<_> = (0..300).map(|i| row(i, Some(i), "b")).collect();
@@ -275,7 +275,7 @@ async fn replacing_a_unique_index_cleans_up_its_reconciliation_notes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rewritten_column_that_has_lost_a_value_is_not_published() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     let (start, end) = record_range(node.create(plain("t")).await.id);
     node.insert("t", &[row(1, Some(5), "x")]).await;

@@ -7,17 +7,15 @@ use ilmenite_alter::{JobId, JobSettings};
 use ilmenite_base::clock::wall_ms;
 use ilmenite_base::{SimulatedEnvironment, simulate};
 use ilmenite_ddl::*;
+use ilmenite_testkit::by_tier;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use tempfile::TempDir;
 
 use crate::common::*;
 
-const ROWS: i64 = 20_000;
-
 async fn fill(node: &Node, table: &str) {
     node.create(plain(table)).await;
-    let rows: Vec<_> = (0..ROWS)
+    let rows: Vec<_> = (0..by_tier(2_000, 20_000))
         .map(|i| row(i, Some(i), "some text to be read"))
         .collect();
     node.insert(table, &rows).await;
@@ -59,7 +57,7 @@ async fn paused(node: &Node, id: JobId) -> JobRow {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn build_waits_for_its_window_and_resumes_automatically() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     fill(&node, "t").await;
     let add_key = |name: &str| alter("t", vec![add(key(name, &["a"]))]);
@@ -102,7 +100,7 @@ async fn behind_its_store(directory: &Path, hours: u64) -> Node {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn windows_pauses_and_undo_expiry_use_the_store_clock() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = behind_its_store(dir.path(), 12).await;
     node.create(plain("t")).await;
     node.insert("t", &[row(1, Some(1), "x")]).await;

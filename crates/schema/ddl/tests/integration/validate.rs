@@ -8,8 +8,8 @@ use std::time::Duration;
 use ilmenite_alter::{DdlError, JobSettings};
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::Handle;
+use ilmenite_testkit::by_tier;
 use ilmenite_types::Datum;
-use tempfile::TempDir;
 
 use crate::common::*;
 
@@ -45,7 +45,11 @@ async fn write_nulls(node: Arc<Node>, writer: i64, stop: Arc<AtomicBool>, began:
 async fn column_becomes_not_null_despite_concurrent_null_writes() {
     let mut refused = 0;
     for _ in 0..4 {
-        let dir = TempDir::new().unwrap();
+        // The fast tier stops after the first round in which a NULL was rejected.
+        if by_tier(refused > 0, false) {
+            break;
+        }
+        let dir = data_directory();
         let node = Arc::new(Node::open(dir.path()).await);
         node.create(plain("t")).await;
         let rows: Vec<_> = (0..20_000).map(|i| row(10_000 + i, Some(i), "base")).collect();
@@ -80,7 +84,7 @@ async fn column_becomes_not_null_despite_concurrent_null_writes() {
 /// are deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn violating_row_is_reported_and_the_change_is_rolled_back() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     let rows: Vec<_> = (1..=3000)
@@ -121,7 +125,7 @@ async fn violating_row_is_reported_and_the_change_is_rolled_back() {
 /// change. The ALTER TABLE fails instead.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_columns_of_a_violating_row_can_be_updated_during_validation() {
-    let dir = TempDir::new().unwrap();
+    let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
     node.insert("t", &[row(1, None, "x"), row(2, Some(2), "y")]).await;

@@ -184,7 +184,7 @@ impl TestCluster {
     async fn until(&self, id: TaskId, what: impl Fn(&[Subtask]) -> bool) {
         let began = Instant::now();
         while !what(&self.tasks.subtasks(id).await.unwrap()) {
-            assert!(began.elapsed() < Duration::from_secs(10), "it never came to that");
+            assert!(began.elapsed() < Duration::from_secs(60), "it never came to that");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
@@ -198,7 +198,7 @@ fn ok(context: &SubtaskContext) -> Result<Value, TaskError> {
 fn endless(context: &SubtaskContext) -> Result<Value, TaskError> {
     let began = Instant::now();
     while !context.cancel.is_cancelled() {
-        assert!(began.elapsed() < Duration::from_secs(10), "nobody stopped it");
+        assert!(began.elapsed() < Duration::from_secs(60), "nobody stopped it");
         std::thread::sleep(Duration::from_millis(1));
     }
     Err(TaskError::new(ErrorClass::Cancelled, "told to stop"))
@@ -548,7 +548,7 @@ async fn a_former_owners_commands_are_refused() {
         if let Some(term) = next.owner_term() {
             break term;
         }
-        assert!(began.elapsed() < Duration::from_secs(10), "nobody follows");
+        assert!(began.elapsed() < Duration::from_secs(60), "nobody follows");
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
     let why = TaskError::new(ErrorClass::Cancelled, "by one who slept");

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use ilmenite_auth::Grants;
 use ilmenite_session::SessionContext;
+use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use sha2::{Digest, Sha256};
@@ -272,7 +273,7 @@ async fn truncated_or_corrupt_parquet_fails_cleanly() {
     .await;
     let sound = std::fs::read(dir.path().join("test.zoo.0000000000.parquet")).unwrap();
     let rng = &mut StdRng::seed_from_u64(14);
-    for round in 0..60 {
+    for round in 0..by_tier(12, 60) {
         let (mut bytes, at) = (sound.clone(), rng.random_range(1..sound.len()));
         match round % 6 {
             0 => bytes.truncate(at),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ilmenite_base::rng;
 use ilmenite_session::SessionContext;
+use ilmenite_testkit::by_tier;
 
 use super::{fails, ok, rows};
 use crate::testing::{Node, run, run_with_file};
@@ -21,7 +22,7 @@ async fn waits(node: &Node, begin: &str, first: &str, second: &str, end: &str) -
     ok(&mut a, first).await;
     let (mut b, text) = (node.session(), second.to_owned());
     let waiting = tokio::spawn(async move { run(&mut b, &text).await.map(drop).map_err(|e| e.code) });
-    tokio::time::sleep(LOOK).await;
+    tokio::time::sleep(by_tier(LOOK / 3, LOOK)).await;
     assert!(!waiting.is_finished(), "{begin}; {first}: {second} does not wait");
     ok(&mut a, end).await;
     waiting.await.unwrap()
@@ -208,7 +209,7 @@ async fn concurrent_writes_leave_no_orphaned_child_rows() {
     for worker in 0..4u64 {
         let mut ctx = node.session();
         workers.push(tokio::spawn(async move {
-            for _ in 0..150 {
+            for _ in 0..by_tier(40, 150) {
                 let any = |n: u64| (rng::fraction() * n as f64) as u64;
                 let (x, y) = (any(6), any(6));
                 let text = match (any(8) + worker) % 8 {
@@ -288,7 +289,10 @@ async fn foreign_key_added_during_concurrent_writes_holds_or_is_rejected() {
         }));
     }
     let mut added = 0;
-    for _ in 0..8 {
+    for round in 0..8 {
+        if round >= by_tier(2, 8) && added > 0 {
+            break;
+        }
         match run(
             s,
             "ALTER TABLE c ADD CONSTRAINT f FOREIGN KEY (pid) REFERENCES p (id)",

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use ilmenite_session::SessionContext;
+use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -18,15 +19,9 @@ pub(super) fn write(directory: &Path, name: &str, text: &str) {
     std::fs::write(directory.join(name), text).unwrap();
 }
 
-/// Returns an RNG seeded from `ILMENITE_SEED`, or from a random seed if the variable is unset. Prints the
-/// seed.
+/// Returns an RNG with the seed of the test run.
 pub(super) fn chance() -> StdRng {
-    let given = std::env::var("ILMENITE_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
-    let seed: u64 = given.unwrap_or_else(|| u64::from_le_bytes(ilmenite_base::rng::bytes()));
-    println!("seed {seed}");
-    StdRng::seed_from_u64(seed)
+    StdRng::seed_from_u64(ilmenite_testkit::seed())
 }
 
 /// Imports plain and gzipped CSV files into an empty table, and checks the rows, the indexes and the reported
@@ -90,7 +85,9 @@ async fn failed_import_leaves_the_table_unchanged() {
     )
     .await;
     // This file is longer than the prefix that is checked before the import job is created.
-    let long: String = (0..200_000).map(|n| format!("{n},x\n")).collect();
+    let count = by_tier(70_000, 200_000);
+    let long: String = (0..count).map(|n| format!("{n},x\n")).collect();
+    let last_row = format!("row {}, in file 'f.csv'", count + 1);
     for (text, code, part) in [
         ("1,x\n1,y\n", 1062, "Duplicate entry '1' for key 't.u'"),
         (
@@ -100,7 +97,7 @@ async fn failed_import_leaves_the_table_unchanged() {
         ),
         ("1,x\nz,y\n", 1366, "in file 'f.csv'"),
         ("1,x,3\n", 1262, "in file 'f.csv'"),
-        (&format!("{long}-1,too long"), 1406, "row 200001, in file 'f.csv'"),
+        (&format!("{long}-1,too long"), 1406, last_row.as_str()),
     ] {
         write(dir, "f.csv", text);
         for with in ["", "WITH disable_precheck"] {
@@ -269,6 +266,10 @@ async fn import_into_and_load_data_agree_on_random_files() {
     let path = files.path().join("f.csv");
     let (mut same_rows, mut same_errors) = (0, 0);
     for round in 0..40 {
+        // The fast tier stops as soon as it has compared enough results of both kinds.
+        if round >= by_tier(8, 40) && same_rows > 3 && same_errors > 0 {
+            break;
+        }
         let keys = [
             "PRIMARY KEY (id)",
             "KEY (a)",

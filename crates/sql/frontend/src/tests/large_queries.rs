@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::by_tier;
+
 use super::{numbers, ok, rows};
 use crate::testing::{Node, run};
 
@@ -89,7 +91,7 @@ async fn results_do_not_depend_on_the_memory_quota() {
 /// hanging, whether the allocation fails in a parallel worker or in the consumer of the workers' rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_out_of_memory_at_any_point_does_not_hang_the_query() {
-    const MOMENTS: u32 = 10;
+    let moments: u32 = by_tier(3, 10);
     let node = Node::open().await;
     let ctx = &mut node.session();
     numbers(ctx).await;
@@ -109,10 +111,10 @@ async fn running_out_of_memory_at_any_point_does_not_hang_the_query() {
         let (expected, took) = (ok(ctx, query).await.text(), began.elapsed());
         let (memory, mut refused) = (ctx.statement.memory.clone(), 0);
         let held = memory.used_bytes();
-        for moment in 0..MOMENTS {
+        for moment in 0..moments {
             let tracker = memory.clone();
             let ending = std::thread::spawn(move || {
-                std::thread::sleep(took * moment / MOMENTS);
+                std::thread::sleep(took * moment / moments);
                 tracker.set_quota(1);
             });
             let answer = tokio::time::timeout(Duration::from_secs(60), run(ctx, query)).await;
@@ -195,7 +197,7 @@ async fn distinct_aggregates_spill_to_disk() {
         ),
     ] {
         let mut answers = Vec::new();
-        for quota_bytes in [1 << 30, 2 << 20, 512 << 10] {
+        for quota_bytes in by_tier(vec![1 << 30, 512 << 10], vec![1 << 30, 2 << 20, 512 << 10]) {
             ok(ctx, &format!("SET tidb_mem_quota_query = {quota_bytes}")).await;
             answers.push(rows(ctx, &query).await);
         }

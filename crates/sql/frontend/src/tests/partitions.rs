@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ilmenite_session::SessionContext;
+use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -199,11 +200,7 @@ async fn partitioned_table_matches_an_unpartitioned_copy() {
 }
 
 async fn answers_like_its_twin(columns: &str) {
-    let given = std::env::var("ILMENITE_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
-    let seed: u64 = given.unwrap_or_else(|| u64::from_le_bytes(ilmenite_base::rng::bytes()));
-    println!("seed {seed}");
+    let seed = ilmenite_testkit::seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let node = Node::open().await;
     let mut twins = Vec::new();
@@ -218,7 +215,7 @@ async fn answers_like_its_twin(columns: &str) {
         ok(&mut s, &format!("CREATE TABLE t {columns} {way}")).await;
         twins.push((way, s));
     }
-    for round in 0..250 {
+    for round in 0..by_tier(50, 250) {
         let text = match rng.random_range(0..12) {
             0 => "BEGIN".to_owned(),
             1 => "COMMIT".to_owned(),
@@ -535,8 +532,7 @@ async fn repartitioned_table_matches_an_unpartitioned_copy() {
 
 async fn answers_like_its_twin_however_divided(columns: &str, indexes: [&str; 3]) {
     let divisions = divisions(indexes);
-    let seed: u64 = u64::from_le_bytes(ilmenite_base::rng::bytes());
-    println!("seed {seed}");
+    let seed = ilmenite_testkit::seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let node = Node::open().await;
     let (s, twin) = (&mut node.session(), &mut node.session());
@@ -545,7 +541,8 @@ async fn answers_like_its_twin_however_divided(columns: &str, indexes: [&str; 3]
     for s in [&mut *s, &mut *twin] {
         ok(s, &format!("CREATE TABLE t {columns}")).await;
     }
-    for round in 0..160 {
+    // The fast tier goes through `DIVISIONS` once, and the long tier twice.
+    for round in 0..by_tier(80, 160) {
         if round % 10 == 9 {
             let change = &divisions[round / 10 % divisions.len()];
             ok(s, &format!("ALTER TABLE t {change}")).await;

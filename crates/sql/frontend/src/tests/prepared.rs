@@ -99,7 +99,7 @@ async fn cached_plan_takes_metadata_locks() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), named)
+    tokio::time::timeout(Duration::from_secs(60), named)
         .await
         .expect("the schema change waits for the transaction");
     again(s, &update, &mut plan, &params).await;

@@ -1,6 +1,7 @@
 //! A randomized test that partition pruning never loses a matching row, for many partitioning schemes and
 //! conditions.
 
+use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -80,8 +81,7 @@ fn condition(rng: &mut StdRng) -> String {
 /// incorrect pruning with collations, multi-column keys and non-monotonic partitioning functions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pruning_loses_no_rows_under_any_partitioning_scheme() {
-    let seed = u64::from_le_bytes(ilmenite_base::rng::bytes());
-    println!("seed {seed}");
+    let seed = ilmenite_testkit::seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let node = Node::open().await;
     let s = &mut node.session();
@@ -98,7 +98,7 @@ async fn pruning_loses_no_rows_under_any_partitioning_scheme() {
         ok(s, &format!("INSERT INTO t{at} SELECT * FROM t")).await;
     }
     ok(s, "SET time_zone = '+03:00'").await;
-    for _ in 0..60 {
+    for _ in 0..by_tier(12, 60) {
         let conditions = [(); 2].map(|()| format!("({})", condition(&mut rng)));
         let conditions = conditions.join(["AND", "OR"][rng.random_range(0..2)]);
         let query = |table: &str| format!("SELECT COUNT(*), SUM(k) FROM {table} WHERE {conditions}");

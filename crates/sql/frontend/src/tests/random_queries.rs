@@ -1,5 +1,6 @@
 //! A randomized test that all access paths and join methods give the same results.
 
+use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -32,12 +33,7 @@ fn condition(rng: &mut StdRng, table: &str) -> String {
 /// Every access path returns the same rows, and index joins and hash joins agree with a nested loop join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_access_paths_and_join_methods_return_the_same_rows() {
-    // To reproduce a failure, set `ILMENITE_SEED` to the printed seed.
-    let given = std::env::var("ILMENITE_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
-    let seed: u64 = given.unwrap_or_else(|| u64::from_le_bytes(ilmenite_base::rng::bytes()));
-    println!("seed {seed}");
+    let seed = ilmenite_testkit::seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let node = Node::open().await;
     let s = &mut node.session();
@@ -72,7 +68,7 @@ async fn all_access_paths_and_join_methods_return_the_same_rows() {
         );
         ok(s, &format!("INSERT INTO t VALUES ({id}, {a}, {b}, {c}, {d})")).await;
     }
-    for _ in 0..60 {
+    for _ in 0..by_tier(15, 60) {
         let conditions: Vec<String> = (0..rng.random_range(1..4))
             .map(|_| condition(&mut rng, ""))
             .collect();
@@ -111,7 +107,7 @@ async fn all_access_paths_and_join_methods_return_the_same_rows() {
             assert_eq!(forced, expected, "{index}: {tail} (seed {seed})");
         }
     }
-    for _ in 0..15 {
+    for _ in 0..by_tier(4, 15) {
         let kind = ["JOIN", "LEFT JOIN"][rng.random_range(0..2)];
         let (l, r) = (
             ["a", "b", "id"][rng.random_range(0..3)],

@@ -1,9 +1,10 @@
 //! Runs the sqllogictest scripts in `tests/slt`, each on a new node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ilmenite_error::Error;
 use ilmenite_session::SessionContext;
+use ilmenite_testkit::by_tier;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
 
 use crate::testing::{Node, run};
@@ -42,20 +43,27 @@ impl AsyncDB for Connection {
 /// foreign keys, CHECK constraints, column changes, partitions and multi-valued indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slt_scripts_pass() {
-    run_files("10000").await;
+    run_files("10000", |_| true).await;
 }
 
-/// Runs all scripts with vectorized execution wherever it is supported, regardless of the number of rows.
+/// Runs the scripts with vectorized execution wherever it is supported, regardless of the number of rows.
+/// The fast tier does not repeat the scripts about schema changes, which spend their time in DDL jobs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slt_scripts_pass_with_vectorized_execution() {
-    run_files("0").await;
+    run_files("0", |file| by_tier(!is_about_schema_changes(file), true)).await;
 }
 
-async fn run_files(columns_from_rows: &str) {
+fn is_about_schema_changes(file: &Path) -> bool {
+    let script = std::fs::read_to_string(file).unwrap();
+    script.to_lowercase().matches("alter table").count() >= 10
+}
+
+async fn run_files(columns_from_rows: &str, is_selected: fn(&Path) -> bool) {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/slt");
     let mut files: Vec<PathBuf> = std::fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
+        .filter(|file| is_selected(file))
         .collect();
     files.sort();
     assert!(!files.is_empty());

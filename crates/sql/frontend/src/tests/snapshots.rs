@@ -1,6 +1,7 @@
 //! Tests of which data a transaction reads while other transactions commit.
 
 use ilmenite_session::SessionContext;
+use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -106,7 +107,7 @@ async fn indexes_agree_after_overwriting_a_row_newer_than_the_snapshot() {
             format!("KEY (v), UNIQUE (u) {global}, KEY e ((v + w)), KEY m ((CAST(j AS SIGNED ARRAY)))");
         let columns = "id INT PRIMARY KEY, v INT, u INT, w INT, j JSON";
         ok(a, &format!("CREATE TABLE o ({columns}, {keys}) {partitions}")).await;
-        for round in 0..25 {
+        for round in 0..by_tier(5, 25) {
             let mut story = Vec::new();
             ok(a, "BEGIN").await;
             ok(a, "SELECT * FROM o").await;

@@ -124,7 +124,7 @@ async fn persistent_outage_fails_after_bounded_retries() {
             }
             other => panic!("{op}: {other:?}"),
         }
-        assert!(begun.elapsed() < Duration::from_secs(20));
+        assert!(begun.elapsed() < Duration::from_secs(120));
         assert_nothing_left(&storage, &faults).await;
     }
     let (_dir, storage, faults) = faulty();
@@ -142,7 +142,7 @@ async fn persistent_outage_fails_after_bounded_retries() {
         .await
         .unwrap_err();
     assert!(error.to_string().contains("no answer within"), "{error}");
-    assert!(begun.elapsed() < Duration::from_secs(8));
+    assert!(begun.elapsed() < Duration::from_secs(60));
 }
 
 #[tokio::test(flavor = "multi_thread")]

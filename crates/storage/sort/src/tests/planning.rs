@@ -56,7 +56,7 @@ fn overlap_reference(runs: &[RunMeta]) -> usize {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(ilmenite_testkit::by_tier(64, 300)))]
 
     #[test]
     fn overlap_matches_the_brute_force_maximum(runs in runs()) {

@@ -35,7 +35,8 @@ fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicat
 
 #[test]
 fn concatenated_ranges_contain_all_entries_in_order() {
-    for seed in 0..40 {
+    // The first 16 seeds cover every combination of size and key distribution.
+    for seed in 0..ilmenite_testkit::by_tier(16, 40) {
         let (mut rng, count) = (rng(seed), [0, 1, 100, 20_000][seed as usize / 4 % 4]);
         let mut entries = match seed % 4 {
             0 => wild_entries(&mut rng, count),

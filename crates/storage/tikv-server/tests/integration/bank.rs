@@ -600,10 +600,8 @@ async fn every_snapshot_keeps_the_total_under_crashes_and_region_changes() {
     let seconds = std::env::var("BANK_SECONDS")
         .ok()
         .and_then(|s| s.parse().ok())
-        .unwrap_or(12);
-    let seed = std::env::var("BANK_SEED").ok().and_then(|s| s.parse().ok());
-    let seed: u64 = seed.unwrap_or_else(|| u64::from_le_bytes(ilmenite_base::rng::bytes()));
-    println!("BANK_SEED={seed}");
+        .unwrap_or(ilmenite_testkit::by_tier(3, 12));
+    let seed = ilmenite_testkit::seed();
     let temp = tempfile::tempdir().expect("a directory");
     let dir = temp.path().join("db");
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -671,7 +669,10 @@ async fn every_snapshot_keeps_the_total_under_crashes_and_region_changes() {
     let mut rng = StdRng::seed_from_u64(seed.wrapping_add(200));
     let began = Instant::now();
     let mut kills = 0;
-    while began.elapsed() < Duration::from_secs(seconds) {
+    // On a busy machine, continue until the workload has done enough to be meaningful.
+    let is_enough =
+        || bank.transfers.load(Ordering::Relaxed) > 20 && bank.snapshots.load(Ordering::Relaxed) > 2;
+    while began.elapsed().as_secs() < seconds + if is_enough() { 0 } else { 60 } {
         tokio::time::sleep(Duration::from_millis(rng.random_range(500..2000))).await;
         process.kill();
         process = Process::start(&dir, address);
@@ -699,5 +700,5 @@ async fn every_snapshot_keeps_the_total_under_crashes_and_region_changes() {
         bank.abandoned.load(Ordering::Relaxed),
         snapshots.load(Ordering::Relaxed)
     );
-    assert!(transfers.load(Ordering::Relaxed) > 20 && snapshots.load(Ordering::Relaxed) > 2);
+    assert!(is_enough());
 }

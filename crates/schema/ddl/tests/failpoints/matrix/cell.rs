@@ -169,6 +169,13 @@ impl Scenario {
         };
         both.filter(possible).filter(differs).collect()
     }
+
+    /// Returns every kind of job on the small table, and a unique index build on each of the other tables.
+    pub(crate) fn few() -> Vec<Scenario> {
+        let mut scenarios = Scenario::all();
+        scenarios.retain(|s| s.size == Size::Small || s.kind == Kind::Unique);
+        scenarios
+    }
 }
 
 /// The number of times that each failpoint is hit in an undisturbed run of a scenario.
@@ -245,6 +252,19 @@ pub(crate) fn sample(mut cells: Vec<Cell>, rng: &mut StdRng) -> Vec<Cell> {
         let same = |c: &Cell| (c.action, c.scenario) == (cell.action, cell.scenario);
         if !chosen.iter().any(same) {
             chosen.push(cell);
+        }
+    }
+    chosen
+}
+
+/// Reduces a sample to one cell per scenario. Successive scenarios use successive actions, so that every
+/// action remains in the sample.
+pub(crate) fn one_per_scenario(sample: &[Cell]) -> Vec<Cell> {
+    let mut chosen: Vec<Cell> = Vec::new();
+    for cell in sample {
+        if chosen.iter().all(|c| c.scenario != cell.scenario) {
+            let wanted = (Action::ALL[chosen.len() % Action::ALL.len()], cell.scenario);
+            chosen.extend(sample.iter().find(|c| (c.action, c.scenario) == wanted));
         }
     }
     chosen

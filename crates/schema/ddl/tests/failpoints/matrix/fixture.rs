@@ -52,7 +52,7 @@ pub(crate) struct MatrixFixture {
 
 impl MatrixFixture {
     pub(crate) async fn new(size: Size) -> MatrixFixture {
-        let dir = TempDir::new().unwrap();
+        let dir = data_directory();
         let node = open(dir.path(), false).await;
         fill(&node, size).await;
         node.assert_nothing_left(dir.path()).await;

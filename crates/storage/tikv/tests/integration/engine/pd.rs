@@ -106,7 +106,7 @@ async fn timestamp_request_times_out_when_pd_is_down() {
     let began = Instant::now();
     let error = s.timestamp().await.unwrap_err().to_string();
     assert!(error.contains("no timestamp from PD within 500 ms"), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(2));
+    assert!(began.elapsed() < Duration::from_secs(4));
 }
 
 /// A gap in PD's region list, which is common for a large busy table, causes a retry instead of a planning

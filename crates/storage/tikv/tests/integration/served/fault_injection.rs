@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
 use ilmenite_store::conformance::{b, mutation, scan_all, write};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store, StoreRef, Timestamp};
+use ilmenite_testkit::by_tier;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -127,7 +128,7 @@ async fn increments_are_applied_exactly_once() {
             // regions.
             let keys = [format!("a{:04}", w * 5), format!("pA{:04}", w * 5)];
             let keys = if w % 2 == 0 { &keys[..1] } else { &keys[..] };
-            for expected in 0..40u64 {
+            for expected in 0..by_tier(10u64, 40) {
                 let start_ts = store.begin_timestamp().await.unwrap();
                 let now = store.get(keys[0].as_bytes(), start_ts).await.unwrap();
                 let now: u64 = now.map_or(0, |v| String::from_utf8_lossy(&v).parse().unwrap());

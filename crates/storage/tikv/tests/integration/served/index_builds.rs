@@ -113,7 +113,7 @@ async fn differences(nodes: &[StoreRef], index: &str, ts: Timestamp) -> [Vec<Str
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn index_ingested_during_writes_matches_the_rows_in_every_snapshot() {
-    let rounds = std::env::var("ILMENITE_ROUNDS").map_or(20, |rounds| rounds.parse().unwrap());
+    let rounds = ilmenite_testkit::rounds(3, 20) as usize;
     let served = RestartableStoreServer::start().await;
     let nodes = [
         served.connect().await,

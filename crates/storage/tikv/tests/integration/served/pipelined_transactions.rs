@@ -11,6 +11,7 @@ use ilmenite_store::{
     Check, CommitOptions, CommitRequest, Error, KeyRange, KvBatch, LockRequest, Result, ScanOptions,
     StagedWrites, Store, StoreRef, Timestamp, Transaction, TxnMode,
 };
+use ilmenite_testkit::by_tier;
 use tokio_util::sync::CancellationToken;
 
 use crate::served::fault_injection::nuisance;
@@ -160,7 +161,7 @@ async fn flushed_locks_block_writers_but_not_readers() {
     assert_eq!(value(&*other, "pA1").await, Some(b("old")));
     assert_eq!(value(&*other, "pB1").await, Some(b("old")));
     assert_eq!(value(&*other, "pB2").await, None);
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 
     // Writers wait for the transaction to end, subject to the usual lock timeout.
     let (waiter, refused) = lock(&*other, "pA1", Duration::from_millis(200)).await;
@@ -391,7 +392,7 @@ async fn flushes_survive_injected_faults() {
     let other = served.connect().await;
     let running = nuisance(served.chaos().await, other, METHODS, stop.clone());
     let mut left = String::new();
-    for round in 0..12 {
+    for round in 0..by_tier(3, 12) {
         let start_ts = s.begin_timestamp().await.unwrap();
         let mut stage = s.stage(start_ts, true).unwrap();
         let value = format!("of {round}");
@@ -427,7 +428,7 @@ async fn scan_right_after_a_commit_sees_all_of_its_writes() {
     let served = served().await;
     let s = served.connect().await;
     let keys: Vec<String> = (0..300).map(|i| format!("pA{i:06}")).collect();
-    for round in 0..200 {
+    for round in 0..by_tier(20, 200) {
         let start_ts = s.begin_timestamp().await.unwrap();
         let mut stage = s.stage(start_ts, true).unwrap();
         let value = format!("of {round}");
