@@ -21,13 +21,16 @@ use crate::rewrite::generated_column_substitution::is_utc;
 use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Coercibility, ColumnName, Expr, SubqueryId, WindowCall};
+use ilmenite_plan::{
+    CorrelationKey, Privilege, PrivilegeChecker, PrivilegeExtent, QueryPlan, ResolvedTable, ResultColumn,
+    Slot, SubqueryPlan, VirtualTable,
+};
 use ilmenite_types::FieldType;
 use sqlparser::ast::NamedWindowDefinition;
 
-use crate::context::{PlanEnv, PrivilegeChecker, ResolvedTable, VirtualTable};
+use crate::context::PlanEnv;
 use crate::hints::JoinHints;
 use crate::physical::multi_valued_index::IndexedArray;
-use crate::{CorrelationKey, Privilege, PrivilegeExtent, QueryPlan, ResultColumn, Slot, SubqueryPlan};
 use join_tree::FromTree;
 
 /// A CTE that is in scope. Its query is not bound until the CTE is first referenced.

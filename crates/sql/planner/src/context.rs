@@ -4,34 +4,17 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use ilmenite_catalog::{IndexInfo, TableRef};
+use ilmenite_catalog::IndexInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, UserVariable};
-use ilmenite_parser::Statements;
-use ilmenite_stats::TableStatistics;
+use ilmenite_plan::{
+    Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, UsedVariables, VirtualTable,
+    WildcardExpansion,
+};
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
-use sqlparser::ast::{Query, Statement};
 
 use crate::optimizer_switch::{Optimization, OptimizerSwitches};
-use crate::privilege::{Privilege, PrivilegeExtent};
-
-/// The privileges of a user.
-pub trait PrivilegeChecker {
-    /// Checks that the user has the privilege on the table. An empty `table` checks the privilege on the
-    /// whole database.
-    fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()>;
-
-    /// Returns whether the user has the privilege on the whole table or only on some of its columns. Fails if
-    /// the user has neither.
-    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<PrivilegeExtent>;
-
-    /// Checks that the user has the privilege on the column, and returns error 1143 otherwise.
-    fn check_column(&self, privilege: Privilege, database: &str, table: &str, column: &str) -> Result<()>;
-
-    /// Returns the user name and host to show in error messages.
-    fn user(&self) -> (&str, &str);
-}
 
 /// The planner's view of a session, including the privileges of the session's user.
 pub trait PlanContext: PrivilegeChecker {
@@ -63,100 +46,6 @@ pub trait PlanContext: PrivilegeChecker {
 
     /// Returns the type of a system variable, or error 1193 if the variable does not exist.
     fn system_variable_type(&self, name: &str) -> Result<FieldType>;
-}
-
-/// A table's schema and statistics, as seen by one statement.
-#[derive(Debug, Clone)]
-pub struct ResolvedTable {
-    pub database: Arc<str>,
-    pub info: TableRef,
-    /// The estimated number of rows.
-    pub rows: f64,
-    /// The estimated number of rows in each partition, in partition order, if known.
-    pub partition_rows: Option<Arc<[f64]>>,
-    /// The statistics on the table's column values, if any.
-    pub statistics: Option<Arc<TableStatistics>>,
-    /// The view definition, if this table is a view.
-    pub view: Option<Arc<ResolvedView>>,
-}
-
-/// A view's definition and security context, as seen by one statement.
-pub struct ResolvedView {
-    /// The parsed SQL text of the view.
-    pub statements: Arc<Statements>,
-    /// The definer's privileges, which apply to the tables that the view reads. `None` means that the
-    /// invoker's privileges apply.
-    pub rights: Option<Arc<dyn PrivilegeChecker + Send + Sync>>,
-}
-
-impl ResolvedView {
-    pub fn query(&self) -> Result<&Query> {
-        match self.statements.first().map(|parsed| &parsed.statement) {
-            Some(ilmenite_parser::Statement::Query(statement)) => match &**statement {
-                Statement::Query(query) => Ok(query),
-                _ => Err(Error::bug("the stored view definition is not a query")),
-            },
-            _ => Err(Error::bug("the stored view definition is not a query")),
-        }
-    }
-}
-
-impl std::fmt::Debug for ResolvedView {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("view")
-    }
-}
-
-/// A column of a virtual table.
-#[derive(Debug, Clone, PartialEq)]
-pub struct VirtualColumn {
-    pub name: &'static str,
-    pub field_type: FieldType,
-}
-
-/// A table whose rows are generated on demand. The planner needs only its schema, and the executor generates
-/// the rows.
-pub trait VirtualTable: Send + Sync {
-    /// Returns the name of the schema that contains the table.
-    fn schema(&self) -> &'static str;
-    /// Returns the table's name in its canonical spelling.
-    fn name(&self) -> &'static str;
-    /// Returns whether MySQL implements this table as a view. If so, result columns use the declared column
-    /// names, regardless of how the query spells them.
-    fn is_view(&self) -> bool;
-    fn columns(&self) -> &[VirtualColumn];
-}
-
-impl std::fmt::Debug for dyn VirtualTable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-const VIRTUAL_SCHEMAS: &[&str] = &["information_schema", "mysql", "performance_schema", "sys"];
-
-/// Returns the canonical spelling of `name` if it is a schema that contains virtual tables.
-pub fn virtual_schema(name: &str) -> Option<&'static str> {
-    VIRTUAL_SCHEMAS
-        .iter()
-        .copied()
-        .find(|schema| schema.eq_ignore_ascii_case(name))
-}
-
-/// The variables that a statement references.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct UsedVariables {
-    /// Whether the statement references any user variable.
-    pub user: bool,
-    /// The lowercase name of each referenced system variable, and whether the reference is to its global
-    /// value.
-    pub system: Vec<(String, bool)>,
-}
-
-impl UsedVariables {
-    pub fn any(&self) -> bool {
-        self.user || !self.system.is_empty()
-    }
 }
 
 /// Options that control how a statement is planned.
@@ -197,15 +86,6 @@ pub struct PlanEnv<'a> {
     /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
-}
-
-/// A `*` or `t.*` in a select list, and the columns that it expands to.
-#[derive(Debug, Clone, PartialEq)]
-pub struct WildcardExpansion {
-    /// The byte range of the wildcard in the statement's SQL text.
-    pub place: std::ops::Range<usize>,
-    /// The table name and column name of each expanded column, using the query's aliases.
-    pub columns: Vec<(String, String)>,
 }
 
 impl<'a> PlanEnv<'a> {

@@ -1,17 +1,14 @@
 //! Binds and plans INSERT, REPLACE, UPDATE, DELETE and LOAD DATA.
 //!
-//! `plan` defines the resulting plan types. `assignment` contains the shared code that resolves target
-//! columns and binds the values assigned to them.
+//! `assignment` contains the shared code that resolves target columns and binds the values assigned to them.
 
 mod assignment;
 mod insert;
 mod load;
-pub(crate) mod plan;
 mod source_columns;
 mod updatable_view;
 mod update_delete;
 
 pub(crate) use insert::bind_insert;
 pub(crate) use load::bind_load;
-pub(crate) use plan::{DeletePlan, InsertPlan, LoadPlan, UpdatePlan};
 pub(crate) use update_delete::{bind_delete, bind_update};

@@ -1,21 +1,8 @@
-//! Formats expressions as text, for EXPLAIN and for the names of result columns that have no alias.
+//! Extracts column names from the syntax trees of expressions.
 
 use sqlparser::ast::Expr as Ast;
 
-use ilmenite_expr::{ColumnName, Expr};
-
-/// Formats an expression for EXPLAIN.
-pub(crate) fn expr_text(expr: &Expr) -> String {
-    expr.to_string()
-}
-
-/// Formats expressions as a comma-separated list for EXPLAIN.
-pub(crate) fn list_text<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> String {
-    let texts = exprs.into_iter().map(expr_text);
-    // Omit columns that an operator only passes through, which have no name to display.
-    let texts: Vec<String> = texts.filter(|text| !text.is_empty()).collect();
-    texts.join(", ")
-}
+use ilmenite_expr::ColumnName;
 
 /// Returns the result name for a select list item without an alias. For a column, that is its unqualified
 /// name. The parser normally supplies an alias for any other expression.

@@ -3,10 +3,10 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{Hint, hints};
+use ilmenite_plan::ResolvedTable;
 use sqlparser::ast::{self, OptimizerHint, TableIndexHintType};
 
 use crate::binder::{Binder, IndexHints, same_name};
-use crate::context::ResolvedTable;
 use crate::optimizer_switch::Optimization;
 
 /// The join hints of one SELECT, UPDATE or DELETE. Each set of tables is a bit set of indexes into the query

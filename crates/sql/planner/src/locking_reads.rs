@@ -7,6 +7,7 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateKind, SortOrder};
+use ilmenite_plan::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 use sqlparser::ast::{
     BinaryOperator, Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select,
     SelectItem, Value,
@@ -17,7 +18,6 @@ use crate::binder::ast_clone::copied;
 use crate::binder::derived_table::MAX_PLANNED_AGAIN;
 use crate::physical::node_builders::cut;
 use crate::query::{TrailingClauses, settled};
-use crate::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 impl Binder<'_> {
     /// Plans a SELECT whose `tail` has a locking clause. If the result rows carry no keys to lock, an

@@ -1,15 +1,15 @@
 //! Binds complete queries: the WITH clause, the body (a SELECT, a set operation or VALUES), and the trailing
 //! ORDER BY, LIMIT and locking clauses.
 
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::traversal::levels;
+use ilmenite_plan::{Limit, LockMode, LockWait, QueryPlan, ResultColumn, SortKey, limit_number};
 use sqlparser::ast::{
     Expr as Ast, LimitClause, LockType, NonBlock, ObjectName, OrderByKind, Query, SetExpr, Value,
 };
 
 use super::binder::{Binder, Clause, NamedSelectItem};
-use super::{Limit, LockMode, LockWait, QueryPlan, SortKey};
-use crate::ResultColumn;
 use crate::physical::node_builders::{cut, limited, project, sort, sort_key};
-use crate::physical::traversal::levels;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SortOrder};
 
@@ -113,7 +113,7 @@ impl Binder<'_> {
         let within = first_within..self.subqueries.len();
         let mut below = within.map(of).max().unwrap_or(0);
         for expr in outer {
-            crate::condition::walk(expr, &mut |node| {
+            walk(expr, &mut |node| {
                 if let ilmenite_expr::Op::Subquery { id, .. } = &node.op {
                     below = below.max(expr.depth() + of(id.0));
                 }
@@ -362,21 +362,6 @@ pub(crate) fn is_bare(query: &Query) -> bool {
         || query.fetch.is_some()
         || !query.locks.is_empty();
     query.with.is_none() && !has_tail
-}
-
-/// Converts a LIMIT or OFFSET argument to a row count.
-pub fn limit_number(value: &ilmenite_types::Datum) -> Result<u64> {
-    use ilmenite_types::Datum;
-    match value {
-        Datum::Int(n) => u64::try_from(*n).map_err(|_| Error::wrong_arguments("LIMIT")),
-        Datum::UInt(n) => Ok(*n),
-        // Some drivers send numeric parameters as strings.
-        Datum::Bytes(text) => std::str::from_utf8(text)
-            .ok()
-            .and_then(|text| text.trim().parse().ok())
-            .ok_or_else(|| Error::wrong_arguments("LIMIT")),
-        _ => Err(Error::wrong_arguments("LIMIT")),
-    }
 }
 
 /// Returns the zero-based column position for a positional reference such as `ORDER BY 2`, or `None` for any

@@ -3,6 +3,9 @@
 
 use std::sync::Arc;
 
+use ilmenite_plan::{
+    Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SubqueryPlan, SubqueryResultMode, Union,
+};
 use sqlparser::ast::{
     JoinOperator, ObjectName, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins,
 };
@@ -11,7 +14,6 @@ use super::binder::{Binder, CteDef, same_name};
 use super::query::TrailingClauses;
 use super::set_operations::converted;
 use crate::physical::node_builders::limited;
-use crate::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SubqueryPlan, Union};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, SubqueryId, common_type};
 use ilmenite_parser::{Walk, walk_relations};
@@ -42,7 +44,7 @@ impl Binder<'_> {
         let levels = self.levels(&plan, id.0 + 1, &[])?;
         self.levels_of_subqueries.insert(id.0, levels);
         self.subqueries[id.0] = Some(SubqueryPlan {
-            wanted: crate::SubqueryResultMode::All,
+            wanted: SubqueryResultMode::All,
             plan,
             outer: Vec::new(),
             keyed: None,

@@ -1,9 +1,8 @@
 //! Enforces `sql_safe_updates` and `max_join_size` by rejecting plans before they run.
 
 use ilmenite_error::{Error, Result};
-
-use crate::physical::traversal::visit;
-use crate::{Node, NodeKind, PlannedStatement, PlannedStatementKind};
+use ilmenite_plan::traversal::visit;
+use ilmenite_plan::{Node, NodeKind, PlannedStatement, PlannedStatementKind};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SafetyLimits {

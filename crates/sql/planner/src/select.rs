@@ -23,6 +23,7 @@ mod windows;
 
 pub(crate) use crate::rewrite::decorrelation::is_one_select;
 
+use ilmenite_plan::QueryPlan;
 use sqlparser::ast::{ObjectName, Select};
 
 use crate::binder::from::split_name;
@@ -30,7 +31,6 @@ use crate::binder::{Binder, FlattenableQuery};
 use crate::physical::node_builders::filter;
 use crate::query::TrailingClauses;
 
-use crate::QueryPlan;
 use clauses::BoundSelect;
 use functional_dependency::DependencySet;
 use ilmenite_error::{Error, Result};

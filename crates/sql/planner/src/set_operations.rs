@@ -1,13 +1,13 @@
 //! Plans UNION, EXCEPT, INTERSECT and VALUES. Each result column gets a common type that can hold the values
 //! of all branches.
 
+use ilmenite_plan::{Node, NodeKind, QueryPlan, ResultColumn, SetKind, SetOp, Union};
 use sqlparser::ast::{SetExpr, SetOperator, SetQuantifier, Values};
 
 use super::binder::{Binder, Clause, MAX_QUERY_DEPTH};
 use super::condition::keeps_groups;
 use super::query::{PushdownRequest, TrailingClauses, settled};
 use crate::physical::node_builders::project;
-use crate::{Node, NodeKind, QueryPlan, ResultColumn, SetKind, SetOp, Union};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Coercibility, Comparer, Expr, Op, coerced, common_type};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};

@@ -6,9 +6,10 @@
 //! is written or to an intermediate query.
 
 use super::Binder;
-use crate::condition::{same_call, walk};
+use crate::condition::same_call;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op};
+use ilmenite_plan::expr_analysis::walk;
 
 impl Binder<'_> {
     /// Registers an aggregate written in block `level` with the block that computes it, and returns the

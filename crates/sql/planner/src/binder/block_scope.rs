@@ -1,6 +1,7 @@
 //! Implements `Scope` for a query block, so that `ExprBuilder` can resolve the column names, subqueries,
 //! parameters and variables in its expressions.
 
+use ilmenite_plan::{Node, NodeKind, Privilege, PrivilegeExtent, SubqueryResultMode};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use sqlparser::ast::{Expr as Ast, LimitClause, Query, Value, WindowSpec, WindowType};
 
@@ -8,7 +9,6 @@ use super::ast_clone::copied;
 use super::named_windows::whole_window;
 use super::{Binder, Clause, SourceKind, same_name};
 use crate::physical::node_builders::project;
-use crate::{Node, NodeKind, Privilege, PrivilegeExtent, SubqueryResultMode};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
     AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SubqueryId, SubqueryUse, UserVariable,
@@ -289,9 +289,9 @@ impl Scope for BlockScope<'_, '_> {
     /// session user's own privilege is checked at execution time.
     fn check_sequence(&mut self, database: &str, name: &str, moves: bool) -> Result<()> {
         let privilege = if moves {
-            crate::Privilege::Insert
+            Privilege::Insert
         } else {
-            crate::Privilege::Select
+            Privilege::Select
         };
         match self.binder.views.is_empty() {
             true => Ok(()),

@@ -4,6 +4,12 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, SubqueryId};
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::traversal::visit;
+use ilmenite_plan::{
+    CteScan, EvalRequirements, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan,
+    SubqueryResultMode,
+};
 use ilmenite_types::{FieldType, TypeCode};
 use sqlparser::ast::{
     Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, SetExpr, Value,
@@ -11,11 +17,10 @@ use sqlparser::ast::{
 
 use super::ast_clone::{copied, parts_up_to};
 use crate::binder::{Binder, FlattenableQuery, ReplannableQuery, SourceKind, same_name};
-use crate::condition::{EvalRequirements, over_columns};
+use crate::condition::over_columns;
 use crate::optimizer_switch::Optimization;
 use crate::query::{PushdownRequest, TrailingClauses, ordinal};
 use crate::select::is_one_select;
-use crate::{CteScan, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, SubqueryResultMode};
 
 /// The maximum number of times that queries are replanned in one statement. Replanning a query plans every
 /// nested query up to twice more, so the work would otherwise grow exponentially.
@@ -26,9 +31,9 @@ const MAX_PARTS: usize = 5000;
 
 fn assigns(root: &Node) -> bool {
     let mut found = false;
-    crate::physical::traversal::visit(root, &mut |node| {
+    visit(root, &mut |node| {
         for expr in node.exprs() {
-            crate::condition::walk(expr, &mut |part| found |= matches!(part.op, Op::Assign(_)));
+            walk(expr, &mut |part| found |= matches!(part.op, Op::Assign(_)));
         }
     });
     found
@@ -217,7 +222,7 @@ impl Binder<'_> {
         let plan = self.body(branch, None, own)?;
         self.env.eval.warnings.back_to(&warnings);
         let mut sorts = false;
-        crate::physical::traversal::visit(&plan.root, &mut |node| {
+        visit(&plan.root, &mut |node| {
             sorts |= matches!(node.kind, NodeKind::Sort { .. })
         });
         Ok((!sorts).then_some(plan))

@@ -4,6 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ilmenite_plan::{
+    JoinKind, Node, NodeKind, Privilege, PrivilegeExtent, QueryPlan, ResolvedTable, named_partitions,
+};
 use sqlparser::ast::{
     self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
 };
@@ -16,10 +19,7 @@ use super::{
 };
 use crate::condition::split_and;
 use crate::hints::index_hints;
-use crate::physical::partition_pruning::named_partitions;
 use crate::recursive_cte::refers_to;
-use crate::{JoinKind, Node, NodeKind, QueryPlan, ResolvedTable};
-use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
 use ilmenite_parser::{Walk, walk_relations};

@@ -1,8 +1,7 @@
 //! The join tree of a FROM clause.
 
 use ilmenite_expr::Expr;
-
-use crate::JoinKind;
+use ilmenite_plan::JoinKind;
 
 /// The joins of a FROM clause as written, with each ON clause split into conjuncts.
 #[derive(Debug, Clone)]

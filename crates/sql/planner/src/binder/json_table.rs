@@ -3,11 +3,11 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::JsonTable;
+use ilmenite_plan::{Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, SubqueryResultMode};
 use sqlparser::ast::TableFactor;
 
 use super::from::{FromTree, derived};
 use crate::binder::{Binder, Clause, SourceKind, VisibleColumn};
-use crate::{Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan};
 
 /// The assumed number of rows that JSON_TABLE produces from one document.
 const ROWS: f64 = 10.0;
@@ -64,7 +64,7 @@ impl Binder<'_> {
             };
         }
         self.subqueries.push(Some(SubqueryPlan {
-            wanted: crate::SubqueryResultMode::All,
+            wanted: SubqueryResultMode::All,
             plan: rows,
             outer,
             keyed: None,

@@ -13,6 +13,8 @@
 //! FROM tables are searched first. Unless the subquery appears in ON or WHERE, the names visible to HAVING
 //! are searched next.
 
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{SubqueryPlan, SubqueryResultMode, expr_text};
 use sqlparser::ast::{Expr as Ast, Query};
 
 use super::block_scope::BlockScope;
@@ -23,7 +25,6 @@ use crate::physical::node_builders::{few_wanted, keep_digits};
 use crate::query::PushdownRequest;
 use crate::safety_limits::work;
 use crate::select::is_one_select;
-use crate::{SubqueryPlan, SubqueryResultMode};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, ColumnName, Expr, ExprBuilder, Op, SubqueryId};
 use ilmenite_types::FieldType;
@@ -218,7 +219,7 @@ impl Binder<'_> {
                 outer.len() - 1
             }
         };
-        let name = crate::expr_format::expr_text(&self.blocks[level].outer[at]);
+        let name = expr_text(&self.blocks[level].outer[at]);
         Expr::outer(at, ty, &name).with_coercibility(coercibility)
     }
 
@@ -306,7 +307,7 @@ impl Binder<'_> {
 
 fn has_window(expr: &Expr) -> bool {
     let mut found = false;
-    crate::condition::walk(expr, &mut |node| found |= matches!(node.op, Op::Window { .. }));
+    walk(expr, &mut |node| found |= matches!(node.op, Op::Window { .. }));
     found
 }
 

@@ -2,10 +2,10 @@
 //! when the column is first referenced.
 
 use ilmenite_expr::{ColumnName, Expr, Op};
+use ilmenite_plan::Slot;
 use ilmenite_types::FieldType;
 
 use super::{QueryBlock, SourceKind, ViewColumn};
-use crate::Slot;
 
 impl QueryBlock {
     /// Returns the slot of a column, allocating the slot on first use.

@@ -2,6 +2,7 @@
 //! become hidden sources of the outer block, and its predicates are added to that block's predicates. Any
 //! other view is planned as a derived table.
 
+use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, QueryPlan, ResolvedTable};
 use sqlparser::ast::{
     Distinct, Expr as Ast, GroupByExpr, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SelectItem,
     SetExpr, TableFactor, TableWithJoins,
@@ -20,10 +21,8 @@ use crate::binder::{
     ViewColumn, VisibleColumn,
 };
 use crate::condition::split_where;
-use crate::context::ResolvedTable;
 use crate::expr_format::{named_column, written};
 use crate::query::ordinal;
-use crate::{JoinKind, Privilege, PrivilegeExtent};
 
 impl Binder<'_> {
     /// Expands a view in the FROM clause of block `level`.
@@ -331,7 +330,7 @@ impl QueryBlock {
 }
 
 enum ViewExpansion {
-    Rows(Box<crate::QueryPlan>, Option<Box<ReplannableQuery>>),
+    Rows(Box<QueryPlan>, Option<Box<ReplannableQuery>>),
     Tables(FromTree, Vec<(ViewColumn, FieldType)>),
 }
 

@@ -1,13 +1,12 @@
 //! Shared helpers for DML statements: resolves target columns by name and binds the values assigned to them.
 
+use ilmenite_plan::{AssignmentPlan, Privilege, PrivilegeExtent, ResolvedTable, Slot, virtual_schema};
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{AssignmentTarget, Expr as Ast, ObjectName};
 
-use super::plan::AssignmentPlan;
 use crate::binder::defaults::{default_expr, now};
 use crate::binder::{Binder, Clause, IndexHints, Source, SourceKind, same_name};
-use crate::context::{PlanEnv, ResolvedTable, virtual_schema};
-use crate::{Privilege, PrivilegeExtent, Slot};
+use crate::context::PlanEnv;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 

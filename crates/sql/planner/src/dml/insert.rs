@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use ilmenite_catalog::TableId;
+use ilmenite_plan::{
+    AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, Privilege, PrivilegeExtent,
+    ResolvedTable, RowCheck, ids_of, named_partitions,
+};
 use sqlparser::ast::{
     Assignment, Expr as Ast, Insert, ObjectName, OnInsert, Query, SetExpr, SqliteOnConflict, TableObject,
     Values,
@@ -12,17 +16,14 @@ use super::assignment::{
     add_on_update, assignment_column, own_column, own_source, refuse_generated, row_block, target, value,
     value_or_default,
 };
-use super::plan::{AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, RowCheck};
 use super::source_columns::SourceColumns;
 use super::updatable_view::{InsertDestination, check_given};
 use crate::binder::defaults::all_defaults;
 use crate::binder::from::split_name;
 use crate::binder::{Binder, SourceKind, VisibleColumn};
-use crate::context::{PlanEnv, ResolvedTable};
+use crate::context::PlanEnv;
 use crate::physical::node_builders::keep_digits;
-use crate::physical::partition_pruning::{ids_of, named_partitions};
 use crate::query::PushdownRequest;
-use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 use ilmenite_parser::{Literal, packed_rows};

@@ -1,14 +1,14 @@
 //! Binds LOAD DATA: maps the fields of each input record to columns and user variables.
 
 use super::assignment::{find_column, row_block, target, value_or_default};
-use super::plan::{AssignmentPlan, LoadItem, LoadPlan};
 use crate::binder::Binder;
 use crate::binder::defaults::all_defaults;
 use crate::context::PlanEnv;
-use crate::physical::partition_pruning::{ids_of, named_partitions};
-use crate::{Privilege, PrivilegeExtent};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{LoadData, LoadTarget, OnDuplicate};
+use ilmenite_plan::{
+    AssignmentPlan, LoadItem, LoadPlan, Privilege, PrivilegeExtent, ids_of, named_partitions,
+};
 use ilmenite_types::{Charset, Collation};
 
 pub(crate) fn bind_load(env: &PlanEnv<'_>, load: &LoadData) -> Result<LoadPlan> {

@@ -6,12 +6,12 @@ use std::ops::ControlFlow;
 use ilmenite_error::Result;
 use ilmenite_expr::{Coercibility, words_of_call};
 use ilmenite_parser::{AstVisitor, Walk};
+use ilmenite_plan::ResolvedTable;
 use ilmenite_types::FieldType;
 use sqlparser::ast::{Assignment, Expr as Ast, GroupByExpr, Ident, Query, SelectItem, SetExpr};
 
 use super::assignment::own_source;
 use crate::binder::{Binder, DerivedColumn, SourceKind, VisibleColumn, same_name};
-use crate::context::ResolvedTable;
 
 /// The columns of the source query's tables that ON DUPLICATE KEY UPDATE references.
 #[derive(Default)]

@@ -4,13 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ilmenite_plan::{Privilege, PrivilegeExtent, ResolvedTable, RowCheck};
 use sqlparser::ast::ObjectName;
 
 use super::assignment::own_column;
-use super::plan::RowCheck;
 use crate::binder::{Binder, SourceKind, ViewColumn};
-use crate::context::ResolvedTable;
-use crate::{Privilege, PrivilegeExtent};
 use ilmenite_catalog::Name;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};

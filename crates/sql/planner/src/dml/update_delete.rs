@@ -1,19 +1,19 @@
 //! Binds and plans UPDATE and DELETE: their target tables, row selection and assignments.
 
+use ilmenite_plan::{
+    AssignmentPlan, DeletePlan, Limit, Node, Privilege, RowCheck, TargetTable, UpdatePlan, ids_of,
+};
 use sqlparser::ast::{
     Delete, Expr as Ast, FromTable, ObjectName, OptimizerHint, OrderByExpr, SqliteOnConflict, TableFactor,
     TableWithJoins, Update, Value,
 };
 
 use super::assignment::{add_on_update, assignment_column, value_or_default};
-use super::plan::{AssignmentPlan, DeletePlan, RowCheck, TargetTable, UpdatePlan};
 use crate::binder::from::{FromTree, split_name};
 use crate::binder::{Binder, Clause};
 use crate::condition::split_where;
 use crate::context::PlanEnv;
 use crate::physical::node_builders::{limited, project, sort, sort_key, whole_row};
-use crate::physical::partition_pruning::ids_of;
-use crate::{Limit, Node, Privilege};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SortOrder};
 use ilmenite_parser::{is_delete_ignore, with_before};

@@ -1,7 +1,6 @@
 //! Access path selection: chooses whether a table is read by its clustered key or by a secondary index, and
 //! with which key ranges.
 
-mod full_scan_fallback;
 mod index_intersection;
 mod index_merge;
 mod key;
@@ -11,17 +10,20 @@ mod skip_scan;
 use std::cell::OnceCell;
 
 use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{
+    AccessPath, Candidate, ColumnBound, EntryReader, PartitionedScan, ResolvedTable, ScanDecoders, Slot,
+    TableScan, pinned,
+};
 use ilmenite_types::TypeCode;
 
-use super::candidates::{Candidate, best_of};
+use super::candidates::best_of;
 use super::cardinality::SelectivityEstimator;
 use super::cost;
-use super::partition_pruning::PartitionedScan;
-use super::range_analysis::{ColumnBound, RangeMatch, match_condition, pinned};
+use super::range_analysis::{RangeMatch, match_condition};
 use crate::binder::{Binder, QueryBlock, Source};
-use crate::condition::{is_volatile, walk};
+use crate::condition::is_volatile;
 use crate::optimizer_switch::Optimization;
-use crate::{AccessPath, EntryReader, ResolvedTable, ScanDecoders, Slot, TableScan};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_table::Partitioner;
@@ -518,7 +520,9 @@ impl<'a> AccessPathSelector<'a> {
     }
 
     fn rows_in(&self, key: &AccessKey<'_>, bounds: &[ColumnBound]) -> f64 {
-        let stats = self.table.stats();
+        let stats = cost::TableStats {
+            rows: self.table.rows,
+        };
         if bounds.is_empty() {
             return stats.rows;
         }

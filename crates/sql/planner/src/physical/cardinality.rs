@@ -2,55 +2,22 @@
 //! provides default estimates.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
-use ilmenite_catalog::{ColumnId, ColumnInfo};
+use ilmenite_catalog::ColumnId;
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::decode_record_handle;
-use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
-use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics, ValueRange};
+use ilmenite_expr::{CmpOp, Expr, Op};
+use ilmenite_plan::expr_analysis::{is_fixed, walk};
+use ilmenite_plan::{ColumnBound, Interval, ResolvedTable, Slot, part_within};
+use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
-use super::range_analysis::{ColumnBound, Interval, match_condition};
-use super::{cost, key_ranges};
+use super::cost;
+use super::range_analysis::match_condition;
 use crate::binder::{Binder, Source};
-use crate::condition::{is_fixed, is_volatile, walk};
+use crate::condition::is_volatile;
 use crate::context::PlanEnv;
-use crate::{ResolvedTable, Slot};
-
-/// The growth factor beyond which a table's statistics are ignored as stale. Statistics collected on an empty
-/// table are therefore ignored as soon as it has rows.
-const MOST_GROWTH: f64 = 10.0;
-
-impl ResolvedTable {
-    pub(crate) fn statistics_of_use(&self) -> Option<&Arc<TableStatistics>> {
-        let statistics = self.statistics.as_ref();
-        statistics.filter(|statistics| self.rows <= statistics.rows as f64 * MOST_GROWTH)
-    }
-}
-
-/// Returns the selectivity of a column bound whose values are known, for a table that currently has `rows`
-/// rows. Returns `None` if evaluating the values fails. The error is not lost, because the executor evaluates
-/// the values again and reports it.
-pub(crate) fn part_within(
-    (statistics, rows): (&TableStatistics, f64),
-    info: &ColumnInfo,
-    bound: &ColumnBound,
-    eval: &EvalContext,
-) -> Option<f64> {
-    let column = statistics.column(info.id).filter(|column| column.has_values())?;
-    let warnings = eval.warnings.mark();
-    let spans = key_ranges::values_within(info, bound, eval);
-    eval.warnings.back_to(&warnings);
-    let spans = spans.ok()?;
-    let ranges = spans.iter().map(|span| ValueRange {
-        start: &span.start,
-        end: &span.end,
-        point: span.point,
-    });
-    Some(statistics.part_within(column, ranges, rows))
-}
 
 /// A selectivity estimator for one table that has statistics.
 pub(crate) struct SelectivityEstimator<'a> {

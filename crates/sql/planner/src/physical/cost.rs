@@ -1,20 +1,14 @@
 //! The cost model, and the default selectivities used when there are no statistics. The estimates are rough,
 //! but sufficient to distinguish a good access path from a bad one.
 
-use super::range_analysis::{ColumnBound, Interval};
-use crate::{AccessPath, ResolvedTable};
 use ilmenite_expr::{EvalContext, Expr, Op};
+use ilmenite_plan::expr_analysis::{is_fixed, walk};
+use ilmenite_plan::{AccessPath, ColumnBound, Interval};
 
 /// The table-level statistics that the cost model uses.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TableStats {
     pub rows: f64,
-}
-
-impl ResolvedTable {
-    pub(crate) fn stats(&self) -> TableStats {
-        TableStats { rows: self.rows }
-    }
 }
 
 /// The default selectivities of predicates on columns without statistics.
@@ -169,11 +163,11 @@ fn width(union: &[Interval], ctx: &EvalContext) -> Option<f64> {
 }
 
 fn number(expr: &Expr, ctx: &EvalContext) -> Option<f64> {
-    if !crate::condition::is_fixed(expr) {
+    if !is_fixed(expr) {
         return None;
     }
     let mut outer = false;
-    crate::condition::walk(expr, &mut |node| outer |= matches!(node.op, Op::Outer { .. }));
+    walk(expr, &mut |node| outer |= matches!(node.op, Op::Outer { .. }));
     if outer {
         return None;
     }

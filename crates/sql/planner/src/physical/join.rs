@@ -32,15 +32,16 @@ mod reorder;
 pub(crate) mod source;
 pub(crate) mod unit;
 
+use ilmenite_plan::expr_analysis::is_fixed;
+use ilmenite_plan::{JoinKind, Node, NodeKind};
 use ilmenite_types::Datum;
 
 use super::access::WantedOrder;
 use super::node_builders::filter;
 use crate::binder::Binder;
 use crate::binder::from::FromTree;
-use crate::condition::{equality, is_fixed, rejects_null};
+use crate::condition::{equality, rejects_null};
 use crate::optimizer_switch::Optimization;
-use crate::{JoinKind, Node, NodeKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use method::has_subquery;

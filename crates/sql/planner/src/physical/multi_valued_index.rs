@@ -3,9 +3,9 @@
 use ilmenite_catalog::IndexInfo;
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, RequiredElements};
+use ilmenite_plan::Interval;
 use ilmenite_table::{ExprOwner, TableExpr};
 
-use super::range_analysis::Interval;
 use crate::binder::{Binder, QueryBlock};
 use crate::rewrite::generated_column_substitution::{is_indexed, is_same};
 

@@ -1,12 +1,11 @@
 //! Helpers that add common operators, such as filter, projection, sort and limit, on top of a plan.
 
 use ilmenite_expr::{Comparer, Expr};
+use ilmenite_plan::{Limit, Node, NodeKind, SortKey, Union, expr_text};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::cost;
 use crate::condition::same_expr;
-use crate::expr_format::expr_text;
-use crate::{Limit, Node, NodeKind, SortKey, Union};
 
 /// Adds a filter that passes only the rows that satisfy all `conditions`.
 pub(crate) fn filter(input: Node, conditions: Vec<Expr>) -> Node {

@@ -1,168 +1,16 @@
 //! Range analysis: converts predicates on key columns to intervals.
 //!
-//! This module decides at planning time which predicates form ranges. `key_ranges` computes the actual
-//! endpoints at execution time, because values may come from parameters, outer rows or the other side of a
-//! join. The endpoints are encoded bytes, so that ranges can be intersected and sorted without type
+//! This module decides at planning time which predicates form ranges. The plan's `KeyBuilder` computes the
+//! actual endpoints at execution time, because values may come from parameters, outer rows or the other side
+//! of a join. The endpoints are encoded bytes, so that ranges can be intersected and sorted without type
 //! information.
 
+use ilmenite_plan::expr_analysis::is_fixed;
+use ilmenite_plan::{Interval, IntervalEndpoint, Slot, is_exact, like_prefix, pinned};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
-use crate::Slot;
-use crate::condition::{is_fixed, split_and};
+use crate::condition::split_and;
 use ilmenite_expr::{CmpOp, Comparer, EvalContext, Expr, Op, SubqueryUse};
-
-/// The restrictions on one key column, as an AND of ORs. The value must be in at least one interval of every
-/// list in `all`.
-#[derive(Debug, Clone)]
-pub struct ColumnBound {
-    /// The column's position in `TableInfo::columns`.
-    pub column: usize,
-    pub(crate) all: Vec<Vec<Interval>>,
-}
-
-/// A set of column values, defined by expressions that do not reference the column's own table.
-#[derive(Debug, Clone)]
-pub(crate) enum Interval {
-    Point {
-        value: Box<Expr>,
-        comparer: Comparer,
-        null_safe: bool,
-    },
-    Between {
-        low: Option<Box<IntervalEndpoint>>,
-        high: Option<Box<IntervalEndpoint>>,
-    },
-    Null,
-    /// The strings that start with the literal prefix of a LIKE pattern.
-    Prefix {
-        pattern: Box<Expr>,
-        escape: Option<char>,
-    },
-    /// The values in one column of an uncorrelated subquery. `count` is their estimated number.
-    Selected {
-        subquery: Box<Expr>,
-        column: usize,
-        comparer: Comparer,
-        count: usize,
-    },
-    /// The multi-valued index entries for the elements of the JSON document `of`. If `any` is set, every
-    /// element is looked up. Otherwise a row must contain all elements, and only the first is looked up.
-    Elements {
-        of: Box<Expr>,
-        any: bool,
-    },
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct IntervalEndpoint {
-    pub value: Expr,
-    pub comparer: Comparer,
-    pub inclusive: bool,
-}
-
-impl ColumnBound {
-    /// Returns the number of non-NULL values in the shortest equality or IN list that restricts the column,
-    /// or `None` if there is no such predicate. A count of 1 is exact, but a higher count may be an estimate.
-    pub(crate) fn points(&self) -> Option<usize> {
-        let is_value = |i: &Interval| {
-            matches!(
-                i,
-                Interval::Point { null_safe: false, .. } | Interval::Selected { .. }
-            )
-        };
-        let unions = self.all.iter().filter(|union| union.iter().all(is_value));
-        unions.filter_map(|union| pinned(union)).min()
-    }
-
-    /// Returns the other operand if the bound is exactly one integer equality.
-    pub(crate) fn only_int(&self) -> Option<&Expr> {
-        let [union] = &self.all[..] else { return None };
-        match &union[..] {
-            [
-                Interval::Point {
-                    value,
-                    comparer: Comparer::Int,
-                    null_safe: false,
-                },
-            ] => Some(&**value),
-            _ => None,
-        }
-    }
-
-    /// Returns the number of values in the shortest equality or IN list that restricts the column, like
-    /// `points`, but also counts IS NULL and `<=>` as equalities.
-    pub(crate) fn pinned(&self) -> Option<usize> {
-        self.all.iter().filter_map(|union| pinned(union)).min()
-    }
-
-    /// Returns whether all rows within the bound have the same value in this column, which may be NULL. `ty`
-    /// is the column's type.
-    pub(crate) fn is_single(&self, ty: &FieldType) -> bool {
-        let is_one = |comparer: &Comparer| match ty.tp {
-            // An equality can match several stored values: a local time may map to two TIMESTAMPs, a double
-            // may equal many large integers, and the empty string may match two ENUM values.
-            TypeCode::Timestamp => false,
-            TypeCode::LongLong | TypeCode::Bit => *comparer != Comparer::Real,
-            TypeCode::Enum => is_exact(comparer, ty),
-            _ => true,
-        };
-        self.all.iter().any(|union| match &union[..] {
-            [Interval::Point { comparer, .. }] => is_one(comparer),
-            other => matches!(other, [Interval::Null]),
-        })
-    }
-
-    /// Returns whether the bound is guaranteed to allow at most one non-NULL value, regardless of the
-    /// operand's value.
-    pub(crate) fn is_surely_one(&self) -> bool {
-        self.all.iter().any(|union| {
-            matches!(
-                union[..],
-                [Interval::Point {
-                    null_safe: false,
-                    comparer: Comparer::Int | Comparer::Bytes(_),
-                    ..
-                }]
-            )
-        })
-    }
-
-    /// Returns whether the bound is an equality or IN list in which each value matches at most one number in
-    /// the column. That does not hold for a comparison as doubles, in which one value may equal many
-    /// integers.
-    pub(crate) fn is_surely_numbers(&self) -> bool {
-        let is_number = |interval: &Interval| match interval {
-            Interval::Point { comparer, .. } | Interval::Selected { comparer, .. } => {
-                matches!(comparer, Comparer::Int | Comparer::Decimal)
-            }
-            _ => false,
-        };
-        self.all.iter().any(|union| union.iter().all(is_number))
-    }
-
-    /// Returns a bound that allows every non-NULL value.
-    pub(crate) fn not_null(column: usize) -> ColumnBound {
-        let all = vec![null_or_not(true).union];
-        ColumnBound { column, all }
-    }
-
-    pub(crate) fn exprs<'b>(&'b self, into: &mut Vec<&'b Expr>) {
-        self.all
-            .iter()
-            .flatten()
-            .for_each(|interval| interval.exprs(into));
-    }
-}
-
-/// Returns the number of single values in a union of intervals, or `None` if any interval is a range.
-pub(crate) fn pinned(union: &[Interval]) -> Option<usize> {
-    let counts = union.iter().map(|interval| match interval {
-        Interval::Between { .. } | Interval::Prefix { .. } => None,
-        Interval::Selected { count, .. } => Some(*count),
-        Interval::Point { .. } | Interval::Null | Interval::Elements { .. } => Some(1),
-    });
-    counts.sum()
-}
 
 /// A predicate converted to a union of intervals on one column.
 pub(crate) struct RangeMatch {
@@ -463,40 +311,6 @@ impl RangeMatcher<'_> {
     }
 }
 
-impl Interval {
-    /// Collects the expressions from which the interval's endpoints are computed.
-    pub(crate) fn exprs<'i>(&'i self, into: &mut Vec<&'i Expr>) {
-        match self {
-            Interval::Point { value, .. }
-            | Interval::Elements { of: value, .. }
-            | Interval::Prefix { pattern: value, .. }
-            | Interval::Selected { subquery: value, .. } => into.push(value),
-            Interval::Between { low, high } => {
-                into.extend(low.iter().chain(high.iter()).map(|edge| &edge.value));
-            }
-            Interval::Null => {}
-        }
-    }
-
-    fn point(value: &Expr, comparer: &Comparer, null_safe: bool) -> Interval {
-        Interval::Point {
-            value: Box::new(value.clone()),
-            comparer: comparer.clone(),
-            null_safe,
-        }
-    }
-}
-
-impl IntervalEndpoint {
-    fn new(value: &Expr, comparer: &Comparer, inclusive: bool) -> IntervalEndpoint {
-        IntervalEndpoint {
-            value: value.clone(),
-            comparer: comparer.clone(),
-            inclusive,
-        }
-    }
-}
-
 fn null_or_not(negated: bool) -> RangeMatch {
     let interval = if negated {
         Interval::Between {
@@ -510,25 +324,6 @@ fn null_or_not(negated: bool) -> RangeMatch {
         union: vec![interval],
         exact: true,
     }
-}
-
-/// Returns a literal prefix that all strings matching a LIKE pattern share. It may be shorter than the
-/// longest such prefix.
-pub(crate) fn like_prefix(pattern: &Datum, escape: Option<char>) -> String {
-    let mut prefix = String::new();
-    let Datum::Bytes(pattern) = pattern else {
-        return prefix;
-    };
-    let text = pattern.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            _ if Some(c) == escape => prefix.extend(chars.next()),
-            '%' | '_' => break,
-            _ => prefix.push(c),
-        }
-    }
-    prefix
 }
 
 /// Returns whether `comparer` orders values in the same way as a key on a column of type `ty`.
@@ -547,16 +342,5 @@ fn comparer_fits(comparer: &Comparer, ty: &FieldType, value: &Expr) -> bool {
         Comparer::Time => ty.is_time(),
         Comparer::Duration => ty.tp == TypeCode::Duration,
         Comparer::Json => false,
-    }
-}
-
-/// Returns whether an endpoint that is compared with `comparer` always converts to the column's type without
-/// failure or loss.
-fn is_exact(comparer: &Comparer, ty: &FieldType) -> bool {
-    match comparer {
-        Comparer::Int => true,
-        Comparer::Bytes(_) => ty.tp != TypeCode::Enum || ty.member_number(b"").is_none(),
-        Comparer::Decimal => ty.is_integer() || ty.tp == TypeCode::NewDecimal,
-        _ => false,
     }
 }

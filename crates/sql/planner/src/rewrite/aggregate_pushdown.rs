@@ -4,14 +4,13 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op};
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{Aggregate, EvalRequirements, Join, JoinMethod, Node, NodeKind, Slot, expr_text};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::binder::Binder;
-use crate::condition::walk;
-use crate::expr_format::expr_text;
 use crate::optimizer_switch::Optimization;
 use crate::physical::node_builders::project;
-use crate::{Aggregate, EvalRequirements, Join, JoinMethod, Node, NodeKind, Slot};
 
 /// The minimum average number of rows per partial group. With fewer rows, the extra aggregation costs as much
 /// as the joins save.

@@ -2,18 +2,18 @@
 //! that omits this predicate and outputs `inner` as a key column. That plan runs once, and its rows are then
 //! looked up by key for each outer row.
 
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{CorrelationKey, DecorrelatedPlan, EvalRequirements, QueryPlan, ResultColumn};
 use sqlparser::ast::{Query, SetExpr};
 
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, CorrelationPredicates, DecorrelationState};
-use crate::condition::walk;
 use crate::optimizer_switch::Optimization;
 use crate::physical::cost;
 use crate::physical::node_builders::keep_digits;
 use crate::safety_limits::work;
 use crate::select::clauses::BoundSelect;
 use crate::select::select_list::BoundSelectItem;
-use crate::{CorrelationKey, DecorrelatedPlan, EvalRequirements, QueryPlan, ResultColumn};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
 

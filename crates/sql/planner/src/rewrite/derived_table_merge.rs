@@ -3,11 +3,11 @@
 //! join reordering and index selection like any other table.
 
 use ilmenite_expr::{Expr, Op};
+use ilmenite_plan::{JoinKind, Slot};
 
 use super::subquery_unnesting::{MAX_SOURCES, SlotRemapper, source_of};
 use crate::binder::join_tree::FromTree;
 use crate::binder::{QueryBlock, SourceKind};
-use crate::{JoinKind, Slot};
 
 impl QueryBlock {
     /// Merges the eligible derived tables in `tree`. Their predicates are added to `conditions`, or to the ON

@@ -6,18 +6,19 @@ use std::collections::BTreeSet;
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse};
+use ilmenite_plan::expr_analysis::{is_fixed, walk};
+use ilmenite_plan::traversal::visit;
+use ilmenite_plan::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 use crate::binder::Binder;
 use crate::binder::join_tree::FromTree;
-use crate::condition::{is_compared_as_itself, is_fixed, walk};
+use crate::condition::is_compared_as_itself;
 use crate::optimizer_switch::Optimization;
 use crate::physical::access::AccessRequest;
 use crate::physical::cost;
 use crate::physical::join::method::has_subquery;
 use crate::physical::node_builders::project;
-use crate::physical::traversal::visit;
 use crate::safety_limits::work;
-use crate::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 /// The maximum estimated number of rows that the subquery may process. The IN form holds the subquery's
 /// values in memory, which per-row execution does not need.

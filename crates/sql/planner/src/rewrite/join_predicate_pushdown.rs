@@ -3,6 +3,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryId, SubqueryUse};
+use ilmenite_plan::{SubqueryPlan, SubqueryResultMode};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::binder::from::FromTree;
@@ -14,7 +15,6 @@ use crate::physical::join::method::{PendingJoin, has_subquery};
 use crate::physical::join::source::forget_others;
 use crate::physical::join::unit::JoinUnit;
 use crate::safety_limits::work;
-use crate::{SubqueryPlan, SubqueryResultMode};
 
 /// The factor by which per-row execution must be estimated to be cheaper than running the whole query. The
 /// margin protects against underestimated outer row counts.

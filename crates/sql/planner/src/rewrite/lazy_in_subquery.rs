@@ -4,13 +4,13 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
+use ilmenite_plan::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 use crate::binder::{Binder, SourceKind};
 use crate::optimizer_switch::Optimization;
 use crate::physical::access::AccessRequest;
 use crate::physical::cost;
 use crate::physical::join::method::has_subquery;
-use crate::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 impl Binder<'_> {
     /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,

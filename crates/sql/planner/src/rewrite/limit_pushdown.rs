@@ -3,6 +3,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
+use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, SortKey};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::binder::Binder;
@@ -13,7 +14,6 @@ use crate::physical::cost;
 use crate::physical::node_builders::{few_wanted, filter, limited, one_after_another, sort_key};
 use crate::query::TrailingClauses;
 use crate::select::clauses::BoundSelect;
-use crate::{EvalRequirements, Limit, Node, NodeKind, SortKey};
 
 /// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
 const MAX_COLUMNS: usize = 17;

@@ -2,11 +2,11 @@
 //! columns are used. Such joins are common in views and in COUNT queries that ORMs generate.
 
 use ilmenite_expr::Expr;
+use ilmenite_plan::{Interval, JoinKind};
 
-use crate::JoinKind;
 use crate::binder::Binder;
 use crate::binder::join_tree::FromTree;
-use crate::physical::range_analysis::{Interval, match_condition};
+use crate::physical::range_analysis::match_condition;
 
 impl Binder<'_> {
     /// Removes redundant left joins from `tree`. `read` is a bit set of the sources that are referenced

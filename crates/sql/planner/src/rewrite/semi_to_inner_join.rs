@@ -3,6 +3,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
+use ilmenite_plan::{Node, NodeKind};
 
 use crate::binder::Binder;
 use crate::binder::from::FromTree;
@@ -11,7 +12,6 @@ use crate::physical::cost;
 use crate::physical::join::unit::{FromPlan, JoinUnit, flatten};
 use crate::physical::node_builders::project;
 use crate::safety_limits::work;
-use crate::{Node, NodeKind};
 
 impl Binder<'_> {
     /// Converts the right side of a semi-join to a deduplicated input of an inner join. Returns `None` unless

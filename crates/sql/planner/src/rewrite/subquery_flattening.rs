@@ -3,12 +3,13 @@
 //! so the outer query can convert it to a join.
 
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
+use ilmenite_plan::JoinKind;
+use ilmenite_plan::expr_analysis::is_fixed;
 
 use super::subquery_unnesting::{SlotRemapper, source_of};
-use crate::JoinKind;
 use crate::binder::join_tree::FromTree;
 use crate::binder::{Binder, FlattenableQuery, QueryBlock};
-use crate::condition::{equal_sides, is_fixed};
+use crate::condition::equal_sides;
 use crate::physical::join::index_join::MAX_TABLES;
 
 impl Binder<'_> {

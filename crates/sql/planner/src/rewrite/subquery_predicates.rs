@@ -3,16 +3,15 @@
 
 use crate::binder::Binder;
 use crate::binder::join_tree::FromTree;
-use crate::condition::EvalRequirements;
 use crate::physical::access::AccessRequest;
 use crate::physical::cost;
 use crate::physical::join::method::has_subquery;
 use crate::physical::join::unit::JoinUnit;
 use crate::physical::node_builders::filter;
 use crate::safety_limits::work;
-use crate::{Node, NodeKind, SemiJoin, SubqueryPlan};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
+use ilmenite_plan::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan};
 
 impl Binder<'_> {
     /// Returns whether the predicate is expensive enough to defer until the row count has been reduced. An

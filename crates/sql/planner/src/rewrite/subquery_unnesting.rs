@@ -10,14 +10,15 @@
 
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, FlattenableQuery, IndexHints, QueryBlock, Source, SourceKind};
-use crate::condition::{EvalRequirements, equal_sides, is_compared_as_itself, is_fixed, is_volatile};
+use crate::condition::{equal_sides, is_compared_as_itself, is_volatile};
 use crate::optimizer_switch::Optimization;
 use crate::physical::access::AccessRequest;
 use crate::physical::cost;
 use crate::safety_limits::work;
-use crate::{JoinKind, PrivilegeExtent, ResolvedTable};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryUse};
+use ilmenite_plan::expr_analysis::is_fixed;
+use ilmenite_plan::{EvalRequirements, JoinKind, PrivilegeExtent, ResolvedTable};
 use ilmenite_types::FieldFlags;
 
 /// The maximum number of tables in one query block, as in MySQL.

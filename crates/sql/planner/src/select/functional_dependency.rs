@@ -2,12 +2,12 @@
 //! equalities guarantee that it has a single value in each group.
 
 use ilmenite_catalog::{SchemaState, TableInfo};
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{JoinKind, Node, NodeKind, Slot};
 use ilmenite_types::FieldFlags;
 
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, QueryBlock, Source, SourceKind};
-use crate::condition::walk;
-use crate::{JoinKind, Node, NodeKind, Slot};
 use ilmenite_expr::{CmpOp, Expr, Op};
 
 /// A functional dependency: the slots in `needs` determine the slot `gives`.

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{Aggregate, Node, expr_text};
 use sqlparser::ast::{GroupByExpr, GroupByWithModifier};
 
 use super::clauses::BoundSelect;
@@ -10,10 +12,8 @@ use super::clauses::BoundSelect;
 use super::rollup::{by_levels, grouping_of, order_of_levels, rolled_up};
 use super::select_list::BoundSelectItem;
 use crate::binder::{Binder, Clause};
-use crate::condition::{same_expr, walk};
-use crate::expr_format::expr_text;
+use crate::condition::same_expr;
 use crate::query::ordinal;
-use crate::{Aggregate, Node};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op, SqlMode, WindowCall};
 use ilmenite_types::FieldFlags;

@@ -2,9 +2,9 @@
 //! not affect the plan.
 
 use ilmenite_expr::{Expr, Op};
+use ilmenite_plan::Slot;
 
 use super::select_list::BoundSelectItem;
-use crate::Slot;
 use crate::binder::{QueryBlock, SourceKind};
 
 /// Sets `never_null` on each select list item. It must run before the items are rewritten. `keys` holds the

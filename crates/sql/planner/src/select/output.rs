@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use ilmenite_plan::expr_analysis::{is_fixed, walk};
+use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, QueryPlan, ResultColumn, SortKey, expr_text};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::clauses::BoundSelect;
 use crate::binder::Binder;
-use crate::condition::{is_fixed, is_volatile, same_expr, walk};
-use crate::expr_format::expr_text;
+use crate::condition::{is_volatile, same_expr};
 use crate::physical::node_builders::{cut, limited, project, sort, sort_key, whole_row};
 use crate::query::TrailingClauses;
-use crate::{EvalRequirements, Limit, Node, NodeKind, QueryPlan, ResultColumn, SortKey};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, SqlMode};
 

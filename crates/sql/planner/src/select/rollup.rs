@@ -4,12 +4,11 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
+use ilmenite_plan::{Node, NodeKind, expr_text};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use crate::condition::same_expr;
-use crate::expr_format::expr_text;
 use crate::physical::node_builders::{cut, project, sort, sort_key, whole_row};
-use crate::{Node, NodeKind};
 
 /// Expands each input row of `width` slots into one copy for each rollup level. Returns the new plan and its
 /// grouping expressions: the keys, followed by the level, which is the number of keys in effect.

@@ -1,13 +1,12 @@
 //! Binds the select list: expands wildcards and derives the names and metadata of the result columns.
 
+use ilmenite_plan::{Privilege, PrivilegeExtent, ResultColumn, WildcardExpansion};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{Expr as Ast, ObjectName, SelectItem, SelectItemQualifiedWildcardKind, Spanned};
 
 use crate::binder::from::split_name;
 use crate::binder::{Binder, Clause, NamedSelectItem, QueryBlock, SourceKind};
-use crate::context::WildcardExpansion;
 use crate::expr_format::{named_column, written};
-use crate::{Privilege, PrivilegeExtent, ResultColumn};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldFlags;

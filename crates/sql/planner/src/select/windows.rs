@@ -3,15 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use ilmenite_plan::{Node, NodeKind, Slot, SortKey, Window, expr_text};
 use sqlparser::ast::{NamedWindowDefinition, WindowType};
 
 use super::clauses::BoundSelect;
 use crate::binder::named_windows::whole_window;
 use crate::binder::{Binder, same_name};
 use crate::condition::same_expr;
-use crate::expr_format::expr_text;
 use crate::physical::node_builders::{project, sort, whole_row};
-use crate::{Node, NodeKind, Slot, SortKey, Window};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, WindowCall};
 

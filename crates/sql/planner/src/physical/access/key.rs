@@ -1,12 +1,10 @@
 //! The keys by which a table can be read, and the sort orders that they provide.
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
+use ilmenite_plan::{AccessPath, ColumnBound, Slot, TableScan, handle_behind, has_unsigned_handle};
 
 use crate::binder::Binder;
 use crate::optimizer_switch::Optimization;
-use crate::physical::key_ranges::{handle_behind, has_unsigned_handle};
-use crate::physical::range_analysis::ColumnBound;
-use crate::{AccessPath, Slot, TableScan};
 
 /// A key by which a table can be read: either the clustered key or a secondary index.
 pub(super) struct AccessKey<'k> {
@@ -15,7 +13,7 @@ pub(super) struct AccessKey<'k> {
     pub unique: bool,
     /// Whether the key's last column is an unsigned integer primary key (the row handle). It is encoded as if
     /// it were signed, so it can provide a sort order only if all other key columns are fixed to one value.
-    /// See `key_ranges::unsigned_handle`.
+    /// See `key_ranges::unsigned_handle` in the plan crate.
     pub ends_unsigned: bool,
 }
 

@@ -3,11 +3,11 @@
 //! previous page ended. Each branch of the OR gives tighter bounds.
 
 use ilmenite_expr::{Expr, Op};
+use ilmenite_plan::ColumnBound;
 
 use super::key::AccessKey;
 use super::{AccessPathSelector, CostedAccessPath};
 use crate::condition::branches_of;
-use crate::physical::range_analysis::ColumnBound;
 
 const MAX_BRANCHES: usize = 8;
 const MAX_ORS: usize = 2;

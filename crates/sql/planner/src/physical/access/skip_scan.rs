@@ -6,15 +6,15 @@ use std::sync::Arc;
 use ilmenite_catalog::{ColumnId, IndexInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateKind, Expr, Op};
+use ilmenite_plan::{AccessPath, EvalRequirements, Node, NodeKind, SkipScanSpec};
 
 use super::AccessRequest;
 use super::key::AccessKey;
 use crate::binder::Binder;
-use crate::condition::{EvalRequirements, keeps_groups};
+use crate::condition::keeps_groups;
 use crate::optimizer_switch::Optimization;
 use crate::physical::cost;
 use crate::physical::node_builders::one_after_another;
-use crate::{AccessPath, Node, NodeKind, SkipScanSpec};
 
 /// The grouping of a query that qualifies for a loose index scan. Columns are identified by their positions
 /// in the table.

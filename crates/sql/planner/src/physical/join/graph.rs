@@ -10,13 +10,14 @@
 use super::unit::JoinUnit;
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, SourceKind};
-use crate::condition::{branches_of, is_fixed};
+use crate::condition::branches_of;
 use crate::physical::access::AccessRequest;
 use crate::physical::cost;
 use crate::safety_limits::work;
-use crate::{ColumnBound, Node, ResolvedTable, Slot};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
+use ilmenite_plan::expr_analysis::is_fixed;
+use ilmenite_plan::{ColumnBound, Node, ResolvedTable, Slot};
 use ilmenite_types::{FieldType, TypeCode};
 
 /// The estimates and unique keys of one join input.

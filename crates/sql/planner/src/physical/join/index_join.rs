@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
+use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
 
 use super::method::{PendingJoin, has_subquery};
 use super::unit::{JoinUnit, flatten};
@@ -12,7 +13,6 @@ use crate::binder::Binder;
 use crate::binder::from::FromTree;
 use crate::condition::equal_sides;
 use crate::physical::access::{AccessRequest, CostedAccessPath, TableAccessPlan, WantedOrder};
-use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
 
 /// The maximum number of tables on the inner side of an index join. No lookup order is searched for more
 /// tables.

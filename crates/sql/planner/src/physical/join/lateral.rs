@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan, SubqueryResultMode};
 use sqlparser::ast::Query;
 
 use super::method::PendingJoin;
 use super::unit::JoinUnit;
 use crate::binder::from::{FromTree, derived};
 use crate::binder::{Binder, Source, SourceKind};
-use crate::condition::walk;
-use crate::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan, SubqueryResultMode};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 

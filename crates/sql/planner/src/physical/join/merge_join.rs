@@ -9,14 +9,13 @@
 use std::sync::Arc;
 
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
+use ilmenite_plan::{JoinMethod, Node, NodeKind, Slot, SortKey, expr_text};
 use ilmenite_types::TypeCode;
 
 use super::method::PendingJoin;
 use crate::binder::Binder;
 use crate::condition::equality;
-use crate::expr_format::expr_text;
 use crate::physical::node_builders::sort;
-use crate::{JoinMethod, Node, NodeKind, Slot, SortKey};
 
 /// The number of rows at which a hash table roughly fills a statement's default memory quota.
 const MANY_ROWS: f64 = 10_000_000.0;

@@ -5,13 +5,14 @@ use super::graph::{JoinInputEstimate, classes};
 use super::unit::JoinUnit;
 use crate::binder::Binder;
 use crate::binder::from::FromTree;
-use crate::condition::{equality, sides_of, walk};
-use crate::physical::candidates::{Candidate, best_of};
+use crate::condition::{equality, sides_of};
+use crate::physical::candidates::best_of;
 use crate::physical::cost;
 use crate::physical::cost::{hashed, looked_up, paired};
-use crate::{Join, JoinKind, JoinMethod, Node, NodeKind};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{Candidate, Join, JoinKind, JoinMethod, Node, NodeKind};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 /// The description of a join whose left input is planned and whose method is still to be chosen.

@@ -17,14 +17,14 @@ use super::unit::{FromPlan, JoinUnit};
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, SourceKind};
 use crate::physical::access::WantedOrder;
-use crate::physical::candidates::{Candidate, best_of};
+use crate::physical::candidates::best_of;
 use crate::physical::cost;
 use crate::physical::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::physical::node_builders::few_wanted;
 use crate::rewrite::join_predicate_pushdown::PerRowSubplan;
-use crate::{JoinKind, Node};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
+use ilmenite_plan::{Candidate, JoinKind, Node};
 use limit_aware::DrivingTable;
 
 /// The maximum number of inputs for exhaustive join enumeration. Each additional input triples the work.

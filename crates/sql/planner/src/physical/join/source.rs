@@ -5,13 +5,12 @@ use std::sync::Arc;
 use super::index_join::index_merge;
 use super::unit::FromPlan;
 use crate::binder::{Binder, SourceKind};
-use crate::condition::is_fixed;
-use crate::context::VirtualTable;
 use crate::physical::access::{AccessRequest, CostedAccessPath, WantedOrder};
 use crate::physical::cost;
-use crate::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr, Op};
+use ilmenite_plan::expr_analysis::is_fixed;
+use ilmenite_plan::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan, VirtualTable};
 
 impl Binder<'_> {
     pub(super) fn plan_source(

@@ -2,10 +2,10 @@
 //! order.
 
 use ilmenite_expr::Expr;
+use ilmenite_plan::{JoinKind, Node};
 
 use crate::binder::from::FromTree;
 use crate::condition::split_and;
-use crate::{JoinKind, Node};
 
 /// The plan for a block's FROM and WHERE clauses, and whether it returns rows in the requested order.
 pub(crate) struct FromPlan {

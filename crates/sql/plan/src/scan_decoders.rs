@@ -6,10 +6,10 @@ use std::sync::Arc;
 use ilmenite_catalog::TableInfo;
 use ilmenite_codec::{IndexDecoder, RowColumn, RowDecoder};
 
-use super::key_ranges::{BytesRange, KeyBuilder};
-use super::node::{AccessPath, Slot};
-use super::range_analysis::ColumnBound;
-use crate::condition::EvalRequirements;
+use crate::column_bound::ColumnBound;
+use crate::expr_analysis::EvalRequirements;
+use crate::key_ranges::{BytesRange, KeyBuilder};
+use crate::node::{AccessPath, Slot};
 use crate::spans::{Span, intersect, merge};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr, SubqueryId};
@@ -35,7 +35,7 @@ pub struct ScanDecoders {
     pub bound_subqueries: Vec<SubqueryId>,
     /// The key bounds for each branch of an OR predicate, or empty. A row outside all of these bounds cannot
     /// pass the filters.
-    pub(crate) branches: Vec<Vec<ColumnBound>>,
+    pub branches: Vec<Vec<ColumnBound>>,
 }
 
 /// Decodes the columns of a scan that are stored in full in index entries.
@@ -123,7 +123,7 @@ impl ScanDecoders {
 
     /// Creates the key builder and decoders for a scan. `named` holds the partitions that a PARTITION (…)
     /// clause allows.
-    pub(crate) fn new(
+    pub fn new(
         table: &TableInfo,
         path: &AccessPath,
         named: &Option<Vec<usize>>,

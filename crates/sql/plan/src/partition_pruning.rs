@@ -12,12 +12,11 @@ use ilmenite_expr::{Comparer, EvalContext};
 use ilmenite_table::Partitioner;
 use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 
-use super::access::WantedOrder;
-use super::bound_conversion::to_column;
-use super::key_ranges::{BytesRange, KeyBuilder};
-use super::range_analysis::{ColumnBound, Interval, IntervalEndpoint};
 use crate::ResolvedTable;
-use crate::condition::is_fixed;
+use crate::bound_conversion::to_column;
+use crate::column_bound::{ColumnBound, Interval, IntervalEndpoint};
+use crate::expr_analysis::is_fixed;
+use crate::key_ranges::{BytesRange, KeyBuilder};
 
 /// The maximum number of value combinations that are mapped to partitions individually. Beyond this limit,
 /// all partitions are read.
@@ -47,7 +46,7 @@ pub struct PartitionedScan {
 }
 
 impl PartitionedScan {
-    pub(crate) fn new(
+    pub fn new(
         of: &ResolvedTable,
         partitioner: Arc<Partitioner>,
         named: Option<Vec<usize>>,
@@ -108,7 +107,7 @@ impl PartitionedScan {
     /// Returns the fraction of the rows within the key `bounds` that remain after partition pruning. It is 1
     /// if `bounds` already restrict a partitioning column, so that the selectivity of that restriction is not
     /// applied twice.
-    pub(crate) fn part_read(&self, bounds: &[ColumnBound]) -> f64 {
+    pub fn part_read(&self, bounds: &[ColumnBound]) -> f64 {
         let mut columns = self.partitioner.columns().iter();
         match columns.any(|column| bounds.iter().any(|bound| bound.column == *column)) {
             true => 1.0,
@@ -265,10 +264,10 @@ impl PartitionedScan {
     }
 
     /// Returns whether reading the partitions one after another, each in `order`, produces that order
-    /// overall. `handles` is set if the scan looks up single rows by handle. `reverse` is set if the last
-    /// partition is read first. It is not implied by `order`, because a reverse scan of a descending key
-    /// returns ascending values.
-    pub(crate) fn keeps(&self, order: &WantedOrder, handles: bool, reverse: bool) -> bool {
+    /// overall. `order` consists of (column position, descending) pairs. `handles` is set if the scan looks
+    /// up single rows by handle. `reverse` is set if the last partition is read first. It is not implied by
+    /// `order`, because a reverse scan of a descending key returns ascending values.
+    pub fn keeps(&self, order: &[(usize, bool)], handles: bool, reverse: bool) -> bool {
         if self.reads_one() || (handles && self.by_handle.is_some()) {
             return true;
         }
@@ -312,10 +311,7 @@ impl PartitionedScan {
 }
 
 /// Resolves the names in a PARTITION (…) clause to partition indexes.
-pub(crate) fn named_partitions<'n>(
-    table: &TableInfo,
-    names: impl Iterator<Item = &'n str>,
-) -> Result<Vec<usize>> {
+pub fn named_partitions<'n>(table: &TableInfo, names: impl Iterator<Item = &'n str>) -> Result<Vec<usize>> {
     let partition = table
         .partition
         .as_ref()
@@ -330,7 +326,7 @@ pub(crate) fn named_partitions<'n>(
 
 /// Returns the physical table IDs of the named partitions, which are the only partitions that the statement
 /// may write to.
-pub(crate) fn ids_of(table: &TableInfo, named: &Option<Vec<usize>>) -> Option<Arc<[TableId]>> {
+pub fn ids_of(table: &TableInfo, named: &Option<Vec<usize>>) -> Option<Arc<[TableId]>> {
     let ids: Vec<TableId> = table.physical_ids().collect();
     let named = named.as_ref()?;
     Some(named.iter().filter_map(|at| ids.get(*at).copied()).collect())

@@ -8,8 +8,8 @@
 use ilmenite_codec::key::RECORD_PREFIX_LEN;
 use ilmenite_expr::{EvalContext, Expr};
 
-use crate::condition::is_fixed;
-use crate::physical::cardinality::part_within;
+use crate::expr_analysis::is_fixed;
+use crate::selectivity::part_within;
 use crate::{AccessPath, BytesRange, PlannedStatement, TableScan};
 
 /// The estimated number of rows read per table above which replanning is worthwhile. Planning for one table

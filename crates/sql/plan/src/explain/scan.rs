@@ -4,7 +4,7 @@
 use std::fmt::Write;
 
 use super::{ExplainWriter, Operator, TreePrefix};
-use crate::condition::is_fixed;
+use crate::expr_analysis::is_fixed;
 use crate::expr_format::list_text;
 use crate::{AccessPath, TableScan};
 

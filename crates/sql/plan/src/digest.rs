@@ -7,7 +7,7 @@
 use ilmenite_catalog::{IndexInfo, TableInfo};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::physical::traversal::visit;
+use crate::traversal::visit;
 use crate::{
     AccessPath, InsertSource, JoinMethod, Node, NodeKind, PlannedStatement, PlannedStatementKind, TableScan,
 };

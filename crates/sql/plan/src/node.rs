@@ -5,11 +5,12 @@ mod scan;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Coercibility, Comparer, Expr, JsonTable, Op, WindowCall};
 use ilmenite_types::{Datum, FieldType};
 
-use crate::context::VirtualTable;
 use crate::lock_mode::LockMode;
+use crate::table::VirtualTable;
 pub use scan::{AccessPath, SkipScanSpec, TableScan};
 
 /// One column of a result set, with all the metadata of a column definition in the MySQL protocol.
@@ -46,7 +47,7 @@ impl ResultColumn {
     }
 
     /// Returns an expression that reads this column from position `at` of a result row.
-    pub(crate) fn value(&self, at: usize) -> Expr {
+    pub fn value(&self, at: usize) -> Expr {
         Expr::column(at, self.field_type.clone(), &self.name).with_coercibility(self.coercibility)
     }
 }
@@ -73,7 +74,7 @@ pub struct QueryPlan {
 
 impl QueryPlan {
     /// Creates a non-locking query plan with the given root operator and columns.
-    pub(crate) fn of(root: Node, columns: Vec<ResultColumn>) -> Self {
+    pub fn of(root: Node, columns: Vec<ResultColumn>) -> Self {
         QueryPlan {
             root,
             columns: columns.into(),
@@ -106,7 +107,22 @@ impl QueryPlan {
 pub struct Node {
     pub rows: f64,
     pub kind: NodeKind,
-    pub candidates: Vec<crate::Candidate>,
+    pub candidates: Vec<Candidate>,
+}
+
+/// An access path or join method that the optimizer considered for an operator.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Candidate {
+    /// A human-readable description, such as `t by index k` or `IndexJoin of a, b with c`.
+    pub way: String,
+    /// The estimated number of rows: rows scanned for an access path, or rows produced for a join.
+    pub rows: f64,
+    /// The estimated cost, where scanning one row costs 1. For an inner join, it includes the cost of the
+    /// inputs.
+    pub cost: f64,
+    /// Whether the optimizer chose this candidate. A hint can force the choice of a candidate that is not the
+    /// cheapest.
+    pub is_chosen: bool,
 }
 
 /// The identity of an operator within a plan. It is the node's address, so it is valid only while the plan
@@ -119,7 +135,7 @@ impl Node {
         NodeId(std::ptr::from_ref(self).addr())
     }
 
-    pub(crate) fn new(rows: f64, kind: NodeKind) -> Node {
+    pub fn new(rows: f64, kind: NodeKind) -> Node {
         Node {
             rows: rows.max(0.0),
             kind,
@@ -127,7 +143,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn among(self, candidates: Vec<crate::Candidate>) -> Node {
+    pub fn among(self, candidates: Vec<Candidate>) -> Node {
         Node { candidates, ..self }
     }
 
@@ -297,7 +313,7 @@ pub struct Limit {
 
 impl Limit {
     /// Returns `LIMIT 1`.
-    pub(crate) fn one() -> Limit {
+    pub fn one() -> Limit {
         Limit::of(1)
     }
 
@@ -316,12 +332,26 @@ impl Limit {
 
     /// Returns a limit with no offset and a count of offset plus count, or `None` if that sum is not a known
     /// constant.
-    pub(crate) fn without_offset(&self) -> Option<Limit> {
+    pub fn without_offset(&self) -> Option<Limit> {
         match self.offset {
             None => Some(self.clone()),
             Some(_) if self.varies => None,
             Some(_) => u32::try_from(self.known_rows?).ok().map(Limit::of),
         }
+    }
+}
+
+/// Converts a LIMIT or OFFSET argument to a row count.
+pub fn limit_number(value: &Datum) -> Result<u64> {
+    match value {
+        Datum::Int(n) => u64::try_from(*n).map_err(|_| Error::wrong_arguments("LIMIT")),
+        Datum::UInt(n) => Ok(*n),
+        // Some drivers send numeric parameters as strings.
+        Datum::Bytes(text) => std::str::from_utf8(text)
+            .ok()
+            .and_then(|text| text.trim().parse().ok())
+            .ok_or_else(|| Error::wrong_arguments("LIMIT")),
+        _ => Err(Error::wrong_arguments("LIMIT")),
     }
 }
 

@@ -7,9 +7,9 @@ use ilmenite_expr::Expr;
 use ilmenite_stats::TableStatistics;
 
 use super::Slot;
-use crate::physical::partition_pruning::PartitionedScan;
-use crate::physical::range_analysis::ColumnBound;
-use crate::physical::scan_decoders::ScanDecoders;
+use crate::column_bound::ColumnBound;
+use crate::partition_pruning::PartitionedScan;
+use crate::scan_decoders::ScanDecoders;
 
 /// A scan of one table by one access path.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub struct TableScan {
     /// case a join must not switch to a full scan.
     pub table_rows: Option<f64>,
     /// The table's statistics and its current row count, if the statistics are usable.
-    pub(crate) statistics: Option<(Arc<TableStatistics>, f64)>,
+    pub statistics: Option<(Arc<TableStatistics>, f64)>,
     pub readers: ScanDecoders,
 }
 
@@ -121,7 +121,7 @@ impl AccessPath {
     }
 
     /// Returns the bounds on the leading columns of the path's key.
-    pub(crate) fn bounds(&self) -> &[ColumnBound] {
+    pub fn bounds(&self) -> &[ColumnBound] {
         match self {
             AccessPath::Table { bounds, .. } | AccessPath::Index { bounds, .. } => bounds,
         }

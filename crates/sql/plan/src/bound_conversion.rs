@@ -9,7 +9,7 @@ use ilmenite_expr::{Comparer, EvalContext, value as convert};
 
 /// Returns the value of the column's type that is nearest to `value`, and its ordering relative to `value`.
 /// Returns `None` if there is no reliable conversion.
-pub(super) fn to_column(
+pub(crate) fn to_column(
     value: &Datum,
     ty: &FieldType,
     comparer: &Comparer,

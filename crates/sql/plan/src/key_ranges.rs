@@ -12,8 +12,8 @@ use ilmenite_codec::memcomparable::{INT_FLAG, i64_bytes};
 use ilmenite_table::ArrayElementConverter;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-use super::bound_conversion::to_column;
-use super::range_analysis::{ColumnBound, Interval, IntervalEndpoint, like_prefix};
+use crate::bound_conversion::to_column;
+use crate::column_bound::{ColumnBound, Interval, IntervalEndpoint, like_prefix};
 use crate::spans::{Span, after, intersect, merge};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Op};
@@ -567,10 +567,7 @@ pub(crate) fn values_within(
 /// Returns the primary key columns that follow an index's own columns in its keys and can serve as extra key
 /// columns (index extensions). They are a prefix of the clustered primary key. Unique and global indexes have
 /// none.
-pub(crate) fn handle_behind<'t>(
-    table: &'t TableInfo,
-    index: &'t IndexInfo,
-) -> impl Iterator<Item = usize> + 't {
+pub fn handle_behind<'t>(table: &'t TableInfo, index: &'t IndexInfo) -> impl Iterator<Item = usize> + 't {
     let clustered = table.primary_index().filter(|_| table.is_common_handle);
     let parts = clustered.into_iter().flat_map(|key| &key.columns);
     let parts = parts.map_while(|part| (part.length < 0 && !part.descending).then_some(part.offset));
@@ -583,7 +580,7 @@ pub(crate) fn handle_behind<'t>(
     handle.take_while(move |column| !index.unique && !index.is_global() && is_new(column))
 }
 
-pub(crate) fn has_unsigned_handle(table: &TableInfo) -> bool {
+pub fn has_unsigned_handle(table: &TableInfo) -> bool {
     table
         .handle_column()
         .is_some_and(|column| column.field_type.is_unsigned())

@@ -5,7 +5,7 @@ use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_types::{Datum, FieldType};
 
 use super::KeyBuilder;
-use crate::physical::range_analysis::{ColumnBound, Interval, like_prefix};
+use crate::column_bound::{ColumnBound, Interval, like_prefix};
 
 impl KeyBuilder {
     /// Formats the bounds for EXPLAIN, with one interval such as `[1,5]`, `[-inf,3)` or `[7,7]` for each

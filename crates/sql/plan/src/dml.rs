@@ -7,7 +7,7 @@ use ilmenite_expr::Expr;
 use ilmenite_types::{Charset, Collation};
 use ilmenite_types::{Datum, FieldType};
 
-use crate::context::ResolvedTable;
+use crate::table::ResolvedTable;
 use crate::{Node, QueryPlan, Slot, SubqueryPlan};
 
 /// A table that an UPDATE or DELETE modifies, with the slots that hold the key and encoded value of its rows
@@ -135,7 +135,7 @@ pub struct LoadPlan {
 }
 
 impl LoadPlan {
-    pub(crate) fn sets_variables(&self) -> bool {
+    pub fn sets_variables(&self) -> bool {
         let variable = |item: &LoadItem| matches!(item, LoadItem::Variable(_));
         self.items.iter().any(variable)
     }

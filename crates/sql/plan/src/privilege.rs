@@ -1,4 +1,6 @@
-//! The SQL privileges, and their names in GRANT statements.
+//! The SQL privileges, their names in GRANT statements, and the interface for checking them.
+
+use ilmenite_error::Result;
 
 macro_rules! privileges {
     ($($variant:ident = $bit:literal $name:literal),* $(,)?) => {
@@ -143,4 +145,21 @@ impl Privilege {
                 | GrantOption
         )
     }
+}
+
+/// The privileges of a user.
+pub trait PrivilegeChecker {
+    /// Checks that the user has the privilege on the table. An empty `table` checks the privilege on the
+    /// whole database.
+    fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()>;
+
+    /// Returns whether the user has the privilege on the whole table or only on some of its columns. Fails if
+    /// the user has neither.
+    fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<PrivilegeExtent>;
+
+    /// Checks that the user has the privilege on the column, and returns error 1143 otherwise.
+    fn check_column(&self, privilege: Privilege, database: &str, table: &str, column: &str) -> Result<()>;
+
+    /// Returns the user name and host to show in error messages.
+    fn user(&self) -> (&str, &str);
 }

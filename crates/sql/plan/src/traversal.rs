@@ -2,14 +2,14 @@
 
 use crate::{Node, NodeKind};
 
-pub(crate) fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
+pub fn visit<'n>(node: &'n Node, look: &mut dyn FnMut(&'n Node)) {
     look(node);
     each_input(node, &mut |input| visit(input, look));
 }
 
 /// Returns the depth of the plan tree, counting the root. `of_shared` returns the depth of the materialized
 /// CTE plan with a given subquery ID. The traversal is iterative, so it cannot overflow the stack.
-pub(crate) fn levels(root: &Node, of_shared: impl Fn(usize) -> usize) -> usize {
+pub fn levels(root: &Node, of_shared: impl Fn(usize) -> usize) -> usize {
     let (mut most, mut open, mut next) = (0, Vec::new(), Some((root, 1)));
     while let Some((node, level)) = next {
         most = most.max(match &node.kind {
