@@ -226,6 +226,11 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum, help_heading = "Logging")]
     pub log_format: Option<LogFormat>,
 
+    /// For tests: the grace period for running statements after SIGTERM [default: 4000]
+    #[arg(long, value_name = "MS", hide = true)]
+    #[serde(skip)]
+    pub drain_ms: Option<u64>,
+
     // The settings that were specified explicitly, each with its source (flag, environment or file).
     #[arg(skip)]
     #[serde(skip)]
@@ -346,6 +351,7 @@ impl ServerArgs {
         };
         Ok(ServerArgs {
             given: given(matches, &written),
+            drain_ms: self.drain_ms,
             config: self.config,
             store: self.store.or(file.store),
             temp_dir: self.temp_dir.or(file.temp_dir),

@@ -22,7 +22,7 @@ use crate::config::{ServerArgs, Switch};
 use crate::file_permissions;
 use crate::shipping::InProcessStore;
 
-/// The grace period for running statements after SIGTERM.
+/// The default grace period for running statements after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(4);
 /// The shutdown timeout, chosen so that the process exits within 10 s of SIGTERM. Work that is still running
 /// is aborted as in a crash: no acknowledged write is lost, and jobs resume at the next start.
@@ -80,6 +80,8 @@ pub(crate) struct Node {
     store: StoreRef,
     /// The same store as `store`, if it is embedded in this process.
     own: Option<InProcessStore>,
+    /// The grace period for running statements when the node stops.
+    drain: Duration,
     _statements: StatementRuntimes,
 }
 
@@ -214,12 +216,13 @@ impl Node {
             server,
             store,
             own,
+            drain: args.drain_ms.map_or(DRAIN, Duration::from_millis),
             _statements,
         })
     }
 
     pub(crate) async fn stop(self) {
-        self.server.shutdown(DRAIN).await;
+        self.server.shutdown(self.drain).await;
         self.engine.shutdown().await;
         let closed = match self.own {
             Some(own) => own.close().await,

@@ -1,20 +1,21 @@
-//! Tests BACKUP and RESTORE under concurrent writes and server kills. `ILMENITE_ROUNDS` sets the number of
-//! rounds (default 3).
-
-mod support;
+//! Tests BACKUP and RESTORE under concurrent writes and server kills.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ilmenite_testkit::{by_tier, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::cluster::Cluster;
-use support::{Server, admin_check, binary, output, rows, run, seed, wait_until, within};
 
-const ACCOUNTS: i64 = 20_000;
-const SUM: i64 = 100 * ACCOUNTS;
+use crate::support::cluster::Cluster;
+use crate::support::{Server, admin_check, binary, output, rows, run, wait_until, within};
+
+/// Returns the number of accounts, which is a multiple of 5,000.
+fn account_count() -> i64 {
+    by_tier(5000, 20_000)
+}
 
 async fn accounts(conn: &mut Conn) {
     run(conn, "CREATE DATABASE bank").await;
@@ -24,7 +25,7 @@ async fn accounts(conn: &mut Conn) {
             PARTITION BY HASH (id) PARTITIONS 4",
     )
     .await;
-    for from in (0..ACCOUNTS).step_by(5000) {
+    for from in (0..account_count()).step_by(5000) {
         let values: Vec<String> = (from..from + 5000)
             .map(|id| format!("({id}, 100, {})", id % 7))
             .collect();
@@ -40,8 +41,8 @@ async fn accounts(conn: &mut Conn) {
 async fn transfer(mut conn: Conn, done: &AtomicBool, mut rng: StdRng) {
     while !done.load(Ordering::Relaxed) {
         let (from, to, sum) = (
-            rng.random_range(0..ACCOUNTS),
-            rng.random_range(0..ACCOUNTS),
+            rng.random_range(0..account_count()),
+            rng.random_range(0..account_count()),
             rng.random_range(1..9),
         );
         let mut statements = vec!["BEGIN".to_owned()];
@@ -67,7 +68,11 @@ async fn check(conn: &mut Conn, database: &str) {
         &format!("SELECT COUNT(*), SUM(balance) FROM {database}.account"),
     )
     .await;
-    assert_eq!(found, [[ACCOUNTS.to_string(), SUM.to_string()]], "{database}");
+    assert_eq!(
+        found,
+        [[account_count().to_string(), (100 * account_count()).to_string()]],
+        "{database}"
+    );
     admin_check(conn, &format!("{database}.account")).await;
 }
 
@@ -77,7 +82,7 @@ async fn disturbed(server: &mut Server, sql: &str, kill: bool, rng: &mut StdRng)
     let (mut conn, writer) = (server.connect().await, server.connect().await);
     let done = AtomicBool::new(false);
     let moves = transfer(writer, &done, StdRng::seed_from_u64(rng.random()));
-    let wait = Duration::from_millis(rng.random_range(0..400));
+    let wait = Duration::from_millis(rng.random_range(0..by_tier(200, 400)));
     let statement = async {
         let result = conn.query_drop(sql).await;
         done.store(true, Ordering::Relaxed);
@@ -100,7 +105,7 @@ async fn disturbed(server: &mut Server, sql: &str, kill: bool, rng: &mut StdRng)
     ended
 }
 
-async fn rounds(count: usize, seed: u64) {
+async fn backup_rounds(count: u64, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
@@ -109,7 +114,7 @@ async fn rounds(count: usize, seed: u64) {
     for round in 0..count {
         let uri = format!("{}/{round}", server.objects_uri());
         let backup = format!("BACKUP DATABASE bank TO '{uri}'");
-        let kill = rng.random_ratio(1, 2);
+        let kill = round == 0 || rng.random_ratio(1, 2);
         if !disturbed(&mut server, &backup, kill, &mut rng).await {
             cut_off += 1;
             let mut conn = server.connect().await;
@@ -126,7 +131,7 @@ async fn rounds(count: usize, seed: u64) {
             assert!(matches!(&again, Ok(()) | Err(Error::Server(_))), "{again:?}");
         }
         let restore = format!("RESTORE DATABASE bank TO r{round} FROM '{uri}'");
-        let kill = rng.random_ratio(1, 2);
+        let kill = round == 0 || rng.random_ratio(1, 2);
         if !disturbed(&mut server, &restore, kill, &mut rng).await {
             cut_off += 1;
             let mut conn = server.connect().await;
@@ -166,9 +171,7 @@ async fn backup_and_restore_work_on_a_three_node_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_are_consistent_and_complete_despite_writes_and_kills() {
-    let given = std::env::var("ILMENITE_ROUNDS").ok();
-    let count = given.map_or(3, |count| count.parse().expect("ILMENITE_ROUNDS is a number"));
-    within(7200, "the rounds", rounds(count, seed("backup"))).await;
+    within(7200, "the rounds", backup_rounds(rounds(1, 3), seed())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -201,5 +204,6 @@ async fn backup_restore_export_and_import_subcommands_work() {
     run(conn, "CREATE TABLE bank.other LIKE again.account").await;
     let import = format!("import bank.other {objects}/files/again.account.*.csv --with detached");
     let said = said_by(import).await;
-    assert!(said.contains(": job ") || said.contains(": 20000 rows"), "{said}");
+    let all_rows = format!(": {} rows", account_count());
+    assert!(said.contains(": job ") || said.contains(&all_rows), "{said}");
 }

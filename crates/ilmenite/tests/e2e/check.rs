@@ -1,8 +1,6 @@
 //! Tests `ilmenite check` on data in TiDB's format. The check must find every inconsistency without false
 //! positives, report the tables that it cannot check, and write nothing.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -10,9 +8,10 @@ use bytes::Bytes;
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode, rows};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use serde_json::{Value, json};
-use support::cluster::StoreProcess;
-use support::tidb::{self, Cell, Handle, Index, Pairs};
-use support::{binary, output, within};
+
+use crate::support::cluster::StoreProcess;
+use crate::support::tidb::{self, Cell, Handle, Index, Pairs};
+use crate::support::{binary, output, within};
 
 const ROWS: i64 = 60;
 /// The rows whose index entries are corrupted: a row with a missing entry, a row whose entry has the wrong
@@ -239,7 +238,7 @@ fn found(report: &Value) -> BTreeSet<[String; 4]> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_finds_every_inconsistency_in_tidb_data_and_writes_nothing() {
-    within(170, "the check", async {
+    within(600, "the check", async {
         let process = StoreProcess::start(&[]).await;
         let url = process.url();
         let (code, _) = check(&url, &[]).await;

@@ -3,14 +3,13 @@
 
 mod charsets;
 mod plans;
-#[path = "../support/mod.rs"]
-mod support;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use mysql_async::prelude::Queryable;
 use mysql_async::{ChangeUserOpts, Conn, Error, Params, Row, TxOpts, Value, params};
-use support::{Server, admin_check, code, columns, job, rows, run, text, value, within};
+
+use crate::support::{Server, admin_check, code, columns, job, rows, run, text, value, within};
 
 const TYPES: &str = "CREATE TABLE types (id INT NOT NULL PRIMARY KEY, ti TINYINT, tu TINYINT UNSIGNED, si SMALLINT, mi MEDIUMINT,
     i INT, iu INT UNSIGNED, bi BIGINT, bu BIGINT UNSIGNED, f FLOAT, dd DOUBLE, de DECIMAL(65,30), ch CHAR(10), vc VARCHAR(200),
@@ -516,7 +515,7 @@ async fn reset_connection_and_change_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn packets_over_16_mib() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;
         const LENGTH: usize = 17 << 20;

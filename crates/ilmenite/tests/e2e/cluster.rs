@@ -3,32 +3,32 @@
 
 mod locking_writers;
 mod shuffle;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::{by_tier, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::changes::{BUILDS, CHANGES, Change, SYSBENCH_BUILD};
-use support::cluster::{Cluster, RegionChaos, bring_stores_back, elect_without, take_store_away};
-use support::load::{TABLE, WriteWorkload, create};
-use support::sysbench::{Sysbench, figure};
-use support::{Server, admin_check, job, rows, run, seed, stores_are_ours, wait_until, within};
 
-/// Serializes the tests. Each test runs four or more processes, so concurrent tests would distort each
-/// other's timings.
-static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+use crate::support::changes::{BUILDS, CHANGES, Change, SYSBENCH_BUILD};
+use crate::support::cluster::{
+    Cluster, LEASE, RegionChaos, bring_stores_back, elect_without, take_store_away,
+};
+use crate::support::load::{TABLE, WriteWorkload, create};
+use crate::support::sysbench::{Sysbench, figure};
+use crate::support::{
+    Server, admin_check, job, rows, run, run_exclusively, stores_are_ours, wait_until, within,
+};
 
 /// Adds an index to an empty table through each of three nodes in turn. Guards against a hang with global
 /// sort when another node is the DDL owner (tidb#49770).
 #[tokio::test(flavor = "multi_thread")]
 async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
-    let _turn = TURN.lock().await;
-    within(170, "the rounds", async {
+    run_exclusively();
+    within(600, "the rounds", async {
         let cluster = Cluster::start(3, &[], &[]).await;
         let mut conns: Vec<Conn> = Vec::new();
         for node in &cluster.nodes {
@@ -40,7 +40,8 @@ async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
         )
         .await;
         let mut times = Vec::new();
-        for round in 0..100 {
+        let count = rounds(6, 100) as usize;
+        for round in 0..count {
             let at = round % conns.len();
             let began = Instant::now();
             run(&mut conns[at], "ALTER TABLE t ADD INDEX i_b (b, c)").await;
@@ -56,8 +57,8 @@ async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
             run(&mut conns[(at + 1) % 3], "ALTER TABLE t DROP INDEX i_b").await;
         }
         times.sort();
-        let (median, worst) = (times[50], times[99]);
-        println!("3 nodes: 100 × ADD INDEX on an empty table: median {median:?}, worst {worst:?}");
+        let (median, worst) = (times[count / 2], times[count - 1]);
+        println!("3 nodes: {count} × ADD INDEX on an empty table: median {median:?}, worst {worst:?}");
         let limit = Duration::from_millis(if cfg!(debug_assertions) { 2000 } else { 150 });
         assert!(median < limit, "median {median:?}, at most {limit:?} expected");
         let jobs = job::jobs(&mut conns[0], 200).await;
@@ -108,9 +109,10 @@ async fn cost(node: &Server, conn: &mut Conn, rounds: usize, texts: &[&str]) -> 
 
 /// Limits the number of requests per statement, because round trips dominate the cost of a remote store.
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_stay_within_their_store_request_budget() {
-    let _turn = TURN.lock().await;
-    within(170, "the statements", async {
+async fn a_statement_stays_within_its_store_request_budget() {
+    // The node's background requests count too, and there are more of them if a statement is slowed down.
+    run_exclusively();
+    within(600, "the statements", async {
         let cluster = Cluster::start(1, &[], &[]).await;
         let node = &cluster.nodes[0];
         let mut conn = node.connect().await;
@@ -158,8 +160,7 @@ async fn statements_stay_within_their_store_request_budget() {
 /// While a job waits for a transaction on another node, every node reports that transaction as the blocker.
 #[tokio::test(flavor = "multi_thread")]
 async fn blocking_transaction_is_reported_on_every_node() {
-    let _turn = TURN.lock().await;
-    within(120, "the test", async {
+    within(600, "the test", async {
         let cluster = Cluster::start(3, &[], &[]).await;
         let mut conns: Vec<Conn> = Vec::new();
         for node in &cluster.nodes {
@@ -186,7 +187,7 @@ async fn blocking_transaction_is_reported_on_every_node() {
         let mut alter = cluster.nodes[owner].connect().await;
         let alter = tokio::spawn(async move { run(&mut alter, "ALTER TABLE b ADD INDEX i (b)").await });
         for (at, conn) in conns.iter_mut().enumerate() {
-            let deadline = Instant::now() + Duration::from_secs(20);
+            let deadline = Instant::now() + Duration::from_secs(60);
             loop {
                 let shown = format!(
                     "{:?}",
@@ -216,9 +217,7 @@ async fn blocking_transaction_is_reported_on_every_node() {
     .await;
 }
 
-/// The duration of a node's lease. `AFTER_LEASE` is the time allowed for a job to finish after the lease
-/// expires.
-const LEASE: Duration = Duration::from_secs(15);
+/// The time allowed for a job to finish after the lease of a failed node expires.
 const AFTER_LEASE: Duration = Duration::from_secs(if cfg!(debug_assertions) { 90 } else { 15 });
 const FREEZE: Duration = Duration::from_secs(15);
 
@@ -233,7 +232,7 @@ enum ProcessFailure {
 
 /// Runs `count` rounds of two concurrent schema changes, with a workload on all nodes. Each round injects a
 /// failure into one process. The rounds cycle through `changes`.
-async fn rounds(
+async fn failure_rounds(
     count: usize,
     changes: &[Change],
     rows_count: i64,
@@ -293,7 +292,9 @@ async fn rounds(
             let mut alter = cluster.nodes[(victim + 1 + at % 2) % 3].connect().await;
             alters.push(tokio::spawn(async move { alter.query_drop(ddl).await }));
         }
-        tokio::time::sleep(Duration::from_millis(rng.random_range(0..2500))).await;
+        // Smaller tables are built sooner, so the failure must come sooner to interrupt the jobs.
+        let latest_ms = (rows_count as u64 / 8).min(2500);
+        tokio::time::sleep(Duration::from_millis(rng.random_range(0..latest_ms))).await;
         let began = Instant::now();
         match blow {
             ProcessFailure::Kill => cluster.nodes[victim].kill(),
@@ -347,7 +348,7 @@ async fn rounds(
         load.settle(&mut conn).await;
         load.verify(&mut conn).await;
         admin_check(&mut conn, TABLE).await;
-        wait_until(20, "objects are left", || {
+        wait_until(60, "objects are left", || {
             let left = cluster.objects().len();
             async move { left == 0 }
         })
@@ -372,12 +373,19 @@ async fn rounds(
 /// Guards against a job that stalls or is rolled back after the DDL owner dies.
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_survive_a_node_crash() {
-    let _turn = TURN.lock().await;
-    let seed = seed("cluster");
+    let seed = seed();
     within(
-        400,
+        600,
         "the rounds",
-        rounds(2, &BUILDS, 20_000, seed, &[ProcessFailure::Kill], true, None),
+        failure_rounds(
+            rounds(1, 2) as usize,
+            &BUILDS,
+            by_tier(5000, 20_000),
+            seed,
+            &[ProcessFailure::Kill],
+            true,
+            None,
+        ),
     )
     .await;
 }
@@ -385,15 +393,14 @@ async fn jobs_survive_a_node_crash() {
 /// Guards against a job that stalls or is rolled back after the store restarts.
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_survive_a_store_restart() {
-    let _turn = TURN.lock().await;
-    let seed = seed("cluster, store");
+    let seed = seed();
     within(
-        400,
+        600,
         "the rounds",
-        rounds(
-            2,
+        failure_rounds(
+            rounds(1, 2) as usize,
             &BUILDS,
-            20_000,
+            by_tier(5000, 20_000),
             seed,
             &[ProcessFailure::KillStore],
             false,
@@ -407,17 +414,17 @@ async fn jobs_survive_a_store_restart() {
 /// regions with a peer on that store are slower, and the log reports the outage.
 #[tokio::test(flavor = "multi_thread")]
 async fn index_builds_finish_while_a_store_is_down() {
-    let _turn = TURN.lock().await;
     if !stores_are_ours() {
         return;
     }
-    within(300, "the builds", async {
+    within(600, "the builds", async {
         let stores = ["--testing", "--pretend-stores", "3", "--region-bytes", "4194304"];
         let cluster = Cluster::start(2, &stores, &[]).await;
         let address = cluster.store.address();
         let mut conn = cluster.nodes[0].connect().await;
-        create(&mut conn, 20_000).await;
-        let mut load = WriteWorkload::new(4, 20_000, 7);
+        let count = by_tier(5000, 20_000);
+        create(&mut conn, count).await;
+        let mut load = WriteWorkload::new(4, count, 7);
         load.start_on(cluster.opts()).await;
         let away = 2;
         take_store_away(&address, away).await;
@@ -452,10 +459,9 @@ async fn index_builds_finish_while_a_store_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (half an hour): cargo test --release --test cluster -- --ignored --nocapture"]
+#[ignore = "long (half an hour): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
 async fn jobs_survive_fifty_process_failures() {
-    let _turn = TURN.lock().await;
-    let seed = seed("cluster, 50 rounds");
+    let seed = seed();
     let blows = [
         ProcessFailure::Kill,
         ProcessFailure::Freeze,
@@ -467,7 +473,7 @@ async fn jobs_survive_fifty_process_failures() {
     within(
         7200,
         "the rounds",
-        rounds(50, &CHANGES, 30_000, seed, &blows, true, sysbench),
+        failure_rounds(50, &CHANGES, 30_000, seed, &blows, true, sysbench),
     )
     .await;
 }
@@ -476,13 +482,12 @@ async fn jobs_survive_fifty_process_failures() {
 /// build. If it dies during ingest, another node must restart the build from the beginning.
 #[tokio::test(flavor = "multi_thread")]
 async fn local_sort_restarts_on_another_node_after_a_crash() {
-    let _turn = TURN.lock().await;
-    within(170, "the test", async {
+    within(600, "the test", async {
         let mut cluster = Cluster::start(3, &[], &["--slots", "4"]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "SET GLOBAL tidb_cloud_storage_uri = ''").await;
         run(&mut conn, "SET GLOBAL ilmenite_ddl_memory_budget = 67108864").await;
-        create(&mut conn, 40_000).await;
+        create(&mut conn, by_tier(15_000, 40_000)).await;
         run(
             &mut conn,
             "ALTER TABLE w ADD INDEX i_c (c, s), ADD UNIQUE INDEX u_u (u)",
@@ -539,9 +544,8 @@ async fn builds(cluster: &Cluster, count: usize) -> (Vec<Duration>, BTreeSet<Str
 
 /// Checks that a large build is faster on three single-slot nodes than on one.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (some minutes): cargo test --release --test cluster -- --ignored --nocapture"]
+#[ignore = "long (some minutes): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
 async fn index_build_is_faster_on_three_nodes_than_on_one() {
-    let _turn = TURN.lock().await;
     within(900, "the builds", async {
         let slot = ["--slots", "1"];
         let mut cluster = Cluster::start(1, &[], &slot).await;

@@ -6,17 +6,16 @@ mod job_control;
 mod pages;
 mod scalability;
 mod statements;
-#[path = "../support/mod.rs"]
-mod support;
 mod webhooks;
 
 use std::net::SocketAddr;
 
 use mysql_async::Conn;
-use support::http::{ConsoleClient, TestHttpResponse, form, request, request_from};
-use support::load::create;
-use support::{Server, job, rows, run, value, within};
 use tokio::io::AsyncReadExt;
+
+use crate::support::http::{ConsoleClient, TestHttpResponse, form, request, request_from};
+use crate::support::load::create;
+use crate::support::{Server, job, rows, run, value, within};
 
 const PAGES: [&str; 12] = [
     "/",
@@ -45,7 +44,7 @@ async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
         .parse()
         .expect("an id");
     let phase = format!("SELECT COUNT(START_TIME) FROM information_schema.ddl_subtasks WHERE JOB_ID = {id}");
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
     while value(conn, &phase).await == "0" {
         assert!(std::time::Instant::now() < deadline, "the build did not start");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
@@ -60,7 +59,7 @@ fn leads_to_login(answer: &TestHttpResponse) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
-    within(170, "the test", async {
+    within(600, "the test", async {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
         let root = ConsoleClient::login(server.status_address(), "root", "").await;
@@ -87,7 +86,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
 
         let state = format!("SELECT STATE FROM information_schema.ddl_jobs WHERE JOB_ID = {id}");
         assert_eq!(root.post(&path, &[("act", "pause")]).await.status, 303);
-        job::wait_for(&mut conn, id, 10, "paused", |job| job.state == "paused").await;
+        job::wait_for(&mut conn, id, 60, "paused", |job| job.state == "paused").await;
         let again = root.post(&path, &[("act", "pause")]).await;
         assert_eq!(again.status, 422, "{again:?}");
         assert!(
@@ -96,7 +95,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         );
         assert!(root.get(&path).await.body.contains("Resume"));
         assert_eq!(root.post(&path, &[("act", "resume")]).await.status, 303);
-        job::wait_for(&mut conn, id, 10, "running", |job| job.state == "running").await;
+        job::wait_for(&mut conn, id, 60, "running", |job| job.state == "running").await;
         let speed = [("act", "speed"), ("threads", "2"), ("write_speed", "40000")];
         assert_eq!(root.post(&path, &speed).await.status, 303);
         let comments = job::by_id(&mut conn, id).await.comments;
@@ -105,7 +104,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
             "{comments}"
         );
         assert_eq!(root.post(&path, &[("act", "cancel")]).await.status, 303);
-        job::wait_for(&mut conn, id, 20, "the job to finish", job::Job::is_over).await;
+        job::wait_for(&mut conn, id, 60, "the job to finish", job::Job::is_over).await;
         assert_ne!(value(&mut conn, &state).await, "synced");
         run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
 
@@ -173,13 +172,13 @@ async fn read_until(socket: &mut tokio::net::TcpStream, seen: &mut Vec<u8>, part
 
 #[tokio::test(flavor = "multi_thread")]
 async fn live_page_streams_updates_until_logout() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT)").await;
         let root = ConsoleClient::login(server.status_address(), "root", "").await;
         let (to, cookie) = (server.status_address(), &root.cookie);
-        let mut page = support::raw_client::RawMysqlClient {
+        let mut page = crate::support::raw_client::RawMysqlClient {
             socket: tokio::net::TcpStream::connect(to)
                 .await
                 .expect("the endpoint is listening"),
@@ -208,7 +207,7 @@ async fn live_page_streams_updates_until_logout() {
 /// without a session.
 #[tokio::test(flavor = "multi_thread")]
 async fn console_rejects_requests_without_a_valid_session() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let to = server.status_address();
         let root = ConsoleClient::login(to, "root", "").await;
@@ -324,7 +323,7 @@ async fn console_rejects_requests_without_a_valid_session() {
 /// when its account is locked or dropped, or its password changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn console_enforces_account_privileges() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let to = server.status_address();
         let mut conn = server.connect().await;
@@ -402,7 +401,7 @@ async fn console_enforces_account_privileges() {
 /// Guards against cross-site scripting: object names, errors and EXPLAIN output must be HTML-escaped.
 #[tokio::test(flavor = "multi_thread")]
 async fn console_prevents_html_and_sql_injection() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE DATABASE `a&b\"<i>'`").await;
@@ -465,7 +464,7 @@ async fn remote_requests_require_tls_and_authentication() {
         println!("skipped: this machine has no address but its own loopback");
         return;
     };
-    within(120, "the test", async {
+    within(600, "the test", async {
         const TOKEN: &str = "what-a-scraper-shows";
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), TOKEN).expect("the write succeeds");
@@ -488,7 +487,7 @@ async fn remote_requests_require_tls_and_authentication() {
             403
         );
 
-        let mut nameless = support::raw_client::RawMysqlClient {
+        let mut nameless = crate::support::raw_client::RawMysqlClient {
             socket: tokio::net::TcpStream::connect(to)
                 .await
                 .expect("the endpoint is listening"),
@@ -501,7 +500,7 @@ async fn remote_requests_require_tls_and_authentication() {
             "an unencrypted request without a Host header"
         );
 
-        let Some(curl) = support::installed("curl") else {
+        let Some(curl) = crate::support::installed("curl") else {
             println!("skipped the rest: curl is not installed");
             return;
         };
@@ -516,7 +515,7 @@ async fn remote_requests_require_tls_and_authentication() {
                 " %{http_code}",
             ]);
             command.args(how).arg(format!("https://{to}{path}"));
-            support::output(command, 30).await.1
+            crate::support::output(command, 30).await.1
         };
         assert!(ask("/status", &[]).await.ends_with(" 401"));
         for (path, token, status) in [
@@ -550,5 +549,5 @@ async fn bash_completion_completes_flags() {
     let script = r#"eval "$("$0" completions bash)"; COMP_WORDS=(ilmenite jobs --wa); COMP_CWORD=2
         _ilmenite ilmenite --wa jobs; echo "${COMPREPLY[@]}""#;
     bash.args(["-c", script, env!("CARGO_BIN_EXE_ilmenite")]);
-    assert_eq!(support::output(bash, 60).await.1.trim(), "--watch");
+    assert_eq!(crate::support::output(bash, 60).await.1.trim(), "--watch");
 }

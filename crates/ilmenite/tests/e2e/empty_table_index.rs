@@ -1,17 +1,14 @@
 //! Tests the bug that motivated this project (tidb#49770): ADD INDEX on an empty table with global sort
 //! enabled must finish, and quickly.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use mysql_async::Conn;
-use support::s3::S3;
-use support::{Server, job, rows, run, within};
 
-const ROUNDS: usize = 100;
+use crate::support::s3::S3;
+use crate::support::{Server, job, rows, run, run_exclusively, within};
 
-/// Adds and drops an index `ROUNDS` times and returns how long each ADD took.
+/// Adds and drops an index repeatedly and returns how long each ADD took.
 async fn add_and_drop(conn: &mut Conn, job_type: &str) -> Vec<Duration> {
     run(
         conn,
@@ -19,7 +16,7 @@ async fn add_and_drop(conn: &mut Conn, job_type: &str) -> Vec<Duration> {
     )
     .await;
     let mut times = Vec::new();
-    for round in 0..ROUNDS {
+    for round in 0..rounds(3, 100) {
         let began = Instant::now();
         run(conn, "ALTER TABLE t ADD INDEX i_b (b, c)").await;
         times.push(began.elapsed());
@@ -53,7 +50,8 @@ async fn add_and_drop(conn: &mut Conn, job_type: &str) -> Vec<Duration> {
 fn assert_quick(what: &str, mut times: Vec<Duration>) {
     times.sort();
     let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
-    println!("{what}: {ROUNDS} × ADD INDEX on an empty table: median {median:?}, worst {worst:?}");
+    let count = times.len();
+    println!("{what}: {count} × ADD INDEX on an empty table: median {median:?}, worst {worst:?}");
     let (median_limit, worst_limit) = if cfg!(debug_assertions) {
         (Duration::from_millis(1000), Duration::from_secs(5))
     } else {
@@ -74,7 +72,8 @@ fn assert_quick(what: &str, mut times: Vec<Duration>) {
 /// produces.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_index_on_an_empty_table_finishes_quickly() {
-    within(170, "the starting case", async {
+    run_exclusively();
+    within(600, "the starting case", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;
         run(

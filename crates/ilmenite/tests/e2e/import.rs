@@ -1,28 +1,29 @@
 //! Tests IMPORT INTO on a real server process: crash recovery, pausing, cancelling, and the table's
 //! visibility to other sessions during the import.
 
-mod support;
-
 use std::fmt::Write;
 use std::time::Duration;
 
+use ilmenite_testkit::{by_tier, rounds, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::cluster::Cluster;
-use support::{Server, admin_check, code, job, rows, run, seed, value, wait_until, within};
+
+use crate::support::cluster::Cluster;
+use crate::support::{Server, admin_check, code, job, rows, run, value, wait_until, within};
 
 const FILES: usize = 4;
+/// The number of rows for tests that must observe an import in a particular phase.
 const ROWS: usize = 40_000;
 
-/// Creates the table `i` and CSV files for it. Returns the IMPORT INTO statement that loads them.
-async fn prepare(server: &Server, conn: &mut Conn) -> String {
+/// Creates the table `i` and CSV files with `count` rows. Returns the IMPORT INTO statement that loads them.
+async fn prepare(server: &Server, conn: &mut Conn, count: usize) -> String {
     let dir = server.dir().join("files");
     std::fs::create_dir(&dir).expect("a directory for files");
     for file in 0..FILES {
         let mut text = String::new();
-        for id in (file..ROWS).step_by(FILES) {
+        for id in (file..count).step_by(FILES) {
             writeln!(text, "{id},\"name, {id}\",{},{:0>60}", id % 97, id * 7).expect("a string");
         }
         std::fs::write(dir.join(format!("t-{file}.csv")), text).expect("a file");
@@ -46,31 +47,35 @@ async fn create(conn: &mut Conn) {
     .await;
 }
 
-async fn check_all_there(conn: &mut Conn) {
+async fn check_all_there(conn: &mut Conn, count: usize) {
     let sums = rows(
         conn,
         "SELECT COUNT(*), SUM(id), SUM(k), COUNT(DISTINCT name) FROM i",
     )
     .await;
-    let (ids, ks) = (ROWS * (ROWS - 1) / 2, (0..ROWS).map(|id| id % 97).sum::<usize>());
-    let expected = [ROWS, ids, ks, ROWS].map(|n| n.to_string());
+    let (ids, ks) = (
+        count * (count - 1) / 2,
+        (0..count).map(|id| id % 97).sum::<usize>(),
+    );
+    let expected = [count, ids, ks, count].map(|n| n.to_string());
     assert_eq!(sums, [expected]);
     admin_check(conn, "i").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn import_resumes_after_sigkill_at_any_moment() {
-    let mut rng = StdRng::seed_from_u64(seed("import"));
+    let mut rng = StdRng::seed_from_u64(seed());
     let mut server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
-    let import = prepare(&server, &mut conn).await;
+    let count = by_tier(10_000, ROWS);
+    let import = prepare(&server, &mut conn, count).await;
     let began = std::time::Instant::now();
     run(&mut conn, &import).await;
     job::wait_for_all(&mut conn, 120).await;
-    check_all_there(&mut conn).await;
+    check_all_there(&mut conn, count).await;
     let typical = began.elapsed();
 
-    for round in 0..4 {
+    for round in 0..rounds(1, 4) {
         create(&mut conn).await;
         run(&mut conn, &import).await;
         let moment = typical.mul_f64(rng.random_range(0.0..0.9));
@@ -81,15 +86,15 @@ async fn import_resumes_after_sigkill_at_any_moment() {
         // Either all rows are visible, or none are yet.
         let seen = value(&mut conn, "SELECT COUNT(*) FROM i").await;
         assert!(
-            seen == "0" || seen == ROWS.to_string(),
+            seen == "0" || seen == count.to_string(),
             "round {round}: {seen} rows"
         );
         let jobs = job::wait_for_all(&mut conn, 120).await;
         println!("round {round}: killed after {moment:.0?}, {seen} rows then");
         assert_eq!(jobs[0].state, "synced", "round {round}: {:?}", jobs[0]);
-        check_all_there(&mut conn).await;
+        check_all_there(&mut conn, count).await;
     }
-    wait_until(30, "all objects are deleted", async || {
+    wait_until(60, "all objects are deleted", async || {
         server.objects().is_empty()
     })
     .await;
@@ -116,12 +121,14 @@ async fn insert_until_lost(mut conn: Conn, from: usize) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn in_place_import_resumes_after_sigkill_without_losing_concurrent_writes() {
-    let mut rng = StdRng::seed_from_u64(seed("in place"));
+    let mut rng = StdRng::seed_from_u64(seed());
     let mut server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
-    let import = prepare(&server, &mut conn).await;
+    let count = by_tier(10_000, ROWS);
+    let import = prepare(&server, &mut conn, count).await;
     let mut typical = None;
-    for round in 0..5 {
+    // Round 0 only measures how long the import takes.
+    for round in 0..=rounds(1, 4) {
         create(&mut conn).await;
         run(&mut conn, "INSERT INTO i (id) VALUES (-1)").await;
         let writer = tokio::spawn(insert_until_lost(server.connect().await, 2));
@@ -139,7 +146,7 @@ async fn in_place_import_resumes_after_sigkill_without_losing_concurrent_writes(
         conn = server.connect().await;
         let seen = value(&mut conn, "SELECT COUNT(*) FROM i WHERE id >= 0").await;
         assert!(
-            seen == "0" || seen == ROWS.to_string(),
+            seen == "0" || seen == count.to_string(),
             "round {round}: {seen} rows"
         );
         let jobs = job::wait_for_all(&mut conn, 120).await;
@@ -149,7 +156,7 @@ async fn in_place_import_resumes_after_sigkill_without_losing_concurrent_writes(
         let acknowledged = format!("SELECT COUNT(*) + 1 FROM i WHERE id BETWEEN 1 - {lost} AND -1");
         assert_eq!(value(&mut conn, &acknowledged).await, lost.to_string());
         run(&mut conn, "DELETE FROM i WHERE id < 0").await;
-        check_all_there(&mut conn).await;
+        check_all_there(&mut conn, count).await;
     }
 }
 
@@ -167,7 +174,7 @@ async fn wait_for_ingest(server: &Server, id: i64) {
 async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done() {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
-    let import = prepare(&server, &mut conn).await;
+    let import = prepare(&server, &mut conn, ROWS).await;
     let slow = format!("{import}, max_write_speed = 300000");
 
     run(&mut conn, &slow).await;
@@ -179,7 +186,7 @@ async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done
 
     // A paused import still blocks writes. A cancelled import leaves the table unchanged.
     run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
-    wait_until(30, "it is paused", async || {
+    wait_until(60, "it is paused", async || {
         let mut conn = server.connect().await;
         job::by_id(&mut conn, id).await.state == "paused"
     })
@@ -213,7 +220,7 @@ async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done
         &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
     )
     .await;
-    within(120, "the write", waiting)
+    within(600, "the write", waiting)
         .await
         .expect("no panic")
         .expect("the write that waited");
@@ -222,7 +229,7 @@ async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done
         (ROWS + 1).to_string()
     );
     run(&mut conn, "DELETE FROM i WHERE id = -1").await;
-    check_all_there(&mut conn).await;
+    check_all_there(&mut conn, ROWS).await;
 }
 
 /// Runs `statement`, which executes as an import job, then kills and restarts the server while the job is
@@ -249,7 +256,9 @@ async fn crash_in(server: &mut Server, statement: &str) -> Conn {
 async fn statement_executed_as_an_import_is_rolled_back_after_a_crash() {
     let mut server = Server::with_small_slots().await;
     let file = server.dir().join("rows");
-    let text: String = (0..5 * ROWS).map(|id| format!("{id}\t{id}\t1\tpad\n")).collect();
+    let text: String = (0..by_tier(2, 5) * ROWS)
+        .map(|id| format!("{id}\t{id}\t1\tpad\n"))
+        .collect();
     std::fs::write(&file, text).expect("a file");
     create(&mut server.connect().await).await;
     let load = format!("LOAD DATA INFILE '{}' INTO TABLE i", file.display());
@@ -305,7 +314,7 @@ async fn distributed_import_survives_an_owner_crash_and_a_store_restart() {
     let mut cluster = Cluster::start(2, &[], &[]).await;
     let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
     let mut conn = cluster.nodes[1 - owner].connect().await;
-    let import = prepare(&cluster.nodes[1 - owner], &mut conn).await;
+    let import = prepare(&cluster.nodes[1 - owner], &mut conn, ROWS).await;
     run(&mut conn, &format!("{import}, max_write_speed = 100000")).await;
     let id = job::newest(&mut conn).await.id;
     wait_for_ingest(&cluster.nodes[1 - owner], id).await;
@@ -319,5 +328,5 @@ async fn distributed_import_survives_an_owner_crash_and_a_store_restart() {
     cluster.store.restart().await;
     let jobs = job::wait_for_all(&mut conn, 180).await;
     assert_eq!(jobs[0].state, "synced", "{:?}", jobs[0]);
-    check_all_there(&mut conn).await;
+    check_all_there(&mut conn, ROWS).await;
 }

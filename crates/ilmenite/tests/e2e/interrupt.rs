@@ -5,8 +5,6 @@
 //! The test keeps a job in each phase by realistic means: open transactions, a write speed limit, or slow
 //! store reads. The commands are issued on a node that is not the DDL owner.
 
-mod support;
-
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -17,10 +15,6 @@ use ilmenite_store::Store;
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
-use support::cluster::{Cluster, chaos, locks, split_at};
-use support::job::{self, Job};
-use support::load::{TABLE, create};
-use support::{admin_check, rows, run, value, within};
 
 const ALTER: &str = "ALTER TABLE w ADD UNIQUE INDEX u_x (u, c, s)";
 /// A build with enough merge subtasks, run one at a time per node, that the test can observe the merge phase.
@@ -46,6 +40,12 @@ enum Phase {
 }
 
 use Phase::*;
+use ilmenite_testkit::by_tier;
+
+use crate::support::cluster::{Cluster, chaos, locks, split_at};
+use crate::support::job::{self, Job};
+use crate::support::load::{TABLE, create};
+use crate::support::{admin_check, rows, run, run_exclusively, value, within};
 
 impl Phase {
     const ALL: [Phase; 9] = [
@@ -410,7 +410,7 @@ impl InterruptFixture {
             if left.is_empty() {
                 break;
             }
-            assert!(began.elapsed() < Duration::from_secs(2), "{phase:?}: {left:?}");
+            assert!(began.elapsed() < Duration::from_secs(6), "{phase:?}: {left:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let store = TikvStore::connect(&self.cluster.store.url(), TikvOptions::default()).await;
@@ -435,7 +435,11 @@ struct CancelTimings {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_and_cancel_stop_a_build_within_seconds_in_every_phase() {
-    within(300, "the phases", async {
+    // The test is too long to stall the fast tier, and `STOPS` allows for a busy machine in a debug build.
+    if by_tier(false, true) {
+        run_exclusively();
+    }
+    within(600, "the phases", async {
         let mut lab = InterruptFixture::new().await;
         let mut table = Vec::new();
         for phase in Phase::ALL {

@@ -1,10 +1,8 @@
 //! Tests that invalid input produces a clear error and changes nothing.
 
-mod support;
-
-use support::load::{TABLE, create};
-use support::s3::{BUCKET, KEY_ID, S3, SECRET};
-use support::{Server, admin_check, code, error, job, rows, run, value, within};
+use crate::support::load::{TABLE, create};
+use crate::support::s3::{BUCKET, KEY_ID, S3, SECRET};
+use crate::support::{Server, admin_check, code, error, job, rows, run, value, within};
 
 const URI: &str = "SELECT @@GLOBAL.tidb_cloud_storage_uri";
 
@@ -12,7 +10,7 @@ const URI: &str = "SELECT @@GLOBAL.tidb_cloud_storage_uri";
 /// service's own error message (tidb#54096).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_storage_uri_that_does_not_work_is_refused_when_it_is_set() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;
         run(
@@ -87,7 +85,7 @@ fn assert_no_secret(text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_key_rolls_back_a_unique_index_build_completely() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::with_small_slots().await;
         let mut conn = server.connect().await;
         run(

@@ -1,20 +1,19 @@
 //! Tests jobs that are cancelled, paused, resumed, interrupted by a shutdown, or abandoned by their client.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
-use support::load::{TABLE, create};
-use support::raw_client::CuttableProxy;
-use support::{Server, admin_check, job, rows, run, value, wait_until, within};
+
+use crate::support::load::{TABLE, create};
+use crate::support::raw_client::CuttableProxy;
+use crate::support::{Server, admin_check, drain_args, job, rows, run, value, wait_until, within};
 
 const SLOW: &str = "ALTER TABLE w ADD INDEX i_c (c)";
 
 /// Starts a server with a populated table, and throttles index writes so that builds take a long time.
 async fn slow_builds() -> (Server, Conn) {
-    let server = Server::with_small_slots().await;
+    let server = Server::with_small_slots_and(drain_args()).await;
     let mut conn = server.connect().await;
     run(
         &mut conn,
@@ -38,7 +37,7 @@ async fn begin_slow(
 }
 
 async fn running_build(conn: &mut Conn) -> job::Job {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let live = job::jobs(conn, 0)
             .await
@@ -70,7 +69,7 @@ async fn command(conn: &mut Conn, what: &str, id: i64) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn job_continues_after_its_client_disconnects() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let (server, mut conn) = slow_builds().await;
         let wire = CuttableProxy::to(server.address()).await;
         let opts = server.opts().tcp_port(wire.address.port());
@@ -80,7 +79,7 @@ async fn job_continues_after_its_client_disconnects() {
         wire.cut();
         assert!(alter.await.expect("no panic").is_err(), "the client was cut off");
         // The client's session ends, but the job keeps running.
-        wait_until(10, "the session of the client has ended", || {
+        wait_until(60, "the session of the client has ended", || {
             let opts = server.opts();
             let sql = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'ALTER TABLE%'";
             let server = &server;
@@ -98,14 +97,14 @@ async fn job_continues_after_its_client_disconnects() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_are_cancelled_paused_and_resumed() {
-    within(170, "the test", async {
+    within(600, "the test", async {
         let (server, mut conn) = slow_builds().await;
         assert!(command(&mut conn, "CANCEL", 987_654).await.contains("not found"));
 
         // PAUSE stops the job promptly, and RESUME continues it.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         assert_eq!(command(&mut conn, "PAUSE", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 5, "paused", |j| j.state == "paused").await;
+        job::wait_for(&mut conn, job.id, 15, "paused", |j| j.state == "paused").await;
         assert!(command(&mut conn, "PAUSE", job.id).await.starts_with("error: "));
         tokio::time::sleep(Duration::from_millis(500)).await;
         let paused = job::by_id(&mut conn, job.id).await;
@@ -118,7 +117,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         )
         .await;
         assert_eq!(command(&mut conn, "RESUME", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 5, "running again", |j| j.state == "running").await;
+        job::wait_for(&mut conn, job.id, 15, "running again", |j| j.state == "running").await;
         assert!(command(&mut conn, "RESUME", job.id).await.starts_with("error: "));
         lift_the_limit(&mut conn, job.id).await;
         alter
@@ -158,7 +157,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         // A paused job stays paused across a restart and can still be cancelled.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         assert_eq!(command(&mut conn, "PAUSE", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 5, "paused", |j| j.state == "paused").await;
+        job::wait_for(&mut conn, job.id, 15, "paused", |j| j.state == "paused").await;
         let mut server = server;
         server.kill();
         assert!(alter.await.expect("no panic").is_err());
@@ -167,7 +166,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         assert_eq!(job::by_id(&mut conn, job.id).await.state, "paused");
         assert_eq!(command(&mut conn, "CANCEL", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 20, "its end", job::Job::is_over).await;
+        job::wait_for(&mut conn, job.id, 60, "its end", job::Job::is_over).await;
         assert_gone(&server, &mut conn, job.id).await;
     })
     .await;
@@ -200,7 +199,7 @@ async fn assert_gone(server: &Server, conn: &mut Conn, id: i64) {
 /// Guards against a graceful shutdown that cancels running schema changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn build_resumes_after_sigterm_and_restart() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let (mut server, mut conn) = slow_builds().await;
         let (alter, job) = begin_slow(&server, &mut conn).await;
         server.stop().await;
@@ -218,7 +217,7 @@ async fn build_resumes_after_sigterm_and_restart() {
 /// If the index were retained for undo, the job could not remove the column, or later writes would fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn dropping_a_column_together_with_its_index_finishes_and_can_be_undone() {
-    within(120, "the jobs", async {
+    within(600, "the jobs", async {
         let server = Server::start().await;
         let conn = &mut server.connect().await;
         for (n, index) in ["(a)", "(b, a)", "(b) WHERE a > 1"].into_iter().enumerate() {
@@ -251,7 +250,7 @@ async fn later_clauses_find_the_partitioning_column_after_an_earlier_one_moved_i
     )
     .await;
     run(conn, "INSERT INTO t VALUES (1, 2, 3, 4)").await;
-    let refused = support::error(conn, "ALTER TABLE t DROP a, RENAME COLUMN id TO other").await;
+    let refused = crate::support::error(conn, "ALTER TABLE t DROP a, RENAME COLUMN id TO other").await;
     assert_eq!(refused.code, 3855);
     run(conn, "ALTER TABLE t DROP a, DROP b, RENAME COLUMN c TO d").await;
     assert_eq!(rows(conn, "SELECT id, d FROM t WHERE id = 3").await, [["3", "4"]]);

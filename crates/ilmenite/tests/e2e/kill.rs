@@ -1,16 +1,16 @@
 //! Tests SIGKILL during an index build. After a restart, the job must resume automatically and finish, the
 //! index must match the table, no acknowledged write may be lost, and no temporary object may remain.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::{by_tier, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::load::{TABLE, WriteWorkload, create};
-use support::{Server, admin_check, job, rows, run, seed, wait_until, within};
+
+use crate::support::load::{TABLE, WriteWorkload, create};
+use crate::support::{Server, admin_check, job, rows, run, wait_until, within};
 
 const WRITERS: i64 = 3;
 /// Pairs of an index name and the statement that builds it. The values of `u` are unique, so every build can
@@ -41,7 +41,7 @@ async fn drop_indexes(conn: &mut Conn) {
     }
 }
 
-async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
+async fn kill_at_random(rounds: u64, count: i64, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut server = Server::for_rows(count).await;
     let mut conn = server.connect().await;
@@ -67,7 +67,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
     let (mut unsent, mut resumed, mut finished) = (0, 0, 0);
     let mut round = 0;
     // Build times vary, so run extra rounds until at least one kill has interrupted a job.
-    while round < rounds || (resumed == 0 && round < 4 * rounds) {
+    while round < rounds || (resumed == 0 && round < 4 * rounds.max(3)) {
         round += 1;
         let which = rng.random_range(0..BUILDS.len());
         let (name, ddl) = BUILDS[which];
@@ -122,7 +122,7 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
         admin_check(&mut conn, TABLE).await;
         load.verify(&mut conn).await;
         // The background cleanup of object storage deletes partly written objects soon after the restart.
-        wait_until(15, &format!("round {round}: objects are left"), || {
+        wait_until(60, &format!("round {round}: objects are left"), || {
             let left = server.objects().len();
             async move { left == 0 }
         })
@@ -130,21 +130,26 @@ async fn kill_at_random(rounds: usize, count: i64, seed: u64) {
         drop_indexes(&mut conn).await;
     }
     println!(
-        "{rounds} kills: {unsent} before the job was there, {resumed} in the middle of it, {finished} after it"
+        "{round} kills: {unsent} before the job was there, {resumed} in the middle of it, {finished} after it"
     );
     assert!(resumed > 0, "no kill hit a job");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_resume_after_sigkill() {
-    let seed = seed("kill");
-    within(170, "the rounds", kill_at_random(6, 40_000, seed)).await;
+    let seed = seed();
+    within(
+        600,
+        "the rounds",
+        kill_at_random(rounds(1, 6), by_tier(10_000, 40_000), seed),
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (minutes): cargo test --release --test kill -- --ignored --nocapture"]
+#[ignore = "long (minutes): cargo test --release --test e2e kill:: -- --ignored --nocapture"]
 async fn jobs_resume_after_each_of_a_hundred_sigkills() {
-    let seed = seed("kill, 100 rounds");
+    let seed = seed();
     within(3600, "the rounds", kill_at_random(100, 200_000, seed)).await;
 }
 
@@ -152,11 +157,16 @@ async fn jobs_resume_after_each_of_a_hundred_sigkills() {
 /// table even if the server is killed at any moment.
 #[tokio::test(flavor = "multi_thread")]
 async fn undo_of_drop_index_is_crash_safe() {
-    let seed = seed("undo");
-    within(170, "the rounds", undo_at_random(5, 20_000, seed)).await;
+    let seed = seed();
+    within(
+        600,
+        "the rounds",
+        undo_at_random(rounds(1, 5), by_tier(2000, 20_000), seed),
+    )
+    .await;
 }
 
-async fn undo_at_random(rounds: usize, count: i64, seed: u64) {
+async fn undo_at_random(rounds: u64, count: i64, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut server = Server::for_rows(count).await;
     let mut conn = server.connect().await;

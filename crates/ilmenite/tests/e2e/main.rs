@@ -1,4 +1,10 @@
 //! End-to-end tests, which run the `ilmenite` binary as a separate process.
+//!
+//! Each module tests one area, and `support` holds the shared fixtures. To run one area, filter by its name:
+//! `cargo test --workspace --test e2e kill::`.
+//!
+//! The tests overlap, so any test may run several times slower than it does alone. A time limit that only
+//! guards against a hang must be generous. A test that measures latency calls `support::run_exclusively`.
 
 mod backup;
 mod check;
@@ -12,6 +18,7 @@ mod invalid_input;
 mod jobs;
 mod kill;
 mod manual;
+#[cfg(target_os = "linux")]
 mod memory;
 mod online;
 mod oracle;

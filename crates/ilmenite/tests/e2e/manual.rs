@@ -1,12 +1,9 @@
 //! Checks the manual against the product.
 //!
 //! - `cli`, `variables`, `sql_support`, `functions` and `system_tables` generate the reference pages.
-//!   `UPDATE_DOCS=1 cargo test --workspace --test manual` rewrites the pages.
+//!   `UPDATE_DOCS=1 cargo test --workspace --test e2e manual::` rewrites the pages.
 //! - `sessions` runs the examples in the tutorial and the README, and `demo` runs the demo.
 //! - `released_names` fails if a name of the released version disappears.
-
-#[path = "../support/mod.rs"]
-mod support;
 
 mod cli;
 mod demo;
@@ -28,7 +25,7 @@ const COLUMNS: usize = 100;
 async fn ilmenite(args: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ilmenite"));
     command.env_clear().args(args);
-    support::output(command, 600).await
+    crate::support::output(command, 600).await
 }
 
 fn assert_fits_terminal(output: &str) {

@@ -2,14 +2,12 @@
 //! memory budget plus a fixed allowance for the rest of the server (block cache, write buffers and
 //! connections).
 
-#![cfg(target_os = "linux")]
-
-mod support;
-
 use std::time::{Duration, Instant};
 
-use support::load::{TABLE, create};
-use support::{Server, admin_check, job, run, value, within};
+use ilmenite_testkit::by_tier;
+
+use crate::support::load::{TABLE, create};
+use crate::support::{Server, admin_check, job, run, value, within};
 
 const BUDGET_BYTES: u64 = 256 << 20;
 /// The allowance for the rest of the server: 256 MiB for the default block cache, 256 MiB for write buffers
@@ -69,11 +67,11 @@ async fn assert_bounded(counts: &[i64]) {
 /// memory limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn index_build_stays_within_its_memory_budget() {
-    within(170, "the builds", assert_bounded(&[50_000])).await;
+    within(600, "the builds", assert_bounded(&[by_tier(10_000, 50_000)])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (ten minutes): cargo test --release --test memory -- --ignored --nocapture"]
+#[ignore = "long (ten minutes): cargo test --release --test e2e memory:: -- --ignored --nocapture"]
 async fn builds_on_ten_million_rows_stay_within_their_memory_budget() {
     within(
         3600,
@@ -88,7 +86,7 @@ const OPEN_WITHIN: Duration = Duration::from_secs(5);
 const OPEN_BYTES: u64 = 1 << 30;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (four minutes): cargo test --release --test memory -- --ignored --nocapture"]
+#[ignore = "long (four minutes): cargo test --release --test e2e memory:: -- --ignored --nocapture"]
 async fn thousands_of_tables_open_in_seconds() {
     within(1200, "the tables", async {
         let mut server = Server::start().await;

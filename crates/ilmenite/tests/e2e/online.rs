@@ -1,17 +1,17 @@
 //! Tests index builds by global sort under concurrent writes. No index may have a missing or dangling entry,
 //! and no write may be lost.
 
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::{by_tier, seed};
 use mysql_async::Conn;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::load::{TABLE, WriteWorkload, create};
-use support::{Server, admin_check, files_below, job, rows, run, seed, within};
+
+use crate::support::load::{TABLE, WriteWorkload, create};
+use crate::support::{Server, admin_check, files_below, job, rows, run, within};
 
 const WRITERS: i64 = 8;
 
@@ -140,19 +140,19 @@ async fn add_indexes_under_load(count: i64, seed: u64) {
 /// build created for another row.
 #[tokio::test(flavor = "multi_thread")]
 async fn indexes_added_under_load_equal_their_table() {
-    let seed = seed("online");
+    let seed = seed();
     within(
-        150,
+        600,
         "adding indexes under load",
-        add_indexes_under_load(50_000, seed),
+        add_indexes_under_load(by_tier(10_000, 50_000), seed),
     )
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (minutes): cargo test --release --test online -- --ignored --nocapture"]
+#[ignore = "long (minutes): cargo test --release --test e2e online:: -- --ignored --nocapture"]
 async fn indexes_added_to_three_million_rows_under_load_equal_their_table() {
-    let seed = seed("online, 3 million rows");
+    let seed = seed();
     within(
         3600,
         "adding indexes under load",

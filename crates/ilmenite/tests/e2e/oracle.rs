@@ -4,13 +4,16 @@
 use std::time::Duration;
 
 use ilmenite_oracle::{ComparisonTarget, HistorySettings, HistoryStore, Settings};
+use ilmenite_testkit::rounds;
 
-const SEEDS: u64 = 20;
+use crate::support::share_machine;
+
 /// The time limit for the sample. Seeds that are not reached by then are skipped.
-const PATIENCE: Duration = Duration::from_secs(90);
+const PATIENCE: Duration = Duration::from_secs(900);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn equivalent_queries_return_the_same_results() {
+    share_machine();
     let settings = Settings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         family: ComparisonTarget::BesideItself,
@@ -18,7 +21,7 @@ async fn equivalent_queries_return_the_same_results() {
         arbiters: Vec::new(),
         disputed: false,
         seeds: vec![1],
-        rounds: SEEDS,
+        rounds: rounds(3, 20),
         patience: PATIENCE,
         theme: None,
         without: Vec::new(),
@@ -31,6 +34,7 @@ async fn equivalent_queries_return_the_same_results() {
 /// Runs random sequences of schema changes and transactions, and compares the results with a reference
 /// database: the MySQL server binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite.
 async fn check_histories(store: HistoryStore, seeds: std::ops::Range<u64>) {
+    share_machine();
     let settings = HistorySettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store,
@@ -45,10 +49,10 @@ async fn check_histories(store: HistoryStore, seeds: std::ops::Range<u64>) {
 
 #[tokio::test]
 async fn histories_on_the_embedded_store_match_the_reference() {
-    check_histories(HistoryStore::Embedded, 1..41).await;
+    check_histories(HistoryStore::Embedded, 1..1 + rounds(4, 40)).await;
 }
 
 #[tokio::test]
 async fn histories_on_a_store_process_match_the_reference() {
-    check_histories(HistoryStore::Process, 41..53).await;
+    check_histories(HistoryStore::Process, 41..41 + rounds(2, 12)).await;
 }

@@ -1,22 +1,22 @@
 //! Tests index builds while a TiKV store or PD is down for a long time, or while stores are busy.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use ilmenite_proto::ilmenitepb::chaos_request::Action;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
+use ilmenite_testkit::seed;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::changes::{BUILDS, Change};
-use support::cluster::{
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::support::changes::{BUILDS, Change};
+use crate::support::cluster::{
     Cluster, RegionChaos, bring_stores_back, chaos, elect_without, take_pd_away, take_store_away,
 };
-use support::load::{TABLE, WorkloadTiming, WriteWorkload, create, passes};
-use support::{admin_check, job, rows, run, seed, stores_are_ours, wait_until, within};
-use tokio_util::task::AbortOnDropHandle;
+use crate::support::load::{TABLE, WorkloadTiming, WriteWorkload, create, passes};
+use crate::support::{admin_check, job, rows, run, stores_are_ours, wait_until, within};
 
 const ROWS: i64 = 3000;
 /// The time allowed for a round's jobs to finish after a store goes down or after PD comes back.
@@ -231,10 +231,10 @@ async fn jobs_resume_after_a_pd_outage() {
     if !stores_are_ours() {
         return;
     }
-    let seed = seed("PD away");
+    let seed = seed();
     let lasts = Duration::from_secs(35);
     let trial = rounds("PD".into(), seed, vec![OutageTarget::Pd], lasts);
-    within(400, "the round", trial).await;
+    within(600, "the round", trial).await;
 }
 
 /// Checks that an index build backs off from busy stores, and that the job's status shows why it is slow.
@@ -243,7 +243,7 @@ async fn index_build_reports_busy_stores() {
     if !stores_are_ours() {
         return;
     }
-    within(170, "the build", async {
+    within(600, "the build", async {
         let cluster = Cluster::start(1, &["--testing"], &[]).await;
         let node = &cluster.nodes[0];
         let mut conn = node.connect().await;
@@ -273,9 +273,9 @@ async fn index_build_reports_busy_stores() {
 
 /// Runs on two clusters concurrently, because the rounds spend most of their time waiting.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (an hour): cargo test --release --test outages -- --ignored --nocapture"]
+#[ignore = "long (an hour): cargo test --release --test e2e outages:: -- --ignored --nocapture"]
 async fn jobs_survive_twenty_outages_of_five_minutes() {
-    let seed = seed("away, 20 rounds");
+    let seed = seed();
     let trials = [0, 1].map(|cluster| {
         let away = |round| match round % 4 {
             3 => OutageTarget::Pd,

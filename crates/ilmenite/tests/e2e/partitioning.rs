@@ -1,23 +1,23 @@
 //! Differential test of partitioning. A partitioned table `p` and its unpartitioned twin `u` receive the same
 //! statements while `p` undergoes every kind of partition change and processes are killed. Both tables must
-//! always contain the same rows. `ILMENITE_ROUNDS` sets the number of changes (a few by default).
-
-mod support;
+//! always contain the same rows. `ILMENITE_ROUNDS` sets the number of changes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ilmenite_testkit::{rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Row};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::cluster::{Cluster, StoreProcess};
-use support::{Server, admin_check, job, rows, run, seed, text, within};
+
+use crate::support::cluster::{Cluster, StoreProcess};
+use crate::support::{Server, admin_check, job, rows, run, text, within};
 
 /// The exclusive upper bound of column `a`, by which `p` is partitioned.
 const LIMIT: u32 = 40;
 /// The number of rounds after which both tables are recreated.
-const ROUNDS_OF_TABLES: usize = 12;
+const ROUNDS_OF_TABLES: u64 = 12;
 /// The error codes on which a client restarts its transaction: lock wait timeout, deadlock, a changed table
 /// definition, and an expired lease.
 const PASSING: [u16; 5] = [1205, 1213, 1412, 8027, 8028];
@@ -429,9 +429,7 @@ impl TwinTableFixture<'_> {
     }
 }
 
-async fn rounds(nodes: &mut [Server], store: Option<&mut StoreProcess>, few: usize, seed: u64) {
-    let given = std::env::var("ILMENITE_ROUNDS").ok();
-    let count = given.map_or(few, |count| count.parse().expect("ILMENITE_ROUNDS is a number"));
+async fn change_partitions(nodes: &mut [Server], store: Option<&mut StoreProcess>, count: u64, seed: u64) {
     let rng = StdRng::seed_from_u64(seed);
     let mut stand = TwinTableFixture {
         nodes,
@@ -470,19 +468,24 @@ async fn rounds(nodes: &mut [Server], store: Option<&mut StoreProcess>, few: usi
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_table_matches_unpartitioned_on_one_node() {
-    let seed = seed("twin");
+    let seed = seed();
     let mut node = Server::with_small_slots().await;
     within(
         7200,
         "the rounds",
-        rounds(std::slice::from_mut(&mut node), None, 10, seed),
+        change_partitions(std::slice::from_mut(&mut node), None, rounds(3, 10), seed),
     )
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_table_matches_unpartitioned_on_three_nodes() {
-    let seed = seed("twin, three nodes");
+    let seed = seed();
     let Cluster { nodes, store, .. } = &mut Cluster::start(3, &[], &["--slots", "4"]).await;
-    within(7200, "the rounds", rounds(nodes, Some(store), 3, seed)).await;
+    within(
+        7200,
+        "the rounds",
+        change_partitions(nodes, Some(store), rounds(2, 3), seed),
+    )
+    .await;
 }

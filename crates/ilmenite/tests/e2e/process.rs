@@ -1,25 +1,25 @@
 //! Tests the server as an operating system process: exit codes, signals, a damaged data directory, and
 //! misbehaving clients.
 
-mod support;
-
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::by_tier;
 use mysql_async::prelude::Queryable;
-use support::load::{TABLE, create};
-use support::raw_client::RawMysqlClient;
-use support::{Server, admin_check, binary, output, rows, run, value, wait_until, within};
+
+use crate::support::load::{TABLE, create};
+use crate::support::raw_client::RawMysqlClient;
+use crate::support::{Server, admin_check, binary, drain_args, output, rows, run, value, wait_until, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exit_codes() {
-    within(120, "the test", async {
-        let mut server = Server::start().await;
+    within(600, "the test", async {
+        let mut server = Server::with_args(drain_args()).await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT)").await;
         run(&mut conn, "INSERT INTO t VALUES (1, 1)").await;
 
-        let (status, said) = output(server.command(), 20).await;
+        let (status, said) = output(server.command(), 60).await;
         assert_eq!(status, Some(1), "{said}");
         let data = server.data_dir().display().to_string();
         assert!(
@@ -42,14 +42,14 @@ async fn exit_codes() {
         ] {
             let mut command = binary();
             command.args(args);
-            let (status, said) = output(command, 20).await;
+            let (status, said) = output(command, 60).await;
             assert_eq!(status, Some(2), "{args:?}: {said}");
             assert!(!said.is_empty(), "{args:?}");
         }
         for args in [&["--help"][..], &["server", "--help"], &["--version"]] {
             let mut command = binary();
             command.args(args);
-            let (status, said) = output(command, 20).await;
+            let (status, said) = output(command, 60).await;
             assert_eq!(status, Some(0), "{args:?}: {said}");
         }
         // A port that is already in use is a runtime error, not a usage error.
@@ -60,7 +60,7 @@ async fn exit_codes() {
             .arg("--store")
             .arg(server.dir().join("other"))
             .args(["--port", &port, "--status-port", "0"]);
-        let (status, said) = output(command, 20).await;
+        let (status, said) = output(command, 60).await;
         assert_eq!(status, Some(1), "{said}");
 
         // Send SIGTERM while one client is idle, one is running a statement and one has an open transaction.
@@ -69,7 +69,11 @@ async fn exit_codes() {
         let mut open = server.connect().await;
         run(&mut open, "BEGIN").await;
         run(&mut open, "INSERT INTO t VALUES (2, 2)").await;
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        let sleeping = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO = 'SELECT SLEEP(60)'";
+        wait_until(60, "the statement runs", || async {
+            value(&mut server.connect().await, sleeping).await == "1"
+        })
+        .await;
         server.stop().await;
         drop((conn, open));
         drop(statement.await);
@@ -89,7 +93,7 @@ type Damage<'a> = &'a dyn Fn(&Path);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_data_directory_is_refused_with_the_name_of_the_file() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
         create(&mut conn, 3_000).await;
@@ -113,7 +117,7 @@ async fn damaged_data_directory_is_refused_with_the_name_of_the_file() {
         ];
         for (path, damage) in cases {
             damage(path);
-            let (status, said) = output(server.command(), 30).await;
+            let (status, said) = output(server.command(), 60).await;
             assert_eq!(status, Some(1), "{}: {said}", path.display());
             assert!(
                 said.contains(&path.display().to_string()),
@@ -133,7 +137,7 @@ async fn damaged_data_directory_is_refused_with_the_name_of_the_file() {
             .arg("--store")
             .arg(&other)
             .args(["--port", "0", "--status-port", "0"]);
-        let (status, said) = output(command, 30).await;
+        let (status, said) = output(command, 60).await;
         assert_eq!(status, Some(1), "{said}");
         assert_eq!(
             std::fs::read_to_string(other.join("letter.txt")).expect("still there"),
@@ -163,9 +167,11 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn misbehaving_client_affects_only_its_own_connection() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let mut witness = server.connect().await;
+        let timeout = format!("SET GLOBAL connect_timeout = {}", by_tier("3", "DEFAULT"));
+        run(&mut witness, &timeout).await;
         run(&mut witness, "CREATE TABLE t (a INT PRIMARY KEY)").await;
         run(&mut witness, "BEGIN").await;
         run(&mut witness, "INSERT INTO t VALUES (1)").await;
@@ -246,7 +252,7 @@ async fn misbehaving_client_affects_only_its_own_connection() {
             "{said:?}"
         );
 
-        // Clients that do not log in within 10 s are disconnected.
+        // Clients that do not log in within `connect_timeout`, which is 10 s by default, are disconnected.
         let began = Instant::now();
         for mut raw in [silent, half] {
             drop(raw.read_to_end().await);
@@ -257,7 +263,7 @@ async fn misbehaving_client_affects_only_its_own_connection() {
         let mut another = server.connect().await;
         assert_eq!(rows(&mut another, "SELECT * FROM t").await, [["1"]]);
         // None of the misbehaving clients' sessions remain.
-        wait_until(10, "their sessions have ended", || {
+        wait_until(60, "their sessions have ended", || {
             let server = &server;
             async move {
                 let mut conn = server.connect().await;

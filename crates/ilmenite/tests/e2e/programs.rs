@@ -1,12 +1,12 @@
 //! Tests third-party programs against the server, if they are installed: the command-line client, the dump
 //! tool and sysbench.
 
-mod support;
-
 use std::process::Command;
 
-use support::sysbench::{Sysbench, figure};
-use support::{Server, admin_check, installed, job, output, rows, run, within};
+use ilmenite_testkit::by_tier;
+
+use crate::support::sysbench::{Sysbench, figure};
+use crate::support::{Server, admin_check, installed, job, output, rows, run, within};
 
 /// Returns a command that runs the MariaDB or MySQL client. Prints a note and returns `None` if neither is
 /// installed.
@@ -24,7 +24,7 @@ fn client(server: &Server, test: &str) -> Option<Command> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_client() {
-    within(120, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let Some(mut command) = client(&server, "the_command_line_client") else { return };
         command.args(["-e", "CREATE TABLE c (a INT PRIMARY KEY, b VARCHAR(9)); INSERT INTO c VALUES (1,'x'),(2,NULL); SELECT * FROM c", "test"]);
@@ -89,15 +89,15 @@ async fn sysbench_cycle(server: &Server, test: &'static str, threads: u32, secon
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sysbench_read_write() {
-    within(150, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
-        sysbench_cycle(&server, "oltp_read_write", 4, 5).await;
+        sysbench_cycle(&server, "oltp_read_write", 4, by_tier(2, 5)).await;
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (two minutes): cargo test --release --test programs -- --ignored --nocapture"]
+#[ignore = "long (two minutes): cargo test --release --test e2e programs:: -- --ignored --nocapture"]
 async fn sysbench_all_with_16_threads() {
     within(1200, "the test", async {
         let server = Server::start().await;

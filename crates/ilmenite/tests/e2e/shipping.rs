@@ -1,25 +1,27 @@
 //! Tests log shipping on real server processes: point-in-time recovery and standby failover, under concurrent
-//! writes and process kills. `ILMENITE_ROUNDS` sets the number of rounds (default 3).
-
-mod support;
+//! writes and process kills. `ILMENITE_ROUNDS` sets the number of rounds.
 
 use std::time::{Duration, Instant};
 
 use ilmenite_base::clock::wall_ms;
+use ilmenite_testkit::{by_tier, rounds, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::s3::S3;
-use support::{Server, admin_check, binary, code, job, output, rows, run, seed, wait_until, within};
+
+use crate::support::s3::S3;
+use crate::support::{Server, admin_check, binary, code, job, output, rows, run, wait_until, within};
 
 const SLOTS: u64 = 100;
 const LEASE_MS: &str = "4000";
 /// A query that returns the number of the last committed transaction.
 const LAST: &str = "SELECT COUNT(*) FROM history";
 
-fn rounds() -> u32 {
-    std::env::var("ILMENITE_ROUNDS").map_or(3, |count| count.parse().expect("ILMENITE_ROUNDS is a number"))
+/// Returns the number of rounds. Even the fast tier needs two, because even and odd rounds take different
+/// paths.
+fn round_count() -> u64 {
+    rounds(2, 3)
 }
 
 async fn create(conn: &mut Conn) {
@@ -119,12 +121,12 @@ async fn wait_for_checkpoint(server: &Server) {
 /// in the shipped log. A store restored from the log must still contain each row exactly once.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_store_contains_the_rows_of_a_paused_and_resumed_import() {
-    const ROWS: usize = 100_000;
+    let count: usize = by_tier(40_000, 100_000);
     let log = tempfile::tempdir().unwrap();
     let uri = format!("file://{}", log.path().display());
     let server = Server::with_args(&["--ship-to", &uri]).await;
     let (conn, file) = (&mut server.connect().await, server.dir().join("rows.csv"));
-    let text: String = (0..ROWS).map(|n| format!("{n},{n:0>100}\n")).collect();
+    let text: String = (0..count).map(|n| format!("{n},{n:0>100}\n")).collect();
     std::fs::write(&file, text).unwrap();
     run(conn, "CREATE TABLE t (n INT, pad TEXT, UNIQUE KEY (n))").await;
     run(conn, "INSERT INTO t VALUES (-1, '')").await;
@@ -153,12 +155,12 @@ async fn restored_store_contains_the_rows_of_a_paused_and_resumed_import() {
     let conn = &mut copy.connect().await;
     assert_eq!(
         rows(conn, "SELECT COUNT(pad) - 1 FROM t").await,
-        [[ROWS.to_string()]]
+        [[count.to_string()]]
     );
     admin_check(conn, "t").await;
 }
 
-async fn moments(count: u32, seed: u64) {
+async fn moments(count: u64, seed: u64) {
     let (rng, s3) = (&mut StdRng::seed_from_u64(seed), S3::start(&[]).await);
     let uri = format!("{}&encryption-key={}", s3.uri(), "17".repeat(32));
     let mut server = Server::with_args(&["--ship-to", &uri]).await;
@@ -224,10 +226,10 @@ async fn moments(count: u32, seed: u64) {
 /// log.
 #[tokio::test(flavor = "multi_thread")]
 async fn point_in_time_restore_yields_a_prefix_of_the_acknowledged_commits() {
-    within(7200, "the rounds", moments(rounds(), seed("moments"))).await;
+    within(7200, "the rounds", moments(round_count(), seed())).await;
 }
 
-async fn take_overs(count: u32, mode: &str, seed: u64) {
+async fn take_overs(count: u64, mode: &str, seed: u64) {
     let (rng, objects) = (&mut StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap());
     let uri = format!("file://{}", objects.path().display());
     let args = [
@@ -302,22 +304,12 @@ async fn take_overs(count: u32, mode: &str, seed: u64) {
 /// guards against split brain, in which a frozen leader resumes and keeps serving after the failover.
 #[tokio::test(flavor = "multi_thread")]
 async fn async_failover_loses_no_commit_before_the_reported_checkpoint() {
-    within(
-        7200,
-        "the rounds",
-        take_overs(rounds(), "async", seed("take-overs")),
-    )
-    .await;
+    within(7200, "the rounds", take_overs(round_count(), "async", seed())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sync_failover_loses_no_acknowledged_commit() {
-    within(
-        7200,
-        "the rounds",
-        take_overs(rounds(), "sync", seed("take-overs")),
-    )
-    .await;
+    within(7200, "the rounds", take_overs(round_count(), "sync", seed())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

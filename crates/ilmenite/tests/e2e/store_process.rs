@@ -7,7 +7,10 @@ use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::support::share_machine;
+
 fn command() -> Command {
+    share_machine();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ilmenite"));
     command.arg("store").stdin(Stdio::null()).stdout(Stdio::null());
     command

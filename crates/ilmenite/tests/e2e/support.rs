@@ -1,13 +1,11 @@
 //! Shared helpers for the end-to-end tests: they run the real binary in a temporary directory and connect
 //! clients to it.
 
-// Each test file is a separate binary and uses only some of these helpers.
-#![allow(dead_code)]
-
 pub(crate) mod browser;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod compaction;
+mod exclusivity;
 pub(crate) mod http;
 pub(crate) mod job;
 pub(crate) mod load;
@@ -21,11 +19,15 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::by_tier;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, OptsBuilder, ServerError, Value};
 use tempfile::TempDir;
+
+pub(crate) use exclusivity::{run_exclusively, share_machine};
 
 /// The timeout for server startup. It is generous enough for a debug build that recovers from a crash on a
 /// busy machine.
@@ -36,6 +38,7 @@ const LOG_LINES: usize = 60;
 /// Returns a command that runs the `ilmenite` binary. If `ILMENITE_STAND_IN` names a wrapper (see
 /// `scripts/real-tikv`), the command runs the wrapper and passes it the binary's path in `ILMENITE`.
 pub(crate) fn binary() -> Command {
+    share_machine();
     let ours = env!("CARGO_BIN_EXE_ilmenite");
     match std::env::var_os(STAND_IN) {
         None => Command::new(ours),
@@ -57,6 +60,7 @@ pub(crate) fn stores_are_ours() -> bool {
 
 /// Awaits `work` and panics if it takes longer than `seconds`, so that no test hangs.
 pub(crate) async fn within<T>(seconds: u64, what: &str, work: impl Future<Output = T>) -> T {
+    share_machine();
     match tokio::time::timeout(Duration::from_secs(seconds), work).await {
         Ok(result) => result,
         Err(_) => panic!("{what} took over {seconds} s"),
@@ -76,15 +80,31 @@ pub(crate) async fn wait_until<F: Future<Output = bool>>(
     }
 }
 
-/// Returns the seed for a randomized test: `ILMENITE_TEST_SEED` if set, or else a random one. The seed is
-/// printed so that a failure can be reproduced.
-pub(crate) fn seed(test: &str) -> u64 {
-    let seed = match std::env::var("ILMENITE_TEST_SEED") {
-        Ok(text) => text.parse().expect("ILMENITE_TEST_SEED is a number"),
-        Err(_) => u32::from_le_bytes(ilmenite_base::rng::bytes()).into(),
+/// Returns a free port for a process that cannot choose its own, or that must keep its port across a restart.
+///
+/// The port is below the ephemeral range, so that no socket of another test takes it while the process is
+/// down.
+pub(crate) fn reserve_port() -> u16 {
+    const PORTS: std::ops::Range<u32> = 21_000..32_000;
+    static RESERVED: AtomicU32 = AtomicU32::new(0);
+    // The process id separates concurrent runs of this binary.
+    let next = |_| {
+        let offset = std::process::id() % 110 * 100 + RESERVED.fetch_add(1, Ordering::Relaxed);
+        (PORTS.start + offset % (PORTS.end - PORTS.start)) as u16
     };
-    println!("{test}: repeat with ILMENITE_TEST_SEED={seed}");
-    seed
+    // The probe does not listen, so it cannot block the port if a child process briefly inherits it.
+    let is_free = |port: &u16| {
+        let probe = tokio::net::TcpSocket::new_v4().expect("a socket");
+        probe.set_reuseaddr(true).expect("the option is supported");
+        probe.bind(([127, 0, 0, 1], *port).into()).is_ok()
+    };
+    PORTS.map(next).find(is_free).expect("a free port")
+}
+
+/// Returns the server arguments for a test that sends SIGTERM while a statement is running. They shorten the
+/// statement's grace period in the fast tier.
+pub(crate) fn drain_args() -> &'static [&'static str] {
+    by_tier::<&[&str]>(&["--drain-ms", "500"], &[])
 }
 
 /// A server process. Its data, object storage and log live in one temporary directory that is removed on
@@ -96,6 +116,8 @@ pub(crate) struct Server {
     args: Vec<String>,
     /// The value of `TZ`, or `None` for the machine's time zone.
     zone: Option<String>,
+    /// The working directory of the process, or `None` to inherit it.
+    working_dir: Option<PathBuf>,
     child: Option<Child>,
     address: SocketAddr,
     status_address: SocketAddr,
@@ -110,19 +132,32 @@ impl Server {
     /// through object storage. With an even smaller budget, merging many sorted runs would stall waiting for
     /// memory.
     pub(crate) async fn with_small_slots() -> Server {
-        let server = Server::with_args(&["--slots", "4"]).await;
+        Server::with_small_slots_and(&[]).await
+    }
+
+    /// Like `with_small_slots`, but with additional command-line arguments.
+    pub(crate) async fn with_small_slots_and(args: &[&str]) -> Server {
+        let server = Server::with_args(&[&["--slots", "4"], args].concat()).await;
         let mut conn = server.connect().await;
         run(&mut conn, "SET GLOBAL ilmenite_ddl_memory_budget = 67108864").await;
         server
     }
 
-    /// Starts a server whose memory budget makes every index build on `count` rows go through object storage.
+    /// Starts a server whose settings make index builds on `count` rows go through object storage.
     pub(crate) async fn for_rows(count: i64) -> Server {
         if count > 100_000 {
-            Server::start().await
-        } else {
-            Server::with_small_slots().await
+            return Server::start().await;
         }
+        let server = Server::with_small_slots().await;
+        if count < 40_000 {
+            // So few entries would be sorted in memory even with a small budget.
+            run(
+                &mut server.connect().await,
+                "SET GLOBAL ilmenite_ddl_shuffle = OFF",
+            )
+            .await;
+        }
+        server
     }
 
     pub(crate) async fn with_args(args: &[&str]) -> Server {
@@ -138,6 +173,8 @@ impl Server {
 
     /// Creates a server that has no data and is not started yet.
     pub(crate) fn stopped(store: Option<String>, args: &[&str]) -> Server {
+        // Several tests open more than a thousand sockets, and they share this process.
+        ilmenite_base::open_file_limit::raise_limit();
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(dir.path().join("objects")).expect("a directory for objects");
         let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -147,6 +184,7 @@ impl Server {
             store,
             args,
             zone: None,
+            working_dir: None,
             child: None,
             address: nowhere,
             status_address: nowhere,
@@ -187,6 +225,11 @@ impl Server {
     /// Sets the system time zone for the next start.
     pub(crate) fn set_zone(&mut self, zone: &str) {
         self.zone = Some(zone.to_owned());
+    }
+
+    /// Makes the server's temporary directory the working directory from the next start on.
+    pub(crate) fn run_in_own_dir(&mut self) {
+        self.working_dir = Some(self.dir().to_owned());
     }
 
     /// Returns the current size of the log.
@@ -234,6 +277,9 @@ impl Server {
             .arg(std::env::temp_dir())
             .args(&self.args)
             .envs(self.zone.iter().map(|zone| ("TZ", zone)));
+        if let Some(dir) = &self.working_dir {
+            command.current_dir(dir);
+        }
         command
     }
 
@@ -342,7 +388,7 @@ impl Server {
     }
 
     pub(crate) async fn connect_with(&self, opts: impl Into<Opts>) -> Conn {
-        let conn = within(30, "connecting", Conn::new(opts.into())).await;
+        let conn = within(60, "connecting", Conn::new(opts.into())).await;
         conn.unwrap_or_else(|e| panic!("cannot connect: {e}"))
     }
 
@@ -435,6 +481,7 @@ pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {
 /// Runs `command` to completion and returns its exit code and its combined stdout and stderr. Panics after
 /// `seconds`.
 pub(crate) async fn output(mut command: Command, seconds: u64) -> (Option<i32>, String) {
+    share_machine();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("output");
     let file = File::create(&path).expect("a file for the output");

@@ -1,9 +1,6 @@
 //! Robustness and security tests: a single client must not be able to harm the server or other clients, or
 //! exceed its privileges.
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod access;
 mod certificates;
 mod cpu_bound;
@@ -23,11 +20,12 @@ mod storage;
 mod table_locks;
 
 use mysql_async::{Conn, OptsBuilder};
-use support::{Server, value};
+
+use crate::support::{Server, value};
 
 /// Runs a statement that must fail and returns its error code.
 async fn refused(conn: &mut Conn, text: &str) -> u16 {
-    support::error(conn, text).await.code
+    crate::support::error(conn, text).await.code
 }
 
 async fn number(conn: &mut Conn, text: &str) -> i64 {

@@ -1,18 +1,18 @@
 //! Tests `ilmenite take-over`, `import` and `export` against a real MariaDB server.
 
-mod support;
-
 use std::fmt::Display;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use support::{Server, admin_check, binary, installed, output, rows, run, wait_until};
+use ilmenite_testkit::by_tier;
 use tpchgen::generators::{
     CustomerGenerator, LineItemGenerator, NationGenerator, OrderGenerator, PartGenerator, PartSuppGenerator,
     RegionGenerator, SupplierGenerator,
 };
 
-const TPCH: &str = include_str!("../../dev/bench/tpch/schema.sql");
+use crate::support::{Server, admin_check, binary, installed, output, reserve_port, rows, run, wait_until};
+
+const TPCH: &str = include_str!("../../../dev/bench/tpch/schema.sql");
 
 const SCHEMA: &str = r#"
 CREATE DATABASE films CHARACTER SET utf8mb4; USE films;
@@ -59,11 +59,7 @@ impl MariaDb {
         ]);
         install.args(user);
         succeeds(install).await;
-        let free = std::net::TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap();
-        let port = free.port().to_string();
+        let port = reserve_port().to_string();
         let mut server = Command::new(program);
         server.args([
             "--no-defaults",
@@ -97,11 +93,15 @@ impl MariaDb {
         command
     }
 
-    /// Creates the database `tpch` at scale factor 0.01.
-    async fn make_tpch(&self) {
+    /// Creates the database `tpch` at scale factor 0.01, and returns the number of rows in `lineitem`. The
+    /// fast tier loads only the first tenth of the orders.
+    async fn make_tpch(&self) -> usize {
         fn lines(rows: impl Iterator<Item = impl Display>) -> String {
             rows.map(|row| row.to_string() + "\n").collect()
         }
+        let parts = by_tier(10, 1);
+        let line_items = lines(LineItemGenerator::new(0.01, 1, parts).iter());
+        let count = line_items.lines().count();
         let mut script = format!("CREATE DATABASE tpch; USE tpch; {TPCH}");
         for (table, text) in [
             ("region", lines(RegionGenerator::new(0.01, 1, 1).iter())),
@@ -110,8 +110,8 @@ impl MariaDb {
             ("supplier", lines(SupplierGenerator::new(0.01, 1, 1).iter())),
             ("partsupp", lines(PartSuppGenerator::new(0.01, 1, 1).iter())),
             ("customer", lines(CustomerGenerator::new(0.01, 1, 1).iter())),
-            ("orders", lines(OrderGenerator::new(0.01, 1, 1).iter())),
-            ("lineitem", lines(LineItemGenerator::new(0.01, 1, 1).iter())),
+            ("orders", lines(OrderGenerator::new(0.01, 1, parts).iter())),
+            ("lineitem", line_items),
         ] {
             let file = self.dir.path().join(table);
             std::fs::write(&file, text).unwrap();
@@ -121,6 +121,7 @@ impl MariaDb {
             );
         }
         succeeds(self.client("mariadb", &["-e", &script])).await;
+        count
     }
 }
 
@@ -158,12 +159,12 @@ async fn data_round_trips_from_and_back_to_mariadb() {
     let (status, said) = output(ours(&["take-over", "--from", &from, "films"]), 300).await;
     assert!(status == Some(1) && said.contains("NOT MIGRATED"), "{said}");
 
-    theirs.make_tpch().await;
+    let line_items = theirs.make_tpch().await;
     let said = succeeds(ours(&["take-over", "--from", &from, "tpch"])).await;
     assert_eq!(said.matches(": equal").count(), 8, "{said}");
     assert_eq!(
         rows(conn, "SELECT COUNT(*) FROM tpch.lineitem").await,
-        [["60175"]]
+        [[line_items.to_string()]]
     );
     admin_check(conn, "tpch.lineitem").await;
 

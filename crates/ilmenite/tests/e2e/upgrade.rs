@@ -4,15 +4,14 @@
 // These tests need Linux, because the jobs stored in their archived data directory refer to files through
 // `/proc/self/cwd`.
 #[cfg(target_os = "linux")]
-#[path = "upgrade/released.rs"]
 mod released;
-mod support;
 
 use std::path::Path;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
-use support::{Server, admin_check, job, rows, run, value};
+
+use crate::support::{Server, admin_check, job, rows, run, value};
 
 /// An archived data directory in format 1, the first data format. Despite the file's name, it predates
 /// release 0.1.0. See `input/README.md`.

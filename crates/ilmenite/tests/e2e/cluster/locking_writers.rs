@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::StreamExt;
 
 use super::*;
-use support::{compaction, value};
+use crate::support::{compaction, value};
 
 const ROWS: i64 = 24;
 const JOBS_AT_ONCE: usize = 4;
@@ -198,8 +198,7 @@ async fn alter_around(conn: &mut Conn, alter: &str, transactions: &[Vec<String>]
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_are_only_locked_during_a_backfill_keep_their_values() {
-    let _turn = TURN.lock().await;
-    within(280, "the jobs", async {
+    within(600, "the jobs", async {
         let (_cluster, mut conn) = start(1).await;
         for table in ["parent", "indexed"] {
             create(&mut conn, table).await;
@@ -293,12 +292,11 @@ async fn run_job(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_job_keeps_all_values_under_locking_writers() {
-    let _turn = TURN.lock().await;
-    let rounds: u64 = std::env::var("ILMENITE_ROUNDS").map_or(1, |rounds| rounds.parse().expect("a number"));
-    within(280 * rounds, "the rounds", async {
+    let rounds = rounds(1, 1);
+    within(600 * rounds, "the rounds", async {
         let (cluster, mut conn) = start(2).await;
         let backups = tempfile::tempdir().expect("a temporary directory");
-        let seed = seed("locking_writers");
+        let seed = seed();
         let jobs = (0..rounds).flat_map(|_| &KINDS).zip(0..);
         let jobs = jobs.map(|(kind, number)| run_job(&cluster, kind, number, seed, backups.path()));
         let tables: Vec<_> = futures::stream::iter(jobs)

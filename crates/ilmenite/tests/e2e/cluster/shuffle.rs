@@ -6,8 +6,7 @@ use super::*;
 /// node that is killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
-    let _turn = TURN.lock().await;
-    within(280, "the builds", async {
+    within(600, "the builds", async {
         let mut cluster = Cluster::start(3, &["--region-bytes", "4194304"], &[]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT, c TEXT)").await;
@@ -37,7 +36,7 @@ async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
         };
         run(&mut conn, unique).await;
         assert_eq!(taken(&cluster.nodes[0], &mut conn).await, Some(0));
-        let refused = support::error(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX same (c(9))").await;
+        let refused = crate::support::error(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX same (c(9))").await;
         assert_eq!(refused.code, 1062, "{refused}");
 
         let slowly = "SET GLOBAL tidb_ddl_reorg_max_write_speed = 20000";

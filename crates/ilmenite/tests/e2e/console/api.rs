@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::slow_build;
+use super::slow_build;
 use crate::support::cluster::Cluster;
 use crate::support::http::{ConsoleClient, TestHttpResponse, request};
 use crate::support::{Server, job, rows, run, value, wait_until};

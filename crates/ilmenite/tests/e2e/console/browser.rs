@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::browser::Browser;
 use crate::support::cluster::Cluster;
-use crate::support::{admin_check, rows, run, within};
+use crate::support::{admin_check, rows, run, run_exclusively, within};
 
 /// The browser's time zone. It never equals UTC, so a time that is not converted is detected.
 const TIME_ZONE: &str = "Europe/Berlin";
@@ -379,6 +379,7 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     browser.sees("ADMIN UNDO DDL JOBS").await;
     add_recommended_index(browser).await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 2);
+    run_exclusively();
     paints_in_time(browser, job.as_str().expect("an address")).await;
     for page in [
         "/",

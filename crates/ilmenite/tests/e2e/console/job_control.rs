@@ -1,5 +1,7 @@
 //! Tests how SQL clients observe and control schema change jobs.
 
+use ilmenite_testkit::by_tier;
+
 use crate::support::load::create;
 use crate::support::raw_client::RawMysqlClient;
 use crate::support::s3::S3;
@@ -144,7 +146,7 @@ async fn a_build_over_partitions_through_object_storage_is_estimated() {
 async fn in_memory_build_reports_throughput_while_writing() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
-    create(&mut conn, 15_000).await;
+    create(&mut conn, by_tier(10_000, 15_000)).await;
     run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 150000").await;
     run(&mut conn, "ALTER TABLE w ADD INDEX i (c, s)").await;
     let speeds = "SELECT BYTES_PER_SECOND FROM information_schema.ddl_samples WHERE PHASE = 'read-index' AND ROWS_PER_SECOND > 0";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mysql_async::Conn;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::slow_build;
+use super::slow_build;
 use crate::support::http::ConsoleClient;
 use crate::support::{Server, job, rows, run, value, wait_until};
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::read_until;
+use super::read_until;
 use crate::support::http::ConsoleClient;
 use crate::support::{Server, error, rows, run, value, within};
 

@@ -5,7 +5,7 @@ use ring::hmac;
 use serde_json::Value;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::slow_build;
+use super::slow_build;
 use crate::support::{Server, error, job, rows, run, value, within};
 
 struct ReceivedWebhookCall {

@@ -1,7 +1,7 @@
 //! Checks the layout of `--help`, and generates `cli.md` from it.
 
-use crate::page::Page;
-use crate::{assert_fits_terminal, ilmenite};
+use super::page::Page;
+use super::{assert_fits_terminal, ilmenite};
 
 pub(crate) async fn help(args: &[&str]) -> String {
     let (status, text) = ilmenite(args).await;

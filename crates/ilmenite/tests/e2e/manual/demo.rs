@@ -1,6 +1,6 @@
 //! Runs the demo on a small table.
 
-use crate::{COLUMNS, assert_fits_terminal, ilmenite};
+use super::{COLUMNS, assert_fits_terminal, ilmenite};
 
 #[tokio::test]
 async fn demo_succeeds_and_fits_the_terminal() {

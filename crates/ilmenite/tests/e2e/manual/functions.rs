@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_expr::function_names;
 
-use crate::page::{Page, code};
+use super::page::{Page, code};
 use crate::support::{Server, run, value};
 
 /// The functions that the parser or the expression builder handles, each with an example that returns one

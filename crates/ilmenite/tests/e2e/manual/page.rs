@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 /// Separates a page's hand-written introduction from its generated part.
 const MARKER: &str =
-    "<!-- The rest of this page is generated. See the tests in crates/ilmenite/tests/manual. -->\n";
+    "<!-- The rest of this page is generated. See the tests in crates/ilmenite/tests/e2e/manual. -->\n";
 const PROSE_COLUMNS: usize = 110;
 
 pub(crate) fn repository() -> PathBuf {

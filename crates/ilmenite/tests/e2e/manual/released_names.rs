@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::cli::help;
-use crate::page::repository;
+use super::cli::help;
+use super::page::repository;
+use super::system_tables::system_tables;
+use super::{functions, ilmenite};
 use crate::support::{Server, files_below, http, rows};
-use crate::system_tables::system_tables;
-use crate::{functions, ilmenite};
 
 /// Returns the names of one kind from `released_names.txt`, each with the item that it belongs to, such as a
 /// flag with its subcommand.

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 
-use crate::cli::help;
-use crate::page::repository;
+use super::cli::help;
+use super::page::repository;
 use crate::support::{Server, run, text};
 
 /// The columns whose values depend on timing, the machine or estimates. Only their names are compared.

@@ -1,6 +1,6 @@
 //! Generates `sql-support.md` from `information_schema.sql_features`.
 
-use crate::page::{Page, code};
+use super::page::{Page, code};
 use crate::support::{Server, rows};
 
 /// The values of the KIND column, with their headings.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mysql_async::Conn;
 use serde::Deserialize;
 
-use crate::page::{Page, code};
+use super::page::{Page, code};
 use crate::support::{Server, rows};
 
 #[derive(Deserialize)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ilmenite_vars::{VARIABLES, VarDef, VariableEffect, VariableKind, VariableScopes};
 use serde::Deserialize;
 
-use crate::page::{Page, code};
+use super::page::{Page, code};
 
 #[derive(Deserialize)]
 struct Descriptions {

@@ -25,7 +25,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use super::{Server, binary, files_below, run};
+use super::{Server, binary, files_below, reserve_port, run};
+
+/// The duration of a node's lease.
+pub(crate) const LEASE: Duration = Duration::from_secs(15);
 
 /// An `ilmenite store` process with its own directory and port.
 pub(crate) struct StoreProcess {
@@ -38,9 +41,7 @@ pub(crate) struct StoreProcess {
 impl StoreProcess {
     pub(crate) async fn start(args: &[&str]) -> StoreProcess {
         // Pick a fixed port, because clients must find the store at the same address after a restart.
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = free.local_addr().expect("its address").port();
-        drop(free);
+        let port = reserve_port();
         let mut store = StoreProcess {
             dir: tempfile::tempdir().expect("a temporary directory"),
             port,

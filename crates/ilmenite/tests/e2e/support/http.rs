@@ -54,7 +54,7 @@ pub(crate) async fn request_from(
         let _ = stream.read_to_end(&mut answer).await;
         Ok::<_, std::io::Error>(String::from_utf8_lossy(&answer).into_owned())
     };
-    let answer = within(30, line, work).await.expect("the status port answers");
+    let answer = within(60, line, work).await.expect("the status port answers");
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     TestHttpResponse {

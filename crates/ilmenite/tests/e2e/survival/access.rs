@@ -9,10 +9,10 @@ use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::support::cluster::Cluster;
-use super::support::raw_client::RawMysqlClient;
-use super::support::{Server, error, files_below, rows, run, value, within};
 use super::{connect_as, refused};
+use crate::support::cluster::Cluster;
+use crate::support::raw_client::RawMysqlClient;
+use crate::support::{Server, error, files_below, rows, run, value, within};
 
 /// Checks that connection ids are unique across the cluster, so that KILL from any node reaches the right
 /// session. KILL QUERY must not affect the connection's later statements.
@@ -419,7 +419,7 @@ async fn an_init_file_lets_administrators_back_in() {
     server.stop().await;
     // If a statement in the file fails, the server reports the error and exits without accepting connections.
     std::fs::write(&init, "SELECT * FROM no.such").expect("written");
-    let (code, said) = super::support::output(server.command(), 60).await;
+    let (code, said) = crate::support::output(server.command(), 60).await;
     assert_eq!(code, Some(1), "{said}");
     assert!(said.contains("--init-file") && said.contains("no.such"), "{said}");
 }

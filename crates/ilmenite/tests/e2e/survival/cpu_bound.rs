@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use mysql_async::prelude::Queryable;
 
-use super::support::{Server, run, within};
 use super::{number, refused};
+use crate::support::{Server, run, run_exclusively, within};
 
 /// Guards against quadratic parsing time, and against a stack overflow on long operator chains.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_sql_is_parsed_in_linear_time_without_stack_overflow() {
+    run_exclusively();
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
@@ -78,6 +79,7 @@ async fn parsing_terminates_on_malformed_numbers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cpu_bound_statements_do_not_starve_other_clients() {
     const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 3000 } else { 1000 });
+    run_exclusively();
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (id INT PRIMARY KEY, g INT)").await;

@@ -1,8 +1,8 @@
 //! Tests server-side cursors of prepared statements at the packet level. The expected rows, status flags and
 //! error 1421 match MySQL 8.0.
 
-use super::support::Server;
-use super::support::raw_client::RawMysqlClient;
+use crate::support::Server;
+use crate::support::raw_client::RawMysqlClient;
 
 const DEPRECATE_EOF: u32 = 1 << 24;
 const AUTOCOMMIT: u16 = 0x02;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use mysql_async::prelude::Queryable;
 
-use super::support::{Server, rows, run, within};
 use super::{number, refused};
+use crate::support::{Server, rows, run, run_exclusively, within};
 
 /// The time allowed for a short statement while other clients overload the server.
 const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 5000 } else { 1000 });
@@ -36,7 +36,7 @@ async fn a_chain_of_ctes_is_planned_and_run_once_each() {
         text
     };
     let text = format!("{} SELECT COUNT(*) FROM c28", chain("SELECT 1 a", 28));
-    let count = within(20, "a chain of 28 CTEs", number(&mut conn, &text)).await;
+    let count = within(60, "a chain of 28 CTEs", number(&mut conn, &text)).await;
     assert_eq!(count, 1);
     let explained = rows(&mut conn, &format!("EXPLAIN {text}")).await;
     assert!(explained.len() < 300, "{} rows", explained.len());
@@ -103,6 +103,7 @@ async fn sleeping_and_lock_waiting_statements_hold_no_thread() {
 /// Guards against string and JSON functions on long values that block logins or ignore KILL.
 #[tokio::test(flavor = "multi_thread")]
 async fn functions_on_long_values_do_not_block_others_and_can_be_killed() {
+    run_exclusively();
     let server = Server::start().await;
     let mut root = server.connect().await;
     // These statements must run in linear time. With a naive algorithm, each would take minutes.

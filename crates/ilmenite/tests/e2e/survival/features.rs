@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures::StreamExt;
 use mysql_async::{Conn, Error, Params, prelude::Queryable};
 
-use super::support::raw_client::RawMysqlClient;
-use super::support::{Server, rows, run, value, within};
 use super::{connect_as, number, refused};
+use crate::support::raw_client::RawMysqlClient;
+use crate::support::{Server, rows, run, value, within};
 
 /// Observable effects of some supported features: the feature's kind and name, a query to run after its
 /// example, and the expected result.

@@ -5,18 +5,22 @@
 
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::{by_tier, seed};
 use mysql_async::{Conn, Error, prelude::Queryable};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::support::raw_client::RawMysqlClient;
-use super::support::{Server, run, seed, within};
+use crate::support::raw_client::RawMysqlClient;
+use crate::support::{Server, run, within};
+
+/// The number of inputs that each randomized test sends even if its time is up, as on a busy machine.
+const MIN_INPUTS: usize = 200;
 
 /// Returns how long each randomized test runs.
 fn time() -> Duration {
     let seconds = std::env::var("ILMENITE_FUZZ_SECONDS").map(|text| text.parse().expect("a number"));
-    Duration::from_secs(seconds.unwrap_or(5))
+    Duration::from_secs(seconds.unwrap_or(by_tier(1, 5)))
 }
 
 /// The shape of the server's response to a command.
@@ -128,10 +132,10 @@ async fn commands_work_when_split_at_any_byte() {
 #[tokio::test(flavor = "multi_thread")]
 async fn random_packets_affect_only_their_own_connection() {
     let server = Server::start().await;
-    let mut rng = StdRng::seed_from_u64(seed("packets"));
+    let mut rng = StdRng::seed_from_u64(seed());
     let until = Instant::now() + time();
     let mut sent = 0;
-    while Instant::now() < until {
+    while sent < MIN_INPUTS || Instant::now() < until {
         let mut raw = match rng.random_ratio(1, 4) {
             true => RawMysqlClient::greeted(server.address()).await,
             false => RawMysqlClient::logged_in(server.address()).await,
@@ -422,12 +426,12 @@ async fn prepare_tables(conn: &mut Conn) {
 async fn random_statements_never_cause_an_internal_error() {
     let server = Server::start().await;
     let mut author = FuzzSqlGenerator {
-        rng: StdRng::seed_from_u64(seed("statements")),
+        rng: StdRng::seed_from_u64(seed()),
     };
     let mut conn = server.connect().await;
     let until = Instant::now() + time();
     let (mut sent, mut understood) = (0, 0);
-    while Instant::now() < until {
+    while sent < MIN_INPUTS || Instant::now() < until {
         if sent % 200 == 0 {
             prepare_tables(&mut conn).await;
         }

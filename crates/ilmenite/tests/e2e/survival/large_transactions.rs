@@ -4,19 +4,29 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use ilmenite_testkit::by_tier;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use tokio::sync::Semaphore;
 
-use super::support::cluster::{StoreProcess, locks};
-use super::support::{Server, rows, run, value, wait_until, within};
 use super::{number, refused};
+use crate::support::cluster::{StoreProcess, locks};
+use crate::support::{Server, rows, run, value, wait_until, within};
 
-/// The number of rows, of 100 KB each. The total exceeds the 100 MiB in-memory transaction limit and is
-/// written in several batches.
 const ROWS: u64 = 2_500;
-const BODY_BYTES: usize = 100_000;
 const LOAD: &str = "LOAD DATA LOCAL INFILE 'a file of the client' INTO TABLE big FIELDS TERMINATED BY ','";
+
+/// Returns the size of a row. In the long tier, `ROWS` rows exceed the 100 MiB in-memory transaction limit.
+/// In the fast tier, they exceed only the buffer of a server from `start_server`. Either way, the transaction
+/// is written in several batches.
+fn body_bytes() -> usize {
+    by_tier(20_000, 100_000)
+}
+
+/// Starts a server. In the fast tier, a memory limit of 1 GiB makes transactions flush after every 16 MiB.
+async fn start_server(store: Option<String>) -> Server {
+    Server::on(store, by_tier::<&[&str]>(&["--memory-limit", "1073741824"], &[])).await
+}
 
 /// Makes the client stream the rows for LOAD DATA LOCAL, one row per semaphore permit.
 fn send_rows(conn: &mut Conn, permits: &Arc<Semaphore>) {
@@ -25,7 +35,7 @@ fn send_rows(conn: &mut Conn, permits: &Arc<Semaphore>) {
         let permits = permits.clone();
         async move {
             permits.acquire().await.expect("it stays open").forget();
-            let body = "b".repeat(BODY_BYTES);
+            let body = "b".repeat(body_bytes());
             Ok(Bytes::from(format!("{id},k{},{body}\n", id % 7)))
         }
     };
@@ -34,21 +44,21 @@ fn send_rows(conn: &mut Conn, permits: &Arc<Semaphore>) {
 
 async fn check(conn: &mut Conn, table: &str) {
     let text = format!("ADMIN CHECK TABLE {table}");
-    within(120, "the check", run(conn, &text)).await;
+    within(600, "the check", run(conn, &text)).await;
 }
 
 /// A large transaction is invisible until it commits, does not block readers or unrelated writers, and leaves
 /// nothing behind after a crash.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_transaction_is_atomic() {
-    all_or_nothing(Server::start().await).await;
+    all_or_nothing(start_server(None).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_transaction_is_atomic_on_a_tikv_store() {
     let store = StoreProcess::start(&[]).await;
-    all_or_nothing(Server::on(Some(store.url()), &[]).await).await;
-    wait_until(30, "no locks are left", async || {
+    all_or_nothing(start_server(Some(store.url())).await).await;
+    wait_until(60, "no locks are left", async || {
         locks(&store.address()).await.is_empty()
     })
     .await;
@@ -58,7 +68,7 @@ async fn large_transaction_is_atomic_on_a_tikv_store() {
 /// connection usable.
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_load_data_leaves_the_connection_usable() {
-    let server = Server::start().await;
+    let server = start_server(None).await;
     let mut conn = server.connect().await;
     run(&mut conn, "SET GLOBAL local_infile = ON").await;
     run(
@@ -83,7 +93,7 @@ async fn killed_load_data_leaves_the_connection_usable() {
     .await;
     run(&mut conn, &format!("KILL QUERY {id}")).await;
     // The killed LOAD DATA releases its locks before the client has sent the rest of the file.
-    wait_until(5, "its locks are gone", async || {
+    wait_until(60, "its locks are gone", async || {
         let mut conn = server.connect().await;
         conn.query_drop("INSERT INTO big VALUES (0, '', '')")
             .await
@@ -91,7 +101,7 @@ async fn killed_load_data_leaves_the_connection_usable() {
     })
     .await;
     sent.add_permits(ROWS as usize);
-    let (loaded, mut loading) = within(120, "the rest of the file", load).await.expect("no panic");
+    let (loaded, mut loading) = within(600, "the rest of the file", load).await.expect("no panic");
     let killed = matches!(&loaded, Err(mysql_async::Error::Server(e)) if e.code == 1317);
     assert!(killed, "{loaded:?}");
     assert_eq!(rows(&mut loading, "SELECT id FROM big").await, [["0"]]);
@@ -111,8 +121,11 @@ async fn all_or_nothing(mut server: Server) {
     let sent = Arc::new(Semaphore::new(ROWS as usize * 4 / 5));
     send_rows(&mut loading, &sent);
     let load = tokio::spawn(async move { loading.query_drop(LOAD).await });
-    let shown = "SELECT COUNT(*) FROM information_schema.processlist
-        WHERE state LIKE 'executing: 1___ rows, 200______ bytes read'";
+    let megabytes = ROWS as usize * 4 / 5 * body_bytes() / 1_000_000;
+    let shown = &format!(
+        "SELECT COUNT(*) FROM information_schema.processlist \
+         WHERE state LIKE 'executing: ____ rows, {megabytes}______ bytes read'"
+    );
     wait_until(300, "most of it is read", async || {
         let mut conn = server.connect().await;
         number(&mut conn, shown).await == 1
@@ -146,7 +159,7 @@ async fn all_or_nothing(mut server: Server) {
     check(&mut conn, "big").await;
 
     send_rows(&mut conn, &Arc::new(Semaphore::new(ROWS as usize)));
-    within(300, "loading", run(&mut conn, LOAD)).await;
+    within(600, "loading", run(&mut conn, LOAD)).await;
     assert_eq!(conn.affected_rows(), ROWS);
     let whole = (ROWS + 2).to_string();
     assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM big").await, whole);
@@ -161,11 +174,10 @@ async fn all_or_nothing(mut server: Server) {
     check(&mut conn, "big").await;
 }
 
-/// Checks that INSERT … SELECT, UPDATE and DELETE can write more than the 100 MiB in-memory transaction
-/// limit.
+/// Checks that INSERT … SELECT, UPDATE and DELETE can write more than a transaction buffers in memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn dml_can_write_more_than_fits_in_memory() {
-    let server = Server::start().await;
+    let server = start_server(None).await;
     let mut conn = server.connect().await;
     let insert = write_much(&mut conn).await;
     // A large statement that fails preserves the transaction's earlier writes.
@@ -179,13 +191,13 @@ async fn dml_can_write_more_than_fits_in_memory() {
 
     run(&mut conn, "BEGIN").await;
     run(&mut conn, "DELETE FROM big").await;
-    within(300, "inserting", run(&mut conn, &insert)).await;
+    within(600, "inserting", run(&mut conn, &insert)).await;
     run(&mut conn, "UPDATE big SET k = 100 WHERE id = 5").await;
     assert_eq!(
         value(&mut conn, "SELECT COUNT(*) FROM big").await,
         ROWS.to_string()
     );
-    within(300, "committing", run(&mut conn, "COMMIT")).await;
+    within(600, "committing", run(&mut conn, "COMMIT")).await;
     assert_eq!(value(&mut conn, "SELECT id FROM big WHERE k = 100").await, "5");
     check(&mut conn, "big").await;
 }
@@ -195,12 +207,13 @@ async fn dml_can_write_more_than_fits_in_memory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn dml_can_write_more_than_fits_in_memory_on_a_tikv_store() {
     let store = StoreProcess::start(&[]).await;
-    let server = Server::on(Some(store.url()), &[]).await;
+    let server = start_server(Some(store.url())).await;
     let mut conn = server.connect().await;
-    let insert = write_much(&mut conn).await;
+    write_much(&mut conn).await;
     run(&mut conn, "BEGIN").await;
     run(&mut conn, "DELETE FROM big").await;
-    assert_eq!(refused(&mut conn, &insert).await, 8025);
+    let oversized = "INSERT INTO big SELECT id, id % 7, REPEAT('b', 50000) FROM n";
+    assert_eq!(refused(&mut conn, oversized).await, 8025);
     run(&mut conn, "COMMIT").await;
     assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM big").await, "0");
     check(&mut conn, "big").await;
@@ -218,7 +231,7 @@ async fn write_much(conn: &mut Conn) -> String {
     )
     .await;
     // Half the usual row size is enough here, because the statements below write all the data five times.
-    let bytes = BODY_BYTES / 2;
+    let bytes = body_bytes() / 2;
     let insert = format!("INSERT INTO big SELECT id, id % 7, REPEAT('b', {bytes}) FROM n");
     for (text, k, count) in [
         (&*insert, 3, ROWS / 7),
@@ -226,7 +239,7 @@ async fn write_much(conn: &mut Conn) -> String {
         ("REPLACE INTO big SELECT id, 3, body FROM big", 3, ROWS),
         ("DELETE FROM big", 3, 0),
     ] {
-        within(300, text, run(conn, text)).await;
+        within(600, text, run(conn, text)).await;
         let found = format!("SELECT COUNT(*) FROM big USE INDEX (i_k) WHERE k = {k}");
         assert_eq!(value(conn, &found).await, count.to_string(), "{text}");
         check(conn, "big").await;
@@ -380,7 +393,7 @@ async fn transaction_that_blocks_an_import_cannot_make_conflicting_writes() {
             run(&mut a, "COMMIT").await;
         };
         let import = format!("IMPORT INTO c FROM (SELECT {imported}) WITH on_duplicate_key = 'replace'");
-        within(120, "both", async { tokio::join!(run(&mut b, &import), writes) }).await;
+        within(600, "both", async { tokio::join!(run(&mut b, &import), writes) }).await;
     }
     assert_eq!(
         rows(&mut a, "SELECT a FROM c JOIN p USING (a) ORDER BY a").await,

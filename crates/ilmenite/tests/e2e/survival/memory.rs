@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::by_tier;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 
-use super::support::raw_client::RawMysqlClient;
-use super::support::{Server, rows, run, value, within};
 use super::{connect_as, number, refused};
+use crate::support::raw_client::RawMysqlClient;
+use crate::support::{Server, rows, run, value, within};
 
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 640 * MIB;
@@ -150,10 +151,11 @@ async fn memory_hungry_statements_fail_before_the_server_runs_out() {
     let other = tokio::spawn(client(&server, stop.clone()).await);
     let bombs = bombs();
     assert!(bombs.len() >= 50, "{}", bombs.len());
-    for text in &bombs {
+    // The fast tier samples every group of statements, because each statement takes seconds.
+    for text in bombs.iter().step_by(by_tier(5, 1)) {
         let began = Instant::now();
         let mut conn = server.connect().await;
-        let code = within(300, &text[..text.len().min(100)], outcome(&mut conn, text)).await;
+        let code = within(600, &text[..text.len().min(100)], outcome(&mut conn, text)).await;
         println!(
             "{code:5} {:6} ms {:5} MiB {text:.100}",
             began.elapsed().as_millis(),
@@ -167,12 +169,16 @@ async fn memory_hungry_statements_fail_before_the_server_runs_out() {
     }
     // Run several of the statements concurrently, so that together they exceed the limit.
     let mut running = Vec::new();
-    for text in bombs.into_iter().filter(|text| text.len() < 5000).step_by(6) {
+    for text in bombs
+        .into_iter()
+        .filter(|text| text.len() < 5000)
+        .step_by(by_tier(12, 6))
+    {
         let mut conn = server.connect().await;
         running.push(tokio::spawn(async move { outcome(&mut conn, &text).await }));
     }
     for task in running {
-        within(300, "bombs at once", task)
+        within(600, "bombs at once", task)
             .await
             .expect("an answer or an error");
     }
@@ -207,7 +213,7 @@ async fn import_into_a_table_with_64_indexes_stays_within_its_budget() {
         "IMPORT INTO t (id) SET c = REPEAT('x', 400) FROM 'file://{}'",
         file.display()
     );
-    within(170, "the import", run(&mut conn, &import)).await;
+    within(600, "the import", run(&mut conn, &import)).await;
     let added = server.peak_resident_bytes() - before;
     println!("the import took {} MiB more", added / MIB);
     // In addition to the import's memory budget, allow for the block cache, the import's sampling of its
@@ -235,7 +241,7 @@ async fn user_variables_and_packets_count_against_the_memory_limit() {
         }
         40
     };
-    let kept = within(60, "variables", kept).await;
+    let kept = within(600, "variables", kept).await;
     assert!((2..10).contains(&kept), "{kept} variables");
     let mem = format!(
         "SELECT MEM FROM information_schema.processlist WHERE ID = {}",
@@ -261,7 +267,7 @@ async fn user_variables_and_packets_count_against_the_memory_limit() {
         }));
     }
     for task in sending {
-        let code = within(120, "large packets", task)
+        let code = within(600, "large packets", task)
             .await
             .expect("the connection goes on");
         assert!([0, 8175].contains(&code), "{code}");
@@ -331,7 +337,7 @@ async fn unprivileged_users_cannot_raise_their_memory_quota() {
     let by_text = "SELECT n FROM test.s ORDER BY REPEAT(n, 3) LIMIT 1400, 1";
     assert_eq!(number(&mut user, sorted).await, number(&mut user, by_text).await);
     // Even with a raised quota, one statement cannot use all of the server's memory.
-    let (code, text) = super::support::code(
+    let (code, text) = crate::support::code(
         &mut root,
         &format!("SELECT {}1", "REPEAT('a', 60000000), ".repeat(10)),
     )

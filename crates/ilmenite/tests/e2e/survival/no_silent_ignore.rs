@@ -2,8 +2,8 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::support::{Server, run};
 use super::{connect_as, number, refused};
+use crate::support::{Server, run};
 
 /// Guards against FOR SHARE taking no lock, and against NOWAIT and SKIP LOCKED acting as plain reads in
 /// autocommit mode.

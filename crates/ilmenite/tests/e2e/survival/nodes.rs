@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ilmenite_testkit::rounds;
 use mysql_async::prelude::Queryable;
 
 use super::refused;
-use super::support::cluster::Cluster;
-use super::support::{rows, run, value, wait_until};
+use crate::support::cluster::Cluster;
+use crate::support::{rows, run, value, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_named_lock_has_one_holder_among_all_nodes() {
@@ -39,7 +40,7 @@ async fn account_and_variable_changes_apply_on_all_nodes_immediately() {
     let cluster = Cluster::start(2, &[], &[]).await;
     let (mut a, mut b) = (cluster.nodes[0].connect().await, cluster.nodes[1].connect().await);
     run(&mut a, "CREATE TABLE t (a INT)").await;
-    for round in 1..=15 {
+    for round in 1..=rounds(2, 15) {
         run(&mut a, "CREATE USER u").await;
         run(&mut b, "GRANT SELECT ON test.t TO u").await;
         let mut u = super::connect_as(&cluster.nodes[1], "u").await;

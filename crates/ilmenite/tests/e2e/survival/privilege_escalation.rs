@@ -3,8 +3,8 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, refused};
+use crate::support::{Server, rows, run, wait_until};
 
 const SCHEMA: [&str; 9] = [
     "CREATE DATABASE mine",
@@ -179,7 +179,7 @@ async fn job_list_hides_other_users_values_and_statements() {
     run(&mut user, "SET ilmenite_ddl_async = ON").await;
     run(&mut user, "ALTER TABLE test.t ADD c INT").await;
     let jobs = "SELECT error, comments, blocked_by FROM information_schema.ddl_jobs";
-    wait_until(30, "the job is blocked", || async {
+    wait_until(60, "the job is blocked", || async {
         let shown = rows(&mut server.connect().await, jobs).await;
         format!("{shown:?}").contains("blocked by")
     })

@@ -2,9 +2,9 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::support::cluster::StoreProcess;
-use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, number, refused};
+use crate::support::cluster::StoreProcess;
+use crate::support::{Server, rows, run, wait_until};
 
 /// Guards against REVOKE, DROP USER and ACCOUNT LOCK having no effect on open connections.
 #[tokio::test(flavor = "multi_thread")]
@@ -165,7 +165,7 @@ async fn concurrent_grants_are_not_lost() {
     ];
     let mut root = nodes[0].connect().await;
     run(&mut root, "CREATE USER u").await;
-    wait_until(30, "the other node knows the user", async || {
+    wait_until(60, "the other node knows the user", async || {
         let mut there = nodes[1].connect().await;
         number(&mut there, "SELECT COUNT(*) FROM mysql.user WHERE user = 'u'").await == 1
     })
@@ -178,7 +178,7 @@ async fn concurrent_grants_are_not_lost() {
         }
     });
     futures::future::join_all(granting).await;
-    wait_until(30, "all grants are there", async || {
+    wait_until(60, "all grants are there", async || {
         let mut root = nodes[0].connect().await;
         rows(&mut root, "SHOW GRANTS FOR u").await.len() == 13
     })

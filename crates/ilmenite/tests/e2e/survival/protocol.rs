@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
-use super::support::raw_client::RawMysqlClient;
-use super::support::{Server, rows, run, wait_until};
 use super::{connect_as, number};
+use crate::support::raw_client::RawMysqlClient;
+use crate::support::{Server, rows, run, wait_until};
 
 pub(crate) mod tls {
     use std::sync::Arc;
@@ -342,7 +342,7 @@ async fn killing_a_statement_while_it_sends_rows_keeps_the_connection_usable() {
     raw.send(0, format!("\x03{text}").as_bytes()).await;
     // The statement blocks while sending rows, because the client does not read them.
     let of_it = format!("FROM information_schema.processlist WHERE info = \"{text}\"");
-    wait_until(30, "it runs", async || {
+    wait_until(60, "it runs", async || {
         let mut conn = server.connect().await;
         number(&mut conn, &format!("SELECT COUNT(*) {of_it}")).await == 1
     })
@@ -378,7 +378,7 @@ async fn killed_connection_rolls_back_and_releases_its_locks() {
         raw.send(0, format!("\x03{text}").as_bytes()).await;
         raw.send(0, b"\x03COMMIT").await;
         let of_it = format!("FROM information_schema.processlist WHERE info = \"{text}\"");
-        wait_until(30, "it runs", async || {
+        wait_until(60, "it runs", async || {
             number(&mut server.connect().await, &format!("SELECT COUNT(*) {of_it}")).await == 1
         })
         .await;
@@ -506,7 +506,6 @@ async fn failed_change_user_and_connection_reset_clear_session_state() {
 async fn incomplete_http_requests_do_not_exhaust_file_descriptors() {
     let server = Server::start().await;
     let mut strangers = Vec::new();
-    ilmenite_base::open_file_limit::raise_limit();
     for _ in 0..2200 {
         let mut tcp = TcpStream::connect(server.status_address()).expect("connected");
         tcp.write_all(b"G").expect("begun");

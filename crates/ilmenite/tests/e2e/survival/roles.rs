@@ -2,10 +2,10 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::support::cluster::StoreProcess;
-use super::support::raw_client::RawMysqlClient;
-use super::support::{Server, code, rows, run, value, wait_until};
 use super::{connect_as, refused};
+use crate::support::cluster::StoreProcess;
+use crate::support::raw_client::RawMysqlClient;
+use crate::support::{Server, code, rows, run, value, wait_until};
 
 async fn all(conn: &mut mysql_async::Conn, statements: &[&str]) {
     for statement in statements {
@@ -205,7 +205,7 @@ async fn revoking_a_role_takes_effect_on_all_nodes() {
         ],
     )
     .await;
-    wait_until(30, "the other node knows the user", async || {
+    wait_until(60, "the other node knows the user", async || {
         let mut there = second.connect().await;
         value(&mut there, "SELECT COUNT(*) FROM mysql.role_edges").await == "1"
     })
@@ -213,7 +213,7 @@ async fn revoking_a_role_takes_effect_on_all_nodes() {
     let mut there = connect_as(&second, "u").await;
     run(&mut there, "SELECT * FROM test.t").await;
     run(&mut root, "REVOKE reader FROM u").await;
-    wait_until(30, "the role is gone there", async || {
+    wait_until(60, "the role is gone there", async || {
         let mut root = second.connect().await;
         value(&mut root, "SELECT COUNT(*) FROM mysql.role_edges").await == "0"
     })

@@ -11,16 +11,16 @@ use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::support::cluster::Cluster;
-use super::support::load::{TABLE, create};
-use super::support::s3::S3;
-use super::support::{Server, admin_check, code, files_below, job, output, run, within};
 use super::{number, refused};
+use crate::support::cluster::{Cluster, LEASE};
+use crate::support::load::{TABLE, create};
+use crate::support::s3::S3;
+use crate::support::{Server, admin_check, code, files_below, job, output, run, within};
 
 /// Guards against one flipped bit in a read from object storage failing an index build.
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupted_object_storage_reads_are_retried() {
-    within(170, "the build", async {
+    within(600, "the build", async {
         let server = Server::with_small_slots().await;
         let s3 = S3::unreliable().await;
         let mut conn = server.connect().await;
@@ -45,7 +45,7 @@ async fn corrupted_object_storage_reads_are_retried() {
 /// Guards against rejecting S3 prefixes that contain `~ * % ? # { }` or non-ASCII characters.
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_uri_prefix_may_contain_special_characters() {
-    within(170, "the prefixes", async {
+    within(600, "the prefixes", async {
         let server = Server::start().await;
         let s3 = S3::start(&[]).await;
         let mut conn = server.connect().await;
@@ -73,12 +73,12 @@ async fn storage_uri_prefix_may_contain_special_characters() {
 }
 
 /// How long a node is frozen. It is longer than the node's lease.
-const STANDSTILL: Duration = Duration::from_secs(18);
+const STANDSTILL: Duration = Duration::from_secs(LEASE.as_secs() + 3);
 
 /// Guards against a standalone node losing its lease when it is starved of CPU time.
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_node_keeps_its_lease_while_frozen() {
-    within(170, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY)").await;
@@ -100,7 +100,7 @@ async fn standalone_node_keeps_its_lease_while_frozen() {
 /// says so.
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_lease_is_reported_to_open_transactions() {
-    within(170, "the test", async {
+    within(600, "the test", async {
         let cluster = Cluster::start(2, &[], &[]).await;
         let mut other = cluster.nodes[0].connect().await;
         run(&mut other, "CREATE TABLE t (a INT PRIMARY KEY)").await;
@@ -146,7 +146,7 @@ fn journal(server: &Server) -> (PathBuf, usize) {
 /// Guards against silently opening a store whose journal has lost acknowledged commits from its end.
 #[tokio::test(flavor = "multi_thread")]
 async fn truncated_journal_is_refused() {
-    within(170, "the test", async {
+    within(600, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY)").await;
@@ -182,7 +182,7 @@ async fn truncated_journal_is_refused() {
 /// When the disk is full, reads and deletes must still work so that space can be freed.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_store_allows_reads_and_deletes() {
-    within(170, "the test", async {
+    within(600, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
         for table in ["deleted", "truncated", "dropped"] {
@@ -236,7 +236,7 @@ fn limit_files(server: &Server, bytes: &str) {
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_continue_and_the_server_recovers_after_a_failed_write() {
-    within(170, "the test", async {
+    within(600, "the test", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b LONGTEXT)").await;

@@ -7,9 +7,9 @@ use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use tokio::task::JoinHandle;
 
-use super::support::cluster::Cluster;
-use super::support::{Server, rows, run, value, wait_until, within};
 use super::{number, refused};
+use crate::support::cluster::Cluster;
+use crate::support::{Server, rows, run, value, wait_until, within};
 
 /// Runs a statement in a background task, which returns the connection and the result.
 fn beside(mut conn: Conn, text: &str) -> JoinHandle<(Conn, Result<(), mysql_async::Error>)> {
@@ -86,7 +86,7 @@ async fn keeps_its_table(holder: &mut Conn, mut changer: Conn, mut late: Conn) {
 /// Guards against TRUNCATE, RENAME or DROP replacing a table in the middle of a transaction that uses it.
 #[tokio::test(flavor = "multi_thread")]
 async fn schema_changes_wait_for_open_transactions() {
-    within(300, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let mut holder = server.connect().await;
         keeps_its_table(&mut holder, server.connect().await, server.connect().await).await;
@@ -104,7 +104,7 @@ async fn schema_changes_wait_for_open_transactions() {
 /// Guards against DDL that waits forever regardless of `lock_wait_timeout`.
 #[tokio::test(flavor = "multi_thread")]
 async fn schema_changes_obey_lock_wait_timeout() {
-    within(300, "the test", async {
+    within(600, "the test", async {
         let server = Server::start().await;
         let (mut holder, mut changer) = (server.connect().await, server.connect().await);
         let mut late = server.connect().await;
@@ -168,7 +168,7 @@ async fn all_refused(conn: &mut Conn, code: u16, texts: &[&str]) {
 /// connection or node.
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_tables_are_locked_on_all_nodes() {
-    within(300, "the test", async {
+    within(600, "the test", async {
         let mut cluster = Cluster::start(2, &[], &[]).await;
         let mut holder = cluster.nodes[0].connect().await;
         let mut other = cluster.nodes[1].connect().await;
@@ -231,7 +231,7 @@ async fn locked_tables_are_locked_on_all_nodes() {
 /// Guards against FLUSH TABLES WITH READ LOCK being accepted but having no effect.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_global_read_lock_stops_writes_on_all_nodes() {
-    within(300, "the test", async {
+    within(600, "the test", async {
         let cluster = Cluster::start(2, &[], &[]).await;
         let mut holder = cluster.nodes[0].connect().await;
         let mut other = cluster.nodes[1].connect().await;
@@ -272,14 +272,14 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
 /// Guards against `read_only` and `super_read_only` being accepted but not enforced on every node.
 #[tokio::test(flavor = "multi_thread")]
 async fn read_only_applies_to_all_nodes_immediately() {
-    within(300, "the test", async {
+    within(600, "the test", async {
         let cluster = Cluster::start(2, &[], &[]).await;
         let mut root = cluster.nodes[0].connect().await;
         new_tables(&mut root).await;
         run(&mut root, "CREATE USER plain").await;
         run(&mut root, "GRANT ALL ON test.* TO plain").await;
         let opts = cluster.nodes[1].opts().user(Some("plain"));
-        wait_until(30, "the other node knows the account", || async {
+        wait_until(60, "the other node knows the account", || async {
             Conn::new(opts.clone()).await.is_ok()
         })
         .await;
@@ -296,7 +296,7 @@ async fn read_only_applies_to_all_nodes_immediately() {
             "CREATE TABLE u (a INT)",
             "TRUNCATE TABLE t",
         ];
-        for _ in 0..5 {
+        for _ in 0..rounds(1, 5) {
             run(&mut root, "SET GLOBAL read_only = ON").await;
             all_refused(&mut plain, 1290, &writes).await;
             assert_eq!(value(&mut other_root, "SELECT @@global.read_only").await, "1");

@@ -4,14 +4,13 @@
 //! The jobs in this fixture have time limits that pass as it gets older, so no test may assume that a job is
 //! still paused or still has its snapshot.
 
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 
+use super::{number, texts, unpack};
 use crate::support::{Server, admin_check, binary, code, job, output, rows, run, value};
-use crate::{number, texts, unpack};
 
 const ARCHIVE: &str = "released-522e1820.tar.zst";
 /// The value of `--ship-to` with which the fixture was written.
@@ -53,18 +52,8 @@ fn fixture_without_data() -> Server {
 
 /// Starts the server with the fixture as its working directory, where the stored URIs expect their files.
 async fn start(server: &mut Server) -> Conn {
-    // The server inherits the working directory, which all tests of this process share.
-    static WORKING_DIRECTORY: Mutex<()> = Mutex::new(());
-    let log_offset = {
-        let _guard = WORKING_DIRECTORY
-            .lock()
-            .expect("no test panicked while starting a server");
-        std::env::set_current_dir(server.dir()).expect("the fixture's directory exists");
-        let log_offset = server.spawn();
-        std::env::set_current_dir(env!("CARGO_MANIFEST_DIR")).expect("the crate's directory exists");
-        log_offset
-    };
-    server.ready(log_offset).await;
+    server.run_in_own_dir();
+    server.restart().await;
     server.connect().await
 }
 
