@@ -165,6 +165,7 @@ mod tests {
     use std::thread::JoinHandle;
 
     use super::*;
+    use crate::fjall_internals::test_support;
 
     #[test]
     fn compaction_filter_keeps_all_entries_and_enables_throttling() {
@@ -180,10 +181,10 @@ mod tests {
                     .insert(number.to_be_bytes(), round.to_be_bytes())
                     .unwrap();
             }
-            keyspace.rotate_memtable_and_wait().unwrap();
+            test_support::flush_and_wait(&keyspace);
         }
         assert!(!background::entered());
-        keyspace.major_compact().unwrap();
+        test_support::compact(&keyspace);
         assert!(background::entered(), "a compaction on this thread");
         assert_eq!(keyspace.len().unwrap(), 3_000);
         for number in 0..3_000u32 {

@@ -7,9 +7,9 @@ use std::ops::Bound;
 
 use fjall::{Keyspace, Readable, Snapshot, UserKey, UserValue};
 
+use crate::fjall_internals::sst::{ReadBounds, RowCopyOptions, SstIter};
 use crate::format::SUFFIX_LEN;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
-use crate::sst::{ReadBounds, RowCopyOptions, SstIter};
 use ilmenite_store::{KvBatch, Timestamp};
 
 pub(crate) enum EntryIter {

@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fjall::{AbstractTree, PersistMode, UserKey, UserValue};
+use fjall::{PersistMode, UserKey, UserValue};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,6 +19,7 @@ use crate::compaction::IngestPriorityGuard;
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
 use crate::error::map_io;
+use crate::fjall_internals::hidden_api;
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
 use crate::metrics::METRICS;
@@ -142,7 +143,7 @@ impl EmbeddedIngest {
         let keyspaces = &self.core.keyspaces;
         let is_behind = || {
             let keyspace = keyspaces.lookup(prefix);
-            keyspace.is_some_and(|keyspace| keyspace.inner.tree.l0_run_count() >= MANY_RUNS)
+            keyspace.is_some_and(|keyspace| hidden_api::level0_runs(&keyspace.inner) >= MANY_RUNS)
         };
         let mut hurry = None;
         for _ in (0..MERGE_PAUSES).take_while(|_| is_behind()) {

@@ -2,8 +2,8 @@
 //! most point lookups.
 
 use crate::entries::EntryIter;
+use crate::fjall_internals::sst::ReadBounds;
 use crate::keyspaces::Keyspaces;
-use crate::sst::ReadBounds;
 use crate::staged::View;
 use ilmenite_store::Result;
 

@@ -16,22 +16,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, FilterPolicy};
-use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 
 use crate::compaction::CompactionScheduler;
 use crate::error::map_error;
+use crate::fjall_internals::sst::SstVersionTracker;
+use crate::fjall_internals::{hidden_api, keyspace_list, layout};
 use crate::format;
 use crate::garbage_counter::GarbageCounter;
-use crate::keyspace_list;
 use crate::meta;
 use crate::metrics::METRICS;
 use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
 use crate::shutdown::Shutdown;
-use crate::sst::SstVersionTracker;
 use crate::staged::{PieceRegistry, View};
 
 const DEFAULT_NAME: &str = "default";
@@ -152,7 +152,7 @@ fn registered_key(name: &str) -> Vec<u8> {
 
 fn damaged(path: &Path, detail: String) -> Error {
     Error::Damaged {
-        path: path.join("keyspaces").display().to_string(),
+        path: path.join(layout::KEYSPACES).display().to_string(),
         detail,
     }
 }
@@ -423,10 +423,7 @@ impl Keyspaces {
     /// `room_bytes`.
     pub(crate) fn free_dropped(&self, room_bytes: u64, shutdown: &Shutdown) -> Result<()> {
         let all = self.of_engine();
-        let in_memory: u64 = all
-            .iter()
-            .map(|keyspace| keyspace.tree.active_memtable().size())
-            .sum();
+        let in_memory: u64 = all.iter().map(hidden_api::memtable_bytes).sum();
         if in_memory > room_bytes || !self.any_dropped.swap(false, Ordering::Relaxed) {
             return Ok(());
         }
@@ -455,12 +452,12 @@ impl Keyspaces {
                 self.db
                     .persist(PersistMode::Buffer)
                     .map_err(|e| self.map_error(e))?;
-                if self.db.outstanding_flushes() < MAX_FLUSHES {
+                if hidden_api::pending_flushes(&self.db) < MAX_FLUSHES {
                     break;
                 }
                 shutdown.sleep(FLUSH_PAUSE);
             }
-            keyspace.rotate_memtable().map_err(|e| self.map_error(e))?;
+            hidden_api::seal_memtable(keyspace).map_err(|e| self.map_error(e))?;
         }
         Ok(())
     }

@@ -12,10 +12,13 @@
 //! marker* is an MVCC version that records a deletion, whereas a *tombstone* removes an entry from fjall.
 //!
 //! **Data and shared state.** A value is stored under its key and commit timestamp (`format`) in one of the
-//! `keyspaces`. The store's own metadata is unversioned (`meta`). `keyspace_list` keeps fjall's list of
-//! keyspaces small, and `startup_backlog` limits the work that fjall queues at startup. `oracle` allocates
-//! timestamps. `transactions` tracks active transactions and their `locks`, and `twophase::index` tracks
-//! prewrite locks. `core` holds the state that all modules share.
+//! `keyspaces`. The store's own metadata is unversioned (`meta`). `oracle` allocates timestamps.
+//! `transactions` tracks active transactions and their `locks`, and `twophase::index` tracks prewrite locks.
+//! `core` holds the state that all modules share.
+//!
+//! **fjall's internals.** `fjall_internals` contains all code that depends on fjall's private file formats or
+//! undocumented interfaces, and explains how to upgrade fjall. Its submodules include `journal`,
+//! `preallocate` and `sst`, which are mentioned below.
 //!
 //! **Commit path.** `store` implements the public `Store` trait. In `commit`, the caller locks the keys,
 //! checks for conflicts, puts its writes (`commit::write`) into a queue (`commit::queue`) and waits. The
@@ -70,14 +73,13 @@ mod delete_range;
 mod disk_space;
 mod entries;
 mod error;
+mod fjall_internals;
 mod format;
 mod garbage_counter;
 mod gc;
 mod gc_holds;
 mod ingest;
-mod journal;
 mod key_gap;
-mod keyspace_list;
 mod keyspaces;
 mod locks;
 mod log;
@@ -89,7 +91,6 @@ mod metrics;
 mod open;
 mod options;
 mod oracle;
-mod preallocate;
 mod range_cache;
 mod read;
 mod regions;
@@ -97,9 +98,7 @@ mod scan;
 mod segment;
 mod server;
 mod shutdown;
-mod sst;
 mod staged;
-mod startup_backlog;
 mod store;
 mod sweep;
 mod transactions;
@@ -110,7 +109,6 @@ pub use log::{BaseBackupReader, LogPosition, LogRecords, Replica, StoreLog, log_
 pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};
 pub use server::ServiceSafePoint;
 pub use store::EmbeddedStore;
-#[cfg(any(test, feature = "testing"))]
 pub use store::OpenResourceCounts;
 
 #[cfg(test)]

@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::entries::EntryIter;
+use crate::fjall_internals::sst::{ReadBounds, RowCopyOptions};
 use crate::format;
 use crate::keyspaces::VersionedKeyspace;
-use crate::sst::{ReadBounds, RowCopyOptions};
 use crate::staged::View;
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 

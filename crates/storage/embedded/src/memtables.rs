@@ -9,20 +9,20 @@
 //! journals. Large journals slow down a restart, which replays them, and they keep the memtables of dropped
 //! keyspaces in memory.
 
-mod obsolete_ssts;
-
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use fjall::{AbstractTree, Keyspace, SeqNo};
+use fjall::Keyspace;
 
 use crate::disk_space;
+use crate::fjall_internals::hidden_api::{self, memtable_bytes};
+use crate::fjall_internals::layout::JOURNAL_BYTES;
+use crate::fjall_internals::obsolete_ssts::{ObsoleteSsts, free_written};
 use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::shutdown::Shutdown;
 use ilmenite_base::off_the_runtime;
 use ilmenite_store::{Mutation, Result, Timestamp};
-use obsolete_ssts::ObsoleteSsts;
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
 /// The maximum number of unflushed sealed memtables that a keyspace may have before a large commit waits.
@@ -35,8 +35,6 @@ const PAUSES: usize = 3000;
 /// The limit on the total size of all memtables, as a multiple of one full memtable. The same limit applies
 /// to the sealed journals.
 const FULL_MEMTABLES: u64 = 4;
-/// The initial length of a journal file, which fjall sets when it creates the file.
-const JOURNAL_BYTES: u64 = 64 << 20;
 /// The interval between checks of the memtable sizes of all keyspaces: `BUSY_PAUSE` under heavy writes, and
 /// `QUIET_PAUSE` otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
@@ -48,9 +46,6 @@ const REST: Duration = Duration::from_secs(30);
 /// When the memtables of an idle store are flushed, up to `1 / REST_SHARE` of the memtable size limit may
 /// stay unflushed.
 const REST_SHARE: u64 = 8;
-/// The number of closed snapshots after which fjall recomputes its oldest open snapshot. fjall has no API to
-/// trigger this directly.
-const SNAPSHOTS_PER_LOOK: usize = 10_000;
 
 /// Applies backpressure before a large commit of `bytes` bytes: seals full memtables and waits for pending
 /// flushes. `check_open` ends the wait if the store is closed.
@@ -70,11 +65,11 @@ pub(crate) async fn make_room(
         let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(&of[0].key)) else {
             continue;
         };
-        let tree = &keyspace.inner.tree;
-        if tree.active_memtable().size() > keyspaces.memtable_bytes {
-            off_the_runtime(|| keyspace.inner.rotate_memtable()).map_err(|e| keyspaces.map_error(e))?;
+        if memtable_bytes(&keyspace.inner) > keyspaces.memtable_bytes {
+            off_the_runtime(|| hidden_api::seal_memtable(&keyspace.inner))
+                .map_err(|e| keyspaces.map_error(e))?;
         }
-        while tree.sealed_memtable_count() > MAX_SEALED && pauses.next().is_some() {
+        while hidden_api::sealed_memtables(&keyspace.inner) > MAX_SEALED && pauses.next().is_some() {
             check_open()?;
             tokio::time::sleep(PAUSE).await;
         }
@@ -124,7 +119,7 @@ impl<'s> MemtableMonitor<'s> {
     }
 
     fn look(&mut self, keyspaces: &Keyspaces, now: Instant) -> Result<()> {
-        let counted_bytes = keyspaces.db.write_buffer_size();
+        let counted_bytes = hidden_api::total_memtable_bytes(&keyspaces.db);
         if counted_bytes.abs_diff(self.counted_bytes) >= REST_BYTES {
             (self.counted_bytes, self.changed) = (counted_bytes, Some(now));
         } else if now - self.looked < QUIET_PAUSE {
@@ -133,19 +128,19 @@ impl<'s> MemtableMonitor<'s> {
         self.looked = now;
         let mut all = keyspaces.of_engine();
         self.retired.look(&keyspaces.db, &all);
-        let unseen_before = free_written(keyspaces, &all).map_err(|e| keyspaces.map_error(e))?;
+        let unseen_before = free_written(&keyspaces.db, &all).map_err(|e| keyspaces.map_error(e))?;
         self.retired.delete(&all, unseen_before);
         let all_written = all
             .iter()
-            .all(|keyspace| keyspace.tree.sealed_memtable_count() == 0);
-        all.retain(|keyspace| !keyspace.tree.active_memtable().is_empty());
-        let in_memory: u64 = all.iter().map(active_bytes).sum();
+            .all(|keyspace| hidden_api::sealed_memtables(keyspace) == 0);
+        all.retain(|keyspace| !hidden_api::memtable_is_empty(keyspace));
+        let in_memory: u64 = all.iter().map(memtable_bytes).sum();
         let most_bytes = FULL_MEMTABLES * keyspaces.memtable_bytes;
         // Flush only if the SSTs fit on the disk. A failed flush would make the store read-only, even after a
         // restart, so that no data could be dropped to free space.
         let free_bytes = disk_space::free_bytes(&keyspaces.path)?;
 
-        let journal_bytes = keyspaces.db.journal_disk_space();
+        let journal_bytes = hidden_api::total_journal_bytes(&keyspaces.db);
         let journal_bytes = journal_bytes.map_err(|e| keyspaces.map_error(e))?;
         if let Some(before) = self.journal_bytes_at_sealing.take_if(|_| all_written)
             && journal_bytes >= before
@@ -165,7 +160,7 @@ impl<'s> MemtableMonitor<'s> {
         if in_memory > most_bytes {
             // Flush the largest memtables until the total size is at least one full memtable below the limit.
             keep_largest(&mut all, in_memory - most_bytes + keyspaces.memtable_bytes);
-            if all.iter().map(active_bytes).sum::<u64>() > free_bytes {
+            if all.iter().map(memtable_bytes).sum::<u64>() > free_bytes {
                 return Ok(());
             }
             return keyspaces.seal(&all, self.shutdown);
@@ -188,16 +183,12 @@ impl<'s> MemtableMonitor<'s> {
 /// Retains the fewest keyspaces whose memtables total at least `bytes`. Fewer flushes are cheaper, because
 /// each flush creates an SST and makes fjall visit all keyspaces.
 fn keep_largest(all: &mut Vec<Keyspace>, mut bytes: u64) {
-    all.sort_by_cached_key(|keyspace| Reverse(active_bytes(keyspace)));
+    all.sort_by_cached_key(|keyspace| Reverse(memtable_bytes(keyspace)));
     all.retain(|keyspace| {
         let goes = bytes > 0;
-        bytes = bytes.saturating_sub(active_bytes(keyspace));
+        bytes = bytes.saturating_sub(memtable_bytes(keyspace));
         goes
     });
-}
-
-fn active_bytes(keyspace: &Keyspace) -> u64 {
-    keyspace.tree.active_memtable().size()
 }
 
 /// Makes fjall delete journals that it retains although all their entries are flushed.
@@ -210,14 +201,13 @@ fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
     let all = keyspaces.all();
     let mut compacted: Vec<Keyspace> = all.iter().map(|keyspace| keyspace.inner.clone()).collect();
     compacted
-        .retain(|keyspace| keyspace.tree.l0_run_count() == 0 && keyspace.tree.active_memtable().is_empty());
+        .retain(|keyspace| hidden_api::level0_runs(keyspace) == 0 && hidden_api::memtable_is_empty(keyspace));
     let mut batch = keyspaces.db.batch();
     for keyspace in &compacted {
         // Give the tombstone an existing key with an unused timestamp. An arbitrary key would distort region
         // boundaries, which are estimated from the first and last keys of SSTs.
-        let version = keyspace.tree.current_version();
-        let table = version.iter_tables().next();
-        let first = table.and_then(|table| format::split(table.metadata.key_range.min()));
+        let existing = hidden_api::any_sst_key(keyspace);
+        let first = existing.as_deref().and_then(format::split);
         let key = first.map_or(&[0u8; 2][..], |(key, _)| key);
         batch.remove(keyspace, [key, &format::suffix(Timestamp::MAX)[..]].concat());
     }
@@ -225,40 +215,15 @@ fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
     keyspaces.seal(&compacted, shutdown)
 }
 
-/// Frees the flushed memtables and compacted SSTs that no open snapshot needs. fjall does this only when it
-/// seals the next memtable, which never happens in an idle store. Returns the lowest sequence number that an
-/// open snapshot may have.
-fn free_written(keyspaces: &Keyspaces, all: &[Keyspace]) -> fjall::Result<SeqNo> {
-    let has_old = |keyspace: &&Keyspace| keyspace.tree.version_free_list_len() > 0;
-    let with_old: Vec<&Keyspace> = all.iter().filter(has_old).collect();
-    if with_old.is_empty() {
-        return Ok(0);
-    }
-    for _ in 0..SNAPSHOTS_PER_LOOK {
-        drop(keyspaces.db.snapshot());
-    }
-    let unseen_before = keyspaces.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-    for keyspace in with_old {
-        let mut versions = keyspace.tree.get_version_history_lock();
-        // Keep a reference to the oldest version of the LSM tree until the lock is released, because dropping
-        // that version can free a memtable, which is slow, and readers need the lock.
-        let oldest = versions.get_version_for_snapshot(0);
-        versions.maintenance(keyspace.path(), unseen_before)?;
-        drop(versions);
-        drop(oldest);
-    }
-    Ok(unseen_before)
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::sync::Arc;
 
-    use fjall::{Database, Readable};
+    use fjall::{Readable, SeqNo};
 
     use super::*;
     use crate::compaction::CompactionScheduler;
+    use crate::fjall_internals::{layout, test_support};
     use crate::keyspaces::MAX_FLUSHES;
     use crate::options::EmbeddedOptions;
 
@@ -271,9 +236,8 @@ mod tests {
             memtable_bytes: MEMTABLE_BYTES as u64,
             ..EmbeddedOptions::default()
         };
-        let db = Database::builder(store).worker_threads_unchecked(threads);
         Keyspaces::open(
-            db.open().unwrap(),
+            test_support::open_with_workers(store, threads),
             store.into(),
             &options,
             CompactionScheduler::new(),
@@ -292,9 +256,7 @@ mod tests {
     }
 
     fn sealed(all: &[Keyspace]) -> Vec<usize> {
-        all.iter()
-            .map(|keyspace| keyspace.tree.sealed_memtable_count())
-            .collect()
+        all.iter().map(hidden_api::sealed_memtables).collect()
     }
 
     #[test]
@@ -323,16 +285,12 @@ mod tests {
         let (began, shutdown) = (Instant::now(), Shutdown::default());
         let mut watch = MemtableMonitor::new(began, &shutdown);
         let keyspace = filled(&keyspaces, 0, 1);
-        let tree = &keyspace.tree;
-        tree.flush_active_memtable(0).unwrap();
-        let tables = keyspace.path().join("tables");
+        test_support::flush_active(&keyspace);
+        let tables = keyspace.path().join(layout::SSTS);
         let files = || std::fs::read_dir(&tables).unwrap().count();
         watch.look(&keyspaces, began + QUIET_PAUSE).unwrap();
-        tree.major_compact(1 << 20, 0).unwrap();
-        let mut versions = tree.get_version_history_lock();
-        versions.maintenance(keyspace.path(), SeqNo::MAX).unwrap();
-        assert_eq!((versions.free_list_len(), files()), (0, 2));
-        drop(versions);
+        test_support::compact_below(&keyspace, 0);
+        assert_eq!((test_support::drop_old_versions(&keyspace), files()), (0, 2));
         watch.look(&keyspaces, began + QUIET_PAUSE * 2).unwrap();
         assert_eq!(files(), 1);
     }
@@ -358,7 +316,7 @@ mod tests {
         let mut watch = MemtableMonitor::new(began, &shutdown);
         let journal = std::fs::File::options()
             .write(true)
-            .open(dir.path().join("0.jnl"));
+            .open(test_support::journal_path(dir.path(), 0));
         let journal = journal.unwrap();
         for (look, journals, expected) in [(1, 1, 0), (2, 2, 1), (3, 2, 1), (4, 3, 2)] {
             let all = [filled(&keyspaces, 0, 0)];
@@ -375,24 +333,24 @@ mod tests {
         filled(&keyspaces, 0, 0).remove("a").unwrap();
         drop(keyspaces);
         // Creating a newer journal seals the journal that holds the tombstone.
-        std::fs::File::create(dir.path().join("1.jnl")).unwrap();
+        std::fs::File::create(test_support::journal_path(dir.path(), 1)).unwrap();
         let keyspaces = open(dir.path(), 0);
         let write_sealed = || {
             for keyspace in keyspaces.of_engine() {
-                keyspace.tree.flush(&keyspace.tree.get_flush_lock(), 0).unwrap();
+                test_support::flush_sealed(&keyspace);
             }
         };
         let journals = || {
             write_sealed();
             // fjall checks for deletable journals only when it seals a memtable.
             keyspaces.meta.insert("later", "1").unwrap();
-            keyspaces.meta.rotate_memtable().unwrap();
+            hidden_api::seal_memtable(&keyspaces.meta).unwrap();
             write_sealed();
             keyspaces.db.journal_count()
         };
         write_sealed();
         let emptied = keyspaces.lookup(&[0]).unwrap();
-        emptied.inner.tree.major_compact(1 << 20, u64::MAX).unwrap();
+        test_support::compact_below(&emptied.inner, SeqNo::MAX);
         let began = Instant::now();
         let shutdown = Shutdown::default();
         let mut watch = MemtableMonitor::new(began, &shutdown);
@@ -411,12 +369,12 @@ mod tests {
         let shutdown = Shutdown::default();
         std::thread::scope(|scope| {
             let sealing = scope.spawn(|| keyspaces.seal(&all, &shutdown).unwrap());
-            while keyspaces.db.outstanding_flushes() < MAX_FLUSHES && !sealing.is_finished() {
+            while hidden_api::pending_flushes(&keyspaces.db) < MAX_FLUSHES && !sealing.is_finished() {
                 std::thread::sleep(PAUSE);
             }
             shutdown.begin();
         });
-        assert_eq!(keyspaces.db.outstanding_flushes(), MAX_FLUSHES);
+        assert_eq!(hidden_api::pending_flushes(&keyspaces.db), MAX_FLUSHES);
     }
 
     #[test]
@@ -424,17 +382,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 1);
         let all = [filled(&keyspaces, 0, 5)];
-        let memtable = Arc::downgrade(&all[0].tree.active_memtable());
+        let is_freed = test_support::watch_memtable(&all[0]);
         let snapshot = keyspaces.db.snapshot();
-        all[0].rotate_memtable_and_wait().unwrap();
+        test_support::flush_and_wait(&all[0]);
         keyspaces.meta.insert("later", "1").unwrap();
-        free_written(&keyspaces, &all).unwrap();
+        free_written(&keyspaces.db, &all).unwrap();
         assert!(snapshot.get(&all[0], "a").unwrap().is_some());
         drop(snapshot);
-        free_written(&keyspaces, &all).unwrap();
+        free_written(&keyspaces.db, &all).unwrap();
         // The worker that flushed the memtable may hold a reference to it for a moment longer.
         let began = Instant::now();
-        while memtable.strong_count() > 0 {
+        while !is_freed() {
             assert!(began.elapsed().as_secs() < 60, "it is still there");
             std::thread::sleep(PAUSE);
         }

@@ -3,8 +3,9 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use fjall::{AbstractTree, Readable, Snapshot};
+use fjall::{Readable, Snapshot};
 
+use crate::fjall_internals::hidden_api;
 use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::segment::{Segment, segments};
@@ -137,12 +138,11 @@ impl SegmentEstimate {
             bytes: 0.0,
         };
         let mut in_tables = 0.0;
-        for table in keyspace.tree.current_version().iter_tables() {
-            let meta = &table.metadata;
-            let (min, max) = (meta.key_range.min(), meta.key_range.max());
-            in_tables += meta.item_count as f64;
+        hidden_api::for_each_sst(keyspace, |sst| {
+            let (min, max) = (sst.first_key, sst.last_key);
+            in_tables += sst.entries as f64;
             if max[..] < first[..] || min[..] > last[..] {
-                continue;
+                return;
             }
             let from = if min[..] < first[..] {
                 low
@@ -157,11 +157,11 @@ impl SegmentEstimate {
             // An SST that extends beyond the range being estimated is counted in proportion to the part of
             // its keys that is inside the range.
             let share = share_within(min, max, &first, &last);
-            let count = meta.item_count as f64 * share;
+            let count = sst.entries as f64 * share;
             extent.pieces.push((from, to.max(from), count));
             extent.entries += count;
-            extent.bytes += meta.file_size as f64 * share;
-        }
+            extent.bytes += sst.file_bytes as f64 * share;
+        });
         // Entries that are not in SSTs are in memtables. Assume that they are distributed uniformly over the
         // keyspace, and count the share that falls in the range being estimated.
         let in_memory = (keyspace.approximate_len() as f64 - in_tables).max(0.0);
@@ -178,7 +178,7 @@ impl SegmentEstimate {
             };
             extent.pieces.push((low, high, in_memory * share));
             extent.entries += in_memory * share;
-            extent.bytes += keyspace.tree.active_memtable().size() as f64 * share;
+            extent.bytes += hidden_api::memtable_bytes(keyspace) as f64 * share;
         }
         Ok(Some(extent))
     }

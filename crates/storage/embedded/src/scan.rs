@@ -10,12 +10,12 @@ use async_trait::async_trait;
 use fjall::{UserKey, UserValue};
 
 use crate::entries::EntryIter;
+use crate::fjall_internals::sst::RowCopyOptions;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::Keyspaces;
 use crate::options::ReadThresholds;
 use crate::range_cache::fill::fill;
 use crate::segment::{Segment, segments};
-use crate::sst::RowCopyOptions;
 use crate::staged::View;
 use cursor::Cursor;
 use ilmenite_base::background;

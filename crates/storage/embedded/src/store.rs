@@ -10,6 +10,8 @@ use bytes::Bytes;
 use crate::commit;
 use crate::core::Core;
 use crate::delete_range::delete_range;
+use crate::fjall_internals::hidden_api;
+use crate::fjall_internals::sst::seal_long_memtables;
 use crate::format;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
@@ -23,7 +25,6 @@ use crate::options::EmbeddedOptions;
 use crate::read;
 use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
-use crate::sst::seal_long_memtables;
 use crate::staged::{self, EmbeddedStage, View};
 use ilmenite_store::{
     CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions,
@@ -324,8 +325,8 @@ impl Store for EmbeddedStore {
     fn usage(&self) -> Option<ilmenite_store::StoreResourceUsage> {
         let db = &self.core.keyspaces.db;
         Some(ilmenite_store::StoreResourceUsage {
-            cache_bytes: db.cache_size(),
-            cache_limit_bytes: db.cache_capacity(),
+            cache_bytes: hidden_api::block_cache_bytes(db),
+            cache_limit_bytes: hidden_api::block_cache_limit_bytes(db),
             disk_free_bytes: crate::disk_space::free_bytes(&self.core.path).ok()?,
         })
     }
@@ -366,7 +367,6 @@ impl Store for EmbeddedStore {
 
 /// The numbers of active transactions, running ingests and locked keys in this process. Tests use them to
 /// detect leaks.
-#[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct OpenResourceCounts {
     pub transactions: usize,
@@ -374,7 +374,6 @@ pub struct OpenResourceCounts {
     pub locked_keys: usize,
 }
 
-#[cfg(any(test, feature = "testing"))]
 impl EmbeddedStore {
     pub fn unfinished(&self) -> OpenResourceCounts {
         OpenResourceCounts {

@@ -4,8 +4,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fjall::{AbstractTree, OwnedWriteBatch, Readable, UserKey, UserValue};
+use fjall::{OwnedWriteBatch, Readable, UserKey, UserValue};
 
+use crate::fjall_internals::hidden_api;
 use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::metrics::METRICS;
@@ -78,11 +79,8 @@ pub(crate) fn sweep(
             sweep.leave(Timestamp::ZERO);
             break;
         }
-        if keyspace.inner.tree.active_memtable().len() > MAX_MEMTABLE_ENTRIES {
-            keyspace
-                .inner
-                .rotate_memtable()
-                .map_err(|e| keyspaces.map_error(e))?;
+        if hidden_api::memtable_entries(&keyspace.inner) > MAX_MEMTABLE_ENTRIES {
+            hidden_api::seal_memtable(&keyspace.inner).map_err(|e| keyspaces.map_error(e))?;
         }
         if count > 0 {
             std::thread::sleep(CHUNK_PAUSE);

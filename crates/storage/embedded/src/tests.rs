@@ -10,6 +10,7 @@ use ilmenite_store::conformance::{b, ingest, pairs, scan_all};
 use ilmenite_store::{
     Check, CommitRequest, Error, GcHold, KeyRange, KvBatch, Mutation, ScanOptions, Store, StoreRef, Timestamp,
 };
+use ilmenite_testkit::{by_tier, rounds};
 
 mod basic;
 mod concurrent;
@@ -18,6 +19,7 @@ mod gc;
 mod model;
 mod pending;
 mod staged;
+mod transactions;
 
 /// The partition function for tests. `p` followed by an uppercase letter identifies a partition, as in `pA…`,
 /// and all other keys use the default keyspace. Tests use keys of equal length within a partition, so that

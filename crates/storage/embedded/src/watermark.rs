@@ -26,7 +26,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::error::{map_error, map_io};
-use crate::journal::{self, BatchMark};
+use crate::fjall_internals::journal::{self, BatchMark};
+use crate::fjall_internals::layout;
 use ilmenite_store::{Error, Result};
 
 const FILE: &str = "WATERMARK";
@@ -36,10 +37,6 @@ const TEMPORARY: &str = "WATERMARK.new";
 const LATEST: &str = "WATERMARK.latest";
 const MAGIC: &str = "ilmenite-watermark-1";
 const LOCK_FILE: &str = "store.lock";
-/// The names of fjall's own files in the data directory.
-const ENGINE_MARKER: &str = "version";
-const ENGINE_LOCK: &str = "lock";
-const KEYSPACES: &str = "keyspaces";
 
 /// The numbering of commit batches: the next number to assign, and the newest batches that are applied,
 /// synced and saved in the watermark file.
@@ -220,10 +217,10 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
         write_file(path, 0)?;
         return Ok(LockedDirectory::new_store(lock));
     }
-    let ours = [FILE, ENGINE_MARKER, KEYSPACES]
+    let ours = [FILE, layout::VERSION_MARKER, layout::KEYSPACES]
         .iter()
         .any(|n| names.contains(*n));
-    let journals = || names.iter().filter(|n| n.ends_with(".jnl"));
+    let journals = || names.iter().filter(|n| layout::is_journal(n));
     if !ours && journals().next().is_none() {
         return Err(Error::Io(format!(
             "{}: the directory is not empty and is not an Ilmenite data directory; use an empty directory",
@@ -234,11 +231,11 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
     if saved == 0 {
         // Creating the store was interrupted before any commit could be acknowledged, so start the creation
         // again.
-        let keyspaces = path.join(KEYSPACES);
-        if names.contains(KEYSPACES) {
+        let keyspaces = path.join(layout::KEYSPACES);
+        if names.contains(layout::KEYSPACES) {
             std::fs::remove_dir_all(keyspaces).map_err(map_err)?;
         }
-        let engine_files = [ENGINE_MARKER, ENGINE_LOCK, LATEST];
+        let engine_files = [layout::VERSION_MARKER, layout::LOCK, LATEST];
         for name in journals().map(String::as_str).chain(engine_files) {
             if names.contains(name) {
                 std::fs::remove_file(path.join(name)).map_err(map_err)?;
@@ -248,7 +245,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
     }
     let latest = std::fs::read(path.join(LATEST)).ok();
     let watermark = latest.and_then(|text| parse(&text)).unwrap_or(0).max(saved);
-    for name in [ENGINE_MARKER, ENGINE_LOCK, KEYSPACES] {
+    for name in [layout::VERSION_MARKER, layout::LOCK, layout::KEYSPACES] {
         if !names.contains(name) {
             return Err(damaged(
                 &path.join(name),
@@ -261,7 +258,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
     }
     journal::check(path, watermark)?;
     // Without its keyspace list, fjall would treat all keyspaces as orphans and delete them.
-    let manifest = path.join(KEYSPACES).join("0").join("current");
+    let manifest = layout::keyspace_list(path).join(layout::CURRENT);
     if !manifest.metadata().is_ok_and(|m| m.len() > 0) {
         return Err(damaged(
             &manifest,
@@ -299,49 +296,13 @@ pub(crate) fn guarded(
     };
     match error {
         Error::Damaged { detail, path: whole } => Err(Error::Damaged {
-            path: find_damaged(path).unwrap_or(whole),
+            path: layout::find_damaged(path).unwrap_or(whole),
             detail,
         }),
         // "Not found" here means that a file listed in a manifest is missing.
         Error::Io(text) if text.contains("os error 2") => Err(damaged(path, text)),
         e => Err(e),
     }
-}
-
-/// Returns the path of the first SST or manifest that lacks fjall's file trailer, or of an empty `current`
-/// file.
-fn find_damaged(path: &Path) -> Option<String> {
-    let mut folders = vec![path.join(KEYSPACES)];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).ok()?.filter_map(|e| e.ok()) {
-            let file = entry.path();
-            if file.is_dir() {
-                folders.push(file);
-                continue;
-            }
-            let name = entry.file_name();
-            let name = name.to_string_lossy();
-            let is_table = name.bytes().all(|b| b.is_ascii_digit());
-            let is_manifest = name.starts_with('v') && name[1..].bytes().all(|b| b.is_ascii_digit());
-            if (is_table || is_manifest) && !has_trailer(&file) {
-                return Some(file.display().to_string());
-            }
-            if name == "current" && entry.metadata().is_ok_and(|m| m.len() == 0) {
-                return Some(file.display().to_string());
-            }
-        }
-    }
-    None
-}
-
-fn has_trailer(file: &Path) -> bool {
-    const TRAILER_BYTES: usize = 38;
-    std::fs::read(file).is_ok_and(|bytes| {
-        bytes
-            .len()
-            .checked_sub(TRAILER_BYTES)
-            .is_some_and(|at| bytes[at..].starts_with(b"SFA!"))
-    })
 }
 
 /// Compares `newest`, the number of the newest recovered commit batch, with the highest batch number that is

@@ -291,7 +291,13 @@ impl<'c> GroupCommitBatch<'c> {
             accepted.queued.finish(&core.transactions, accepted.commit_ts);
         }
         if self.sync {
-            core.preallocation.synced(&core.keyspaces, bytes + MARK_BYTES);
+            let keyspaces = &core.keyspaces;
+            core.preallocation.synced(
+                &keyspaces.path,
+                &keyspaces.db,
+                &keyspaces.meta,
+                bytes + MARK_BYTES,
+            );
         }
     }
 }

@@ -12,7 +12,9 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fjall::{AbstractTree, Keyspace};
+use fjall::Keyspace;
+
+use crate::fjall_internals::{hidden_api, layout};
 use ilmenite_base::{background, disk};
 
 /// The bytes of keys and values to write between two syncs. This bounds the disk writes that a commit can
@@ -53,7 +55,7 @@ impl<'a> IncrementalSstSync<'a> {
     pub(super) fn new(keyspace: &'a Keyspace) -> Self {
         IncrementalSstSync {
             keyspace,
-            first_table: keyspace.tree.next_table_id(),
+            first_table: hidden_api::next_sst_id(keyspace),
             synced_bytes: BTreeMap::new(),
             pending_bytes: 0,
             unstarted_bytes: 0,
@@ -73,7 +75,7 @@ impl<'a> IncrementalSstSync<'a> {
         // Start asynchronous writeback instead, so that I/O overlaps with CPU work.
         if self.unstarted_bytes >= STARTED_BYTES {
             self.unstarted_bytes = 0;
-            let next = self.keyspace.tree.next_table_id();
+            let next = hidden_api::next_sst_id(self.keyspace);
             for table in self.first_table.max(next.saturating_sub(NEWEST_TABLES))..next {
                 if let Ok(file) = File::open(self.path_of(table)) {
                     disk::start_writing(&file);
@@ -91,18 +93,20 @@ impl<'a> IncrementalSstSync<'a> {
     /// Flushes the writes that other transactions have made to the keyspace's memtable. This is the last step
     /// before the ingestion is finished.
     pub(super) fn memtable(&self) -> fjall::Result<()> {
-        let tree = &self.keyspace.tree;
-        if tree.active_memtable().size() >= LEAST_BYTES as u64 && tree.l0_run_count() < MANY_RUNS {
-            self.keyspace.rotate_memtable()?;
+        let keyspace = self.keyspace;
+        if hidden_api::memtable_bytes(keyspace) >= LEAST_BYTES as u64
+            && hidden_api::level0_runs(keyspace) < MANY_RUNS
+        {
+            hidden_api::seal_memtable(keyspace)?;
         }
-        for _ in (0..PAUSES).take_while(|_| tree.sealed_memtable_count() > 0) {
+        for _ in (0..PAUSES).take_while(|_| hidden_api::sealed_memtables(keyspace) > 0) {
             std::thread::sleep(PAUSE);
         }
         Ok(())
     }
 
     fn path_of(&self, table: u64) -> PathBuf {
-        self.keyspace.path().join("tables").join(table.to_string())
+        layout::sst(self.keyspace.path(), table)
     }
 
     /// Syncs the SSTs that have grown, if at least `bytes` bytes are unsynced.
@@ -111,7 +115,7 @@ impl<'a> IncrementalSstSync<'a> {
             return Ok(());
         }
         (self.pending_bytes, self.statements) = (0, background::statements());
-        for table in self.first_table..self.keyspace.tree.next_table_id() {
+        for table in self.first_table..hidden_api::next_sst_id(self.keyspace) {
             let path = self.path_of(table);
             let synced = fs::metadata(&path).and_then(|file| {
                 match self.synced_bytes.insert(table, file.len()).unwrap_or(0) < file.len() {
@@ -166,7 +170,7 @@ fn large_memtable_is_flushed_before_the_ingest_ends() {
     for (key, bytes, left) in [("a", 1, 1), ("c", LEAST_BYTES, 0)] {
         keyspace.insert(key, vec![0u8; bytes]).unwrap();
         out.memtable().unwrap();
-        assert_eq!(keyspace.tree.active_memtable().len(), left);
+        assert_eq!(hidden_api::memtable_entries(&keyspace), left);
     }
     ingestion.finish().unwrap();
     assert_eq!(keyspace.len().unwrap(), 3);

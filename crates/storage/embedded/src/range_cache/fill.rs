@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::{CachedRows, RANGE_BYTES};
 use crate::entries::EntryIter;
+use crate::fjall_internals::sst::ReadBounds;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::meta;
 use crate::metrics::METRICS;
-use crate::sst::ReadBounds;
 use crate::staged::View;
 use ilmenite_store::{KvBatch, Result, Timestamp};
 

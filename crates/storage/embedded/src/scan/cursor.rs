@@ -7,11 +7,11 @@ use std::sync::Arc;
 use fjall::{Readable, Snapshot, UserKey, UserValue};
 
 use crate::entries::EntryIter;
+use crate::fjall_internals::sst::ReadBounds;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::range_cache::CachedRows;
 use crate::segment::Segment;
-use crate::sst::ReadBounds;
 use ilmenite_store::{Result, ScanOptions, Timestamp};
 
 /// A cursor over the rows of a segment. It reads either entries from fjall or rows from the range cache.

@@ -12,6 +12,7 @@ use super::wait::end_key;
 use crate::commit;
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
+use crate::fjall_internals::hidden_api;
 use crate::format;
 use crate::ingest::{EmbeddedIngest, MERGE_PAUSE, MERGE_PAUSES};
 use crate::key_gap::KeyGapCache;
@@ -106,7 +107,7 @@ impl EmbeddedStage {
 }
 
 fn is_behind(keyspace: &VersionedKeyspace) -> bool {
-    keyspace.inner.l0_table_count() >= MAX_SMALL_TABLES
+    hidden_api::level0_ssts(&keyspace.inner) >= MAX_SMALL_TABLES
 }
 
 #[async_trait]

@@ -56,7 +56,8 @@ async fn regions_cover_the_range_in_similar_parts() {
 
     let at = s.timestamp().await.unwrap();
     let mut writer = s.ingest(KeyRange::prefix(b"pA"), at).await.unwrap();
-    let rows = 1_200_000u64;
+    // Four regions need more than 786,432 rows.
+    let rows = by_tier(850_000u64, 1_200_000);
     let mut batch = KvBatch::new();
     for i in 0..rows {
         let mut key = b"pA".to_vec();

@@ -69,7 +69,7 @@ async fn move_money(options: EmbeddedOptions) {
     };
     let s = Arc::new(EmbeddedStore::open(dir.path().join("db"), options).unwrap());
     write(&s, &[("pA0000", Some(&TOTAL.to_string()))]).await;
-    let deadline = Instant::now() + Duration::from_secs(3);
+    let deadline = Instant::now() + Duration::from_millis(by_tier(1500, 3000));
     let hits = METRICS.range_cache_hits.get();
     let mut tasks = Vec::new();
     for seed in 0..3u64 {

@@ -9,6 +9,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
+use crate::fjall_internals::{layout, test_support};
 use crate::watermark;
 use ilmenite_base::ErrorClass;
 use ilmenite_store::conformance::mutation;
@@ -57,7 +58,7 @@ async fn every_acknowledged_commit_survives_kill_9() {
     let path = dir.path().join("db");
     let mut acknowledged = Vec::new();
     let mut last = Timestamp::ZERO;
-    for round in 0..6 {
+    for round in 0..rounds(2, 6) as usize {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
                 "tests::faults::child_commits_until_killed",
@@ -133,7 +134,7 @@ async fn filled(dir: &tempfile::TempDir) -> PathBuf {
     // times.
     for entry in std::fs::read_dir(&path).unwrap() {
         let file = entry.unwrap().path();
-        if file.extension().is_some_and(|e| e == "jnl") {
+        if layout::is_journal(file.to_str().unwrap()) {
             let data = std::fs::read(&file).unwrap();
             let used = data.iter().rposition(|&b| b != 0).map_or(0, |i| i + 1);
             std::fs::write(&file, &data[..used]).unwrap();
@@ -179,10 +180,13 @@ async fn file_corruption_never_causes_silent_data_loss() {
     assert_eq!(expected.len(), 61);
     let mut all = Vec::new();
     files(&whole, &mut all);
+    all.sort();
+    let damages = ["removed", "emptied", "cut", "overwritten"];
+    let damages_per_file = by_tier(2, damages.len());
     let mut refused = 0;
-    for file in all {
+    for (nth, file) in all.iter().enumerate() {
         let name = file.strip_prefix(&whole).unwrap();
-        for damage in ["removed", "emptied", "cut", "overwritten"] {
+        for damage in damages.into_iter().cycle().skip(nth).take(damages_per_file) {
             let scratch = dir.path().join("scratch");
             copy(&whole, &scratch);
             let target = scratch.join(name);
@@ -236,7 +240,7 @@ async fn file_corruption_never_causes_silent_data_loss() {
             std::fs::remove_dir_all(&scratch).unwrap();
         }
     }
-    assert!(refused > 20, "{refused}");
+    assert!(refused > 5 * damages_per_file, "{refused}");
 }
 
 #[tokio::test]
@@ -257,7 +261,7 @@ async fn interrupted_store_creation_is_restarted() {
     drop(s);
     let path = dir.path().join("db");
     watermark::set_watermark(&path, 0);
-    std::fs::remove_file(path.join("version")).unwrap();
+    std::fs::remove_file(path.join(layout::VERSION_MARKER)).unwrap();
     let s = open(&dir);
     let ts = write(&s, &[("a", Some("1"))]).await;
     drop(s);
@@ -280,7 +284,7 @@ async fn journal_corruption_is_distinguished_from_a_torn_last_write() {
     copy(&dir.path().join("db"), &crashed);
     watermark::set_watermark(&crashed, 1);
     drop(s);
-    let file = crashed.join("0.jnl");
+    let file = test_support::journal_path(&crashed, 0);
     let journal = std::fs::read(&file).unwrap();
     let used = journal.iter().rposition(|&b| b != 0).unwrap() + 1;
     let rows = |path: PathBuf| async move {
@@ -312,7 +316,7 @@ async fn journal_corruption_is_distinguished_from_a_torn_last_write() {
 
     // A torn last batch is corruption if a newer journal follows.
     std::fs::write(&file, &torn).unwrap();
-    std::fs::write(crashed.join("1.jnl"), b"").unwrap();
+    std::fs::write(test_support::journal_path(&crashed, 1), b"").unwrap();
     let refused = rows(crashed.clone()).await;
     assert!(
         matches!(&refused, Err(Error::Damaged { path, .. }) if path.ends_with("0.jnl")),
@@ -392,15 +396,16 @@ async fn disk_space_of_a_dropped_keyspace_is_reclaimed() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write(&s, &[("a", Some("1")), ("pB1", Some("1"))]).await;
-    // Write enough incompressible data to fill a journal.
-    let mut letters = StdRng::seed_from_u64(1).sample_iter(Alphanumeric).map(char::from);
+    // Write enough incompressible data to fill a journal. Values are compressed separately, so one value
+    // can be repeated.
+    let letters = StdRng::seed_from_u64(1).sample_iter(Alphanumeric).map(char::from);
+    let value: String = letters.take(1 << 20).collect();
     for i in 0..70 {
-        let value: String = letters.by_ref().take(1 << 20).collect();
         write(&s, &[(&format!("pA{i}"), Some(&value))]).await;
     }
     let keyspaces = &s.core.keyspaces;
     let dropped = keyspaces.lookup(b"pA").unwrap().inner.clone();
-    dropped.rotate_memtable_and_wait().unwrap();
+    test_support::flush_and_wait(&dropped);
     let folder = dropped.path().to_path_buf();
     drop(dropped);
     s.delete_range(KeyRange::prefix(b"pA")).await.unwrap();
@@ -450,7 +455,7 @@ async fn newer_format_is_rejected_and_the_error_names_the_required_release() {
 async fn keyspace_list_stays_small_after_many_creates_and_drops() {
     let dir = tempfile::tempdir().unwrap();
     let mut s = open(&dir);
-    let tables = crate::keyspace_list::folder(&s.core.path).join("tables");
+    let tables = layout::keyspace_list(&s.core.path).join(layout::SSTS);
     let sizes = || -> Vec<u64> {
         std::fs::read_dir(&tables)
             .unwrap()
@@ -458,7 +463,7 @@ async fn keyspace_list_stays_small_after_many_creates_and_drops() {
             .collect()
     };
     let kept = ["pB1", "pC1", "pD1"];
-    for round in 0..kept.len() {
+    for round in 0..by_tier(1, kept.len()) {
         write(&s, &[(kept[round], Some("1"))]).await;
         for _ in 0..70 {
             write(&s, &[("pA1", Some("1"))]).await;

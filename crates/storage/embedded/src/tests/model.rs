@@ -411,7 +411,11 @@ async fn read_all(s: &EmbeddedStore, model: &Model, read: &Read) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: rounds(10, 40) as u32,
+        max_shrink_iters: 200,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn store_matches_the_model(ops in prop::collection::vec(op(), 1..40)) {

@@ -269,7 +269,7 @@ fn key_of(round: usize, at: usize) -> String {
 async fn read_back_detects_all_concurrent_inserts() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
-    for round in 0..5 {
+    for round in 0..by_tier(1, 5) {
         let (ts, stop) = (begin(&s).await, Arc::new(AtomicBool::new(false)));
         let writers = [0, 1].map(|first| tokio::spawn(insert(s.clone(), round, first, stop.clone())));
         let all: Vec<String> = (0..KEYS).map(|at| key_of(round, at)).collect();

@@ -269,7 +269,7 @@ async fn large_transactions_stay_atomic_after_kill_9() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     let mut acknowledged = Vec::new();
-    for round in 0..6 {
+    for round in 0..rounds(3, 6) as usize {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
                 "tests::staged::child_stages_until_killed",

@@ -12,8 +12,7 @@ use std::sync::Arc;
 use lsm_tree::compaction::Leveled;
 use lsm_tree::{AbstractTree, AnyTree, SeqNo, SequenceNumberCounter};
 
-use crate::journal;
-use crate::keyspace_list;
+use super::{journal, layout};
 
 /// The maximum number of tasks that fjall may queue at startup. It is below the queue's capacity, to leave
 /// space for the first writes.
@@ -62,14 +61,14 @@ pub(crate) fn reduce(store: &Path, max_tasks: usize) -> lsm_tree::Result<()> {
 
 /// Returns the directories of all fully created keyspaces, except fjall's internal keyspace list.
 fn folders(store: &Path) -> std::io::Result<Vec<PathBuf>> {
-    let registry = keyspace_list::folder(store);
+    let registry = layout::keyspace_list(store);
     let Some(all) = registry.parent().filter(|all| all.exists()) else {
         return Ok(Vec::new());
     };
     let mut folders = Vec::new();
     for entry in fs::read_dir(all)? {
         let folder = entry?.path();
-        if folder != registry && folder.join("current").exists() {
+        if folder != registry && folder.join(layout::CURRENT).exists() {
             folders.push(folder);
         }
     }

@@ -11,7 +11,9 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::keyspaces::Keyspaces;
+use fjall::{Database, Keyspace};
+
+use super::journal;
 
 /// The batch size in bytes at or above which journal preallocation is skipped. Such large batches gain
 /// nothing from it, and their blocks would be written twice.
@@ -30,13 +32,13 @@ pub(crate) struct Preallocation {
 
 impl Preallocation {
     /// Records that a batch of `bytes` bytes was synced, and preallocates more journal blocks when needed.
-    pub(crate) fn synced(&self, keyspaces: &Keyspaces, bytes: usize) {
+    pub(crate) fn synced(&self, store: &Path, db: &Database, meta: &Keyspace, bytes: usize) {
         if bytes >= LONG_BATCH_BYTES || self.since_look_bytes.fetch_add(bytes, Ordering::Relaxed) < LOOK_BYTES
         {
             return;
         }
         self.since_look_bytes.store(0, Ordering::Relaxed);
-        let newest = crate::journal::list(&keyspaces.path).map(|mut journals| journals.pop());
+        let newest = journal::list(store).map(|mut journals| journals.pop());
         let written = newest.and_then(|journal| journal.map_or(Ok(0), |journal| allocate(&journal)));
         let written = written.unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot preallocate disk blocks for the journal");
@@ -45,8 +47,8 @@ impl Preallocation {
         // fjall starts a new sparse journal file only when it flushes a memtable, so flush the meta
         // keyspace's memtable, which is the smallest.
         if written > FULL_BYTES
-            && keyspaces.db.outstanding_flushes() == 0
-            && let Err(error) = keyspaces.meta.rotate_memtable()
+            && db.outstanding_flushes() == 0
+            && let Err(error) = meta.rotate_memtable()
         {
             tracing::warn!(%error, "cannot seal a memtable for flushing");
         }

@@ -14,20 +14,18 @@ use std::path::{Path, PathBuf};
 use lsm_tree::config::CompressionPolicy;
 use lsm_tree::{AbstractTree, SeqNo, SequenceNumberCounter};
 
+use super::layout;
+
 /// The number of tombstones above which the keyspace list is compacted. Each dropped keyspace leaves about
 /// twenty tombstones.
 const MAX_TOMBSTONES: u64 = 1000;
 
-pub(crate) fn folder(store: &Path) -> PathBuf {
-    store.join("keyspaces").join("0")
-}
-
 /// Purges dropped keyspaces from fjall's keyspace list. The caller must have locked the directory, and fjall
 /// must not be open.
 pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
-    let folder = folder(store);
+    let folder = layout::keyspace_list(store);
     // The store is either new or corrupt. fjall reports corruption itself.
-    if !folder.join("current").exists() {
+    if !folder.join(layout::CURRENT).exists() {
         return Ok(());
     }
     let tree = lsm_tree::Config::new(
@@ -46,22 +44,31 @@ pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
 /// Deletes all but the newest copy of fjall's keyspace list. The caller must ensure that no keyspace is
 /// created or dropped concurrently.
 pub(crate) fn sweep(store: &Path) {
-    if let Err(error) = remove_former(&folder(store)) {
+    if let Err(error) = remove_former(&layout::keyspace_list(store)) {
         tracing::warn!(%error, "cannot delete old copies of the storage engine's keyspace list; they remain until the next \
              restart");
     }
 }
 
+/// Returns the number and path of the current manifest of the LSM tree in `folder`.
+pub(super) fn current_manifest(folder: &Path) -> io::Result<(u64, PathBuf)> {
+    let number = u64::from_le_bytes(bytes(&mut fs::File::open(folder.join(layout::CURRENT))?)?);
+    Ok((
+        number,
+        folder.join(format!("{}{number}", layout::MANIFEST_PREFIX)),
+    ))
+}
+
 fn remove_former(folder: &Path) -> io::Result<()> {
-    let version = u64::from_le_bytes(bytes(&mut fs::File::open(folder.join("current"))?)?);
-    let live = tables_of(&folder.join(format!("v{version}")))?;
+    let (version, manifest) = current_manifest(folder)?;
+    let live = tables_of(&manifest)?;
     // Keep SSTs whose ids are higher than those of all SSTs in the manifest, because they may belong to a new
     // version of the LSM tree that fjall failed to finish writing.
     let newest = live.last().copied().unwrap_or_default();
-    remove_numbered(&folder.join("tables"), "", |id| {
+    remove_numbered(&folder.join(layout::SSTS), "", |id| {
         id < newest && !live.contains(&id)
     })?;
-    remove_numbered(folder, "v", |id| id < version)
+    remove_numbered(folder, layout::MANIFEST_PREFIX, |id| id < version)
 }
 
 fn remove_numbered(folder: &Path, prefix: &str, is_former: impl Fn(u64) -> bool) -> io::Result<()> {
@@ -82,7 +89,8 @@ fn remove_numbered(folder: &Path, prefix: &str, is_former: impl Fn(u64) -> bool)
     Ok(())
 }
 
-fn tables_of(manifest: &Path) -> io::Result<BTreeSet<u64>> {
+/// Returns the ids of the SSTs that a manifest lists.
+pub(super) fn tables_of(manifest: &Path) -> io::Result<BTreeSet<u64>> {
     let other_format = || io::Error::other("the manifest has an unexpected format");
     let archive = sfa::Reader::new(manifest).map_err(io::Error::other)?;
     let mut section = archive

@@ -12,10 +12,13 @@ use lsm_tree::Table;
 /// The approximate maximum number of SST bytes deleted in one call, because the monitor thread has other
 /// duties.
 const AT_ONCE_BYTES: u64 = 512 << 20;
+/// The number of closed snapshots after which fjall recomputes its oldest open snapshot. fjall has no API to
+/// trigger this directly.
+const SNAPSHOTS_PER_LOOK: usize = 10_000;
 
 /// References to all SSTs, which ensure that fjall never drops the last reference and deletes a file itself.
 #[derive(Default)]
-pub(super) struct ObsoleteSsts {
+pub(crate) struct ObsoleteSsts {
     /// The SST references of each keyspace, by keyspace id.
     kept: BTreeMap<u64, KeyspaceSstRefs>,
 }
@@ -30,7 +33,7 @@ struct KeyspaceSstRefs {
 }
 
 impl ObsoleteSsts {
-    pub(super) fn look(&mut self, db: &Database, all: &[Keyspace]) {
+    pub(crate) fn look(&mut self, db: &Database, all: &[Keyspace]) {
         let mut before = std::mem::take(&mut self.kept);
         for keyspace in all {
             let mut kept = before.remove(&keyspace.id()).unwrap_or_default();
@@ -48,7 +51,7 @@ impl ObsoleteSsts {
 
     /// Deletes the replaced SSTs that fjall no longer references. fjall must already have released the tree
     /// versions that no snapshot at or after `unseen_before` needs.
-    pub(super) fn delete(&mut self, all: &[Keyspace], unseen_before: SeqNo) {
+    pub(crate) fn delete(&mut self, all: &[Keyspace], unseen_before: SeqNo) {
         let mut bytes = 0;
         for keyspace in all {
             if let Some(KeyspaceSstRefs { retired, .. }) = self.kept.get_mut(&keyspace.id())
@@ -63,4 +66,29 @@ impl ObsoleteSsts {
             }
         }
     }
+}
+
+/// Frees the flushed memtables and compacted SSTs that no open snapshot needs. fjall does this only when it
+/// seals the next memtable, which never happens in an idle store. Returns the lowest sequence number that an
+/// open snapshot may have.
+pub(crate) fn free_written(db: &Database, all: &[Keyspace]) -> fjall::Result<SeqNo> {
+    let has_old = |keyspace: &&Keyspace| keyspace.tree.version_free_list_len() > 0;
+    let with_old: Vec<&Keyspace> = all.iter().filter(has_old).collect();
+    if with_old.is_empty() {
+        return Ok(0);
+    }
+    for _ in 0..SNAPSHOTS_PER_LOOK {
+        drop(db.snapshot());
+    }
+    let unseen_before = db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+    for keyspace in with_old {
+        let mut versions = keyspace.tree.get_version_history_lock();
+        // Keep a reference to the oldest version of the LSM tree until the lock is released, because dropping
+        // that version can free a memtable, which is slow, and readers need the lock.
+        let oldest = versions.get_version_for_snapshot(0);
+        versions.maintenance(keyspace.path(), unseen_before)?;
+        drop(versions);
+        drop(oldest);
+    }
+    Ok(unseen_before)
 }

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
+use super::layout;
 use crate::error::map_io;
 use crate::meta;
 use ilmenite_store::{Error, Result};
@@ -45,9 +46,9 @@ impl BatchMark {
     }
 }
 
-struct Batch {
-    len: usize,
-    mark: Option<BatchMark>,
+pub(super) struct Batch {
+    pub len: usize,
+    pub mark: Option<BatchMark>,
 }
 
 fn take<'b>(bytes: &mut &'b [u8], n: usize) -> Option<&'b [u8]> {
@@ -67,7 +68,7 @@ fn parse(bytes: &[u8]) -> Option<Batch> {
 }
 
 /// Parses a batch like `parse`, and calls `keyspace` with the keyspace id of each item.
-fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<Batch> {
+pub(super) fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<Batch> {
     let mut rest = bytes;
     if take(&mut rest, 1)? != [START] {
         return None;
@@ -124,11 +125,11 @@ fn find_mark(bytes: &[u8]) -> Option<BatchMark> {
 }
 
 /// Returns the paths of the journal files, oldest first.
-pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut journals = BTreeMap::<u64, PathBuf>::new();
     for entry in fs::read_dir(path)? {
         let file = entry?.path();
-        if file.extension().is_some_and(|e| e == "jnl") {
+        if file.extension().is_some_and(|e| e == layout::JOURNAL_EXTENSION) {
             let Some(number) = file.file_stem().and_then(|s| s.to_str()?.parse().ok()) else {
                 let detail = format!("{} is not a valid journal file name", file.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
@@ -141,7 +142,7 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Returns the number of keyspaces that have entries in sealed journals, which are all journals except the
 /// newest.
-pub(crate) fn sealed_keyspaces(path: &Path) -> io::Result<usize> {
+pub(super) fn sealed_keyspaces(path: &Path) -> io::Result<usize> {
     let mut ids = BTreeSet::new();
     for file in list(path)?.iter().rev().skip(1) {
         whole_batches(file, |id| _ = ids.insert(id))?;
@@ -160,7 +161,7 @@ fn whole_batches(file: &Path, mut keyspace: impl FnMut(u64)) -> io::Result<Vec<u
 
 /// Merges the batches of all journals into the newest journal. The journals must have been validated. A crash
 /// can leave some batches duplicated, which is harmless because replay is idempotent.
-pub(crate) fn join(path: &Path) -> io::Result<()> {
+pub(super) fn join(path: &Path) -> io::Result<()> {
     let journals = list(path)?;
     let Some((newest, sealed @ [_, ..])) = journals.split_last() else {
         return Ok(());

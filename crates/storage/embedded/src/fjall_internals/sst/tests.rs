@@ -164,8 +164,10 @@ fn run(seed: u64) -> usize {
 
 #[test]
 fn direct_sst_iterator_matches_the_fjall_iterator() {
-    let read: usize = (0..20).map(run).sum();
-    assert!(read > 200, "{read} read");
+    // Nine seeds cover every value of each option.
+    let seeds = ilmenite_testkit::by_tier(9, 20);
+    let read: usize = (0..seeds).map(run).sum();
+    assert!(read as u64 > 10 * seeds, "{read} read");
 }
 
 /// The test writes enough data blocks to need several second-level index blocks.

@@ -5,9 +5,6 @@
 //! Direct reading is not possible if the set of SSTs has changed since the snapshot (see
 //! `SstVersionTracker`). A compaction drops entries that an open snapshot still needs, because fjall serves
 //! that snapshot from the old SSTs.
-//!
-//! This module uses interfaces that fjall intends only for its own crates, which is why `Cargo.toml` pins the
-//! exact version.
 
 mod block;
 mod rows;

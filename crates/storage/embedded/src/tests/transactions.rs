@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
+use crate::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_store::*;
 
 fn store(dir: &tempfile::TempDir) -> StoreRef {

@@ -1,0 +1,57 @@
+//! Contains all code that depends on the private file formats or undocumented interfaces of fjall and of its
+//! libraries `lsm-tree` and `sfa`. The rest of the crate uses only this module and fjall's documented API.
+//!
+//! fjall may change any of these details in a patch release, so the workspace's `Cargo.toml` pins the exact
+//! versions of `fjall` and `lsm-tree`.
+//!
+//! # Assumptions
+//!
+//! Each item ends with the library sources that define the behaviour.
+//!
+//! - `layout`: the names of files and directories, the initial length of a journal, and the trailer of SSTs
+//!   and manifests. See fjall's `file.rs`, lsm-tree's `file.rs` and sfa's `trailer/writer.rs`.
+//! - `journal`: the encoding and checksum of a batch. Recovery truncates a journal at its first unreadable
+//!   batch, and replaying a batch twice is harmless. See fjall's `journal/`.
+//! - `preallocate`: a new journal is a sparse file that is written from its start. A flush starts the next
+//!   journal once 64,000,000 bytes are written. See fjall's `journal/writer.rs` and `worker_pool.rs`.
+//! - `keyspace_list`: the list of keyspaces is an uncompressed LSM tree, whose old versions fjall never reads
+//!   or deletes while it runs. The file `current` starts with the number of the manifest, whose `tables`
+//!   section lists the SSTs. See fjall's `meta_keyspace.rs` and lsm-tree's `version/`.
+//! - `startup_backlog`: fjall fills a queue of 1,000 tasks before it starts its workers, and a keyspace can
+//!   be compacted as a plain LSM tree. See fjall's `db.rs` and `worker_pool.rs`.
+//! - `sst`: the encoding of data and index blocks, the keys of the block cache, and the order of entries in a
+//!   memtable. Every change to the set of SSTs consumes a sequence number. See lsm-tree's `table/`,
+//!   `cache.rs` and `memtable/`.
+//! - `obsolete_ssts`: a replaced SST is deleted when its last reference is dropped, and the oldest open
+//!   snapshot is recomputed after every 10,000 closed snapshots. See lsm-tree's `table/inner.rs` and fjall's
+//!   `snapshot_tracker.rs`.
+//! - `hidden_api`: the meaning of the `#[doc(hidden)]` methods that seal memtables and report sizes and
+//!   counts. See fjall's `db.rs` and `keyspace/mod.rs`.
+//!
+//! Three other modules use no internals directly, but are tuned to fjall's scheduling:
+//! `compaction` to the roles of its workers, `memtables` to its retention of journals, and `ingest` to its
+//! write stalls.
+//!
+//! # Upgrading fjall
+//!
+//! 1. Change both pinned versions. The versions of `lsm-tree` and `sfa` must be those that fjall uses.
+//! 2. Compare the sources named above between the two releases, because the tests check the formats but not
+//!    every assumption about behaviour.
+//! 3. Run this crate's tests in the long tier. The tests in `fjall_internals/tests.rs` fail if a format has
+//!    changed.
+//! 4. If a format has changed, the readers here must accept both formats, because existing data directories
+//!    and backups keep the old one. Run the upgrade tests, which open the directories of earlier releases.
+
+pub(crate) mod hidden_api;
+pub(crate) mod journal;
+pub(crate) mod keyspace_list;
+pub(crate) mod layout;
+pub(crate) mod obsolete_ssts;
+pub(crate) mod preallocate;
+pub(crate) mod sst;
+pub(crate) mod startup_backlog;
+
+#[cfg(test)]
+pub(crate) mod test_support;
+#[cfg(test)]
+mod tests;
