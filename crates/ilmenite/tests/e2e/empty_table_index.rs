@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::rounds;
 use mysql_async::Conn;
 
 use crate::support::s3::S3;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ilmenite_testkit::rounds;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use tokio::task::JoinHandle;
