@@ -8,6 +8,13 @@
 //! prewritten as `Op::Lock`, so that a lock lost by the store is detected. They become Lock records, which
 //! hide versions ingested later at an older timestamp; see `Store::keys_leaving_lock_records`.
 //!
+//! **The primary key is always a checked key.** TiKV does not look for the transaction's own Rollback record
+//! on a key that skips the check. A late prewrite could therefore lock such a primary key after the
+//! transaction was rolled back, and commit it without the secondary keys that were rolled back with it.
+//! `is_retry_request` does not prevent this, because TiKV then stops at the newest record that is not newer
+//! than `for_update_ts`, and that record may hide the Rollback record. If no key is checked, the first key is
+//! checked anyway. If that check finds a conflict, the commit is repeated with a dedicated primary key.
+//!
 //! **Preconditions** apply to keys that the transaction does not write and that many transactions share. For
 //! example, the DDL owner's row guards every step of every job. Locking such a key would make all of those
 //! transactions wait for or conflict with each other. The guard keys are therefore read *at the commit
@@ -147,15 +154,28 @@ impl Engine {
         plan: CommitPlan,
         now: Timestamp,
     ) -> Result<Timestamp> {
-        if let Some(quick) = plan.with_required_as_checks() {
+        // The first attempt adds checks that the caller did not request. A conflict found by one of those
+        // checks does not fail the commit.
+        let quick = plan.with_required_as_checks();
+        if quick.is_some() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
-            let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), quick);
+        }
+        if let Some(stricter) = quick.or_else(|| plan.with_primary_checked()) {
+            let is_added_check = |key: &[u8]| {
+                plan.required.iter().any(|r| r.key == key)
+                    || (!plan.has_checked_primary() && plan.primary_key()[..] == *key)
+            };
+            let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), stricter);
             match phases.run().await {
-                Err(Error::WriteConflict { key, .. })
-                    if phases.nothing_touched() && plan.required.iter().any(|r| r.key == key) => {}
+                Err(Error::WriteConflict { key, .. }) if phases.nothing_touched() && is_added_check(&key) => {
+                }
                 outcome => return outcome,
             }
         }
+        let plan = match plan.has_checked_primary() {
+            true => plan,
+            false => plan.with_dedicated_primary(flush::primary_of(txn.start_ts)),
+        };
         phases::CommitPhases::new(self.clone(), txn.clone(), plan)
             .run()
             .await

@@ -54,7 +54,9 @@ impl RequestFailure {
     /// Returns whether the request may have been executed despite the failure.
     pub(crate) fn outcome_unknown(&self) -> bool {
         match self {
-            RequestFailure::Region(e) => e.undetermined_result.is_some(),
+            // A former leader that receives a snapshot reports all of its pending proposals as stale,
+            // including those that the new leader has committed.
+            RequestFailure::Region(e) => e.undetermined_result.is_some() || e.stale_command.is_some(),
             RequestFailure::Call(status) => status.code() != Code::Unimplemented,
             RequestFailure::NotSent(_) => false,
             RequestFailure::Peer { failure, .. } => failure.outcome_unknown(),
@@ -257,7 +259,7 @@ fn plan_region(e: &errorpb::Error) -> FailureAction {
             BackoffReason::Region,
         )
     } else if e.stale_command.is_some() {
-        // The request was dropped during a leader change and was not executed.
+        // The leader changed while the request was in progress.
         retry("stale_command", RegionCacheUpdate::Keep, BackoffReason::Region)
     } else if e.max_timestamp_not_synced.is_some() {
         settle("max_timestamp_not_synced")
@@ -605,8 +607,11 @@ mod tests {
         assert!(lost.error(4, 9).to_string().contains("store 4"));
 
         let mut e = Box::<errorpb::Error>::default();
-        e.stale_command = Some(Default::default());
+        e.not_leader = Some(Default::default());
         assert!(!RequestFailure::Region(e.clone()).outcome_unknown());
+        e.not_leader = None;
+        e.stale_command = Some(Default::default());
+        assert!(RequestFailure::Region(e.clone()).outcome_unknown());
         e.stale_command = None;
         e.undetermined_result = Some(Default::default());
         assert!(RequestFailure::Region(e).outcome_unknown());

@@ -45,6 +45,10 @@ pub(super) struct CommitPhases {
     touched: Vec<usize>,
     /// Whether a one-phase commit was sent whose outcome is unknown.
     unknown: bool,
+    /// Whether any prewrite request failed but may have been executed.
+    unanswered: bool,
+    /// Whether only the request that contains the primary key may be sent. See `CommitPlan::primary_first`.
+    awaits_primary: bool,
     rolled_back: bool,
 }
 
@@ -60,10 +64,12 @@ impl CommitPhases {
         CommitPhases {
             engine,
             txn,
+            awaits_primary: plan.primary_first,
             plan: Arc::new(plan),
             backoff,
             touched: Vec::new(),
             unknown: false,
+            unanswered: false,
             rolled_back: false,
         }
     }
@@ -125,6 +131,13 @@ impl CommitPhases {
             .group(writes, of, PREWRITE_BYTES, &mut self.backoff)
             .await?;
         Ok(batches.into())
+    }
+
+    fn next_batch(&self, queue: &mut VecDeque<RegionBatch<usize>>) -> Option<RegionBatch<usize>> {
+        let may_send =
+            |batch: &RegionBatch<usize>| !self.awaits_primary || batch.items.contains(&self.plan.primary);
+        let at = queue.iter().position(may_send)?;
+        queue.remove(at)
     }
 
     fn request(&self, writes: &[usize], one_phase: bool, retry: bool) -> PrewriteRequest {
@@ -203,7 +216,7 @@ impl CommitPhases {
                 one_phase = false;
             }
             while running.len() < cluster.options.concurrency.max(1)
-                && let Some(batch) = queue.pop_front()
+                && let Some(batch) = self.next_batch(&mut queue)
             {
                 self.touched.extend(&batch.items);
                 let request = self.request(&batch.items, one_phase, retry);
@@ -227,6 +240,7 @@ impl CommitPhases {
                     }
                     if locks.is_empty() {
                         if writes.contains(&self.plan.primary) {
+                            self.awaits_primary = false;
                             self.live();
                         }
                         continue;
@@ -237,9 +251,10 @@ impl CommitPhases {
                         .await?;
                 }
                 Err(failure) => {
-                    // Mark the following requests as retries, because even a rejected request may have been
-                    // applied, for example after a `stale_command` error.
+                    // Mark the following requests as retries after any failure, because even a rejected
+                    // request may have been applied, for example by a peer that was then removed.
                     retry = true;
+                    self.unanswered |= failure.outcome_unknown();
                     self.unknown |= one_phase && failure.outcome_unknown();
                     if failure.too_large().is_some() && writes.len() > 1 {
                         let rest = writes.split_off(writes.len() / 2);
@@ -260,8 +275,9 @@ impl CommitPhases {
         if answer.errors.is_empty() {
             return Ok(Vec::new());
         }
-        // A prewrite request is atomic, so an error means that none of its keys were written.
-        if !self.unknown {
+        // A prewrite request is atomic, so an error means that none of its keys were written. An earlier
+        // request for the same keys may have written them if it was not answered.
+        if !self.unanswered {
             self.touched.retain(|i| !writes.contains(i));
         }
         let mut locks = Vec::new();

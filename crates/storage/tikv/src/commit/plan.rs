@@ -25,9 +25,15 @@ impl PlannedWrite {
     pub(super) fn bytes(&self) -> usize {
         self.key.len() + self.value.len() + 32
     }
+
+    /// Returns whether TiKV rejects a prewrite of this key after the transaction was rolled back on it.
+    fn is_checked(&self) -> bool {
+        self.action != PessimisticAction::SkipPessimisticCheck
+    }
 }
 
 /// The value that a key must have at the commit timestamp.
+#[derive(Clone)]
 pub(super) struct RequiredValue {
     pub key: Bytes,
     pub value: Option<Bytes>,
@@ -36,11 +42,14 @@ pub(super) struct RequiredValue {
     pub not_inserted: bool,
 }
 
+#[derive(Clone)]
 pub(super) struct CommitPlan {
     /// The writes in key order.
     pub writes: Vec<PlannedWrite>,
     /// The index of the primary key in `writes`.
     pub primary: usize,
+    /// Whether the other requests of the prewrite are sent only after the primary key is locked.
+    pub primary_first: bool,
     pub required: Vec<RequiredValue>,
     /// The `for_update_ts` sent with the prewrite, or zero for an optimistic transaction.
     pub for_update_ts: Timestamp,
@@ -81,6 +90,18 @@ fn required_by(preconditions: Vec<Precondition>) -> Vec<RequiredValue> {
     required.collect()
 }
 
+/// Returns `preferred` if that write is checked, and otherwise the index of the first checked write. Returns
+/// `preferred` if no write is checked.
+fn checked_primary(writes: &[PlannedWrite], preferred: usize) -> usize {
+    if writes.get(preferred).is_some_and(PlannedWrite::is_checked) {
+        return preferred;
+    }
+    writes
+        .iter()
+        .position(PlannedWrite::is_checked)
+        .unwrap_or(preferred)
+}
+
 impl CommitPlan {
     /// Builds the plan for a pipelined transaction that has flushed all of its writes, so that only its
     /// primary key remains to be committed.
@@ -93,6 +114,7 @@ impl CommitPlan {
                 action: PessimisticAction::SkipPessimisticCheck,
             }],
             primary: 0,
+            primary_first: false,
             required: required_by(request.preconditions),
             for_update_ts: Timestamp::ZERO,
             min_commit_ts: Timestamp::ZERO,
@@ -167,8 +189,9 @@ impl CommitPlan {
             None => None,
         };
         Ok(CommitPlan {
+            primary: checked_primary(&writes, primary.unwrap_or(0)),
+            primary_first: false,
             writes,
-            primary: primary.unwrap_or(0),
             required,
             for_update_ts: match pessimistic {
                 true => now.max(locks.greatest_for_update_ts()),
@@ -196,14 +219,47 @@ impl CommitPlan {
             }
         }
         Some(CommitPlan {
+            primary: checked_primary(&writes, self.primary),
+            primary_first: false,
             writes,
             required: Vec::new(),
-            primary: self.primary,
             for_update_ts: self.for_update_ts,
             min_commit_ts: self.min_commit_ts,
             max_commit_ts: self.max_commit_ts,
             lease: self.lease.clone(),
         })
+    }
+
+    /// Returns whether the primary key is prewritten with a check. If it is not, no write is checked, and the
+    /// plan must be run through `with_primary_checked` or `with_dedicated_primary`.
+    pub(super) fn has_checked_primary(&self) -> bool {
+        self.writes[self.primary].is_checked()
+    }
+
+    /// Returns a plan that adds the write conflict check to the primary key, or `None` if that key is already
+    /// checked. The primary key is prewritten first, so that a conflict on it leaves no lock behind.
+    pub(super) fn with_primary_checked(&self) -> Option<CommitPlan> {
+        if self.has_checked_primary() {
+            return None;
+        }
+        let mut plan = self.clone();
+        plan.writes[plan.primary].action = PessimisticAction::DoConstraintCheck;
+        plan.primary_first = true;
+        Some(plan)
+    }
+
+    /// Adds `key` as a checked primary key without a value. The key must be unique to the transaction, so
+    /// that its check cannot conflict with another transaction.
+    pub(super) fn with_dedicated_primary(mut self, key: Bytes) -> CommitPlan {
+        self.primary = self.writes.partition_point(|w| w.key < key);
+        let primary = PlannedWrite {
+            key,
+            op: Op::Lock,
+            value: Bytes::new(),
+            action: PessimisticAction::DoConstraintCheck,
+        };
+        self.writes.insert(self.primary, primary);
+        self
     }
 
     /// Returns the latest permitted commit timestamp, taking lease renewals into account, because a commit
@@ -342,6 +398,7 @@ mod tests {
         assert!(quick.required.is_empty());
         assert_eq!(planned(&quick)["a"].1, PessimisticAction::SkipPessimisticCheck);
         assert_eq!(planned(&quick)["b"].1, PessimisticAction::DoConstraintCheck);
+        assert_eq!(quick.primary_key(), "b");
         own.preconditions.push(guard("owner"));
         let plan = CommitPlan::new(own, &locks(&[]), Timestamp(100)).unwrap();
         assert!(plan.with_required_as_checks().is_none());

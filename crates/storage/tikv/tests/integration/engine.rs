@@ -11,6 +11,7 @@ mod leftover_locks;
 mod locks;
 mod long_commits;
 mod pd;
+mod primary_key;
 mod region_errors;
 
 mod rules {

@@ -39,6 +39,8 @@ pub(crate) struct FakeRegion {
 pub(crate) enum FakeFault {
     /// Returns this region error without executing the request.
     Refuse(Box<errorpb::Error>),
+    /// Executes the request, then returns the region error `stale_command`, like a leader that was replaced.
+    StaleAfterExecution,
     /// Executes the request, then fails the call.
     LoseReply,
     /// Fails the call without executing the request.

@@ -96,6 +96,23 @@ impl Key {
         self.newest().filter(|w| w.op == Op::Put).map(|w| w.value.clone())
     }
 
+    /// Checks a prewrite with `SkipPessimisticCheck`. TiKV checks only a retried request, and reads the
+    /// records only down to the first one that is not newer than `for_update_ts`.
+    fn check_unlocked_write(&self, key: &Bytes, r: &pb::PrewriteRequest) -> Result<(), KeyError> {
+        if !r.context.as_ref().is_some_and(|c| c.is_retry_request) {
+            return Ok(());
+        }
+        let is_skipped = |w: &Write| w.op == Op::Rollback && w.commit_ts > r.for_update_ts;
+        match self.writes.iter().find(|w| !is_skipped(w)) {
+            Some(w) if w.op == Op::Rollback && w.start_ts == r.start_version => {
+                let reason = pb::write_conflict::Reason::SelfRolledBack;
+                Err(conflict(key, r.start_version, w, reason))
+            }
+            Some(w) if w.commit_ts > r.for_update_ts => Err(abort("PessimisticLockNotFound")),
+            _ => Ok(()),
+        }
+    }
+
     fn add(&mut self, write: Write) {
         self.writes.push(write);
         self.writes.sort_by_key(|w| std::cmp::Reverse(w.commit_ts));
@@ -181,6 +198,9 @@ impl Mvcc {
         if r.skip_constraint_check {
             return Ok(());
         }
+        if action == Some(PessimisticAction::SkipPessimisticCheck) {
+            return state.check_unlocked_write(&m.key, r);
+        }
         let own = state.writes.iter().find(|w| w.start_ts == r.start_version);
         if let Some(own) = own.filter(|w| w.op == Op::Rollback) {
             return Err(conflict(
@@ -189,9 +209,6 @@ impl Mvcc {
                 own,
                 pb::write_conflict::Reason::SelfRolledBack,
             ));
-        }
-        if action == Some(PessimisticAction::SkipPessimisticCheck) {
-            return Ok(());
         }
         // An optimistic prewrite also conflicts with another transaction's Rollback record.
         let conflicts = |w: &&Write| w.op != Op::Rollback || r.for_update_ts == 0;

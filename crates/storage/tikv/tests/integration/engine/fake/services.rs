@@ -83,6 +83,10 @@ impl Store {
             }
         };
         match trouble {
+            Some(FakeFault::StaleAfterExecution) => Ok(Response::new(refused(Box::new(errorpb::Error {
+                stale_command: Some(Default::default()),
+                ..Default::default()
+            })))),
             Some(FakeFault::LoseReply) => Err(Status::unavailable("planned: reply lost")),
             _ => Ok(Response::new(answer)),
         }
