@@ -29,7 +29,7 @@ pub struct ImportInto {
     /// If set, the files are on a local disk that only the node with this `local_id` can read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_at: Option<String>,
-    /// The format options for parsing the files. Only the `ImportRowParser` implementation interprets them.
+    /// The format options for parsing the files. Only the `RowSource` implementation interprets them.
     pub reading: serde_json::Value,
     /// The user that ran the statement.
     pub user: String,

@@ -66,8 +66,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ilmenite_alter::{DdlError, JobId, Result, SourceFile};
-use ilmenite_base::ErrorClass;
+use ilmenite_alter::{DdlError, JobId, Result};
 use ilmenite_catalog::Catalog;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{MemoryBudget, MemoryGrant};
@@ -78,7 +77,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::import::{ImportFileReader, ImportRowParser};
+use crate::import::RowSource;
 use crate::job::JobStore;
 use meta::BuildMeta;
 use shuffle::{Inboxes, ShuffleTransport};
@@ -109,6 +108,8 @@ pub struct BackfillConfig {
     /// An optional replacement for `StorageLocation::open`, the function that opens a build's object storage.
     /// Tests use it to inject faults.
     pub open_storage: Option<OpenStorage>,
+    /// The source of the rows that imports add. Without one, this node cannot run imports.
+    pub row_source: Option<Arc<dyn RowSource>>,
 }
 
 pub type OpenStorage =
@@ -136,9 +137,6 @@ pub struct Backfill {
     pub(crate) config: BackfillConfig,
     rows: JobStore,
     limiters: Mutex<HashMap<JobId, Arc<LiveSettings>>>,
-    /// The parser that converts the contents of import files to rows. A higher-level crate registers it at
-    /// startup.
-    row_maker: OnceLock<Arc<dyn ImportRowParser>>,
     pub(crate) transport: OnceLock<Arc<dyn ShuffleTransport>>,
     pub(crate) inboxes: Inboxes,
 }
@@ -166,40 +164,24 @@ impl Backfill {
             config,
             rows,
             limiters: Mutex::default(),
-            row_maker: OnceLock::new(),
         })
     }
 
-    /// Registers the converter from file contents to rows, which enables this node to run imports.
-    pub(crate) fn make_rows_by(&self, maker: Arc<dyn ImportRowParser>) {
-        // A node has only one parser for import files, so a second registration is ignored.
-        let _known = self.row_maker.set(maker);
+    pub(crate) fn row_source(&self) -> Result<&dyn RowSource> {
+        let lacking =
+            || DdlError::permanent("cannot run the import: this node has no source of imported rows");
+        self.config.row_source.as_deref().ok_or_else(lacking)
     }
 
-    pub(crate) fn row_maker(&self) -> Result<Arc<dyn ImportRowParser>> {
-        let starting = || DdlError::Internal {
-            class: ErrorClass::Transient,
-            message: "cannot run the import yet because the server is still starting".into(),
-        };
-        self.row_maker.get().cloned().ok_or_else(starting)
-    }
-
-    /// Opens a byte range of one of the job's import files. The files' URI contains credentials, so it is
-    /// stored apart from the job's record. It is read from the store on every call.
-    pub(crate) async fn text_of(
-        &self,
-        job: JobId,
-        file: &SourceFile,
-        part: std::ops::Range<u64>,
-        cancel: &CancellationToken,
-    ) -> Result<ImportFileReader> {
-        let uri = self.rows.source_uri(job).await?;
+    /// Returns the URI of the job's import files. The URI contains credentials, so it is stored apart from
+    /// the job's record. It is read from the store on every call.
+    pub(crate) async fn source_uri(&self, job: JobId) -> Result<String> {
         let missing = || {
             DdlError::permanent(
                 "cannot read the import files: the job's source URI is missing from the store",
             )
         };
-        ImportFileReader::open(&uri.ok_or_else(missing)?, file, part, cancel).await
+        self.rows.source_uri(job).await?.ok_or_else(missing)
     }
 
     pub(crate) fn store(&self) -> &StoreRef {

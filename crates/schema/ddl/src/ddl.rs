@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_alter::{
     AlterAction, DdlError, DdlStatement, JobChange, JobId, JobOutcome, JobRequest, Result, ReversibleChange,
     TableName, UndoRequest,
@@ -15,11 +16,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backfill::shuffle::{ShuffleKind, ShuffleTransport};
 use crate::backfill::{Backfill, BackfillKind, FinishKind};
-use crate::import::{ImportRowParser, ImportRowSample};
+use crate::import::ImportRowSample;
 use crate::job::{Job, JobStage, JobState, JobStore, JobType};
+use crate::preview::import::{ImportPreview, preview_import};
+use crate::preview::{DdlPreview, preview};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
 use crate::validate::ValidateKind;
-use crate::worker::{DdlPreview, ImportPreview, Worker};
+use crate::worker::Worker;
 
 /// The retry policy for an ADMIN command whose update of a job row conflicts with a concurrent write.
 const CHANGE: RetryPolicy = RetryPolicy {
@@ -123,11 +126,6 @@ impl Ddl {
         }
     }
 
-    /// Registers the converter from file contents to rows, which enables imports on this node.
-    pub fn make_rows_by(&self, maker: Arc<dyn ImportRowParser>) {
-        self.worker.backfill.make_rows_by(maker);
-    }
-
     /// Registers the transport that sends index entries to other nodes, which enables the shuffle between
     /// nodes.
     pub fn shuffle_by(&self, transport: Arc<dyn ShuffleTransport>) {
@@ -143,53 +141,55 @@ impl Ddl {
     }
 
     /// Queues a schema change. The job then runs in the background, even if the caller goes away.
-    pub async fn submit(&self, request: JobRequest) -> Result<JobId> {
-        self.worker.submit_job(&request).await
+    pub fn submit(&self, request: JobRequest) -> BoxFuture<'_, Result<JobId>> {
+        Box::pin(async move { self.worker.submit_job(&request).await })
     }
 
     /// Performs a dry run of a schema change, and returns its expected work or the error that it would fail
     /// with.
-    pub async fn preview(&self, request: &JobRequest) -> Result<DdlPreview> {
-        self.worker.preview(request).await
+    pub fn preview<'a>(&'a self, request: &'a JobRequest) -> BoxFuture<'a, Result<DdlPreview>> {
+        Box::pin(async move { preview(&self.worker.estimator(), request).await })
     }
 
     /// Performs a dry run of an import, based on the first rows of its files.
-    pub async fn preview_import(
-        &self,
-        request: &JobRequest,
-        first: &ImportRowSample,
-    ) -> Result<ImportPreview> {
-        self.worker.preview_import(request, first).await
+    pub fn preview_import<'a>(
+        &'a self,
+        request: &'a JobRequest,
+        first: &'a ImportRowSample,
+    ) -> BoxFuture<'a, Result<ImportPreview>> {
+        Box::pin(async move { preview_import(&self.worker.estimator(), request, first).await })
     }
 
     /// Waits until the job finishes, or until its outcome is certain and only transactions that exceeded
     /// `lock_wait_timeout` delay it. If `cancel` fires first, the job continues in the background and the
     /// error contains its id.
-    pub async fn wait(&self, id: JobId, cancel: &CancellationToken) -> Result<JobOutcome> {
-        let mut changed = self.worker.changed.subscribe();
-        let mut attempts = None;
-        loop {
-            changed.mark_seen();
-            match self.ended_job(id).await {
-                Ok(Some(job)) => return outcome(job),
-                Ok(None) => attempts = None,
-                // The job keeps running while the store is unavailable. Returning this transient error would
-                // falsely tell the client that the job failed, so the wait is retried.
-                Err(error) if error.class() == ErrorClass::Transient => {
-                    if attempts.get_or_insert_with(|| OUTAGE.begin()).failed().is_none() {
-                        return Err(DdlError::Detached { id });
+    pub fn wait<'a>(&'a self, id: JobId, cancel: &'a CancellationToken) -> BoxFuture<'a, Result<JobOutcome>> {
+        Box::pin(async move {
+            let mut changed = self.worker.changed.subscribe();
+            let mut attempts = None;
+            loop {
+                changed.mark_seen();
+                match self.ended_job(id).await {
+                    Ok(Some(job)) => return outcome(job),
+                    Ok(None) => attempts = None,
+                    // The job keeps running while the store is unavailable. Returning this transient error
+                    // would falsely tell the client that the job failed, so the wait is retried.
+                    Err(error) if error.class() == ErrorClass::Transient => {
+                        if attempts.get_or_insert_with(|| OUTAGE.begin()).failed().is_none() {
+                            return Err(DdlError::Detached { id });
+                        }
                     }
+                    Err(error) => return Err(error),
                 }
-                Err(error) => return Err(error),
+                tokio::select! {
+                    biased;
+                    _ = cancel.cancelled() => return Err(DdlError::Detached { id }),
+                    _ = self.worker.stop.cancelled() => return Err(DdlError::Detached { id }),
+                    _ = changed.notified() => {}
+                    _ = tokio::time::sleep(self.worker.poll) => {}
+                }
             }
-            tokio::select! {
-                biased;
-                _ = cancel.cancelled() => return Err(DdlError::Detached { id }),
-                _ = self.worker.stop.cancelled() => return Err(DdlError::Detached { id }),
-                _ = changed.notified() => {}
-                _ = tokio::time::sleep(self.worker.poll) => {}
-            }
-        }
+        })
     }
 
     /// Returns the job once its outcome is certain.

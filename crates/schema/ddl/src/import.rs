@@ -31,23 +31,21 @@
 //! the import resolves duplicate keys, `backfill::conflict_resolution` removes the conflicting rows before
 //! they are sorted.
 //!
-//! - `files` finds the files that a URI refers to, and `file_reader` reads a file's decompressed contents.
-//! - This module defines the [`ImportRowParser`] trait; the statement's parameters are in `ilmenite_alter`. A
-//!   higher-level crate implements the trait, because converting text to rows needs expression evaluation and
-//!   SQL statement rules.
+//! This module defines [`RowSource`], through which the backfill receives the new rows. The node passes an
+//! implementation to the backfill at construction, because converting input to rows needs expression
+//! evaluation and the rules of LOAD DATA. The statement's parameters are in `ilmenite_alter`.
 
-mod decompress;
-mod file_reader;
-mod files;
+use std::ops::Range;
 
 use async_trait::async_trait;
-use ilmenite_alter::{ImportInto, JobWarning, Result};
+use ilmenite_alter::{ImportInto, JobWarning, Result, SourceFile};
 use ilmenite_store::KvBatch;
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 
-pub use file_reader::ImportFileReader;
-pub(crate) use file_reader::READING_BYTES;
-pub use files::{find_files, local_path};
+/// The part of a subtask's memory budget that a [`RowSource`] may use: the input in flight and the rows built
+/// from it.
+pub const READING_BYTES: u64 = 12 << 20;
 
 /// A sample of rows from a trial conversion of the start of the first file.
 #[derive(Debug, Default)]
@@ -63,17 +61,23 @@ pub struct ImportRowSample {
     pub are_ahead: bool,
 }
 
-/// Converts the contents of import files to table rows.
+/// One independently readable part of an import's input.
+pub struct ImportPart<'a> {
+    pub import: &'a ImportInto,
+    /// The URI of the import's files, including any credentials.
+    pub uri: &'a str,
+    pub file: &'a SourceFile,
+    /// The part's byte range in the file.
+    pub range: Range<u64>,
+    pub cancel: &'a CancellationToken,
+}
+
+/// The source of an import's new rows, which come from data files or from the encoded rows of a query.
 #[async_trait]
-pub trait ImportRowParser: Send + Sync + 'static {
-    /// Converts one part of a file and passes all of its rows to `rows`. Fails with error 8173 if the import
-    /// writes directly to a table in use and these rows cannot be added that way.
-    async fn make_rows(
-        &self,
-        import: &ImportInto,
-        text: ImportFileReader,
-        rows: &mut dyn ImportRowSink,
-    ) -> Result<ImportDiagnostics>;
+pub trait RowSource: Send + Sync + 'static {
+    /// Passes all rows of one part to `rows`. Fails with error 8173 if the import writes directly to a table
+    /// in use and these rows cannot be added that way.
+    async fn read(&self, part: ImportPart<'_>, rows: &mut dyn ImportRowSink) -> Result<ImportDiagnostics>;
 }
 
 /// The warnings, counters and AUTO_INCREMENT values collected while converting file contents to rows.

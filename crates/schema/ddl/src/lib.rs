@@ -3,11 +3,11 @@
 //!
 //! - `ddl`, `view`: the public API, which submits, controls and lists jobs.
 //! - `job`: the durable record of one schema change.
-//! - `worker`: advances each job step by step on the DDL owner. `worker::estimate` predicts the cost of a
-//!   job.
+//! - `worker`: advances each job step by step on the DDL owner.
+//! - `estimate` predicts the cost of a build, and `preview` performs the dry runs for EXPLAIN.
 //! - `backfill`: index builds and their correctness argument. Index maintenance by concurrent DML is in
 //!   `ilmenite_table`.
-//! - `import`: IMPORT INTO, which loads a table from files.
+//! - `import`: IMPORT INTO, which loads a table from a [`RowSource`].
 //! - `validate`: checks existing rows against a new constraint or column type.
 //! - `window`, `throttle`: the time window in which builds may run, and their throttling.
 //! - `events`: job events for the webhook.
@@ -21,11 +21,13 @@
 
 mod backfill;
 mod ddl;
+mod estimate;
 mod events;
 mod import;
 mod job;
 #[cfg(test)]
 mod model_check;
+mod preview;
 mod progress;
 mod samples;
 mod throttle;
@@ -37,23 +39,22 @@ mod worker;
 pub use backfill::shuffle::ShuffleTransport;
 pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageLocation, sizing};
 pub use ddl::{Ddl, DdlConfig, task_kinds};
+pub use estimate::sample::RowCountSource;
+pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use events::DelayTracker;
-pub use import::{
-    ImportDiagnostics, ImportFileReader, ImportRowParser, ImportRowSample, ImportRowSink, find_files,
-    local_path,
-};
+pub use import::{ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, READING_BYTES, RowSource};
 pub use job::{
     BuildCost, DeleteRange, EventKind, Job, JobEvent, JobStage, JobState, JobType, ReorgMeta, VerifiedIndex,
 };
+pub use preview::DdlPreview;
+pub use preview::data_loss::{DataLoss, discarded_by_alter};
+pub use preview::import::ImportPreview;
 pub use progress::JobProgress;
 pub use samples::{JobSample, JobSamples};
 pub use throttle::ThrottleLimits;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::BuildWindow;
-pub use worker::{
-    BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, EstimatedIndex, ImportEstimate, ImportPreview,
-    RowCountSource, discarded_by_alter,
-};
+pub use worker::dry_run::ChangeWorkKind;
 
 /// Declares a failpoint. The action `return` injects a transient error, like that of an unreachable store,
 /// and `return(permanent)` injects a permanent error.

@@ -7,13 +7,13 @@
 //!
 //! Notifications wake the worker, and polling is the fallback for changes made on other nodes.
 
+mod actual_cost;
 mod alter;
 mod build;
 mod cleanup;
 mod create;
-mod data_loss;
 mod driver;
-mod estimate;
+pub(crate) mod dry_run;
 mod exchange;
 mod failure;
 mod foreign_keys;
@@ -35,12 +35,6 @@ mod table_recovery;
 mod undo;
 mod validate;
 
-pub use data_loss::{DataLoss, discarded_by_alter};
-pub use estimate::import_preview::ImportPreview;
-pub use estimate::preview::{ChangeWorkKind, DdlPreview};
-pub use estimate::sample::RowCountSource;
-pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +48,7 @@ use ilmenite_task::Tasks;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::estimate::Estimator;
 use crate::job::{Job, JobStage, JobState, JobStore};
 
 /// The maximum number of concurrent jobs that change only metadata. `MAX_REORG_JOBS` is the limit for jobs
@@ -121,6 +116,16 @@ impl RunningJob {
 }
 
 impl Worker {
+    pub(crate) fn estimator(&self) -> Estimator<'_> {
+        Estimator {
+            store: &self.store,
+            catalog: &self.catalog,
+            backfill: &self.backfill,
+            pacer: &self.pacer,
+            rows: &self.rows,
+        }
+    }
+
     pub(crate) fn notify(&self) {
         self.changed.notify();
         self.catalog.wake_others(Topic::Jobs);

@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use ilmenite_backup::{Backups, BackupsConfig};
 use ilmenite_base::RetryPolicy;
 use ilmenite_catalog::{Catalog, CatalogConfig, Error};
-use ilmenite_ddl::{Backfill, BackfillConfig, Ddl, DdlConfig, OpenStorage, task_kinds};
+use ilmenite_ddl::{Backfill, BackfillConfig, Ddl, DdlConfig, OpenStorage, RowSource, task_kinds};
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::StoreRef;
 use ilmenite_task::{DEFAULT_RETRY, SubtaskPlacement, TaskKind, Tasks, TasksConfig};
@@ -41,6 +41,8 @@ pub struct NodeConfig {
     pub scratch_directory: PathBuf,
     /// A custom function for opening object storage. `None` opens the storage that the URI specifies.
     pub open_storage: Option<OpenStorage>,
+    /// The source of the rows that imports add. Without one, the node cannot run imports.
+    pub row_source: Option<Arc<dyn RowSource>>,
     /// The retry policy for subtasks and DDL job steps.
     pub retry: RetryPolicy,
     /// The fallback polling interval, which covers lost wakeups.
@@ -65,6 +67,7 @@ impl NodeConfig {
             memory,
             scratch_directory,
             open_storage: None,
+            row_source: None,
             retry: DEFAULT_RETRY,
             poll: Duration::from_secs(1),
             place: SubtaskPlacement::default(),
@@ -90,11 +93,19 @@ impl Node {
     /// Joins the cluster and starts the node's background services.
     pub fn open(config: NodeConfig) -> BoxFuture<'static, Result<Node, Error>> {
         Box::pin(async move {
+            let catalog = Catalog::open(config.catalog.clone()).await?;
+            Node::start(config, catalog).await
+        })
+    }
+
+    /// Starts the node's background services on `catalog`, which was opened with `config.catalog`. A caller
+    /// uses this instead of [`Node::open`] if its row source or task kinds need the catalog.
+    pub fn start(config: NodeConfig, catalog: Arc<Catalog>) -> BoxFuture<'static, Result<Node, Error>> {
+        Box::pin(async move {
             let store = config.catalog.store.clone();
             let slots = config.catalog.slots;
-            let catalog = Catalog::open(config.catalog).await?;
-            // Open the catalog first, because nothing may be written until the store is known not to belong
-            // to TiDB.
+            // The id may be written here, because opening the catalog has checked that the store does not
+            // belong to TiDB.
             let cluster_id = match config.cluster_id {
                 Some(id) => id,
                 None => cluster_id(&store).await?,
@@ -107,6 +118,7 @@ impl Node {
                 scratch_directory: config.scratch_directory,
                 cluster_id: cluster_id.clone(),
                 open_storage: config.open_storage,
+                row_source: config.row_source,
             });
             let backups = Backups::new(BackupsConfig {
                 store: store.clone(),

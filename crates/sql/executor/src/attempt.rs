@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{
@@ -57,48 +58,50 @@ pub struct CurrentReadOptions {
 
 /// Runs a planned statement in `transaction`. After an error the transaction may contain partial writes, so
 /// the caller must roll it back to its state before the attempt.
-pub async fn attempt(
-    env: &StatementEnv<'_>,
-    planned: &PlannedStatement,
+pub fn attempt<'a>(
+    env: &'a StatementEnv<'a>,
+    planned: &'a PlannedStatement,
     rows: Arc<SubqueryRows>,
-    eval: &EvalContext,
-    transaction: &mut Transaction,
+    eval: &'a EvalContext,
+    transaction: &'a mut Transaction,
     newest: CurrentReadOptions,
-) -> Result<AttemptResult> {
-    let runner = SubqueryRunner::new(planned.subqueries(), rows);
-    let work = AttemptContext {
-        runner: &runner,
-        write: WriteContext {
-            env,
-            eval,
-            for_update_ts: newest.as_of,
-            locks_first: newest.locks_first,
-            partitions: match &planned.kind {
-                PlannedStatementKind::Insert(plan) => plan.partitions.as_deref(),
-                _ => None,
+) -> BoxFuture<'a, Result<AttemptResult>> {
+    Box::pin(async move {
+        let runner = SubqueryRunner::new(planned.subqueries(), rows);
+        let work = AttemptContext {
+            runner: &runner,
+            write: WriteContext {
+                env,
+                eval,
+                for_update_ts: newest.as_of,
+                locks_first: newest.locks_first,
+                partitions: match &planned.kind {
+                    PlannedStatementKind::Insert(plan) => plan.partitions.as_deref(),
+                    _ => None,
+                },
             },
-        },
-    };
-    for (id, subquery) in planned.subqueries().iter().enumerate() {
-        if subquery.plan.lock.is_some() {
-            // Box the future so that it does not enlarge the future of every statement. Few statements have
-            // locking subqueries.
-            Box::pin(work.lock_within(id, &subquery.plan, transaction)).await?;
+        };
+        for (id, subquery) in planned.subqueries().iter().enumerate() {
+            if subquery.plan.lock.is_some() {
+                // Box the future so that it does not enlarge the future of every statement. Few statements
+                // have locking subqueries.
+                Box::pin(work.lock_within(id, &subquery.plan, transaction)).await?;
+            }
         }
-    }
-    match &planned.kind {
-        PlannedStatementKind::Query { plan, .. } => {
-            let (rows, found) = query::read_and_lock(plan, &work, transaction).await?;
-            Ok(AttemptResult::Locked {
-                columns: plan.columns.clone(),
-                rows,
-                found,
-            })
+        match &planned.kind {
+            PlannedStatementKind::Query { plan, .. } => {
+                let (rows, found) = query::read_and_lock(plan, &work, transaction).await?;
+                Ok(AttemptResult::Locked {
+                    columns: plan.columns.clone(),
+                    rows,
+                    found,
+                })
+            }
+            PlannedStatementKind::Insert(plan) => work.insert(plan, transaction).await,
+            PlannedStatementKind::Update(plan) => work.update(plan, transaction).await,
+            PlannedStatementKind::Delete(plan) => work.delete(plan, transaction).await,
         }
-        PlannedStatementKind::Insert(plan) => work.insert(plan, transaction).await,
-        PlannedStatementKind::Update(plan) => work.update(plan, transaction).await,
-        PlannedStatementKind::Delete(plan) => work.delete(plan, transaction).await,
-    }
+    })
 }
 
 /// The context of one attempt to execute a DML statement or a locking read, excluding the transaction.

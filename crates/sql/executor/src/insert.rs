@@ -244,7 +244,7 @@ pub(crate) async fn write_rows(
     write: &WriteContext<'_>,
     inserted: &mut InsertSummary,
 ) -> Result<()> {
-    let mut numbers = number_rows(table, &mut rows, write, inserted).await?;
+    let mut numbers = number_rows(table, &mut rows, write.numbering(), write.eval, inserted).await?;
     let zone = Some(&write.eval.time_zone);
     let given = rows.len();
     let mut refused = Vec::new();
@@ -295,7 +295,7 @@ pub(crate) async fn write_rows(
                 for (row, numbers) in rows.iter().zip(&numbers) {
                     inserted.written(table, row, numbers);
                 }
-                return follow(table, inserted.greatest_given.take(), write).await;
+                return follow(table, inserted.greatest_given.take(), write.env.catalog).await;
             }
             txn.rollback_to(before);
             for (row, numbers) in batch.iter().zip(&numbers) {
@@ -317,7 +317,7 @@ pub(crate) async fn write_rows(
             }
         }
     }
-    follow(table, inserted.greatest_given.take(), write).await
+    follow(table, inserted.greatest_given.take(), write.env.catalog).await
 }
 
 /// Decodes the public columns of an existing row, with TIMESTAMP values in the session's time zone.
@@ -465,7 +465,7 @@ async fn insert_or_update(
     follow(
         table,
         id_of(table, &new).filter(|id| id_of(table, &old) != Some(*id)),
-        write,
+        write.env.catalog,
     )
     .await?;
     Ok(false)

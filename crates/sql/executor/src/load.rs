@@ -1,13 +1,15 @@
 //! Executes `LOAD DATA [LOCAL] INFILE`: splits a text file into fields and writes the rows in batches within
 //! one transaction. `records` parses the text, and `rows` converts records to rows. IMPORT INTO uses both
-//! modules too.
+//! modules too, and stages a query's rows in the format of `encoded_rows`.
 
+mod encoded_rows;
 mod records;
 mod rows;
 
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
@@ -23,6 +25,7 @@ use crate::retry::Retries;
 use crate::table_cache::WritableTable;
 use crate::write::WriteContext;
 
+pub use encoded_rows::{EncodedRowReader, encode_row};
 pub use records::Format;
 pub use rows::StoredRows;
 use rows::TextRows;
@@ -41,45 +44,47 @@ pub struct LoadDataSummary {
 
 /// Reads the file and writes its rows. `path` is the file's location on the server, or `None` if the client
 /// sends the file (LOCAL).
-pub async fn load(
-    env: &StatementEnv<'_>,
-    load: &LoadData,
-    path: Option<&Path>,
-    plan: &LoadPlan,
-    eval: &EvalContext,
-    transaction: &mut Transaction,
-    sink: &mut dyn ResultSink,
-) -> Result<LoadDataSummary> {
-    let format = Format::for_plan(load, plan)?;
-    let table = env.tables.writable(&plan.table.info)?;
-    let mut input = Input::open(load, path, sink).await?;
-    let mut loader = Loader {
-        env,
-        plan,
-        table: &table,
-        eval,
-        transaction,
-        rows: Vec::with_capacity(WRITE_ROWS),
-        bytes: 0,
-        loaded: LoadDataSummary::default(),
-    };
-    let mut text = TextRows::new(&format, load, plan, table.clone(), eval);
-    loop {
-        let bytes = input.read().await?;
-        env.statement.progress.read(bytes.len());
-        text.feed(&bytes);
-        while let Some(made) = text.next().await? {
-            loader.take(made.row, made.bytes)?;
-            if loader.rows.len() >= WRITE_ROWS || loader.bytes >= WRITE_BYTES {
-                loader.write(text.read).await?;
+pub fn load<'a>(
+    env: &'a StatementEnv<'a>,
+    load: &'a LoadData,
+    path: Option<&'a Path>,
+    plan: &'a LoadPlan,
+    eval: &'a EvalContext,
+    transaction: &'a mut Transaction,
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<LoadDataSummary>> {
+    Box::pin(async move {
+        let format = Format::for_plan(load, plan)?;
+        let table = env.tables.writable(&plan.table.info)?;
+        let mut input = Input::open(load, path, sink).await?;
+        let mut loader = Loader {
+            env,
+            plan,
+            table: &table,
+            eval,
+            transaction,
+            rows: Vec::with_capacity(WRITE_ROWS),
+            bytes: 0,
+            loaded: LoadDataSummary::default(),
+        };
+        let mut text = TextRows::new(&format, load, plan, table.clone(), eval);
+        loop {
+            let bytes = input.read().await?;
+            env.statement.progress.read(bytes.len());
+            text.feed(&bytes);
+            while let Some(made) = text.next().await? {
+                loader.take(made.row, made.bytes)?;
+                if loader.rows.len() >= WRITE_ROWS || loader.bytes >= WRITE_BYTES {
+                    loader.write(text.read).await?;
+                }
+            }
+            if bytes.is_empty() {
+                break;
             }
         }
-        if bytes.is_empty() {
-            break;
-        }
-    }
-    loader.write(text.read).await?;
-    Ok(loader.loaded)
+        loader.write(text.read).await?;
+        Ok(loader.loaded)
+    })
 }
 
 /// The source of the file's bytes.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
 use ilmenite_planner::{LockWait, QueryPlan, SubqueryPlan};
@@ -61,52 +62,54 @@ impl ResultLimit {
 }
 
 /// Runs a query and streams its rows to `sink`.
-pub async fn send(
-    env: &StatementEnv<'_>,
-    plan: &QueryPlan,
-    subqueries: &[SubqueryPlan],
+pub fn send<'a>(
+    env: &'a StatementEnv<'a>,
+    plan: &'a QueryPlan,
+    subqueries: &'a [SubqueryPlan],
     rows: Arc<SubqueryRows>,
-    eval: &EvalContext,
-    view: ReadView<'_>,
-    sink: &mut dyn ResultSink,
-) -> Result<SentRowCounts> {
-    let runner = SubqueryRunner::new(subqueries, rows);
-    let rt = Runtime {
-        env,
-        view,
-        eval: eval.clone(),
-        subqueries: &runner,
-    };
-    let mut executor = build(&plan.root)?;
-    let mut window = ResultLimit::of(plan, env, eval)?;
-    let mut sent = SentRowCounts { rows: 0, found: 0 };
-    let mut batch = Vec::new();
-    // Fetch the first batch before sending the column definitions, so that an early failure is a plain error
-    // and not an aborted result set.
-    let mut more = executor.next(&rt, &mut batch).await?;
-    sink.columns(&plan.columns).await?;
-    // A query without tables sends its row even if it was interrupted, because SLEEP() reports the
-    // interruption through its result.
-    let one_row = plan.root.is_without_tables();
-    while more {
-        if !one_row {
-            env.statement.turn().await?;
+    eval: &'a EvalContext,
+    view: ReadView<'a>,
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<SentRowCounts>> {
+    Box::pin(async move {
+        let runner = SubqueryRunner::new(subqueries, rows);
+        let rt = Runtime {
+            env,
+            view,
+            eval: eval.clone(),
+            subqueries: &runner,
+        };
+        let mut executor = build(&plan.root)?;
+        let mut window = ResultLimit::of(plan, env, eval)?;
+        let mut sent = SentRowCounts { rows: 0, found: 0 };
+        let mut batch = Vec::new();
+        // Fetch the first batch before sending the column definitions, so that an early failure is a plain
+        // error and not an aborted result set.
+        let mut more = executor.next(&rt, &mut batch).await?;
+        sink.columns(&plan.columns).await?;
+        // A query without tables sends its row even if it was interrupted, because SLEEP() reports the
+        // interruption through its result.
+        let one_row = plan.root.is_without_tables();
+        while more {
+            if !one_row {
+                env.statement.turn().await?;
+            }
+            sent.found += batch.len() as u64;
+            window.cut(&mut batch);
+            if !plan.lock_keys.is_empty() {
+                batch.iter_mut().for_each(|row| row.truncate(plan.columns.len()));
+            }
+            if !batch.is_empty() {
+                sent.rows += batch.len() as u64;
+                sink.rows(&batch).await?;
+            }
+            if window.done() {
+                break;
+            }
+            more = executor.next(&rt, &mut batch).await?;
         }
-        sent.found += batch.len() as u64;
-        window.cut(&mut batch);
-        if !plan.lock_keys.is_empty() {
-            batch.iter_mut().for_each(|row| row.truncate(plan.columns.len()));
-        }
-        if !batch.is_empty() {
-            sent.rows += batch.len() as u64;
-            sink.rows(&batch).await?;
-        }
-        if window.done() {
-            break;
-        }
-        more = executor.next(&rt, &mut batch).await?;
-    }
-    Ok(sent)
+        Ok(sent)
+    })
 }
 
 /// Reads and locks a query's rows, and returns them with the FOUND_ROWS() count. The rows are buffered,

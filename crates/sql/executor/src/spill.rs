@@ -282,7 +282,7 @@ impl SpillReader {
     }
 }
 
-fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
+pub(crate) fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
     let fixed = |tag: u8, bytes: [u8; 8], out: &mut Vec<u8>| {
         out.push(tag);
         out.extend_from_slice(&bytes);
@@ -321,7 +321,7 @@ fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
-fn decode(bytes: &Bytes, at: &mut usize) -> Result<Datum> {
+pub(crate) fn decode(bytes: &Bytes, at: &mut usize) -> Result<Datum> {
     let mut take = |len: usize| -> Result<Bytes> {
         let end = at
             .checked_add(len)

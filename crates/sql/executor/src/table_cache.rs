@@ -53,7 +53,7 @@ pub(crate) struct WritableTable {
 }
 
 impl WritableTable {
-    fn new(table: &TableRef) -> Result<Self> {
+    pub(crate) fn new(table: &TableRef) -> Result<Self> {
         let layout = ilmenite_table::handle_layout(table)?;
         let columns: Vec<RowColumn> = table
             .columns

@@ -296,7 +296,7 @@ pub(crate) async fn update_rows(
                 match write.refusal(table, &outcome, new)? {
                     None => {
                         updated.changed += u64::from(outcome == RowOutcome::Written);
-                        follow(table, id_of(table, new).filter(|_| sets_id), write).await?;
+                        follow(table, id_of(table, new).filter(|_| sets_id), write.env.catalog).await?;
                     }
                     Some(error) => write.forgive(error)?,
                 }

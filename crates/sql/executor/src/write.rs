@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use ilmenite_catalog::{SchemaState, TableId, TableInfo};
+use ilmenite_catalog::{Catalog, SchemaState, TableId, TableInfo};
 use ilmenite_codec::Handle;
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_table::{Partitioner, RowId, RowOutcome, WriteOptions};
@@ -31,7 +31,27 @@ pub(crate) struct WriteContext<'a> {
     pub partitions: Option<&'a [TableId]>,
 }
 
+/// The allocator and settings for AUTO_INCREMENT values and row IDs.
+#[derive(Clone, Copy)]
+pub struct RowNumbering<'a> {
+    pub catalog: &'a Catalog,
+    /// The values of `auto_increment_increment` and `auto_increment_offset`.
+    pub increment: u64,
+    pub offset: u64,
+    /// The next AUTO_INCREMENT value to use, if the session has set `insert_id`.
+    pub insert_id: Option<u64>,
+}
+
 impl WriteContext<'_> {
+    pub(crate) fn numbering(&self) -> RowNumbering<'_> {
+        RowNumbering {
+            catalog: self.env.catalog,
+            increment: self.env.settings.auto_increment_increment,
+            offset: self.env.settings.auto_increment_offset,
+            insert_id: self.env.settings.insert_id,
+        }
+    }
+
     /// Returns the write options for rows whose TIMESTAMP values are in the session's time zone.
     pub(crate) fn options(&self) -> WriteOptions<'_> {
         WriteOptions {
@@ -284,7 +304,8 @@ pub(crate) struct GeneratedRowIds {
 pub(crate) async fn number_rows(
     table: &WritableTable,
     rows: &mut [Row],
-    write: &WriteContext<'_>,
+    numbering: RowNumbering<'_>,
+    eval: &EvalContext,
     inserted: &mut InsertSummary,
 ) -> Result<Vec<GeneratedRowIds>> {
     let places = 0..rows.len();
@@ -294,15 +315,14 @@ pub(crate) async fn number_rows(
             ..Default::default()
         })
         .collect();
-    let settings = &write.env.settings;
-    let catalog = write.env.catalog;
+    let catalog = numbering.catalog;
     let id = table.info().id;
     if let Some(at) = table.auto_increment {
         let ty = &table.info().columns[at].field_type;
-        let is_missing = |value: &Datum| is_no_id(value, write.eval);
+        let is_missing = |value: &Datum| is_no_id(value, eval);
         let from = FieldType::new(TypeCode::LongLong);
         let name = &table.info().columns[at].name.original;
-        let increment = settings.auto_increment_increment.max(1);
+        let increment = numbering.increment.max(1);
         let mut place = 0;
         while place < rows.len() {
             let are_missing = is_missing(&rows[place][at]);
@@ -314,7 +334,7 @@ pub(crate) async fn number_rows(
             if !are_missing {
                 // An explicit value advances the counter for the rows that follow it.
                 let greatest = rows[run].iter().filter_map(|row| positive(&row[at])).max();
-                follow(table, greatest.filter(|_| place < rows.len()), write).await?;
+                follow(table, greatest.filter(|_| place < rows.len()), catalog).await?;
                 if let Some(passed) = greatest.and_then(|id| id.checked_sub(inserted.reserved.start)) {
                     let steps = (passed / increment).saturating_add(1).saturating_mul(increment);
                     inserted.reserved.start = inserted.reserved.start.saturating_add(steps);
@@ -322,7 +342,7 @@ pub(crate) async fn number_rows(
                 continue;
             }
             let more = if place < rows.len() { 0 } else { inserted.to_come };
-            if let Some(fixed) = settings.insert_id.filter(|_| !inserted.numbered) {
+            if let Some(fixed) = numbering.insert_id.filter(|_| !inserted.numbered) {
                 let count = run.len() as u64 + more;
                 inserted.reserved = fixed..fixed.saturating_add(increment * count);
                 let last = fixed.saturating_add(increment * (count - 1));
@@ -331,12 +351,12 @@ pub(crate) async fn number_rows(
             inserted.numbered = true;
             for nth in run {
                 if inserted.reserved.is_empty() {
-                    inserted.reserved = reserve_ids(table, (place - nth) as u64, more, write).await?;
+                    inserted.reserved = reserve_ids(table, (place - nth) as u64, more, numbering).await?;
                 }
                 let next = inserted.reserved.start;
                 inserted.reserved.start = next.saturating_add(increment);
                 numbers[nth].auto_id = Some(next);
-                rows[nth][at] = convert_for_column(Datum::UInt(next), &from, ty, name, write.eval)?;
+                rows[nth][at] = convert_for_column(Datum::UInt(next), &from, ty, name, eval)?;
             }
         }
     }
@@ -395,19 +415,12 @@ async fn reserve_ids(
     table: &WritableTable,
     count: u64,
     more: u64,
-    write: &WriteContext<'_>,
+    numbering: RowNumbering<'_>,
 ) -> Result<Range<u64>> {
-    let (id, settings) = (table.info().id, &write.env.settings);
-    let (increment, offset) = (
-        settings.auto_increment_increment.max(1),
-        settings.auto_increment_offset,
-    );
+    let (id, catalog) = (table.info().id, numbering.catalog);
+    let (increment, offset) = (numbering.increment.max(1), numbering.offset);
     let take = async |count: u64| {
-        let first = write
-            .env
-            .catalog
-            .alloc_auto_ids(id, count, increment, offset)
-            .await;
+        let first = catalog.alloc_auto_ids(id, count, increment, offset).await;
         first.map(|first| first..first.saturating_add(count * increment))
     };
     match take(count + more).await {
@@ -465,9 +478,9 @@ pub(crate) fn id_of(table: &WritableTable, row: &[Datum]) -> Option<u64> {
 
 /// Advances the table's AUTO_INCREMENT counter past `id`. Call this for rows that were written, so that a
 /// rejected row's value does not move the counter.
-pub(crate) async fn follow(table: &WritableTable, id: Option<u64>, write: &WriteContext<'_>) -> Result<()> {
+pub(crate) async fn follow(table: &WritableTable, id: Option<u64>, catalog: &Catalog) -> Result<()> {
     if let Some(id) = id {
-        write.env.catalog.rebase_auto_id(table.info().id, id).await?;
+        catalog.rebase_auto_id(table.info().id, id).await?;
     }
     Ok(())
 }

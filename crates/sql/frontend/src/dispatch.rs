@@ -327,7 +327,7 @@ impl Session {
         match &parsed.statement {
             Statement::Query(query) => bulk_copy::run_or_copy(ctx, query, params, sink).await,
             Statement::QueryInto { query, variables } => {
-                Box::pin(statement::run_query_into(ctx, query, params, variables)).await
+                statement::run_query_into(ctx, query, params, variables).await
             }
             Statement::LoadData(load) => Box::pin(load::load_data(ctx, load, sink)).await,
             Statement::ImportInto(import) => import::import_into(ctx, import, sink).boxed().await,

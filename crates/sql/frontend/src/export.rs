@@ -13,7 +13,7 @@ use ilmenite_backup::{
 use ilmenite_base::{memory, rng};
 use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{OkInfo, ResultSink, Row, SpillDir, StatementOutcome};
+use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};
 use ilmenite_infoschema::show::{create_database_text, create_text};
 use ilmenite_node::directory_of;
@@ -213,7 +213,7 @@ fn export_failed(ctx: &SessionContext, error: impl Into<BackupError>) -> Error {
 }
 
 /// Returns the maximum size of an export file.
-pub(crate) fn max_file_bytes() -> u64 {
+fn max_file_bytes() -> u64 {
     memory::limit().map_or(MAX_FILE_BYTES, |limit| (limit / FILE_SHARE).min(MAX_FILE_BYTES))
 }
 
@@ -361,7 +361,7 @@ async fn query(
     layout: &ExportLayout,
     storage: &ObjectStorage,
 ) -> Result<ExportTotals> {
-    let written = match write_query(ctx, text, layout, storage, true, None).await {
+    let written = match write_query(ctx, text, layout, storage).await {
         Ok(files) => {
             let summed = write_sums(storage, &files, &ctx.statement.cancel).await;
             summed
@@ -376,16 +376,12 @@ async fn query(
     written
 }
 
-/// Writes a query's rows to one or more files, ignoring `sql_select_limit`. An empty result still produces
-/// one file.
-pub(crate) async fn write_query(
+/// Runs the SELECT in `text` and sends all its rows to `sink`, ignoring `sql_select_limit`.
+pub(crate) async fn run_whole_query(
     ctx: &mut SessionContext,
     text: &str,
-    layout: &ExportLayout,
-    storage: &ObjectStorage,
-    names_columns: bool,
-    spill_dir: Option<Arc<SpillDir>>,
-) -> Result<Vec<ExportedFile>> {
+    sink: &mut dyn ResultSink,
+) -> Result<()> {
     let parsed = parse_single(text.as_bytes(), ctx.lex_mode())?;
     let query = match &parsed.statement {
         Statement::Query(query)
@@ -399,22 +395,30 @@ pub(crate) async fn write_query(
             ));
         }
     };
+    let limit = ctx.vars.sql_select_limit.to_string();
+    ctx.vars.set_by_name("sql_select_limit", &u64::MAX.to_string());
+    let ran = run_query_or_dml(ctx, query, &[], sink).await;
+    ctx.vars.set_by_name("sql_select_limit", &limit);
+    ctx.statement.check()?;
+    ran.map(drop)
+}
+
+/// Writes a query's rows to one or more files. An empty result still produces one file.
+async fn write_query(
+    ctx: &mut SessionContext,
+    text: &str,
+    layout: &ExportLayout,
+    storage: &ObjectStorage,
+) -> Result<Vec<ExportedFile>> {
     let cancel = ctx.statement.cancel.clone();
     let mut sink = FileSink {
         storage,
         layout,
         cancel: &cancel,
-        names_columns,
         zone: (ctx.vars.time_zone.clone(), job_settings(ctx)?.time_zone),
-        spill_dir,
         files: None,
     };
-    let limit = ctx.vars.sql_select_limit.to_string();
-    ctx.vars.set_by_name("sql_select_limit", &u64::MAX.to_string());
-    let ran = run_query_or_dml(ctx, query, &[], &mut sink).await;
-    ctx.vars.set_by_name("sql_select_limit", &limit);
-    ctx.statement.check()?;
-    ran?;
+    run_whole_query(ctx, text, &mut sink).await?;
     let files = sink
         .files
         .ok_or_else(|| Error::bug("the exported query returned no column definitions"))?;
@@ -428,10 +432,7 @@ struct FileSink<'a> {
     storage: &'a ObjectStorage,
     layout: &'a ExportLayout,
     cancel: &'a CancellationToken,
-    names_columns: bool,
     zone: (TimeZone, String),
-    /// The spill directory whose free space is checked, if the files are temporary.
-    spill_dir: Option<Arc<SpillDir>>,
     files: Option<ExportFileSetWriter<'a>>,
 }
 
@@ -444,7 +445,7 @@ impl ResultSink for FileSink<'_> {
         };
         let content = FileSchema {
             table: RESULT.into(),
-            names_columns: self.names_columns,
+            names_columns: true,
             columns: columns.iter().map(column).collect(),
             zone: self.zone.clone(),
         };
@@ -460,9 +461,6 @@ impl ResultSink for FileSink<'_> {
     }
 
     async fn rows(&mut self, rows: &[Row]) -> Result<()> {
-        if let Some(dir) = &self.spill_dir {
-            dir.check_disk(self.layout.file_bytes)?;
-        }
         let files = self
             .files
             .as_mut()

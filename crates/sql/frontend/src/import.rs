@@ -1,4 +1,4 @@
-//! Executes IMPORT INTO: validates the statement and submits its job.
+//! Executes IMPORT INTO: validates the statement and submits its job. `ilmenite_import` reads the files.
 //!
 //! - `source` stages a query's rows or a client's upload as files.
 //! - `explain` implements EXPLAIN IMPORT INTO.
@@ -8,28 +8,29 @@ mod source;
 
 use std::ops::ControlFlow;
 
-use futures::FutureExt;
 use ilmenite_alter::{
     DdlError, DdlStatement, ImportInto as Import, JobId, JobRequest, JobSettings, SourceFile, TableName,
     VerifyLevel,
 };
 use ilmenite_base::ErrorClass;
 use ilmenite_base::redact::redact_uri;
-use ilmenite_ddl::{ImportPreview, ImportRowSample, find_files, local_path};
+use ilmenite_ddl::{ImportPreview, ImportRowSample};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_import::{ImportReadSettings, find_files, local_path, split_files};
 use ilmenite_infoschema::show::import_jobs;
 use ilmenite_parser::{
     DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate, walk_expressions,
 };
 use ilmenite_planner::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_vars::Scope;
 use sqlparser::ast::Expr;
 
 use crate::admin::setting;
 use crate::ddl_translate::{PreviewRow, in_the_way, job_settings, wait_for_end};
 use crate::server_files::check_file;
-use crate::statement::import::{ImportReadSettings, first_rows, prepare_import};
+use crate::statement::load::plan_for_import;
 
 pub(crate) use explain::explained;
 pub(crate) use source::receive;
@@ -134,7 +135,8 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
 /// Samples the first rows of the files and previews the import. An error in the sampled rows does not fail
 /// the call. It is added to `refusals`, the preview's list of reasons why the import would fail.
 pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
-    let (first, wrong) = match first_rows(ctx, request.statement.as_import()?, false).await {
+    let (job, cancel) = (request.statement.as_import()?, &ctx.statement.cancel);
+    let (first, wrong) = match ctx.engine.importer.first_rows(job, false, cancel).await {
         Ok(first) => (first, None),
         Err(error) if error.class() == ErrorClass::User => (ImportRowSample::default(), Some(error)),
         Err(error) => return Err(error),
@@ -210,7 +212,8 @@ pub(crate) async fn submit(
 /// Checks the first rows before submission, so that obvious errors are reported without starting a job.
 async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
     let job = request.statement.as_import()?;
-    let first = first_rows(ctx, job, true).await?;
+    let importer = &ctx.engine.importer;
+    let first = importer.first_rows(job, true, &ctx.statement.cancel).await?;
     // Skip the preview for an import that runs on behalf of LOAD DATA. If that import fails, LOAD DATA falls
     // back to an ordinary transaction, so there is no error to report early.
     if job.load_into.is_some() {
@@ -230,7 +233,7 @@ async fn foresee(
     request: &JobRequest,
     first: &ImportRowSample,
 ) -> Result<ImportPreview> {
-    let preview = ctx.engine.ddl.preview_import(request, first).boxed();
+    let preview = ctx.engine.ddl.preview_import(request, first);
     let preview = ctx.statement.cancel.run_until_cancelled(preview).await;
     Ok(preview.ok_or_else(|| ctx.statement.stop_error())??)
 }
@@ -254,10 +257,19 @@ pub(crate) async fn request_of(
         settings.verify = VerifyLevel::Off;
     }
     load.file.clear();
-    let reading = ImportReadSettings::of(ctx, load, format_of(import, &job.files)?, &settings.time_zone)?;
+    let reading = ImportReadSettings::capture(
+        load,
+        &import.source,
+        format_of(import, &job.files)?,
+        |name| ctx.variable(name, Scope::Session),
+        ctx.now(),
+        &settings.time_zone,
+        &ctx.users,
+    )?;
     job.reading = serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?;
     let part_bytes = part_bytes(import, job.bytes());
-    prepare_import(ctx, &mut job, &reading, part_bytes).await?;
+    let plan = plan_for_import(ctx, &job, reading.load()).await?;
+    split_files(&mut job, &reading, &plan, part_bytes, &ctx.statement.cancel).await?;
     Ok(JobRequest {
         query: ctx.statement.text.to_string(),
         settings,

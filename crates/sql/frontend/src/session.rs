@@ -88,7 +88,7 @@ impl Session {
         if expired_password.is_some() && !info.changes_expired_password {
             return Err(Error::password_expired());
         }
-        let roles = first_roles(engine, &accounts, account);
+        let roles = first_roles(&engine.globals, &accounts, account);
         let privileges = UserPrivileges::new(&accounts, account, &info.host, roles);
         let mut ctx = SessionContext::new(
             engine.clone(),

@@ -3,14 +3,11 @@
 //! - `explain`, `recommend` and `binding` implement EXPLAIN, RECOMMEND INDEX and the plan binding statements.
 //! - `hypothetical` plans against hypothetical table definitions.
 //! - `load` implements LOAD DATA.
-//! - `import` converts the `records` of files into rows for IMPORT INTO.
 //! - `bulk_copy` runs INSERT … SELECT and CREATE TABLE … SELECT as bulk imports.
 
 pub(crate) mod binding;
 pub(crate) mod bulk_copy;
 pub(crate) mod explain;
 pub(crate) mod hypothetical;
-pub(crate) mod import;
 pub(crate) mod load;
 pub(crate) mod recommend;
-mod records;

@@ -5,7 +5,7 @@
 //! The state of one connection:
 //!
 //! - `context`: [`SessionContext`], which every statement receives. `computed_variables` reads the system
-//!   variables that are derived from it.
+//!   variables that are derived from it, and `statement_variables` presents variables to expressions.
 //! - [`txn`]: the transaction. [`statement`] plans and runs queries and DML in it.
 //! - [`table_locks`], [`temporary_tables`] and `sequences`: the session's table locks, private tables and
 //!   sequence values.
@@ -14,7 +14,8 @@
 //!
 //! The state that all sessions of a node share:
 //!
-//! - `node_services`: [`NodeServices`], with its startup, background tasks and shutdown.
+//! - `node_services`: [`NodeServices`], with its startup, background tasks and shutdown. `version` holds
+//!   the version strings.
 //! - `login` and `roles`: the login steps and the initial roles.
 //! - `registry` and `connection_ids` track sessions, and `node_requests` sends KILL and other requests to all
 //!   nodes.
@@ -22,6 +23,7 @@
 //! - [`auto_analyze`], `analyze_task`, `modified_row_counts` and `table_stats_cache` maintain table
 //!   statistics.
 //! - [`summary`] aggregates statements by digest, and [`write_key_sampler`] samples the keys that they write.
+//! - `import_services` shares sequences and named locks with the expressions of import jobs.
 //! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.
@@ -34,6 +36,7 @@ pub mod bindings;
 mod computed_variables;
 mod connection_ids;
 mod context;
+mod import_services;
 mod login;
 mod memory_watchdog;
 mod modified_row_counts;
@@ -45,12 +48,14 @@ pub mod rowset;
 pub mod scratch;
 mod sequences;
 pub mod statement;
+mod statement_variables;
 pub mod summary;
 pub mod table_locks;
 mod table_stats_cache;
 pub mod temporary_tables;
 pub mod txn;
 mod user_locks;
+mod version;
 pub mod write_key_sampler;
 
 pub use context::{SessionContext, VirtualTables, Warnings};
@@ -58,4 +63,4 @@ pub use login::Caller;
 pub use node_requests::NodeRequest;
 pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};
 pub use registry::{Process, SessionEntry};
-pub use roles::{definer_privileges, first_roles};
+pub use roles::first_roles;

@@ -8,14 +8,13 @@ use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use futures::future::BoxFuture;
-use ilmenite_auth::{
-    Account, Accounts, FailedLogins, FastAuthCache, Login, LoginThrottle, decoy, mandatory_roles,
-};
+use ilmenite_auth::{Account, Accounts, FailedLogins, FastAuthCache, Login, LoginThrottle, decoy};
 use ilmenite_base::{ErrorClass, clock, memory, open_file_limit};
 use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId};
 use ilmenite_ddl::{BuildCost, Ddl, ThrottleLimits};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{SpillDir, StopReason, TableCache};
+use ilmenite_import::Importer;
 use ilmenite_node::{Node, NodeConfig, cluster_secret, directory_of, local_id, shuffle_secret};
 use ilmenite_parser::ParseCache;
 use ilmenite_sort::MemoryBudget;
@@ -32,13 +31,16 @@ use crate::auto_analyze;
 use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
 use crate::context::VirtualTables;
+use crate::import_services::ImportServices;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::registry::{Registry, SessionEntry};
+use crate::roles::with_mandatory_roles;
 use crate::summary::Summary;
 use crate::table_locks::release::release_abandoned;
 use crate::table_stats_cache::TableStatsCache;
 use crate::temporary_tables::{TablesInUse, remove_abandoned};
 use crate::user_locks::UserLockTable;
+use crate::version::SERVER_VERSION;
 
 /// The interval at which stored settings are reloaded, in case another node has changed them.
 const SETTINGS_POLL: Duration = Duration::from_secs(2);
@@ -122,6 +124,7 @@ pub struct NodeServices {
     pub ddl: Arc<Ddl>,
     pub node: Node,
     pub analyses: DistributedAnalyzer,
+    pub importer: Arc<Importer>,
     pub own_files: Vec<PathBuf>,
     given: Vec<NodeSetting>,
     secret: String,
@@ -135,7 +138,7 @@ pub struct NodeServices {
     pub(crate) table_cache: TableCache,
     pub known_tables: TableStatsCache,
     pub written_rows: Arc<ModifiedRowCounts>,
-    pub registry: Registry,
+    pub registry: Arc<Registry>,
     pub summary: Summary,
     /// The number of statements run since startup.
     pub statements: AtomicU64,
@@ -157,19 +160,10 @@ pub struct NodeServices {
     /// The runtime on which these services were started. Tasks that must not wait behind statements run on
     /// it.
     pub control: Handle,
-    connection_ids: ConnectionIds,
+    connection_ids: Arc<ConnectionIds>,
     reload_tls: OnceLock<ReloadTls>,
     stop: CancellationToken,
 }
-
-/// The version string reported to clients, such as `8.0.36-Ilmenite-0.1.0`.
-pub(crate) const SERVER_VERSION: &str = concat!("8.0.36-Ilmenite-", env!("CARGO_PKG_VERSION"));
-/// The result of `tidb_version()`.
-pub(crate) const SERVER_VERSION_DETAIL: &str = concat!(
-    "Release Version: 8.0.36-Ilmenite-",
-    env!("CARGO_PKG_VERSION"),
-    "\nEdition: Community"
-);
 
 impl NodeServices {
     /// Starts the services and their background tasks. Queries read system tables from `virtual_tables`.
@@ -202,16 +196,16 @@ impl NodeServices {
             let analyze = AnalyzeKind::new(config.store.clone(), memory.clone(), config.slots);
             let mut node = NodeConfig::new(catalog, scratch, memory);
             node.more_kinds.push(Arc::new(analyze));
-            let node = Node::open(node).await?;
-            let node_number = node.catalog.node_number();
+            let (node, importer, shared) = start_node(node, &globals).await?;
             let secret = cluster_secret(&node.store).await?;
             let shuffle_secret = shuffle_secret(&node.store).await?;
             let engine = Arc::new(NodeServices {
                 store: node.store.clone(),
                 catalog: node.catalog.clone(),
                 ddl: node.ddl.clone(),
-                user_locks: Arc::new(UserLockTable::new(&node.catalog)),
+                user_locks: shared.user_locks,
                 analyses: DistributedAnalyzer::new(node.catalog.clone(), node.tasks.clone()),
+                importer,
                 node,
                 secret,
                 shuffle_secret,
@@ -223,7 +217,7 @@ impl NodeServices {
                 table_cache: TableCache::default(),
                 known_tables: TableStatsCache::default(),
                 written_rows: Arc::default(),
-                registry: Registry::default(),
+                registry: shared.registry,
                 summary: Summary::default(),
                 statements: AtomicU64::new(0),
                 prepared_statements: AtomicU64::new(0),
@@ -238,7 +232,7 @@ impl NodeServices {
                 guesses: LoginThrottle::default(),
                 started: Instant::now(),
                 control: Handle::current(),
-                connection_ids: ConnectionIds::new(node_number),
+                connection_ids: shared.connection_ids,
                 reload_tls: OnceLock::new(),
                 stop: CancellationToken::new(),
             });
@@ -274,11 +268,7 @@ impl NodeServices {
     pub async fn load_settings(&self) -> Result<()> {
         let as_of = self.store.timestamp().await?;
         let mark = self.catalog.settings_mark().await?;
-        let stored = self.catalog.settings(Settings::Variables).await?;
-        let stored: Vec<(String, String)> = stored
-            .into_iter()
-            .map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()))
-            .collect();
+        let stored = stored_variables(&self.catalog).await?;
         let accounts = Account::load_all(&self.catalog).await?;
         let bindings = Bindings::load(&self.catalog).await?;
         {
@@ -294,10 +284,7 @@ impl NodeServices {
                 self.bindings.store(Arc::new(bindings));
                 self.bindings_generation.fetch_add(1, Ordering::Release);
             }
-            // SET validates `mandatory_roles`. If the stored value nevertheless cannot be parsed, treat it as
-            // empty.
-            let everyones = mandatory_roles(&self.globals.get("mandatory_roles")).unwrap_or_default();
-            let accounts = Accounts::new(accounts, everyones);
+            let accounts = with_mandatory_roles(&self.globals, accounts);
             if *known.accounts != accounts {
                 known.accounts = Arc::new(accounts);
                 self.accounts_generation.fetch_add(1, Ordering::Release);
@@ -565,6 +552,30 @@ impl Drop for NodeServices {
     fn drop(&mut self) {
         self.stop.cancel();
     }
+}
+
+/// Joins the cluster and starts the node with an importer as its row source. Also returns the importer, and
+/// the state that it shares with sessions.
+async fn start_node(
+    mut config: NodeConfig,
+    globals: &Arc<Globals>,
+) -> Result<(Node, Arc<Importer>, ImportServices)> {
+    let catalog = Catalog::open(config.catalog.clone()).await?;
+    // Load the global variables first, because an import job can resume as soon as the node has started.
+    let stored = stored_variables(&catalog).await?;
+    globals.load_stored(stored.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let shared = ImportServices::new(catalog.clone(), globals.clone());
+    let services = Box::new(shared.clone());
+    let importer = Arc::new(Importer::new(catalog.clone(), globals.clone(), services));
+    config.row_source = Some(importer.clone());
+    Ok((Node::start(config, catalog).await?, importer, shared))
+}
+
+/// Returns the names and values of the variables that SET GLOBAL has stored.
+async fn stored_variables(catalog: &Catalog) -> Result<Vec<(String, String)>> {
+    let stored = catalog.settings(Settings::Variables).await?.into_iter();
+    let stored = stored.map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()));
+    Ok(stored.collect())
 }
 
 /// Returns the name of the `SYSTEM` time zone, which drivers use to convert times. As in TiDB, the IANA name

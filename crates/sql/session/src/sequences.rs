@@ -27,7 +27,7 @@ impl SessionSequences {
         }
     }
 
-    pub fn act_as(&self, privileges: Arc<UserPrivileges>) {
+    pub(crate) fn act_as(&self, privileges: Arc<UserPrivileges>) {
         *self.privileges.lock() = privileges;
     }
 

@@ -22,6 +22,7 @@ mod run;
 mod tables;
 mod views;
 
+use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::UserVariable;
@@ -45,15 +46,17 @@ pub use views::{TEXT_MODES, ViewSource, view_columns};
 
 /// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE and writes any rows to `sink`. The caller sends the final
 /// OK packet.
-pub async fn run_query_or_dml(
-    ctx: &mut SessionContext,
-    statement: &Statement,
-    params: &[Datum],
-    sink: &mut dyn ResultSink,
-) -> Result<StatementOutcome> {
-    let result = run_fresh(ctx, statement, params, PlanMode::default(), sink).await;
-    ctx.txn.statement_done();
-    result
+pub fn run_query_or_dml<'a>(
+    ctx: &'a mut SessionContext,
+    statement: &'a Statement,
+    params: &'a [Datum],
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<StatementOutcome>> {
+    Box::pin(async move {
+        let result = run_fresh(ctx, statement, params, PlanMode::default(), sink).await;
+        ctx.txn.statement_done();
+        result
+    })
 }
 
 async fn run_fresh(
@@ -84,37 +87,39 @@ async fn run_fresh(
 }
 
 /// Runs `SELECT … INTO @a, @b`, which assigns the values of the single result row to user variables.
-pub async fn run_query_into(
-    ctx: &mut SessionContext,
-    statement: &Statement,
-    params: &[Datum],
-    variables: &[String],
-) -> Result<StatementOutcome> {
-    let mut kept = CollectingSink::default();
-    let mode = PlanMode {
-        all_digits: true,
-        ..PlanMode::default()
-    };
-    let result = run_fresh(ctx, statement, params, mode, &mut kept).await;
-    ctx.txn.statement_done();
-    result?;
-    if kept.columns.len() != variables.len() {
-        return Err(Error::different_column_counts());
-    }
-    let mut rows = kept.rows.into_iter();
-    let Some(row) = rows.next() else {
-        ctx.warnings.warn(&Error::no_data());
-        return Ok(StatementOutcome::default());
-    };
-    if rows.next().is_some() {
-        return Err(Error::too_many_rows());
-    }
-    for ((name, column), value) in variables.iter().zip(&*kept.columns).zip(row) {
-        let variable = UserVariable::new(value, &column.field_type);
-        ctx.user_vars.insert(name.to_lowercase(), variable);
-    }
-    Ok(StatementOutcome {
-        affected: 1,
-        ..StatementOutcome::default()
+pub fn run_query_into<'a>(
+    ctx: &'a mut SessionContext,
+    statement: &'a Statement,
+    params: &'a [Datum],
+    variables: &'a [String],
+) -> BoxFuture<'a, Result<StatementOutcome>> {
+    Box::pin(async move {
+        let mut kept = CollectingSink::default();
+        let mode = PlanMode {
+            all_digits: true,
+            ..PlanMode::default()
+        };
+        let result = run_fresh(ctx, statement, params, mode, &mut kept).await;
+        ctx.txn.statement_done();
+        result?;
+        if kept.columns.len() != variables.len() {
+            return Err(Error::different_column_counts());
+        }
+        let mut rows = kept.rows.into_iter();
+        let Some(row) = rows.next() else {
+            ctx.warnings.warn(&Error::no_data());
+            return Ok(StatementOutcome::default());
+        };
+        if rows.next().is_some() {
+            return Err(Error::too_many_rows());
+        }
+        for ((name, column), value) in variables.iter().zip(&*kept.columns).zip(row) {
+            let variable = UserVariable::new(value, &column.field_type);
+            ctx.user_vars.insert(name.to_lowercase(), variable);
+        }
+        Ok(StatementOutcome {
+            affected: 1,
+            ..StatementOutcome::default()
+        })
     })
 }

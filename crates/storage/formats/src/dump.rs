@@ -490,7 +490,7 @@ fn bits(digits: &[u8]) -> Option<Datum> {
     bits.or(digits.is_empty().then_some(0)).map(Datum::UInt)
 }
 
-fn number(text: &[u8]) -> Option<Datum> {
+pub(crate) fn number(text: &[u8]) -> Option<Datum> {
     let text = std::str::from_utf8(text).ok()?;
     if text.contains(['e', 'E']) {
         let number = text.parse().ok().filter(|number: &f64| number.is_finite());

@@ -4,6 +4,7 @@
 //! - `file` ([`FileWriter`]) encodes rows as one file in a [`FileFormat`]. It uses `text` for CSV and SQL,
 //!   and `parquet` for Parquet.
 //! - `dump` ([`DumpReader`]) parses the INSERT statements of an SQL dump.
+//! - `literal` ([`LiteralConverter`]) converts a value to the value of its SQL literal.
 //! - `parquet` ([`ParquetFile`]) reads Parquet files.
 //!
 //! CSV parsing belongs to the LOAD DATA implementation and is not in this crate. A value that a format cannot
@@ -11,11 +12,13 @@
 
 mod dump;
 mod file;
+mod literal;
 mod parquet;
 mod text;
 
 pub use dump::{DumpHeader, DumpReader};
 pub use file::{Column, Compression, FileFormat, FileSchema, FileWriter};
+pub use literal::LiteralConverter;
 pub use parquet::{ParquetFile, ParquetRows, ReadAt};
 pub use text::CsvDialect;
 

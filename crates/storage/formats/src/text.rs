@@ -71,7 +71,7 @@ impl CsvDialect {
 }
 
 /// Writes the value as text, with enough digits to parse back to exactly the same value.
-fn write_exactly(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) {
+pub(crate) fn write_exactly(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) {
     // Writing to a vector cannot fail.
     let _ = match value {
         Datum::Double(number) => write!(out, "{number:?}"),
@@ -92,7 +92,7 @@ fn write_exactly(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) {
     };
 }
 
-fn is_number(value: &Datum) -> bool {
+pub(crate) fn is_number(value: &Datum) -> bool {
     matches!(
         value,
         Datum::Int(_) | Datum::UInt(_) | Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_)
@@ -285,7 +285,7 @@ impl SqlWriter {
 
 /// Returns the UTC offset to append to a TIMESTAMP in the second occurrence of a repeated hour, as at the end
 /// of daylight saving time. Without the offset, the literal would denote the first occurrence.
-fn needed_offset(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Option<String> {
+pub(crate) fn needed_offset(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Option<String> {
     let time = match value {
         Datum::Time(time) if field_type.tp == TypeCode::Timestamp && time.is_repeated() => time,
         _ => return None,

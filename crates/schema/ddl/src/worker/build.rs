@@ -332,7 +332,7 @@ impl Worker {
         let task = match watched {
             Ok(Some(task)) => task,
             Ok(None) => return Ok(StepAction::JobOnly),
-            // `ImportRowParser` returns this error for rows that cannot be imported in place.
+            // The `RowSource` returns this error for rows that cannot be imported in place.
             Err(StepError::Final(why))
                 if next.imports_in_place() && why.code() == code::import_precheck_failed =>
             {

@@ -164,7 +164,7 @@ impl Worker {
             JobStage::Validating => self.watch_validation(stored, &mut next, term, interrupt).await?,
             JobStage::WriteOnly => {
                 self.stop_earlier_rounds(job, term, interrupt).await?;
-                let estimate = self.estimate_of_build(job).await;
+                let estimate = self.estimator().estimate_of_build(job).await;
                 next.estimated = estimate.as_ref().map(|estimate| estimate.cost);
                 next.layout = estimate.and_then(|estimate| estimate.layout);
                 StepAction::StartBuild

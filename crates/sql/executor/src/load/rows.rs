@@ -12,16 +12,15 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, FastTextConverter, UserVariable, convert_for_column};
 use ilmenite_parser::LoadData;
 use ilmenite_planner::{LoadItem, LoadPlan};
-use ilmenite_store::{KvBatch, Timestamp};
+use ilmenite_store::KvBatch;
 use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 
 use super::records::{Format, Record, RecordReader};
-use crate::env::StatementEnv;
 use crate::insert::{InsertSummary, WRITE_ROWS, waits};
 use crate::result::Row;
 use crate::table_cache::WritableTable;
 use crate::write::{
-    WriteContext, column_value, constant_default, default_value, follow, id_of, number_on_trial, number_rows,
+    RowNumbering, column_value, constant_default, default_value, follow, id_of, number_on_trial, number_rows,
 };
 
 impl Format {
@@ -186,7 +185,7 @@ impl<'a> TextRows<'a> {
 /// responsible for detecting duplicate keys.
 pub struct StoredRows<'a> {
     text: TextRows<'a>,
-    write: WriteContext<'a>,
+    numbering: RowNumbering<'a>,
     rows: Vec<Row>,
     /// The record number of each row in `rows`.
     records: Vec<u64>,
@@ -212,24 +211,17 @@ pub struct StoredRows<'a> {
 
 impl<'a> StoredRows<'a> {
     pub fn new(
-        env: &'a StatementEnv<'a>,
+        numbering: RowNumbering<'a>,
         format: &'a Format,
         load: &LoadData,
         plan: &'a LoadPlan,
         eval: &'a EvalContext,
         tolerated: u64,
     ) -> Result<Self> {
-        let table = env.tables.writable(&plan.table.info)?;
+        let table = Arc::new(WritableTable::new(&plan.table.info)?);
         Ok(StoredRows {
             text: TextRows::new(format, load, plan, table, eval),
-            write: WriteContext {
-                env,
-                eval,
-                // This timestamp is a placeholder, because a bulk load reads no existing rows.
-                for_update_ts: Timestamp::ZERO,
-                locks_first: false,
-                partitions: None,
-            },
+            numbering,
             rows: Vec::with_capacity(WRITE_ROWS),
             records: Vec::with_capacity(WRITE_ROWS),
             tolerated,
@@ -322,10 +314,10 @@ impl<'a> StoredRows<'a> {
             let numbers = if self.is_trial {
                 number_on_trial(&self.text.table, &mut rows, self.text.eval)?
             } else {
-                let numbers =
-                    number_rows(&self.text.table, &mut rows, &self.write, &mut self.numbered).await?;
-                let ids = rows.iter().filter_map(|row| id_of(&self.text.table, row));
-                follow(&self.text.table, ids.max(), &self.write).await?;
+                let (table, eval) = (&self.text.table, self.text.eval);
+                let numbers = number_rows(table, &mut rows, self.numbering, eval, &mut self.numbered).await?;
+                let ids = rows.iter().filter_map(|row| id_of(table, row));
+                follow(table, ids.max(), self.numbering.catalog).await?;
                 numbers
             };
             for ((row, numbers), record) in rows.iter_mut().zip(numbers).zip(&records) {

@@ -21,7 +21,7 @@ pub(crate) fn set_role(ctx: &mut SessionContext, choice: &RoleChoice) -> Result<
 pub(crate) fn reset_roles(ctx: &mut SessionContext) -> Result<()> {
     let engine = ctx.engine.clone();
     activate(ctx, |accounts, account| {
-        Ok(first_roles(&engine, accounts, account))
+        Ok(first_roles(&engine.globals, accounts, account))
     })
 }
 

@@ -289,7 +289,7 @@ async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()
 pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> Result<()> {
     let ddl = ctx.engine.ddl.clone();
     let following = Box::pin(follow(&ddl, id, &ctx.statement));
-    let waited = beside(Box::pin(ddl.wait(id, &ctx.statement.cancel)), following).await;
+    let waited = beside(ddl.wait(id, &ctx.statement.cancel), following).await;
     let outcome = match waited {
         Err(DdlError::Detached { .. })
             if locks || ctx.statement.stop_reason() == Some(StopReason::Killed) =>

@@ -3,20 +3,16 @@
 
 use std::io::Write;
 
-use ilmenite_backup::ExportLayout;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::ResultSink;
-use ilmenite_formats::FileFormat;
-use ilmenite_objstore::ObjectStorage;
+use ilmenite_import::StagedRows;
 use ilmenite_parser::{ImportInto, ImportSource, LoadData};
 use ilmenite_session::SessionContext;
 use ilmenite_session::scratch::{StatementTempDir, no_room};
 
-use crate::export::{max_file_bytes, write_query};
+use crate::export::run_whole_query;
 
-/// The target size of a staged file. Each file is read by one thread.
-const FILE_BYTES: u64 = 32 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Returns the URI of the source files. If the source had to be staged, also returns the scratch directory
@@ -32,15 +28,10 @@ pub(super) async fn fetch(
         ImportSource::Client => receive(ctx, &load.file, &ending_of(&load.file), sink).await?,
         ImportSource::Query(text) => {
             let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
-            let storage = ObjectStorage::local(scratch.path()).map_err(Error::import_cannot_read)?;
-            let layout = ExportLayout {
-                // Stage the query's rows as an SQL dump, because that format preserves every value exactly.
-                format: FileFormat::Sql,
-                compression: None,
-                file_bytes: FILE_BYTES.min(max_file_bytes()),
-            };
-            let spill_dir = Some(ctx.engine.spill_dir.clone());
-            write_query(ctx, text, &layout, &storage, false, spill_dir).await?;
+            let (spill_dir, zone) = (ctx.engine.spill_dir.clone(), ctx.vars.time_zone.clone());
+            let mut staged = StagedRows::new(scratch.path().to_owned(), spill_dir, zone, false);
+            run_whole_query(ctx, text, &mut staged).await?;
+            staged.close()?;
             // With autocommit off, the source query has started a transaction. Commit it, because it would
             // block the import job.
             ctx.txn.commit().await?;

@@ -1,32 +1,28 @@
 //! Runs a large INSERT … SELECT into an empty table as a bulk import, as `load` does for LOAD DATA. The same
 //! applies to CREATE TABLE … SELECT, where the import also creates the table.
 //!
-//! The query's rows are written to a temporary SQL dump, which is then imported. If the import is abandoned,
-//! the statement runs again as an ordinary transaction. The query must therefore be deterministic and free of
-//! side effects, and each value must be stored identically whether it is inserted directly or as an SQL
-//! literal.
+//! The query's rows are staged in temporary files, which are then imported. If the import is abandoned, the
+//! statement runs again as an ordinary transaction. The query must therefore be deterministic and free of
+//! side effects. Each value must also be stored identically whether it is inserted directly or as an SQL
+//! literal, because the import converts staged values like literals.
 
-use std::fs::File;
-use std::io::Write;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::FutureExt;
-use ilmenite_auth::quote::identifier;
-use ilmenite_base::off_the_runtime;
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, SpillDir, StatementOutcome, SubqueryRows, send};
+use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, StatementOutcome, SubqueryRows, send};
 use ilmenite_expr::EvalContext;
-use ilmenite_formats::{Column, FileFormat, FileSchema, FileWriter};
-use ilmenite_parser::{DataFormat, Ddl, LexMode, LoadData, Statement, parse_single};
+use ilmenite_import::StagedRows;
+use ilmenite_parser::{Ddl, ImportSource, LoadData, LoadTarget, OnDuplicate, TableName};
 use ilmenite_planner::{
     InsertPlan, InsertSource, Node, NodeKind, PlanMode, PlannedStatement, PlannedStatementKind, QueryPlan,
     ResultColumn,
 };
 use ilmenite_session::SessionContext;
-use ilmenite_session::scratch::{StatementTempDir, no_room};
+use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_session::statement::{
     StatementTables, access, begin_run, eval_context, plan, run_planned, run_query_or_dml, until_stopped,
 };
@@ -38,13 +34,9 @@ use sqlparser::ast::{SetExpr, Statement as Ast};
 use super::load::{
     ImportInputFiles, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import,
 };
-use crate::ddl_translate::{self, check_rights, job_settings};
+use crate::ddl_translate::{self, check_rights};
 use crate::temporary_tables::select::{NewTable, as_insert};
 
-/// The target size of a dump file. Each file is imported by one thread.
-const FILE_BYTES: u64 = 32 << 20;
-/// The number of bytes buffered in memory before they are appended to the dump file.
-const PIECE_BYTES: usize = 1 << 20;
 /// The maximum value size assumed when estimating the size of a result, regardless of the column's declared
 /// width.
 const USUAL_BYTES: u32 = 64;
@@ -176,7 +168,7 @@ pub(crate) struct BulkCopy<'p> {
     planned: &'p PlannedStatement,
     query: &'p QueryPlan,
     table: TableRef,
-    /// The LOAD DATA statement that imports the dumped rows.
+    /// The LOAD DATA statement that imports the staged rows.
     load: Box<LoadData>,
     /// The position of the AUTO_INCREMENT column in the query's rows, if present.
     id_at: Option<usize>,
@@ -242,7 +234,7 @@ fn is_kept(from: &FieldType, to: &FieldType) -> bool {
 }
 
 /// Returns whether `value` matches its declared type, which [`is_kept`] assumes when it decides that the
-/// value can be dumped as an SQL literal. Column values always match. An expression's value may not, because
+/// value can be staged as an SQL literal. Column values always match. An expression's value may not, because
 /// the expression may pass its input through unchanged, such as an ENUM member or a time with more fractional
 /// digits than its literal shows.
 fn is_of_type(value: &Datum, ty: &FieldType) -> bool {
@@ -277,24 +269,12 @@ impl<'p> BulkCopy<'p> {
         };
         let width = |column: &ResultColumn| f64::from(column.field_type.display_len().min(USUAL_BYTES));
         let bytes = query.root.rows * query.columns.iter().map(width).sum::<f64>();
-        // `sql_select_limit` would truncate the rows that are written to the dump.
+        // `sql_select_limit` would truncate the staged rows.
         if bytes < least_bytes(ctx)? as f64 || ctx.vars.sql_select_limit != u64::MAX {
             return Ok(None);
         }
         let table = insert.table.info.clone();
-        let name = |column: &usize| identifier(&table.columns[*column].name.original);
-        let names: Vec<String> = insert.columns.iter().map(name).collect();
-        let text = format!(
-            "LOAD DATA INFILE 'rows' INTO TABLE {}.{} ({})",
-            identifier(&insert.table.database),
-            identifier(&table.name.original),
-            names.join(",")
-        );
-        let Statement::LoadData(load) = parse_single(text.as_bytes(), LexMode::default())?.statement else {
-            return Err(Error::bug(
-                "the generated LOAD DATA text was parsed as a different kind of statement",
-            ));
-        };
+        let load = Box::new(load_statement(insert));
         let counts = |column: &usize| {
             table.columns[*column]
                 .field_type
@@ -314,7 +294,7 @@ impl<'p> BulkCopy<'p> {
         }))
     }
 
-    /// Dumps the query's rows and imports them. Returns `None` if nothing was imported; `eval` cannot be
+    /// Stages the query's rows and imports them. Returns `None` if nothing was imported; `eval` cannot be
     /// reused in that case.
     async fn run(
         self,
@@ -326,22 +306,22 @@ impl<'p> BulkCopy<'p> {
         if !slots_are_free(ctx).await? {
             return Ok(None);
         }
-        let dumped = self.dump(ctx, eval).await;
+        let staged = self.stage(ctx, eval).await;
         // End the transaction. It was needed only to protect the row versions that the query read from MVCC
         // garbage collection.
         drop(work);
         ctx.statement.check()?;
-        // If dumping the rows failed, run the statement as an ordinary transaction instead of reporting the
+        // If staging the rows failed, run the statement as an ordinary transaction instead of reporting the
         // error, because that transaction might hit a different error first.
-        let Ok(dump) = dumped else {
+        let Ok(staged) = staged else {
             return Ok(None);
         };
-        if eval.warnings.count() > 0 || dump.bytes < least_bytes(ctx)? {
+        if eval.warnings.count() > 0 || staged.bytes < least_bytes(ctx)? {
             return Ok(None);
         }
         let files = ImportInputFiles {
-            uri: format!("{}*", dump.scratch.uri),
-            format: DataFormat::Sql,
+            uri: format!("{}*", staged.scratch.uri),
+            kind: ImportSource::Query(ctx.statement.text.to_string()),
             source: match is_new(&self.table) {
                 true => "CREATE TABLE … SELECT".to_owned(),
                 false => "INSERT … SELECT".to_owned(),
@@ -351,7 +331,7 @@ impl<'p> BulkCopy<'p> {
         // The only warnings at this point come from the table definition of a CREATE TABLE … SELECT.
         let warnings = ctx.warnings.count();
         Ok(outcome.map(|outcome| StatementOutcome {
-            last_insert_id: dump.last_id.unwrap_or(outcome.last_insert_id),
+            last_insert_id: staged.last_id.unwrap_or(outcome.last_insert_id),
             info: format!(
                 "Records: {}  Duplicates: 0  Warnings: {warnings}",
                 outcome.affected
@@ -360,28 +340,18 @@ impl<'p> BulkCopy<'p> {
         }))
     }
 
-    /// Runs the query on the latest snapshot and writes its rows to a dump.
-    async fn dump(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<Dump> {
+    /// Runs the query on the latest snapshot and stages its rows.
+    async fn stage(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<StagedQuery> {
         begin_run(ctx, eval, &self.planned.variables, false, None)?;
-        let column = |column: &ResultColumn| Column {
-            name: column.name.clone(),
-            field_type: column.field_type.clone(),
-        };
-        let mut dump = Dump {
-            scratch: StatementTempDir::new(&ctx.engine.spill_dir)?,
-            spill_dir: ctx.engine.spill_dir.clone(),
-            content: FileSchema {
-                table: "rows".into(),
-                names_columns: false,
-                columns: self.query.columns.iter().map(column).collect(),
-                zone: (ctx.vars.time_zone.clone(), job_settings(ctx)?.time_zone),
-            },
-            file_bytes: match numbers_rows(&self.load, &self.table) {
-                true => u64::MAX,
-                false => FILE_BYTES,
-            },
-            piece: None,
-            bytes: 0,
+        let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
+        let mut sink = CopySink {
+            staged: StagedRows::new(
+                scratch.path().to_owned(),
+                ctx.engine.spill_dir.clone(),
+                ctx.vars.time_zone.clone(),
+                numbers_rows(&self.load, &self.table),
+            ),
+            columns: self.query.columns.clone(),
             id_at: self.id_at,
             last_id: None,
         };
@@ -392,99 +362,96 @@ impl<'p> BulkCopy<'p> {
             txn: None,
             ts,
         };
-        let sending = send(&env, self.query, &[], SubqueryRows::new(0), eval, view, &mut dump);
+        let sending = send(&env, self.query, &[], SubqueryRows::new(0), eval, view, &mut sink);
         until_stopped(&env, sending).await?;
         ctx.txn.confirm_read(ts)?;
-        dump.put_down()?;
-        Ok(dump)
+        Ok(StagedQuery {
+            scratch,
+            last_id: sink.last_id,
+            bytes: sink.staged.close()?,
+        })
     }
 }
 
-/// A temporary SQL dump of a query's rows. Each file is a concatenation of chunks, and each chunk is a valid
-/// dump on its own.
-struct Dump {
+/// Builds the LOAD DATA statement that assigns the query's values to the columns of `insert`. Its text format
+/// options are MySQL's defaults, and have no effect on staged rows.
+fn load_statement(insert: &InsertPlan) -> LoadData {
+    let table = &insert.table.info;
+    let target = |column: &usize| LoadTarget::Column(table.columns[*column].name.original.clone());
+    LoadData {
+        local: false,
+        file: String::new(),
+        on_duplicate: OnDuplicate::Default,
+        table: TableName {
+            database: Some(insert.table.database.to_string()),
+            name: table.name.original.clone(),
+        },
+        partitions: Vec::new(),
+        charset: None,
+        fields_terminated_by: "\t".into(),
+        fields_enclosed_by: String::new(),
+        fields_optionally_enclosed: false,
+        fields_escaped_by: "\\".into(),
+        lines_starting_by: String::new(),
+        lines_terminated_by: "\n".into(),
+        lines_end_anyhow: false,
+        null: None,
+        ignore_lines: 0,
+        columns: insert.columns.iter().map(target).collect(),
+        assignments: Vec::new(),
+    }
+}
+
+/// The temporary files that hold a query's rows.
+struct StagedQuery {
     scratch: StatementTempDir,
-    spill_dir: Arc<SpillDir>,
-    content: FileSchema,
-    file_bytes: u64,
-    piece: Option<FileWriter>,
-    /// The total size of all files.
+    /// The total size of the files.
     bytes: u64,
-    id_at: Option<usize>,
     /// The last row's value for the AUTO_INCREMENT column, which is reported to the client as the last insert
     /// ID.
     last_id: Option<u64>,
 }
 
-impl Dump {
-    fn push(&mut self, row: &[Datum]) -> Result<()> {
-        let mut values = row.iter().zip(&self.content.columns);
-        if !values.all(|(value, column)| is_of_type(value, &column.field_type)) {
-            return Err(Error::export_failed(
-                "a value cannot be represented exactly as an SQL literal",
-            ));
-        }
-        self.last_id = self.id_at.and_then(|at| match &row[at] {
-            Datum::Int(id) => u64::try_from(*id).ok(),
-            Datum::UInt(id) => Some(*id),
-            _ => None,
-        });
-        if self.piece.is_none() {
-            let piece = FileWriter::new(&FileFormat::Sql, None, &self.content);
-            self.piece = Some(piece.map_err(Error::export_failed)?);
-        }
-        if let Some(piece) = &mut self.piece {
-            piece.push(row).map_err(Error::export_failed)?;
-            if piece.bytes() >= PIECE_BYTES {
-                self.put_down()?;
-            }
-        }
-        Ok(())
-    }
-
-    fn put_down(&mut self) -> Result<()> {
-        let Some(piece) = self.piece.take() else {
-            return Ok(());
-        };
-        let text = piece.finish().map_err(Error::export_failed)?;
-        self.spill_dir.check_disk(text.len() as u64)?;
-        let name = format!("{:010}.sql", self.bytes / self.file_bytes);
-        let path = self.scratch.path().join(name);
-        self.bytes += text.len() as u64;
-        let append = || {
-            File::options()
-                .create(true)
-                .append(true)
-                .open(&path)?
-                .write_all(&text)
-        };
-        off_the_runtime(append).map_err(no_room)
-    }
+/// Stages a query's rows, and fails at the first value that an import would store differently.
+struct CopySink {
+    staged: StagedRows,
+    columns: Arc<[ResultColumn]>,
+    id_at: Option<usize>,
+    last_id: Option<u64>,
 }
 
 #[async_trait]
-impl ResultSink for Dump {
-    async fn columns(&mut self, _: &Arc<[ResultColumn]>) -> Result<()> {
-        Ok(())
+impl ResultSink for CopySink {
+    async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
+        self.staged.columns(columns).await
     }
 
     async fn rows(&mut self, rows: &[Row]) -> Result<()> {
-        rows.iter().try_for_each(|row| self.push(row))
+        for row in rows {
+            let mut values = row.iter().zip(self.columns.iter());
+            if !values.all(|(value, column)| is_of_type(value, &column.field_type)) {
+                return Err(Error::export_failed(
+                    "a value cannot be represented exactly as an SQL literal",
+                ));
+            }
+            self.last_id = self.id_at.and_then(|at| match &row[at] {
+                Datum::Int(id) => u64::try_from(*id).ok(),
+                Datum::UInt(id) => Some(*id),
+                _ => None,
+            });
+        }
+        self.staged.rows(rows).await
     }
 
-    async fn finish(&mut self, _: OkInfo) -> Result<()> {
-        Ok(())
+    async fn finish(&mut self, info: OkInfo) -> Result<()> {
+        self.staged.finish(info).await
     }
 
-    async fn request_file(&mut self, _: &str) -> Result<()> {
-        Err(Error::bug(
-            "a query unexpectedly requested a file from the client",
-        ))
+    async fn request_file(&mut self, name: &str) -> Result<()> {
+        self.staged.request_file(name).await
     }
 
     async fn read_file(&mut self) -> Result<Bytes> {
-        Err(Error::bug(
-            "a query unexpectedly requested a file from the client",
-        ))
+        self.staged.read_file().await
     }
 }

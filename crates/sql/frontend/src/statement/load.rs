@@ -14,6 +14,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LoadDataSummary, ResultSink, StatementOutcome, load};
+use ilmenite_import::{BYTE_ORDER_MARK, gives_numbers};
 use ilmenite_parser::{
     DataFormat, Explain, ExplainTarget, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate,
 };
@@ -25,11 +26,9 @@ use ilmenite_session::statement::{
 use ilmenite_session::txn::{Access, StatementTxn};
 use ilmenite_stats::write_counters;
 use ilmenite_store::Timestamp;
-use ilmenite_types::FieldFlags;
 use ilmenite_vars::Scope;
 
 use super::explain::{changes_shown, send};
-use super::records::BYTE_ORDER_MARK;
 use crate::ddl_translate::{PreviewRow, job_settings, wait_for_end};
 use crate::import::{explain_import, explained, job_of, look, receive, request_of, submit};
 use crate::server_files::check_file;
@@ -161,19 +160,34 @@ async fn planned_table(ctx: &SessionContext, statement: &LoadData, writes: bool)
     Ok(plan.table.info.clone())
 }
 
-/// Resolves the target table and pins its definition (takes a metadata lock), for writing if `writes` is set.
-pub(crate) async fn tables_of(
+/// Plans the statement that describes an import's rows, which also checks the user's privileges. The target
+/// may be a table that the import has yet to create.
+pub(crate) async fn plan_for_import(
     ctx: &SessionContext,
+    job: &ilmenite_alter::ImportInto,
     statement: &LoadData,
-    writes: bool,
-) -> Result<StatementTables> {
+) -> Result<LoadPlan> {
+    let tables = match job.creates.as_deref() {
+        Some(created) => {
+            let mut tables = StatementTables::default();
+            tables.put_new(&job.table.schema.original, Arc::new(created.clone()));
+            tables
+        }
+        None => tables_of(ctx, statement, false).await?,
+    };
+    let (eval, read_ts) = (eval_context(ctx, true, &[]), ctx.engine.store.timestamp().await?);
+    Ok(plan(ctx, statement, &tables, &eval, read_ts)?.0)
+}
+
+/// Resolves the target table and pins its definition (takes a metadata lock), for writing if `writes` is set.
+async fn tables_of(ctx: &SessionContext, statement: &LoadData, writes: bool) -> Result<StatementTables> {
     let database = ctx.database_of(&statement.table)?;
     let mut tables = StatementTables::default();
     tables.add(ctx, database, &statement.table.name, writes).await?;
     Ok(tables)
 }
 
-pub(crate) fn plan(
+fn plan(
     ctx: &SessionContext,
     statement: &LoadData,
     tables: &StatementTables,
@@ -305,14 +319,6 @@ pub(crate) async fn why_no_import(
     Ok(is_locked.then_some("the table's statistics are locked"))
 }
 
-/// Returns whether the file has a field for the AUTO_INCREMENT column, or `None` if the table has no such
-/// column.
-pub(crate) fn gives_numbers(load: &LoadData, table: &TableInfo) -> Option<bool> {
-    let mut columns = table.columns.iter();
-    let automatic = columns.find(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
-    automatic.map(|column| load.names(&column.name.original))
-}
-
 /// Returns whether rows are assigned row IDs or AUTO_INCREMENT values in input order, which requires reading
 /// the input sequentially.
 pub(crate) fn numbers_rows(load: &LoadData, table: &TableInfo) -> bool {
@@ -347,7 +353,8 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
 /// SELECT.
 pub(crate) struct ImportInputFiles {
     pub uri: String,
-    pub format: DataFormat,
+    /// `Query` if the files hold the staged rows of a query, and `Uri` for a text file.
+    pub kind: ImportSource,
     /// The description of the source that is shown to users.
     pub source: String,
 }
@@ -356,7 +363,7 @@ impl ImportInputFiles {
     fn of(statement: &LoadData, uri: String) -> ImportInputFiles {
         ImportInputFiles {
             uri,
-            format: DataFormat::Csv,
+            kind: ImportSource::Uri,
             source: format!("LOAD DATA {}", statement.file),
         }
     }
@@ -379,7 +386,11 @@ async fn as_import(
         None => ctx.current_database()?.to_owned(),
     };
     let name = TableName::new(load.table.database.insert(database).clone(), &load.table.name);
-    let mut import = ImportInto::new(load.clone(), ImportSource::Uri, Some(files.format));
+    let format = match files.kind {
+        ImportSource::Query(_) => DataFormat::Sql,
+        ImportSource::Uri | ImportSource::Client => DataFormat::Csv,
+    };
+    let mut import = ImportInto::new(load.clone(), files.kind, Some(format));
     import.part_bytes = numbers_rows(&load, table).then_some(u64::MAX);
     let of_changes = job_settings(ctx)?;
     let settings = JobSettings {

@@ -208,7 +208,7 @@ async fn fill(
     on_duplicate: Option<OnDuplicate>,
 ) -> Result<StatementOutcome> {
     let insert = insert_of((database, BEING_FILLED), columns, query, on_duplicate)?;
-    Box::pin(run_query_or_dml(ctx, &insert, &[], &mut DiscardSink)).await
+    run_query_or_dml(ctx, &insert, &[], &mut DiscardSink).await
 }
 
 fn insert_of(

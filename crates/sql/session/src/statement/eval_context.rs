@@ -7,89 +7,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, StatementFacts, Subqueries, UserVariable, Variables};
 use ilmenite_planner::UsedVariables;
-use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
-use ilmenite_vars::{Scope, VariableKind, find};
+use ilmenite_types::Datum;
+use ilmenite_vars::{Scope, find};
 use parking_lot::Mutex;
 
 use crate::context::SessionContext;
-use crate::node_services::{SERVER_VERSION, SERVER_VERSION_DETAIL};
-
-/// The user variables (`@x`) and system variables (`@@x`) visible during one statement.
-struct StatementVariables {
-    user: Arc<Mutex<HashMap<String, UserVariable>>>,
-    /// The values of the system variables that the statement references, which are fixed while it runs.
-    system: HashMap<(String, bool), Datum>,
-}
-
-impl Variables for StatementVariables {
-    fn user_variable(&self, name: &str) -> Datum {
-        let variables = self.user.lock();
-        variables
-            .get(name)
-            .map_or(Datum::Null, |variable| variable.value.clone())
-    }
-
-    fn set_user_variable(&self, name: &str, variable: UserVariable) -> Result<()> {
-        self.user.lock().insert(name.to_owned(), variable);
-        Ok(())
-    }
-
-    fn system_variable(&self, name: &str, global: bool) -> Result<Datum> {
-        self.system
-            .get(&(name.to_owned(), global))
-            .cloned()
-            .ok_or_else(|| {
-                Error::bug(format!(
-                    "system variable {name} was not loaded before the statement started"
-                ))
-            })
-    }
-}
+use crate::statement_variables::{StatementVariables, variable_datum};
+use crate::version::{SERVER_VERSION, SERVER_VERSION_DETAIL};
 
 fn system_variable(ctx: &SessionContext, name: &str, global: bool) -> Result<Datum> {
     let scope = if global { Scope::Global } else { Scope::Any };
     let (_, def) = find(name)?;
     Ok(variable_datum(def.kind, &ctx.variable(name, scope)?))
-}
-
-/// Converts a system variable's text to the value that `SELECT @@x` returns.
-fn variable_datum(kind: VariableKind, text: &str) -> Datum {
-    let bytes = || Datum::Bytes(text.to_owned().into_bytes().into());
-    match kind {
-        VariableKind::Bool => match text {
-            "ON" => Datum::Int(1),
-            "OFF" => Datum::Int(0),
-            _ => bytes(),
-        },
-        VariableKind::Int { .. } => text.parse().map_or_else(|_| bytes(), Datum::Int),
-        VariableKind::UInt { .. } | VariableKind::UIntOrMinusOne { .. } | VariableKind::Bytes { .. } => {
-            text.parse().map_or_else(|_| bytes(), Datum::UInt)
-        }
-        VariableKind::Double { .. } => text.parse().map_or_else(|_| bytes(), Datum::Double),
-        VariableKind::Charset { nullable: true } if text.is_empty() => Datum::Null,
-        _ => bytes(),
-    }
-}
-
-/// Returns the type of a system variable in expressions, or error 1193 if the variable does not exist.
-pub(crate) fn variable_type(name: &str) -> Result<FieldType> {
-    let (_, def) = find(name)?;
-    let mut ty = match def.kind {
-        VariableKind::Bool | VariableKind::Int { .. } => FieldType::new(TypeCode::LongLong),
-        VariableKind::UInt { .. } | VariableKind::UIntOrMinusOne { .. } | VariableKind::Bytes { .. } => {
-            let mut ty = FieldType::new(TypeCode::LongLong);
-            ty.flags.set(FieldFlags::UNSIGNED, true);
-            ty
-        }
-        VariableKind::Double { .. } => FieldType::new(TypeCode::Double),
-        _ => FieldType::new(TypeCode::VarString),
-    };
-    ty.flen = match ty.tp {
-        TypeCode::LongLong => 20,
-        TypeCode::Double => 23,
-        _ => 1024,
-    };
-    Ok(ty)
 }
 
 /// Returns the session settings that affect how expressions are built.

@@ -1,5 +1,6 @@
 //! Evaluates standalone expressions, as used in SET, DO, KILL and the options of ADMIN statements.
 
+use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::literal_value;
@@ -20,18 +21,20 @@ pub async fn evaluate(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -
 }
 
 /// Evaluates a standalone expression into a value with its collation, as a user variable stores it.
-pub async fn evaluate_variable(
-    ctx: &mut SessionContext,
-    expr: &Expr,
-    params: &[Datum],
-) -> Result<UserVariable> {
-    if let Some(value) = literal_value(expr) {
-        let collation = ctx.vars.collation_connection;
-        return Ok(UserVariable { value, collation });
-    }
-    let result = compute(ctx, expr, params).await;
-    ctx.txn.statement_done();
-    result
+pub fn evaluate_variable<'a>(
+    ctx: &'a mut SessionContext,
+    expr: &'a Expr,
+    params: &'a [Datum],
+) -> BoxFuture<'a, Result<UserVariable>> {
+    Box::pin(async move {
+        if let Some(value) = literal_value(expr) {
+            let collation = ctx.vars.collation_connection;
+            return Ok(UserVariable { value, collation });
+        }
+        let result = compute(ctx, expr, params).await;
+        ctx.txn.statement_done();
+        result
+    })
 }
 
 async fn compute(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Result<UserVariable> {

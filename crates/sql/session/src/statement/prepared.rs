@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use ilmenite_catalog::PinOutcome;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
@@ -119,23 +120,30 @@ const PLAN_AGE: Duration = Duration::from_secs(30);
 
 /// Returns a statement's result columns for `COM_STMT_PREPARE`. The statement is validated as far as possible
 /// without parameter values.
-pub async fn describe(ctx: &mut SessionContext, statement: &Statement) -> Result<Arc<[ResultColumn]>> {
-    let result = describe_inner(ctx, statement).await;
-    ctx.txn.statement_done();
-    Ok(match result?.0.kind {
-        PlannedStatementKind::Query { plan, .. } => plan.columns,
-        _ => Arc::default(),
+pub fn describe<'a>(
+    ctx: &'a mut SessionContext,
+    statement: &'a Statement,
+) -> BoxFuture<'a, Result<Arc<[ResultColumn]>>> {
+    Box::pin(async move {
+        let result = describe_inner(ctx, statement).await;
+        ctx.txn.statement_done();
+        Ok(match result?.0.kind {
+            PlannedStatementKind::Query { plan, .. } => plan.columns,
+            _ => Arc::default(),
+        })
     })
 }
 
 /// Plans the query of a new view, and returns the plan and the tables that it reads.
-pub async fn describe_for_view(
-    ctx: &mut SessionContext,
-    statement: &Statement,
-) -> Result<(PlannedStatement, StatementTables)> {
-    let result = describe_inner(ctx, statement).await;
-    ctx.txn.statement_done();
-    result
+pub fn describe_for_view<'a>(
+    ctx: &'a mut SessionContext,
+    statement: &'a Statement,
+) -> BoxFuture<'a, Result<(PlannedStatement, StatementTables)>> {
+    Box::pin(async move {
+        let result = describe_inner(ctx, statement).await;
+        ctx.txn.statement_done();
+        result
+    })
 }
 
 async fn describe_inner(
@@ -154,20 +162,22 @@ async fn describe_inner(
 
 /// Runs a prepared query or DML statement, as `run_query_or_dml` does. The cached plan in `kept` is used
 /// while it is valid and replaced otherwise.
-pub async fn run_prepared(
-    ctx: &mut SessionContext,
-    statement: &Statement,
-    kept: &mut Option<PreparedPlan>,
-    params: &[Datum],
-    sink: &mut dyn ResultSink,
-) -> Result<StatementOutcome> {
-    let result = {
-        // Pin the future in place before awaiting it, to avoid copying its large state.
-        let run = std::pin::pin!(run_inner(ctx, statement, kept, params, sink));
-        run.await
-    };
-    ctx.txn.statement_done();
-    result
+pub fn run_prepared<'a>(
+    ctx: &'a mut SessionContext,
+    statement: &'a Statement,
+    kept: &'a mut Option<PreparedPlan>,
+    params: &'a [Datum],
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<StatementOutcome>> {
+    Box::pin(async move {
+        let result = {
+            // Pin the future in place before awaiting it, to avoid copying its large state.
+            let run = std::pin::pin!(run_inner(ctx, statement, kept, params, sink));
+            run.await
+        };
+        ctx.txn.statement_done();
+        result
+    })
 }
 
 async fn run_inner(

@@ -50,8 +50,7 @@ pub async fn run_planned(
             let result = {
                 let env = ctx.statement_env();
                 let view = work.view(env.store);
-                // Pin the future in place before passing it on, to avoid copying its large state.
-                let sending = std::pin::pin!(send(&env, plan, planned.subqueries(), rows, eval, view, sink));
+                let sending = send(&env, plan, planned.subqueries(), rows, eval, view, sink);
                 until_stopped(&env, sending).await
             };
             drop(work);
@@ -156,9 +155,7 @@ async fn try_once(
     // An autocommit statement needs no savepoint, because a retry restarts its whole transaction.
     let savepoint = (!own).then(|| transaction.savepoint());
     let attempted = {
-        // Pin the future in place before passing it on. Its large state would otherwise be copied into, and
-        // stored in, each enclosing future.
-        let attempting = std::pin::pin!(attempt(&env, planned, rows, eval, transaction, newest));
+        let attempting = attempt(&env, planned, rows, eval, transaction, newest);
         until_stopped(&env, attempting).await
     };
     match attempted {

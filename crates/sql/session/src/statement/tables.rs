@@ -16,10 +16,10 @@ use ilmenite_store::TxnMode;
 use ilmenite_types::{Collation, FieldType};
 use sqlparser::ast::{Expr, FromTable, Insert, SetExpr, Statement, TableWithJoins};
 
-use super::eval_context::variable_type;
 use super::lock_wait::TableLockWait;
 use super::views::ViewSource;
 use crate::context::SessionContext;
+use crate::statement_variables::variable_type;
 use crate::txn;
 
 /// The tables that a statement's names resolve to.

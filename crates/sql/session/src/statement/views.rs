@@ -57,7 +57,8 @@ impl ViewSource<'_> {
                 Some(own.clone())
             }
             ViewSecurity::Definer => {
-                let rights = definer_privileges(&ctx.engine, &definer.user, &definer.host);
+                let (globals, accounts) = (&ctx.engine.globals, ctx.engine.accounts());
+                let rights = definer_privileges(globals, &accounts, &definer.user, &definer.host);
                 let gone = || Error::no_such_definer(&definer.user, &definer.host);
                 Some(Arc::new(rights.ok_or_else(gone)?))
             }

@@ -12,7 +12,7 @@ use super::{ReadIndexContext, ReadPass};
 use crate::backfill::conflict_resolution::SurvivingRowReader;
 use crate::backfill::meta::{BackfillRowSource, ReadOutput, cancelled, sort_error};
 use crate::backfill::ordered_ingest::OrderedIngest;
-use crate::import::{ImportDiagnostics, ImportRowSink};
+use crate::import::{ImportDiagnostics, ImportPart, ImportRowSink};
 use crate::validate::RangeValidator;
 
 impl ReadPass<'_> {
@@ -91,7 +91,7 @@ impl ReadPass<'_> {
         })?;
         let all_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
         self.expect(all_bytes).await?;
-        let maker = engine.row_maker()?;
+        let source = engine.row_source()?;
         // Imported rows come from no range of the table, so the validator gets an empty range at the start of
         // the table's rows. It then counts no preceding rows when it numbers a row for an error message.
         let start = Bytes::from(record_range(meta.table.id).0);
@@ -104,10 +104,17 @@ impl ReadPass<'_> {
             failure: None,
         };
         let mut remarks = ImportDiagnostics::default();
-        for (file, part) in parts {
-            importing.bytes = importing.bytes.end..importing.bytes.end + (part.end - part.start);
-            let text = engine.text_of(meta.job_id, file, part, &context.cancel).await?;
-            let made = maker.make_rows(import, text, &mut importing).await;
+        for (file, range) in parts {
+            importing.bytes = importing.bytes.end..importing.bytes.end + (range.end - range.start);
+            let uri = engine.source_uri(meta.job_id).await?;
+            let part = ImportPart {
+                import,
+                uri: &uri,
+                file,
+                range,
+                cancel: &context.cancel,
+            };
+            let made = source.read(part, &mut importing).await;
             if let Some(failure) = importing.failure {
                 return Err(failure);
             }

@@ -6,14 +6,11 @@
 //!
 //! - `sample` samples and counts the table's rows.
 //! - `build_history` records the timings of recent builds, and `cost_model` predicts a duration from them.
-//! - `preview` and `import_preview` perform the dry runs for EXPLAIN.
-//! - `actual_cost` measures a build, so that the job can report its cost next to the estimate.
+//!
+//! The worker estimates each build that it starts, and the `preview` module estimates for EXPLAIN.
 
-mod actual_cost;
-mod build_history;
+pub(crate) mod build_history;
 mod cost_model;
-pub(crate) mod import_preview;
-pub(crate) mod preview;
 pub(crate) mod sample;
 
 use std::time::Duration;
@@ -21,25 +18,25 @@ use std::time::Duration;
 use build_history::BuildHistory;
 use cost_model::{AvailableWorkers, BuildStrategy};
 use ilmenite_alter::{DdlError, ImportInto, Result};
-use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
+use ilmenite_catalog::{Catalog, IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, record_range};
 use ilmenite_sort::{RunSorter, SortCostEstimate, SortWorkload};
-use ilmenite_store::{KeyRange, KvBatch, Region};
+use ilmenite_store::{KeyRange, KvBatch, Region, StoreRef};
 use ilmenite_table::{SizedKeyRange, cut_range};
 use sample::{RowCountSource, SampledEntries, TableSample};
 
-use super::Worker;
-use crate::backfill::StorageLocation;
 use crate::backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
 use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
-use crate::job::{BuildCost, Job};
+use crate::backfill::{Backfill, StorageLocation};
+use crate::job::{BuildCost, Job, JobStore};
+use crate::throttle::BuildThrottler;
 
 /// The maximum time for which a build waits for its estimate.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The maximum number of rows counted for the estimate of a starting build. `COUNTED_ON_REQUEST` is the
 /// higher limit for EXPLAIN.
 const COUNTED_FOR_BUILDS: u64 = 20_000;
-pub(super) const COUNTED_ON_REQUEST: u64 = 2_000_000;
+pub(crate) const COUNTED_ON_REQUEST: u64 = 2_000_000;
 
 /// The minimum number of sampled rows needed to reject an import for its estimated size.
 const TELLING_ROWS: usize = 256;
@@ -58,7 +55,7 @@ pub struct BuildEstimate {
     /// An explanation of why the build uses the in-memory shuffle or not. It is `None` if the shuffle does
     /// not apply to this build.
     pub way: Option<String>,
-    pub(super) layout: Option<ShuffleLayout>,
+    pub(crate) layout: Option<ShuffleLayout>,
     /// The peak memory use on each participating node.
     pub memory_bytes: u64,
     /// The free disk space needed in the store and in the sort directory.
@@ -107,10 +104,19 @@ struct TablePartSize {
     made_bytes: u64,
 }
 
-impl Worker {
+/// Estimates builds from the state of one node. It changes nothing.
+pub(crate) struct Estimator<'a> {
+    pub store: &'a StoreRef,
+    pub catalog: &'a Catalog,
+    pub backfill: &'a Backfill,
+    pub pacer: &'a BuildThrottler,
+    pub rows: &'a JobStore,
+}
+
+impl Estimator<'_> {
     /// Estimates a build that is about to start. Returns `None` if no estimate is available within
     /// `PATIENCE`.
-    pub(super) async fn estimate_of_build(&self, job: &Job) -> Option<BuildEstimate> {
+    pub(crate) async fn estimate_of_build(&self, job: &Job) -> Option<BuildEstimate> {
         let view = self.catalog.view();
         let table = view
             .table_by_id(job.table_id)
@@ -156,7 +162,7 @@ impl Worker {
 
     /// Estimates the cost of building the indexes that the job adds to `table`, and of copying rows. At most
     /// `countable` rows are counted exactly.
-    pub(super) async fn estimate(
+    pub(crate) async fn estimate(
         &self,
         job: &Job,
         table: &TableInfo,
@@ -225,7 +231,7 @@ impl Worker {
 
     /// Estimates the cost of an import from `first`, a sample of its first rows. The files contain `times`
     /// times the sample's row count, and `readers` subtasks read them.
-    pub(super) async fn estimate_import(
+    pub(crate) async fn estimate_import(
         &self,
         job: &Job,
         table: &TableInfo,
@@ -384,7 +390,7 @@ impl Worker {
             Some(uri) => self.backfill.open_storage(StorageLocation::Uri(uri))?,
             None => self.backfill.scratch()?,
         };
-        let rates = BuildHistory::read(&self.store).await?;
+        let rates = BuildHistory::read(self.store).await?;
         let through_storage = estimate.through_storage;
         let slot_bytes = self.backfill.slot_budget_bytes();
         let least = RunSorter::min_budget_bytes(&storage) as u64;

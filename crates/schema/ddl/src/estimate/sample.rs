@@ -8,7 +8,7 @@ use ilmenite_sort::after_key;
 use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp};
 use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender};
 
-use crate::worker::Worker;
+use super::Estimator;
 
 /// The target number of sampled rows. A table with at most this many rows is read completely.
 pub(crate) const SAMPLE_ROWS: u64 = 8192;
@@ -35,7 +35,7 @@ pub enum RowCountSource {
     ByStore,
 }
 
-impl Worker {
+impl Estimator<'_> {
     /// Returns the row count of a table stored in `regions`, and the source of that count. If the statistics
     /// are missing or stale, up to `countable` rows are counted by a scan.
     pub(crate) async fn count_rows(
@@ -45,7 +45,7 @@ impl Worker {
         countable: u64,
     ) -> Result<(u64, RowCountSource)> {
         let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
-        let known = ilmenite_stats::read(&self.store, &[table.id])
+        let known = ilmenite_stats::read(self.store, &[table.id])
             .await?
             .pop()
             .flatten();

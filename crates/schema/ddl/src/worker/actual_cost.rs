@@ -4,14 +4,14 @@ use ilmenite_alter::DdlError;
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
 use ilmenite_task::{Subtask, Task};
 
-use super::build_history::BuildHistory;
+use super::Worker;
+use super::outcome::StepResult;
 use crate::backfill::meta::{
     BuildMeta, COPIES, FINISH_KIND, IngestOutput, MERGE_STEP, MergeOutput, READ_STEP, ReadOutput,
 };
 use crate::backfill::shuffle::READ_LOST_STEP;
+use crate::estimate::build_history::BuildHistory;
 use crate::job::{BuildCost, Job};
-use crate::worker::Worker;
-use crate::worker::outcome::StepResult;
 
 /// The number of build steps that belong to the `backfill` task. The remaining steps belong to the `finish`
 /// task.
@@ -19,7 +19,7 @@ const BACKFILL_STEPS: usize = 3;
 
 impl Worker {
     /// Computes the actual cost of a completed `backfill` task.
-    pub(in crate::worker) async fn taken_by_backfill(
+    pub(super) async fn taken_by_backfill(
         &self,
         meta: &BuildMeta,
         task: &Task,
@@ -72,7 +72,7 @@ impl Worker {
     }
 
     /// Adds the step durations of a completed `finish` task to the job's actual cost.
-    pub(in crate::worker) async fn add_taken_by_finish(&self, job: &mut Job, task: &Task) -> StepResult<()> {
+    pub(super) async fn add_taken_by_finish(&self, job: &mut Job, task: &Task) -> StepResult<()> {
         if let Some(cost) = &mut job.taken {
             let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
             add_steps(cost, task, &subtasks);
@@ -82,7 +82,7 @@ impl Worker {
 
     /// Records a finished job's timings for the estimates of later builds. Errors are only logged and do not
     /// fail the job.
-    pub(in crate::worker) async fn learn(&self, job: &Job) {
+    pub(super) async fn learn(&self, job: &Job) {
         let learned = async { BuildHistory::learn(&self.store, self.catalog.commit_options()?, job).await };
         if let Err(error) = learned.await {
             tracing::info!(job = job.id, %error, "failed to record the build's timings; estimates of later builds will not use them");

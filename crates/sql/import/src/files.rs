@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 const MAX_FILES: usize = 10_000;
 
 /// A parsed import URI: a directory in object storage and a file name pattern.
-pub(super) struct ImportLocation {
+pub(crate) struct ImportLocation {
     directory: StorageUri,
     storage: ObjectStorage,
     pattern: String,
@@ -44,7 +44,7 @@ fn split(uri: &str) -> Result<(StorageUri, String)> {
 }
 
 impl ImportLocation {
-    pub(super) fn open(uri: &str) -> Result<ImportLocation> {
+    pub(crate) fn open(uri: &str) -> Result<ImportLocation> {
         let (directory, pattern) = split(uri)?;
         if directory.scheme == Scheme::File && !Path::new(&directory.prefix).is_dir() {
             // Check first, because opening the directory as object storage would create it.
@@ -61,7 +61,7 @@ impl ImportLocation {
         })
     }
 
-    pub(super) fn storage(&self) -> &ObjectStorage {
+    pub(crate) fn storage(&self) -> &ObjectStorage {
         &self.storage
     }
 
@@ -134,7 +134,7 @@ impl ImportLocation {
     }
 
     /// Fails with error 8160 if the file's size or modification time has changed since it was listed.
-    pub(super) async fn check_unchanged(&self, file: &SourceFile, cancel: &CancellationToken) -> Result<()> {
+    pub(crate) async fn check_unchanged(&self, file: &SourceFile, cancel: &CancellationToken) -> Result<()> {
         match self.look_at(&file.name, cancel).await? {
             found if (found.bytes, found.modified_ms) == (file.bytes, file.modified_ms) => Ok(()),
             _ => Err(cannot_read(format!(

@@ -14,7 +14,7 @@ const SNAPPY: &[u8] = b"\xff\x06\0\0sNaPpY";
 const PACKED_AT_ONCE: usize = 16 << 10;
 const UNPACKED_AT_ONCE: usize = 256 << 10;
 
-pub(super) enum FileDecompressor {
+pub(crate) enum FileDecompressor {
     None,
     Gzip(Box<MultiGzDecoder<Vec<u8>>>),
     /// Snappy, with the buffered bytes of an incomplete frame.
@@ -29,7 +29,7 @@ pub(super) enum FileDecompressor {
 }
 
 impl FileDecompressor {
-    pub(super) fn of(ending: Option<&str>) -> Result<FileDecompressor> {
+    pub(crate) fn of(ending: Option<&str>) -> Result<FileDecompressor> {
         let ending = ending.unwrap_or_default().to_ascii_lowercase();
         Ok(match ending.as_str() {
             "gz" | "gzip" => FileDecompressor::Gzip(Box::new(MultiGzDecoder::new(Vec::new()))),
@@ -45,7 +45,7 @@ impl FileDecompressor {
 
     /// Consumes some or all of `packed` and returns the decompressed bytes. For an uncompressed file, returns
     /// at most `plain_bytes` bytes.
-    pub(super) fn unpack(&mut self, packed: &mut Bytes, plain_bytes: usize) -> io::Result<Bytes> {
+    pub(crate) fn unpack(&mut self, packed: &mut Bytes, plain_bytes: usize) -> io::Result<Bytes> {
         match self {
             FileDecompressor::None => Ok(packed.split_to(packed.len().min(plain_bytes))),
             FileDecompressor::Snappy(frames) => {
@@ -86,12 +86,12 @@ impl FileDecompressor {
     }
 
     /// Returns whether the decoder can produce more output without further input.
-    pub(super) fn has_more(&self) -> bool {
+    pub(crate) fn has_more(&self) -> bool {
         matches!(self, FileDecompressor::Zstd { full: true, .. })
     }
 
     /// Signals the end of the file. Fails if the compressed stream is truncated.
-    pub(super) fn finish(&mut self) -> io::Result<()> {
+    pub(crate) fn finish(&mut self) -> io::Result<()> {
         match self {
             FileDecompressor::Gzip(decoder) => decoder.try_finish(),
             FileDecompressor::Zstd { whole: false, .. } => Err(io::ErrorKind::UnexpectedEof.into()),

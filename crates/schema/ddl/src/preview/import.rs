@@ -8,19 +8,15 @@ use ilmenite_alter::{DdlError, ImportInto, JobRequest, Result};
 use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_key};
 use ilmenite_error::Error;
-use ilmenite_store::{KvBatch, Timestamp, Transaction, TxnMode};
+use ilmenite_store::{KvBatch, StoreRef, Timestamp};
 use ilmenite_table::RepartitionCopier;
 use ilmenite_types::FieldFlags;
 
-use super::ImportEstimate;
-use super::sample::{SAMPLE_BYTES, SAMPLE_ROWS};
 use crate::backfill::{duplicate_under, file_groups};
+use crate::estimate::sample::{SAMPLE_BYTES, SAMPLE_ROWS};
+use crate::estimate::{Estimator, ImportEstimate};
 use crate::import::ImportRowSample;
-use crate::job::Job;
-use crate::worker::Worker;
-use crate::worker::import::check_replacing;
-use crate::worker::step::Step;
-use crate::worker::step_catalog::StepCatalog;
+use crate::worker::dry_run::{ImportDryRun, dry_run_import};
 
 /// The number of keys looked up in one request to the store.
 const LOOKED_UP: usize = 256;
@@ -66,108 +62,96 @@ struct SampledConflicts {
     first: Option<DdlError>,
 }
 
-impl Worker {
-    pub(crate) async fn preview_import(
-        &self,
-        request: &JobRequest,
-        first: &ImportRowSample,
-    ) -> Result<ImportPreview> {
-        let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
-        let (settings, ts) = (&request.settings, txn.start_ts());
-        let mut job = Job::new(0, request.statement.clone(), String::new(), settings, ts);
-        job.involve_relatives(&self.catalog.view());
-        if let Some(import) = job.statement.import_mut() {
-            import.found.writers_wait = first.are_ahead;
-        }
-        let names = StepCatalog::new(&self.catalog, &job);
-        let mut step = Step::new(&mut txn, names, &mut job);
-        step.begin().await?;
-        let mut table = step.own_table().await?.1;
-        let with_rows = step.with_rows(&table).await?;
-        let import = job.statement.as_import()?;
-        check_replacing(import, &table, &with_rows)?;
-        // Indexes that are not public may have been removed by the time the import runs.
-        table.indexes.retain(|index| index.state == SchemaState::Public);
-        table.kept_indexes.clear();
+pub(crate) async fn preview_import(
+    estimator: &Estimator<'_>,
+    request: &JobRequest,
+    first: &ImportRowSample,
+) -> Result<ImportPreview> {
+    let ImportDryRun {
+        job,
+        mut table,
+        snapshot,
+    } = dry_run_import(estimator.store, estimator.catalog, request, first.are_ahead).await?;
+    let (import, settings) = (job.statement.as_import()?, &request.settings);
+    // Indexes that are not public may have been removed by the time the import runs.
+    table.indexes.retain(|index| index.state == SchemaState::Public);
+    table.kept_indexes.clear();
 
-        let sample = sample_of(&table, &first.rows)?;
-        let (keys, without_place) = unique_keys(&table, &sample, first.are_numbered)?;
-        let conflicts = self
-            .conflicts(&table, &keys, (!with_rows.is_empty()).then_some(ts))
-            .await?;
-        let (times, unknown_files) = times_as_much(import, first.share);
-        let times = times * first.rows.len() as f64 / sample.len().max(1) as f64;
-        let uri = Some(&*settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
-        let readers = file_groups(import).len() as u64;
-        let estimate = self
-            .estimate_import(&job, &table, uri, &sample, times, readers)
-            .await?;
-        let free_bytes = match self.store.disk_shortfall() == 0 {
-            true => self.store.usage().map(|usage| usage.disk_free_bytes),
-            false => Some(0),
+    let sample = sample_of(&table, &first.rows)?;
+    let (keys, without_place) = unique_keys(&table, &sample, first.are_numbered)?;
+    let conflicts = conflicts(estimator.store, &table, &keys, snapshot).await?;
+    let (times, unknown_files) = times_as_much(import, first.share);
+    let times = times * first.rows.len() as f64 / sample.len().max(1) as f64;
+    let uri = Some(&*settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
+    let readers = file_groups(import).len() as u64;
+    let estimate = estimator
+        .estimate_import(&job, &table, uri, &sample, times, readers)
+        .await?;
+    let free_bytes = match estimator.store.disk_shortfall() == 0 {
+        true => estimator.store.usage().map(|usage| usage.disk_free_bytes),
+        false => Some(0),
+    };
+    let no_room = free_bytes
+        .filter(|free| *free < estimate.least_bytes)
+        .map(|free| {
+            let (least, free) = (estimate.least_bytes.div_ceil(1 << 20), free >> 20);
+            let said = format!(
+                "the import needs at least {least} MiB of disk space, but the store has only {free} \
+                 MiB free"
+            );
+            DdlError::from(Error::import_precheck_failed(said))
+        });
+    let duplicate = conflicts.first.filter(|_| !import.resolves());
+    Ok(ImportPreview {
+        table: table.id,
+        in_place: job.imports_in_place(),
+        estimate,
+        unknown_files,
+        sampled: sample.len() as u64,
+        conflicts_with_table: conflicts.with_table,
+        conflicts_among: conflicts.among,
+        free_bytes,
+        refusals: [without_place, duplicate, no_room]
+            .into_iter()
+            .flatten()
+            .collect(),
+    })
+}
+
+/// Counts the sampled rows that have a duplicate key. `ts` is the snapshot at which the table is read, or
+/// `None` if the table is empty.
+async fn conflicts(
+    store: &StoreRef,
+    table: &TableInfo,
+    keys: &[UniqueKey],
+    ts: Option<Timestamp>,
+) -> Result<SampledConflicts> {
+    let mut conflicts = SampledConflicts::default();
+    let mut seen: BTreeSet<&[u8]> = BTreeSet::new();
+    let mut counted = None;
+    for some in keys.chunks(LOOKED_UP) {
+        let asked: Vec<Bytes> = some.iter().map(|unique| unique.key.clone()).collect();
+        let found = match ts {
+            Some(ts) => store.batch_get(&asked, ts).await?,
+            None => vec![None; asked.len()],
         };
-        let no_room = free_bytes
-            .filter(|free| *free < estimate.least_bytes)
-            .map(|free| {
-                let (least, free) = (estimate.least_bytes.div_ceil(1 << 20), free >> 20);
-                let said = format!(
-                    "the import needs at least {least} MiB of disk space, but the store has only {free} \
-                     MiB free"
-                );
-                DdlError::from(Error::import_precheck_failed(said))
-            });
-        let duplicate = conflicts.first.filter(|_| !import.resolves());
-        Ok(ImportPreview {
-            table: table.id,
-            in_place: job.imports_in_place(),
-            estimate,
-            unknown_files,
-            sampled: sample.len() as u64,
-            conflicts_with_table: conflicts.with_table,
-            conflicts_among: conflicts.among,
-            free_bytes,
-            refusals: [without_place, duplicate, no_room]
-                .into_iter()
-                .flatten()
-                .collect(),
-        })
-    }
-
-    /// Counts the sampled rows that have a duplicate key. `ts` is the snapshot at which the table is read, or
-    /// `None` if the table is empty.
-    async fn conflicts(
-        &self,
-        table: &TableInfo,
-        keys: &[UniqueKey],
-        ts: Option<Timestamp>,
-    ) -> Result<SampledConflicts> {
-        let mut conflicts = SampledConflicts::default();
-        let mut seen: BTreeSet<&[u8]> = BTreeSet::new();
-        let mut counted = None;
-        for some in keys.chunks(LOOKED_UP) {
-            let asked: Vec<Bytes> = some.iter().map(|unique| unique.key.clone()).collect();
-            let found = match ts {
-                Some(ts) => self.store.batch_get(&asked, ts).await?,
-                None => vec![None; asked.len()],
-            };
-            for (unique, found) in some.iter().zip(found) {
-                let is_again = !seen.insert(&unique.key[..]);
-                let is_in_table = found.is_some() && !unique.is_global;
-                if counted == Some(unique.row) || !(is_again || is_in_table) {
-                    continue;
-                }
-                counted = Some(unique.row);
-                conflicts.with_table += u64::from(is_in_table);
-                conflicts.among += u64::from(!is_in_table);
-                if conflicts.first.is_none() {
-                    conflicts.first = Some(duplicate_under(table, &unique.key, &unique.value)?);
-                }
+        for (unique, found) in some.iter().zip(found) {
+            let is_again = !seen.insert(&unique.key[..]);
+            let is_in_table = found.is_some() && !unique.is_global;
+            if counted == Some(unique.row) || !(is_again || is_in_table) {
+                continue;
             }
-            // Yields explicitly, because reads from the embedded store never yield.
-            tokio::task::yield_now().await;
+            counted = Some(unique.row);
+            conflicts.with_table += u64::from(is_in_table);
+            conflicts.among += u64::from(!is_in_table);
+            if conflicts.first.is_none() {
+                conflicts.first = Some(duplicate_under(table, &unique.key, &unique.value)?);
+            }
         }
-        Ok(conflicts)
+        // Yields explicitly, because reads from the embedded store never yield.
+        tokio::task::yield_now().await;
     }
+    Ok(conflicts)
 }
 
 /// Truncates `rows` to the row and byte limits of a table sample. Index entries count toward the byte limit,

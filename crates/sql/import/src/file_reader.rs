@@ -6,26 +6,25 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, Result, SourceFile};
+use ilmenite_ddl::READING_BYTES;
 use ilmenite_error::Error;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::decompress::FileDecompressor;
-use super::files::ImportLocation;
+use crate::decompress::FileDecompressor;
+use crate::files::ImportLocation;
 
 /// The size of the first read and of later reads. The first read is small because the caller may want only a
 /// sample. Later reads are prefetched while the previous data is processed.
 const FIRST_READ_BYTES: u64 = 256 << 10;
-const READ_BYTES: u64 = 4 << 20;
+/// A subtask's budget for reading covers two reads in flight and the rows built from them.
+const READ_BYTES: u64 = READING_BYTES / 3;
 /// The size of the chunks returned for an uncompressed file. It is small enough for a chunk's rows to stay in
 /// the CPU cache.
 const PIECE_BYTES: usize = 128 << 10;
-/// The part of a subtask's memory budget that is used for reading import files: the chunks in flight and the
-/// rows built from them.
-pub(crate) const READING_BYTES: u64 = 3 * READ_BYTES;
 
 /// A streaming reader of the decompressed contents of an import file, or of one part of it.
-pub struct ImportFileReader {
+pub(crate) struct ImportFileReader {
     source: ImportLocation,
     file: SourceFile,
     part: Range<u64>,
@@ -40,7 +39,7 @@ pub struct ImportFileReader {
 
 impl ImportFileReader {
     /// Opens a byte range of the file. Fails with error 8160 if the file has changed since it was listed.
-    pub async fn open(
+    pub(crate) async fn open(
         uri: &str,
         file: &SourceFile,
         part: Range<u64>,
@@ -60,22 +59,24 @@ impl ImportFileReader {
         })
     }
 
-    pub fn file(&self) -> &SourceFile {
+    pub(crate) fn file(&self) -> &SourceFile {
         &self.file
     }
 
-    pub fn part(&self) -> Range<u64> {
+    pub(crate) fn part(&self) -> Range<u64> {
         self.part.clone()
     }
 
     /// Returns the fraction of the part that has been consumed, from 0 to 1.
-    pub fn share_read(&self) -> f64 {
+    pub(crate) fn share_read(&self) -> f64 {
         (self.at - self.part.start - self.packed.len() as u64) as f64
             / (self.part.end - self.part.start).max(1) as f64
     }
 
     /// Returns a function that reads any byte range of the file, without decompression.
-    pub fn reader(&self) -> impl Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes>> + Send + Sync + use<> {
+    pub(crate) fn reader(
+        &self,
+    ) -> impl Fn(Range<u64>) -> BoxFuture<'static, Result<Bytes>> + Send + Sync + use<> {
         let of = Arc::new((
             self.source.storage().clone(),
             self.file.name.clone(),
@@ -88,12 +89,12 @@ impl ImportFileReader {
     }
 
     /// Fails with error 8160 if the file has changed since it was listed.
-    pub async fn check_unchanged(&self) -> Result<()> {
+    pub(crate) async fn check_unchanged(&self) -> Result<()> {
         self.source.check_unchanged(&self.file, &self.cancel).await
     }
 
     /// Returns the next chunk of decompressed data, or an empty chunk at the end of the part.
-    pub async fn next(&mut self) -> Result<Bytes> {
+    pub(crate) async fn next(&mut self) -> Result<Bytes> {
         loop {
             let needs_more = self.packed.is_empty() && !self.unpacker.has_more();
             if needs_more && self.at < self.part.end {
@@ -125,7 +126,7 @@ impl ImportFileReader {
     }
 
     /// Returns error 8160 (failed to read source files) with this file's name and the given reason.
-    pub fn cannot_read(&self, reason: impl std::fmt::Display) -> Error {
+    pub(crate) fn cannot_read(&self, reason: impl std::fmt::Display) -> Error {
         Error::import_cannot_read(format!("{}: {reason}", self.file.name))
     }
 }

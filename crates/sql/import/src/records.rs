@@ -8,9 +8,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_alter::DdlError;
 use ilmenite_base::background;
-use ilmenite_ddl::ImportFileReader;
 use ilmenite_error::Result;
-use ilmenite_executor::Row;
+use ilmenite_executor::{EncodedRowReader, Row};
 use ilmenite_formats::{DumpHeader, DumpReader, ParquetFile, ReadAt};
 use ilmenite_parser::DataFormat;
 use jiff::tz::TimeZone;
@@ -18,7 +17,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+use crate::file_reader::ImportFileReader;
+use crate::settings::ImportReadSettings;
+
+pub const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// A chunk of an import file. An empty chunk marks the end.
 pub(crate) enum RecordChunk {
@@ -47,6 +49,7 @@ enum Reader {
         at_start: bool,
     },
     Dump(Box<DumpReader>),
+    Encoded(EncodedRowReader),
     Parquet {
         batches: mpsc::Receiver<ilmenite_formats::Result<Batch>>,
         file: Arc<BlockingFileReader>,
@@ -86,9 +89,15 @@ impl ReadAt for BlockingFileReader {
 }
 
 impl Records {
-    /// Opens a reader for `format`. `zone` is the time zone to which absolute timestamps are converted.
-    pub(crate) fn open(format: DataFormat, text: ImportFileReader, zone: &TimeZone) -> Result<Records> {
-        let reader = match format {
+    /// Opens a reader for the import's format. `zone` is the time zone to which absolute timestamps are
+    /// converted.
+    pub(crate) fn open(
+        settings: &ImportReadSettings,
+        text: ImportFileReader,
+        zone: &TimeZone,
+    ) -> Result<Records> {
+        let reader = match settings.format {
+            _ if settings.encoded => Reader::Encoded(EncodedRowReader::default()),
             DataFormat::Csv => Reader::Csv {
                 at_start: text.part().start == 0,
             },
@@ -144,6 +153,14 @@ impl Records {
                 let rows: std::result::Result<Vec<Row>, _> =
                     std::iter::from_fn(|| dump.next_row().transpose()).collect();
                 let rows = rows.map_err(|error| text.cannot_read(error))?;
+                if !rows.is_empty() || piece.is_empty() {
+                    return Ok(RecordChunk::Fields(rows));
+                }
+            },
+            Reader::Encoded(encoded) => loop {
+                let piece = text.next().await?;
+                let rows = encoded.decode(&piece);
+                let rows = rows.map_err(|error| text.cannot_read(error.message))?;
                 if !rows.is_empty() || piece.is_empty() {
                     return Ok(RecordChunk::Fields(rows));
                 }

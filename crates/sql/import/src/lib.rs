@@ -1,0 +1,31 @@
+//! Turns the input of an import job into table rows.
+//!
+//! `ilmenite_ddl` runs the job and sorts and ingests the rows. It receives this crate's [`Importer`] as its
+//! `RowSource` when the node starts. The conversion depends only on what the job stores, and not on a
+//! session, so any node can run it at any time.
+//!
+//! 1. `files` lists the files that a URI refers to. A query's rows are first written to files by `staging`.
+//! 2. `settings` captures the statement and the session variables that the job stores, and `split` divides
+//!    large files into parts.
+//! 3. `importer` converts one part. `file_reader` streams its bytes through `decompress`, and `records`
+//!    decodes them. The executor's LOAD DATA code then builds the rows, with a plan from `context`.
+
+#![warn(unreachable_pub)]
+
+mod context;
+mod decompress;
+mod file_reader;
+mod files;
+mod importer;
+mod records;
+mod settings;
+mod split;
+mod staging;
+
+pub use context::ExpressionServices;
+pub use files::{find_files, local_path};
+pub use importer::{Importer, gives_numbers};
+pub use records::BYTE_ORDER_MARK;
+pub use settings::ImportReadSettings;
+pub use split::split_files;
+pub use staging::StagedRows;
