@@ -105,7 +105,6 @@ impl Gc {
     }
 
     /// Returns the number of running ingests.
-    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn ingests(&self) -> usize {
         self.state.lock().ingests.len()
     }

@@ -155,7 +155,6 @@ impl LockTable {
     }
 
     /// Returns the number of keys that are locked or have waiters.
-    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn len(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().len()).sum()
     }

@@ -72,7 +72,6 @@ impl Transactions {
         latch.lock_owned().await
     }
 
-    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn count(&self) -> usize {
         self.active.lock().len()
     }

@@ -9,7 +9,7 @@
 //! - `backend`: the [`Backend`] trait, in which each operation is one request, and the cloud backend.
 //! - `local`: the backend for a local directory. `encrypted` wraps a backend with client-side encryption.
 //! - `error`, `metrics`: errors with their classes, and request counters.
-//! - `testing`: fault injection, behind the `testing` feature.
+//! - `testing`: fault injection for tests.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
@@ -22,7 +22,6 @@ mod metrics;
 mod probe;
 mod retry;
 mod storage;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,4 @@
-//! An object store wrapper that injects faults, for tests in this crate and its dependents (feature
-//! `testing`).
+//! An object store wrapper that injects faults, for tests in this crate and its dependents.
 
 use std::fmt;
 use std::ops::Range;

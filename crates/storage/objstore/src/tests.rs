@@ -1,8 +1,6 @@
 //! Tests for the whole crate, and their shared helpers. The tests of retries and of S3 run whole sorts, so
 //! they are in `ilmenite_sort`.
 
-#[cfg(feature = "failpoints")]
-mod failpoints;
 mod storage;
 
 use bytes::Bytes;

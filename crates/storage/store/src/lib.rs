@@ -14,13 +14,11 @@
 
 mod api;
 mod batch;
-#[cfg(feature = "testing")]
 pub mod conformance;
 mod digest;
 mod error;
 pub mod format;
 pub mod lock_records;
-#[cfg(feature = "testing")]
 pub mod memory;
 mod multi_range_read;
 mod pending_ingest;

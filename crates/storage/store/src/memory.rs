@@ -1,4 +1,4 @@
-//! An in-memory reference model of `Store` semantics, without waiting or faults (feature `testing`).
+//! An in-memory reference model of `Store` semantics, without waiting or faults.
 //!
 //! Model checkers clone and restore its state. Simulations wrap it with waits, faults and simulated time.
 

@@ -1,18 +1,19 @@
-//! Tests the object store failpoints. Failpoints are process-wide, so run these tests on their own with
-//! `cargo test -p ilmenite-objstore --features failpoints failpoints`.
+//! Tests the object store failpoints. Failpoints are process-wide, so this test has a binary of its own.
 
-use super::*;
+use ilmenite_objstore::{ObjectStorage, Op};
+use tokio_util::sync::CancellationToken;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_operation_has_failpoints_before_and_after_the_request() {
     let scenario = fail::FailScenario::setup();
+    let cancel = CancellationToken::new();
     for op in Op::ALL {
         for point in [op.failpoint_before(), op.failpoint_after()] {
             // A permanent failure may leave the access check's test object behind, so use a new directory for
             // each failpoint.
             let (_dir, storage) = directory();
             fail::cfg(point, "return(permission)").unwrap();
-            let error = storage.probe(&token()).await.unwrap_err();
+            let error = storage.probe(&cancel).await.unwrap_err();
             assert!(
                 error.to_string().contains("injected error (Permission)"),
                 "{point}: {error}"
@@ -20,9 +21,9 @@ async fn each_operation_has_failpoints_before_and_after_the_request() {
             // A single transient failure is retried successfully.
             let (_dir, storage) = directory();
             fail::cfg(point, "1*return(transient)").unwrap();
-            storage.probe(&token()).await.unwrap();
+            storage.probe(&cancel).await.unwrap();
             assert!(storage.stats().retries >= 1, "{point}");
-            assert_eq!(storage.list("", &token()).await.unwrap(), vec![], "{point}");
+            assert_eq!(storage.list("", &cancel).await.unwrap(), vec![], "{point}");
             fail::remove(point);
         }
     }

@@ -1,0 +1,61 @@
+//! Selects the test tier, and gives the tests of every crate the same Cargo features.
+//!
+//! Every crate has this one as a dev-dependency. Its manifest explains the features.
+//!
+//! Both tiers run the same tests. The *fast tier* is the default, and repeats each scenario as few times as
+//! still exercises it. The *long tier* runs full rounds. `scripts/test-long` selects it.
+
+use std::env::{self, VarError};
+
+/// The environment variable that selects the tier. Its values are `fast` and `long`.
+const TIER_VARIABLE: &str = "ILMENITE_TEST_TIER";
+
+/// Returns `fast` in the fast tier, and `long` in the long tier.
+///
+/// # Panics
+///
+/// Panics on an unknown tier, so that a misspelling cannot silently select the fast tier.
+pub fn by_tier<T>(fast: T, long: T) -> T {
+    match env::var(TIER_VARIABLE).as_deref() {
+        Err(VarError::NotPresent) | Ok("fast") => fast,
+        Ok("long") => long,
+        other => panic!("{TIER_VARIABLE} must be 'fast' or 'long', but is {other:?}"),
+    }
+}
+
+/// Returns the number of rounds of a repeated scenario. `ILMENITE_ROUNDS` overrides the number of both tiers.
+///
+/// # Panics
+///
+/// Panics if `ILMENITE_ROUNDS` is not a number.
+pub fn rounds(fast: u64, long: u64) -> u64 {
+    match env::var("ILMENITE_ROUNDS") {
+        Err(VarError::NotPresent) => by_tier(fast, long),
+        text => text
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .expect("ILMENITE_ROUNDS must be a number"),
+    }
+}
+
+/// Returns the random seed of a test, and prints it so that a failure can be reproduced.
+///
+/// The seed is `ILMENITE_TEST_SEED` if that is set. Otherwise, it is fixed in the fast tier, so that the
+/// result depends only on the code, and new on each run in the long tier.
+///
+/// # Panics
+///
+/// Panics if `ILMENITE_TEST_SEED` is not a number.
+pub fn seed() -> u64 {
+    use std::hash::{BuildHasher, RandomState};
+
+    let seed = match env::var("ILMENITE_TEST_SEED") {
+        Err(VarError::NotPresent) => by_tier(1, RandomState::new().hash_one(()) >> 16),
+        text => text
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .expect("ILMENITE_TEST_SEED must be a number"),
+    };
+    println!("ILMENITE_TEST_SEED={seed}");
+    seed
+}
