@@ -1,4 +1,5 @@
-//! Sets mimalloc as the global allocator and provides hooks that release its free memory.
+//! Sets mimalloc as the global allocator and provides hooks that release its free memory. The build script
+//! compiles mimalloc without large pages.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -32,5 +33,19 @@ pub(crate) fn at_rest() {
     if LOOKED.get().is_none_or(|looked| looked.elapsed() >= REST) {
         mi_collect(false);
         LOOKED.set(Some(Instant::now()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[expect(unsafe_code, reason = "the function only rounds a number")]
+    unsafe extern "C" {
+        safe fn mi_good_size(size: usize) -> usize;
+    }
+
+    /// With large pages, mimalloc would round this size up to a size class of 224 KiB.
+    #[test]
+    fn linked_allocator_has_no_large_pages() {
+        assert_ne!(mi_good_size(200 << 10), 224 << 10);
     }
 }
