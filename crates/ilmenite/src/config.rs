@@ -231,6 +231,12 @@ pub(crate) struct ServerArgs {
     #[serde(skip)]
     pub drain_ms: Option<u64>,
 
+    /// For tests: the duration of the node's lease [default: 15000]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1000..=600_000))]
+    #[arg(hide = true)]
+    #[serde(skip)]
+    pub node_lease_ms: Option<u64>,
+
     // The settings that were specified explicitly, each with its source (flag, environment or file).
     #[arg(skip)]
     #[serde(skip)]
@@ -352,6 +358,7 @@ impl ServerArgs {
         Ok(ServerArgs {
             given: given(matches, &written),
             drain_ms: self.drain_ms,
+            node_lease_ms: self.node_lease_ms,
             config: self.config,
             store: self.store.or(file.store),
             temp_dir: self.temp_dir.or(file.temp_dir),

@@ -169,6 +169,7 @@ impl Node {
             .own_files
             .extend((!url.contains("://")).then(|| url.into()));
         config.service_scope = args.service_scope.clone().unwrap_or_default();
+        config.lease = args.node_lease_ms.map_or(config.lease, Duration::from_millis);
         if let Some(slots) = args.slots {
             config.slots = slots;
         }

@@ -15,7 +15,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::support::changes::{BUILDS, CHANGES, Change, SYSBENCH_BUILD};
 use crate::support::cluster::{
-    Cluster, LEASE, RegionChaos, bring_stores_back, elect_without, take_store_away,
+    Cluster, RegionChaos, bring_stores_back, elect_without, lease, lease_arg, take_store_away,
 };
 use crate::support::load::{TABLE, WriteWorkload, create};
 use crate::support::sysbench::{Sysbench, figure};
@@ -242,7 +242,10 @@ async fn failure_rounds(
     sysbench: Option<Sysbench>,
 ) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut cluster = Cluster::start(3, &["--testing", "--region-bytes", "4194304"], &[]).await;
+    // A restart of the store could outlast a short lease.
+    let node_arg = (!blows.contains(&ProcessFailure::KillStore)).then(lease_arg);
+    let store_args = ["--testing", "--region-bytes", "4194304"];
+    let mut cluster = Cluster::start(3, &store_args, node_arg.as_deref().as_slice()).await;
     let mut conn = cluster.nodes[0].connect().await;
     create(&mut conn, rows_count).await;
     let sql = "SELECT TABLE_ID FROM information_schema.ddl_jobs WHERE TABLE_NAME = 'w' LIMIT 1";
@@ -318,14 +321,14 @@ async fn failure_rounds(
                 Err(e) => panic!("round {round}: {e}"),
             }
         }
-        let jobs = job::wait_for_all(&mut watcher, (LEASE + AFTER_LEASE).as_secs()).await;
+        let jobs = job::wait_for_all(&mut watcher, (lease() + AFTER_LEASE).as_secs()).await;
         let took = began.elapsed();
         slowest = slowest.max(took);
         println!("round {round}: {blow:?} of node {victim} (owner {owner}): jobs ended {took:.1?} after it");
         for change in &chosen {
             println!("    {}", change.statement);
         }
-        assert!(took < LEASE + AFTER_LEASE, "round {round}: {took:?}");
+        assert!(took < lease() + AFTER_LEASE, "round {round}: {took:?}");
         load.stop().await;
         for (at, bench) in benches.into_iter().enumerate() {
             let (status, said) = bench.await.expect("sysbench ends");
@@ -459,7 +462,7 @@ async fn index_builds_finish_while_a_store_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (half an hour): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
+#[ignore = "soak test (half an hour): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
 async fn jobs_survive_fifty_process_failures() {
     let seed = seed();
     let blows = [
@@ -483,7 +486,7 @@ async fn jobs_survive_fifty_process_failures() {
 #[tokio::test(flavor = "multi_thread")]
 async fn local_sort_restarts_on_another_node_after_a_crash() {
     within(600, "the test", async {
-        let mut cluster = Cluster::start(3, &[], &["--slots", "4"]).await;
+        let mut cluster = Cluster::start(3, &[], &["--slots", "4", &lease_arg()]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "SET GLOBAL tidb_cloud_storage_uri = ''").await;
         run(&mut conn, "SET GLOBAL ilmenite_ddl_memory_budget = 67108864").await;
@@ -544,7 +547,7 @@ async fn builds(cluster: &Cluster, count: usize) -> (Vec<Duration>, BTreeSet<Str
 
 /// Checks that a large build is faster on three single-slot nodes than on one.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (some minutes): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
+#[ignore = "soak test (some minutes): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
 async fn index_build_is_faster_on_three_nodes_than_on_one() {
     within(900, "the builds", async {
         let slot = ["--slots", "1"];

@@ -147,7 +147,7 @@ async fn jobs_resume_after_sigkill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (minutes): cargo test --release --test e2e kill:: -- --ignored --nocapture"]
+#[ignore = "soak test (minutes): cargo test --release --test e2e kill:: -- --ignored --nocapture"]
 async fn jobs_resume_after_each_of_a_hundred_sigkills() {
     let seed = seed();
     within(3600, "the rounds", kill_at_random(100, 200_000, seed)).await;

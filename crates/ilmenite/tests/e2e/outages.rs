@@ -273,7 +273,7 @@ async fn index_build_reports_busy_stores() {
 
 /// Runs on two clusters concurrently, because the rounds spend most of their time waiting.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (an hour): cargo test --release --test e2e outages:: -- --ignored --nocapture"]
+#[ignore = "soak test (an hour): cargo test --release --test e2e outages:: -- --ignored --nocapture"]
 async fn jobs_survive_twenty_outages_of_five_minutes() {
     let seed = seed();
     let trials = [0, 1].map(|cluster| {

@@ -97,7 +97,7 @@ async fn sysbench_read_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long (two minutes): cargo test --release --test e2e programs:: -- --ignored --nocapture"]
+#[ignore = "soak test (two minutes): cargo test --release --test e2e programs:: -- --ignored --nocapture"]
 async fn sysbench_all_with_16_threads() {
     within(1200, "the test", async {
         let server = Server::start().await;

@@ -87,6 +87,8 @@ pub struct NodeServicesConfig {
     pub service_scope: String,
     /// The maximum number of subtasks that this node runs concurrently.
     pub slots: u32,
+    /// How long the node may be unreachable before other nodes proceed without it.
+    pub lease: Duration,
 }
 
 impl NodeServicesConfig {
@@ -102,6 +104,7 @@ impl NodeServicesConfig {
             address: String::new(),
             service_scope: String::new(),
             slots,
+            lease: CatalogConfig::DEFAULT_LEASE,
         }
     }
 }
@@ -186,6 +189,7 @@ impl NodeServices {
                 service_scope: config.service_scope,
                 local_id,
                 slots: config.slots,
+                lease: config.lease,
                 // With an exclusive store this is the only node, because a process starts one node and no
                 // other process can open the store.
                 alone: config.store.exclusive(),

@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
     within(600, "the builds", async {
-        let mut cluster = Cluster::start(3, &["--region-bytes", "4194304"], &[]).await;
+        let mut cluster = Cluster::start(3, &["--region-bytes", "4194304"], &[&lease_arg()]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT, c TEXT)").await;
         for from in (0..20_000).step_by(1000) {

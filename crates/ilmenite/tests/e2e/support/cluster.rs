@@ -20,6 +20,7 @@ use ilmenite_proto::kvrpcpb::{Context, LockInfo, ScanLockRequest};
 use ilmenite_proto::metapb;
 use ilmenite_proto::pdpb::{self, pd_client::PdClient};
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
+use ilmenite_testkit::by_tier;
 use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -27,8 +28,16 @@ use tempfile::TempDir;
 
 use super::{Server, binary, files_below, reserve_port, run};
 
-/// The duration of a node's lease.
-pub(crate) const LEASE: Duration = Duration::from_secs(15);
+/// Returns the lease of a node that is started with `lease_arg`. The long tier uses the server's default.
+pub(crate) fn lease() -> Duration {
+    Duration::from_secs(by_tier(6, 15))
+}
+
+/// Returns the server argument for a test that waits for a node's lease to expire. Other tests keep the
+/// default, because a node on a busy machine may fail to renew a short lease.
+pub(crate) fn lease_arg() -> String {
+    format!("--node-lease-ms={}", lease().as_millis())
+}
 
 /// An `ilmenite store` process with its own directory and port.
 pub(crate) struct StoreProcess {

@@ -6,12 +6,12 @@ use ilmenite_testkit::rounds;
 use mysql_async::prelude::Queryable;
 
 use super::refused;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, lease_arg};
 use crate::support::{rows, run, value, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_named_lock_has_one_holder_among_all_nodes() {
-    let mut cluster = Cluster::start(2, &[], &[]).await;
+    let mut cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
     let (mut a, mut b) = (cluster.nodes[0].connect().await, cluster.nodes[1].connect().await);
     assert_eq!(
         rows(&mut a, "SELECT GET_LOCK('x', 0), GET_LOCK('x', 0)").await,
@@ -55,7 +55,7 @@ async fn account_and_variable_changes_apply_on_all_nodes_immediately() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_lose_named_locks_and_temporary_tables_with_their_lease() {
-    let cluster = Cluster::start(2, &[], &[]).await;
+    let cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
     let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
     let (stays, away) = (&cluster.nodes[owner], &cluster.nodes[1 - owner]);
     let (mut staging, mut locking) = (away.connect().await, away.connect().await);

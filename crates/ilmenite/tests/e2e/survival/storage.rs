@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{number, refused};
-use crate::support::cluster::{Cluster, LEASE};
+use crate::support::cluster::{Cluster, lease, lease_arg};
 use crate::support::load::{TABLE, create};
 use crate::support::s3::S3;
 use crate::support::{Server, admin_check, code, files_below, job, output, run, within};
@@ -72,20 +72,22 @@ async fn storage_uri_prefix_may_contain_special_characters() {
     .await;
 }
 
-/// How long a node is frozen. It is longer than the node's lease.
-const STANDSTILL: Duration = Duration::from_secs(LEASE.as_secs() + 3);
+/// Returns how long a node is frozen, which is longer than its lease.
+fn standstill() -> Duration {
+    lease() + Duration::from_secs(3)
+}
 
 /// Guards against a standalone node losing its lease when it is starved of CPU time.
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_node_keeps_its_lease_while_frozen() {
     within(600, "the test", async {
-        let server = Server::start().await;
+        let server = Server::with_args(&[&lease_arg()]).await;
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY)").await;
         run(&mut conn, "BEGIN").await;
         run(&mut conn, "INSERT INTO t VALUES (1)").await;
         server.signal("STOP");
-        tokio::time::sleep(STANDSTILL).await;
+        tokio::time::sleep(standstill()).await;
         server.signal("CONT");
         run(&mut conn, "INSERT INTO t VALUES (2)").await;
         run(&mut conn, "COMMIT").await;
@@ -101,7 +103,7 @@ async fn standalone_node_keeps_its_lease_while_frozen() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_lease_is_reported_to_open_transactions() {
     within(600, "the test", async {
-        let cluster = Cluster::start(2, &[], &[]).await;
+        let cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
         let mut other = cluster.nodes[0].connect().await;
         run(&mut other, "CREATE TABLE t (a INT PRIMARY KEY)").await;
         // Freeze the node that is not the DDL owner. The owner cannot miss a schema change while frozen, so
@@ -114,7 +116,7 @@ async fn lost_lease_is_reported_to_open_transactions() {
         run(&mut reader, "BEGIN").await;
         assert_eq!(number(&mut reader, "SELECT COUNT(*) FROM t").await, 0);
         frozen.signal("STOP");
-        tokio::time::sleep(STANDSTILL).await;
+        tokio::time::sleep(standstill()).await;
         frozen.signal("CONT");
         // After the lease is lost, even reads must fail. An index in the transaction's outdated schema may
         // have been dropped and emptied, which would give a wrong empty result.

@@ -9,7 +9,7 @@ use mysql_async::prelude::Queryable;
 use tokio::task::JoinHandle;
 
 use super::{number, refused};
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, lease_arg};
 use crate::support::{Server, rows, run, value, wait_until, within};
 
 /// Runs a statement in a background task, which returns the connection and the result.
@@ -170,7 +170,7 @@ async fn all_refused(conn: &mut Conn, code: u16, texts: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_tables_are_locked_on_all_nodes() {
     within(600, "the test", async {
-        let mut cluster = Cluster::start(2, &[], &[]).await;
+        let mut cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
         let mut holder = cluster.nodes[0].connect().await;
         let mut other = cluster.nodes[1].connect().await;
         new_tables(&mut holder).await;
