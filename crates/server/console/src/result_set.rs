@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row as Values};
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use serde_json::Value;
 
 /// The maximum number of rows per result. Further rows are discarded.

@@ -9,7 +9,7 @@ use ilmenite_auth::{Login, TlsClient};
 use ilmenite_base::lanes::Lanes;
 use ilmenite_error::{Error, Result};
 use ilmenite_frontend::{ConnectionInfo, Session};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::NodeServices;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

@@ -13,7 +13,7 @@ use ilmenite_base::memory::{MemoryExhausted, MemoryReservation};
 use ilmenite_error::Error;
 use ilmenite_executor::{OkInfo, Spool, SpoolFiles};
 use ilmenite_frontend::Session;
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use ilmenite_types::{Collation, Datum};
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_util::sync::CancellationToken;
@@ -284,7 +284,7 @@ impl Connection {
             },
             command::RESET_CONNECTION => {
                 self.prepared.clear();
-                let result = Box::pin(self.session.reset()).await;
+                let result = self.session.reset().await;
                 self.put_result(result);
             }
             command::STMT_PREPARE => Box::pin(self.prepare(payload)).await,

@@ -8,7 +8,7 @@ use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, SessionStatus, Spool};
 use ilmenite_frontend::Session;
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use ilmenite_types::{Collation, Datum};
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 

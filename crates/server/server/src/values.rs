@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use ilmenite_types::{
     Charset, Collation, DateFlags, Datum, Decimal, Duration, FieldFlags, FieldType, Time, TimeKind, TypeCode,
 };

@@ -10,7 +10,7 @@ pub(crate) mod set;
 
 use ilmenite_catalog::ReadOnly;
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::{Privilege, PrivilegeExtent, virtual_schema};
+use ilmenite_plan::{Privilege, PrivilegeExtent, virtual_schema};
 
 use crate::account::snapshot::Accounts;
 use crate::account::{Account, AccountKey};
@@ -226,7 +226,7 @@ impl UserPrivileges {
 /// The tables of the `mysql` database that every user may read.
 const OPEN_TABLES: [&str; 3] = ["help_topic", "tidb_import_jobs", "time_zone_name"];
 
-impl ilmenite_planner::PrivilegeChecker for UserPrivileges {
+impl ilmenite_plan::PrivilegeChecker for UserPrivileges {
     /// Checks a privilege. Every user may read the virtual system tables, except the `mysql` tables that are
     /// not in `OPEN_TABLES`, such as those with accounts and grants.
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
@@ -241,7 +241,7 @@ impl ilmenite_planner::PrivilegeChecker for UserPrivileges {
     }
 
     fn extent(&self, privilege: Privilege, database: &str, table: &str) -> Result<PrivilegeExtent> {
-        match ilmenite_planner::PrivilegeChecker::check(self, privilege, database, table) {
+        match ilmenite_plan::PrivilegeChecker::check(self, privilege, database, table) {
             Ok(()) => Ok(PrivilegeExtent::Table),
             Err(_) if self.grants.has_some_column(privilege, database, table) => Ok(PrivilegeExtent::Columns),
             Err(error) => Err(error),

@@ -12,7 +12,7 @@ use ahash::{AHashMap, RandomState};
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateState, Comparer, EvalContext, Expr, append_group_key};
-use ilmenite_planner::{Aggregate, EvalRequirements};
+use ilmenite_plan::{Aggregate, EvalRequirements};
 use ilmenite_types::Datum;
 
 use super::runtime::{Executor, MemoryGuard, Runtime, row_bytes};

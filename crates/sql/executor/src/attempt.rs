@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{
+use ilmenite_plan::{
     DeletePlan, EvalRequirements, InsertPlan, InsertSource, Node, PlannedStatement, PlannedStatementKind,
     QueryPlan, ResultColumn, TargetTable, UpdatePlan,
 };

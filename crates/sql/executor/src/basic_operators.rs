@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, Op, append_group_key};
-use ilmenite_planner::{DerivedScan, EvalRequirements, Limit, Slot, VirtualScan, limit_number};
+use ilmenite_plan::{DerivedScan, EvalRequirements, Limit, Slot, VirtualScan, limit_number};
 use ilmenite_types::{Datum, TypeCode};
 
 use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, holds};

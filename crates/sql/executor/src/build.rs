@@ -2,7 +2,7 @@
 //! inputs, often lazily, so it forms a dependency cycle with them.
 
 use ilmenite_error::Result;
-use ilmenite_planner::{Node, NodeKind};
+use ilmenite_plan::{Node, NodeKind};
 
 use crate::profile::{ProfiledExecutor, operator_of};
 use crate::recursive_cte::{RecursiveExecutor, WorkingTableScan};

@@ -3,7 +3,7 @@
 
 use async_trait::async_trait;
 use ilmenite_error::Result;
-use ilmenite_planner::Node;
+use ilmenite_plan::Node;
 
 use super::runtime::{BATCH_BYTES, BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
 use super::spill::{SpillReader, SpillWriter, SpilledRows};

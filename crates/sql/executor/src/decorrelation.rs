@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ahash::AHashMap;
-use ilmenite_planner::{CorrelationKey, DecorrelatedPlan, EvalRequirements, Node};
+use ilmenite_plan::{CorrelationKey, DecorrelatedPlan, EvalRequirements, Node};
 use ilmenite_types::Datum;
 use tokio::sync::OnceCell;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use ilmenite_catalog::{Catalog, TableId, TableRef};
 use ilmenite_error::Result;
-use ilmenite_planner::VirtualTable;
+use ilmenite_plan::VirtualTable;
 use ilmenite_store::StoreRef;
 use ilmenite_types::Datum;
 

@@ -3,7 +3,7 @@
 
 use ahash::AHashSet;
 use ilmenite_error::Result;
-use ilmenite_planner::TableScan;
+use ilmenite_plan::TableScan;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 
 use crate::runtime::{MemoryGuard, Runtime};

@@ -19,7 +19,7 @@ use super::write::{
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_planner::{EvalRequirements, InsertPlan, OnDuplicatePlan};
+use ilmenite_plan::{EvalRequirements, InsertPlan, OnDuplicatePlan};
 
 /// The number of rows that are encoded, locked and written as one batch.
 pub(crate) const WRITE_ROWS: usize = 1024;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SubqueryId};
-use ilmenite_planner::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot, SubqueryResultMode};
+use ilmenite_plan::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot, SubqueryResultMode};
 use ilmenite_types::Datum;
 
 use super::basic_operators::{group_key, values};

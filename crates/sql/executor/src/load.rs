@@ -14,7 +14,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
 use ilmenite_parser::LoadData;
-use ilmenite_planner::LoadPlan;
+use ilmenite_plan::LoadPlan;
 use ilmenite_store::{Transaction, TxnMode};
 use tokio::io::AsyncReadExt;
 

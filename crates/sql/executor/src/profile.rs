@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ahash::AHashMap;
 use async_trait::async_trait;
 use ilmenite_error::Result;
-use ilmenite_planner::{ExplainRow, Node, NodeId};
+use ilmenite_plan::{ExplainRow, Node, NodeId};
 use parking_lot::Mutex;
 
 use crate::result::Row;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{LockWait, QueryPlan, SubqueryPlan};
+use ilmenite_plan::{LockWait, QueryPlan, SubqueryPlan};
 use ilmenite_store::{self as store, Transaction, TxnMode};
 use ilmenite_types::Datum;
 

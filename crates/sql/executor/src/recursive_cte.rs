@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ahash::AHashSet;
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::RecursiveCtePlan;
+use ilmenite_plan::RecursiveCtePlan;
 use ilmenite_types::Datum;
 
 use super::basic_operators::group_key;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ilmenite_error::Result;
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use ilmenite_types::Datum;
 
 pub type Row = Vec<Datum>;

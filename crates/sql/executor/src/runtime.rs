@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, RecordedCalls, Subqueries, SubqueryId};
-use ilmenite_planner::{EvalRequirements, Node, SemiJoin, SubqueryPlan, SubqueryResultMode};
+use ilmenite_plan::{EvalRequirements, Node, SemiJoin, SubqueryPlan, SubqueryResultMode};
 use ilmenite_store::{KeyRange, Scan, ScanOptions, StoreRef, Timestamp, Transaction};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;

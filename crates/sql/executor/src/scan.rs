@@ -14,7 +14,7 @@ use crate::index_intersection::IntersectedRowKeys;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{AccessPath, BytesRange, EntryReader, SkipScanSpec, TableScan};
+use ilmenite_plan::{AccessPath, BytesRange, EntryReader, SkipScanSpec, TableScan};
 use ilmenite_table::RowExtender;
 
 /// The initial number of rows that an index scan fetches per request. It starts small and grows to

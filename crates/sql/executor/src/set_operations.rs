@@ -3,7 +3,7 @@
 use ahash::AHashMap;
 use async_trait::async_trait;
 use ilmenite_error::Result;
-use ilmenite_planner::{SetKind, SetOp, Union};
+use ilmenite_plan::{SetKind, SetOp, Union};
 
 use super::basic_operators::group_key;
 use super::deduplication::{RowDeduplicator, SET_ENTRY_BYTES};

@@ -10,7 +10,7 @@ use super::spill::{SpillReader, SpillWriter};
 use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{Limit, SortKey};
+use ilmenite_plan::{Limit, SortKey};
 
 /// The largest LIMIT plus OFFSET for which the top-N sort is used.
 const TOP_ROWS: u64 = 100_000;

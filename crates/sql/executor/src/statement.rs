@@ -8,7 +8,7 @@ use ilmenite_base::lanes::{self, Lane};
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_base::{clock, off_the_runtime};
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::PlannedStatement;
+use ilmenite_plan::PlannedStatement;
 use ilmenite_types::Datum;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;

@@ -20,7 +20,7 @@ use super::write::{WriteContext, changed_handle, check_row, column_value, derive
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Op};
-use ilmenite_planner::{
+use ilmenite_plan::{
     AssignmentPlan, DeletePlan, EvalRequirements, Node, NodeKind, RowCheck, TargetTable, UpdatePlan,
 };
 

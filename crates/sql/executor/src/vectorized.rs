@@ -34,7 +34,7 @@ mod stream;
 use async_trait::async_trait;
 use ilmenite_error::Result;
 use ilmenite_expr::vectorized::Batch;
-use ilmenite_planner::Node;
+use ilmenite_plan::Node;
 
 use super::runtime::{BATCH_ROWS, Executor, Runtime};
 use crate::build::build_rows;

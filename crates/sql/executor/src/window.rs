@@ -11,7 +11,7 @@ use ilmenite_expr::{
     AggregateCall, AggregateKind, AggregateState, Comparer, EvalContext, FrameBound, WindowCall,
     WindowFunction, frame_rows,
 };
-use ilmenite_planner::{SortKey, Window};
+use ilmenite_plan::{SortKey, Window};
 use ilmenite_types::Datum;
 
 use super::runtime::{Executor, MemoryGuard, Runtime};

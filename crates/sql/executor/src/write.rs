@@ -16,7 +16,7 @@ use crate::env::StatementEnv;
 use crate::result::Row;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{EvalContext, Expr, SqlMode, convert_for_column};
-use ilmenite_planner::RowCheck;
+use ilmenite_plan::RowCheck;
 
 /// The context for writing a statement's rows, apart from the transaction.
 #[derive(Clone, Copy)]

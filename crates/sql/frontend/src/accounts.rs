@@ -18,7 +18,7 @@ use ilmenite_base::RetryPolicy;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{Account as Statement, AccountName, AuthSpec, RoleChoice, UserAttribute, UserOptions};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use serde_json::{Map, Value, json};
 

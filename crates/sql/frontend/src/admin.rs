@@ -10,7 +10,7 @@ use ilmenite_ddl::JobRow;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{
     RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column, uint_column,

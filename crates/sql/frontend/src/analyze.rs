@@ -7,7 +7,7 @@ use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo, 
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{AnalyzeOptions, AnalyzeSelection, GrantLevel, StatisticsChange, TableName};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::auto_analyze::{self, keep_gathered};
 use ilmenite_session::{NodeRequest, SessionContext};
 use ilmenite_stats::write_counters::{self, WriteCounters};

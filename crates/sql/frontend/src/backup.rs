@@ -16,7 +16,7 @@ use ilmenite_catalog::{Name, SchemaView, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{Backup, BackupSelection, PointInTimeSpec, TableName, Transfer};
-use ilmenite_planner::{Privilege, virtual_schema};
+use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
 use ilmenite_session::rowset::{RowSet, datetime_column, maybe_datetime, text_column, uint_column};

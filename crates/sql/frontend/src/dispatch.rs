@@ -15,7 +15,7 @@ use ilmenite_parser::{
     Account, AccountName, Completion, ParsedStatement, PrepareSource, SetItem, Statement,
     TransactionStatement,
 };
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{self, PreparedPlan, evaluate};
 use ilmenite_session::summary::{Execution, Totals};
@@ -349,7 +349,7 @@ impl Session {
                 backup::run(ctx, statement, sink).boxed().await
             }
             Statement::Export(export) => export::run(ctx, export, sink).boxed().await,
-            Statement::Show(show) => Box::pin(show::run(ctx, show, sink)).await,
+            Statement::Show(show) => show::run(ctx, show, sink).await,
             Statement::Admin(statement) => Box::pin(admin::run(ctx, statement, sink)).await,
             Statement::Set(items) => Box::pin(set::run_set(ctx, items, params)).await,
             Statement::Transaction(statement) => self.transaction(statement).await,

@@ -21,7 +21,7 @@ use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
 use ilmenite_parser::{
     BackupSelection, DataFormat, Export, ExportSelection, Statement, Transfer, parse_single,
 };
-use ilmenite_planner::{Privilege, ResultColumn};
+use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};

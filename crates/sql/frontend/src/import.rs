@@ -22,7 +22,7 @@ use ilmenite_infoschema::show::import_jobs;
 use ilmenite_parser::{
     DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate, walk_expressions,
 };
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_vars::Scope;
 use sqlparser::ast::Expr;

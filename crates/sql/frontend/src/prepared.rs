@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ahash::AHashMap;
+use futures::future::BoxFuture;
 use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{ParsedStatement, Statement, Statements};
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use ilmenite_session::NodeServices;
 use ilmenite_session::statement::{self, PreparedPlan, describe};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
@@ -122,25 +123,27 @@ impl Session {
         }
     }
 
-    pub async fn prepare(&mut self, text: &[u8]) -> Result<PreparedInfo> {
-        self.check_may_go_on()?;
-        self.ctx.renew_statement(Arc::default());
-        let prepared = self.make(text).await?;
-        let parsed = prepared.parsed();
-        // Describing the result columns takes metadata locks on the statement's tables. Record the SQL text,
-        // so that it can be shown if those locks block a schema change.
-        self.ctx.txn.set_statement(parsed.text.clone());
-        let columns = match &parsed.statement {
-            Statement::Query(query) => describe(&mut self.ctx, query).await?,
-            _ => Arc::default(),
-        };
-        let mut param_type = FieldType::new(TypeCode::VarString);
-        param_type.flen = 0;
-        let params = vec![ResultColumn::computed("?", param_type); parsed.params];
-        self.prepared.last_id = self.prepared.last_id.wrapping_add(1).max(1);
-        let id = self.prepared.last_id;
-        self.prepared.by_id.insert(id, prepared);
-        Ok(PreparedInfo { id, params, columns })
+    pub fn prepare<'a>(&'a mut self, text: &'a [u8]) -> BoxFuture<'a, Result<PreparedInfo>> {
+        Box::pin(async move {
+            self.check_may_go_on()?;
+            self.ctx.renew_statement(Arc::default());
+            let prepared = self.make(text).await?;
+            let parsed = prepared.parsed();
+            // Describing the result columns takes metadata locks on the statement's tables. Record the SQL text,
+            // so that it can be shown if those locks block a schema change.
+            self.ctx.txn.set_statement(parsed.text.clone());
+            let columns = match &parsed.statement {
+                Statement::Query(query) => describe(&mut self.ctx, query).await?,
+                _ => Arc::default(),
+            };
+            let mut param_type = FieldType::new(TypeCode::VarString);
+            param_type.flen = 0;
+            let params = vec![ResultColumn::computed("?", param_type); parsed.params];
+            self.prepared.last_id = self.prepared.last_id.wrapping_add(1).max(1);
+            let id = self.prepared.last_id;
+            self.prepared.by_id.insert(id, prepared);
+            Ok(PreparedInfo { id, params, columns })
+        })
     }
 
     /// Decodes the parameters for the next `execute_prepared`.
@@ -174,21 +177,23 @@ impl Session {
         }
     }
 
-    pub async fn execute_prepared(
-        &mut self,
+    pub fn execute_prepared<'a>(
+        &'a mut self,
         id: u32,
-        params: &[Datum],
-        sink: &mut dyn ResultSink,
-    ) -> Result<()> {
-        let Some(mut prepared) = self.prepared.by_id.remove(&id) else {
-            return Err(Error::unknown_statement_handler(id, "mysqld_stmt_execute"));
-        };
-        self.swap_database(&mut prepared);
-        let result = self.run_prepared(&mut prepared, params, sink).await;
-        self.ctx.param_collations.clear();
-        self.swap_database(&mut prepared);
-        self.prepared.by_id.insert(id, prepared);
-        result
+        params: &'a [Datum],
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let Some(mut prepared) = self.prepared.by_id.remove(&id) else {
+                return Err(Error::unknown_statement_handler(id, "mysqld_stmt_execute"));
+            };
+            self.swap_database(&mut prepared);
+            let result = self.run_prepared(&mut prepared, params, sink).await;
+            self.ctx.param_collations.clear();
+            self.swap_database(&mut prepared);
+            self.prepared.by_id.insert(id, prepared);
+            result
+        })
     }
 
     async fn run_prepared(

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
 /// Checks that a statement may access `path`. This requires the FILE privilege, and fails with error 1290 for

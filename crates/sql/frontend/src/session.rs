@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_auth::{Login, TlsClient, UserPrivileges};
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{LONG_BYTES, ResultSink, SessionStatus, SpillDir, compute_detached};
 use ilmenite_expr::{Coercibility, SqlMode};
 use ilmenite_parser::{Statement, Statements, Template};
-use ilmenite_planner::{Privilege, ResultColumn};
+use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_session::statement::DiscardSink;
 use ilmenite_session::summary::Recorder;
 use ilmenite_session::{NodeServices, SessionContext, SessionEntry, first_roles};
@@ -75,68 +76,72 @@ pub struct Session {
 impl Session {
     /// Opens a session for an authenticated client. Fails with error 1049 if the requested database does not
     /// exist.
-    pub async fn open(engine: &Arc<NodeServices>, info: ConnectionInfo) -> Result<Session> {
-        // Read the account change counter before the accounts, so that the first statement notices any later
-        // change.
-        let accounts_generation = Some(engine.accounts_generation());
-        let accounts = engine.accounts();
-        let account = &info.account.account;
-        let password = &account.password;
-        let default_days = engine.globals.number("default_password_lifetime");
-        let is_expired = password.is_expired(default_days, &engine.store).await?;
-        let expired_password = is_expired.then_some(password.changed_ms);
-        if expired_password.is_some() && !info.changes_expired_password {
-            return Err(Error::password_expired());
-        }
-        let roles = first_roles(&engine.globals, &accounts, account);
-        let privileges = UserPrivileges::new(&accounts, account, &info.host, roles);
-        let mut ctx = SessionContext::new(
-            engine.clone(),
-            info.id,
-            info.user.clone(),
-            info.host.clone(),
-            privileges,
-        );
-        ctx.client_found_rows = info.found_rows;
-        ctx.tls = info.tls;
-        let entry = Arc::new(SessionEntry::new(info.user, info.host, ctx.memory.clone()));
-        let mut session = Session {
-            ctx,
-            entry: entry.clone(),
-            prepared: Default::default(),
-            templates: TemplatePlanCache::default(),
-            recorder: Some(Recorder::default()),
-            accounts_generation,
-            expired_password: None,
-            account_id: account.id,
-            is_closed: false,
-            collation: info.collation,
-            interactive: info.interactive,
-        };
-        session.greet()?;
-        if let Some(database) = &info.database {
-            session.init_db(database).await?;
-        }
-        if !engine
-            .registry
-            .insert(entry, engine.globals.number("max_user_connections"))
-        {
-            return Err(Error::too_many_user_connections(&session.ctx.user));
-        }
-        if expired_password.is_none() {
-            Box::pin(session.run_init_connect()).await?;
-        }
-        session.expired_password = expired_password;
-        Ok(session)
+    pub fn open(engine: &Arc<NodeServices>, info: ConnectionInfo) -> BoxFuture<'_, Result<Session>> {
+        Box::pin(async move {
+            // Read the account change counter before the accounts, so that the first statement notices any later
+            // change.
+            let accounts_generation = Some(engine.accounts_generation());
+            let accounts = engine.accounts();
+            let account = &info.account.account;
+            let password = &account.password;
+            let default_days = engine.globals.number("default_password_lifetime");
+            let is_expired = password.is_expired(default_days, &engine.store).await?;
+            let expired_password = is_expired.then_some(password.changed_ms);
+            if expired_password.is_some() && !info.changes_expired_password {
+                return Err(Error::password_expired());
+            }
+            let roles = first_roles(&engine.globals, &accounts, account);
+            let privileges = UserPrivileges::new(&accounts, account, &info.host, roles);
+            let mut ctx = SessionContext::new(
+                engine.clone(),
+                info.id,
+                info.user.clone(),
+                info.host.clone(),
+                privileges,
+            );
+            ctx.client_found_rows = info.found_rows;
+            ctx.tls = info.tls;
+            let entry = Arc::new(SessionEntry::new(info.user, info.host, ctx.memory.clone()));
+            let mut session = Session {
+                ctx,
+                entry: entry.clone(),
+                prepared: Default::default(),
+                templates: TemplatePlanCache::default(),
+                recorder: Some(Recorder::default()),
+                accounts_generation,
+                expired_password: None,
+                account_id: account.id,
+                is_closed: false,
+                collation: info.collation,
+                interactive: info.interactive,
+            };
+            session.greet()?;
+            if let Some(database) = &info.database {
+                session.init_db(database).await?;
+            }
+            if !engine
+                .registry
+                .insert(entry, engine.globals.number("max_user_connections"))
+            {
+                return Err(Error::too_many_user_connections(&session.ctx.user));
+            }
+            if expired_password.is_none() {
+                Box::pin(session.run_init_connect()).await?;
+            }
+            session.expired_password = expired_password;
+            Ok(session)
+        })
     }
 
     /// Runs the statements in `text` with all privileges, and stops at the first error. This runs before
     /// clients can connect, so that locked-out administrators can regain access.
-    pub async fn run_unchecked(engine: &Arc<NodeServices>, text: &[u8]) -> Result<()> {
-        let mut session = Session::internal(engine);
-        let result = session.execute(text, true, &mut DiscardSink).await;
-        session.close().await;
-        result
+    pub fn run_unchecked<'a>(engine: &'a Arc<NodeServices>, text: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut session = Session::internal(engine);
+            let result = session.execute(text, true, &mut DiscardSink).await;
+            session.close().await;
+            result
+        })
     }
 
     /// Runs `init_connect`. Administrators are exempt, so that they can still log in and fix a failing value.
@@ -369,33 +374,37 @@ impl Session {
     }
 
     /// Resets the session to its initial state without authenticating again, for `COM_RESET_CONNECTION`.
-    pub async fn reset(&mut self) -> Result<()> {
-        self.ctx.renew_statement(Arc::default());
-        self.ctx.txn.rollback().await?;
-        self.ctx.txn.forget_next();
-        self.ctx.release_user_locks().await;
-        unlock(&mut self.ctx, true).await?;
-        self.ctx.drop_all_own().await;
-        self.prepared.clear();
-        self.templates = TemplatePlanCache::default();
-        self.ctx.reset();
-        self.refresh_privileges()?;
-        reset_roles(&mut self.ctx)?;
-        self.greet()
+    pub fn reset(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.ctx.renew_statement(Arc::default());
+            self.ctx.txn.rollback().await?;
+            self.ctx.txn.forget_next();
+            self.ctx.release_user_locks().await;
+            unlock(&mut self.ctx, true).await?;
+            self.ctx.drop_all_own().await;
+            self.prepared.clear();
+            self.templates = TemplatePlanCache::default();
+            self.ctx.reset();
+            self.refresh_privileges()?;
+            reset_roles(&mut self.ctx)?;
+            self.greet()
+        })
     }
 
     /// Rolls back any open transaction, and releases the session's locks and temporary tables. The session
     /// cannot be used afterwards.
-    pub async fn close(&mut self) {
-        self.ctx.renew_statement(Arc::default());
-        self.ctx.engine.registry.remove(self.ctx.connection_id);
-        if let Err(e) = self.ctx.txn.rollback().await {
-            tracing::warn!(connection = self.ctx.connection_id, error = %e, "cannot roll back the transaction of a closed session");
-        }
-        self.ctx.release_user_locks().await;
-        self.ctx.drop_all_own().await;
-        abandon(&mut self.ctx).await;
-        self.leave();
+    pub fn close(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.ctx.renew_statement(Arc::default());
+            self.ctx.engine.registry.remove(self.ctx.connection_id);
+            if let Err(e) = self.ctx.txn.rollback().await {
+                tracing::warn!(connection = self.ctx.connection_id, error = %e, "cannot roll back the transaction of a closed session");
+            }
+            self.ctx.release_user_locks().await;
+            self.ctx.drop_all_own().await;
+            abandon(&mut self.ctx).await;
+            self.leave();
+        })
     }
 
     /// Releases the resources that are registered under the connection ID. Only the first call has an effect.
@@ -424,74 +433,84 @@ impl Session {
 
     /// Runs the statements in `text` in order, and stops at the first error. `multi` allows more than one
     /// statement.
-    pub async fn execute(&mut self, mut text: &[u8], multi: bool, sink: &mut dyn ResultSink) -> Result<()> {
-        while let Some(rest_at) = Box::pin(self.execute_part(text, multi, sink)).await? {
-            text = &text[rest_at..];
-        }
-        Ok(())
+    pub fn execute<'a>(
+        &'a mut self,
+        mut text: &'a [u8],
+        multi: bool,
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            while let Some(rest_at) = self.execute_part(text, multi, sink).await? {
+                text = &text[rest_at..];
+            }
+            Ok(())
+        })
     }
 
     /// Runs statements as `execute` does, but stops after one that changes how text is parsed or results are
     /// encoded, such as `SET NAMES` or a change of `sql_mode`. In that case it returns the offset of the
     /// remaining text, which starts after a semicolon.
-    pub async fn execute_part(
-        &mut self,
-        text: &[u8],
+    pub fn execute_part<'a>(
+        &'a mut self,
+        text: &'a [u8],
         multi: bool,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Option<usize>> {
-        let (mode, vars) = (self.ctx.lex_mode(), &self.ctx.vars);
-        // The non-prepared plan cache replaces literals with parameters. That is safe only if the character
-        // sets need no conversion, because literals are converted and parameters are not.
-        let may_keep =
-            vars.keeps_text_plans && mode.charset.is_none() && vars.collation_connection.charset().is_kept();
-        let Some(Template {
-            text: template,
-            values,
-        }) = may_keep.then(|| Template::of(text)).flatten()
-        else {
-            return self.execute_as_written(text, multi, sink).await;
-        };
-        let key = (mode, template);
-        self.templates.suits = Some(false);
-        let mut kept = self.templates.get(&key).and_then(Option::take);
-        let result = if let Some(kept) = &mut kept
-            && let [parsed] = &kept.statements[..]
-            && let Statement::Query(query) = &parsed.statement
-        {
-            let text = ilmenite_parser::lossy(text.trim_ascii()).into();
-            self.around(
-                (parsed, &text),
-                false,
-                sink,
-                StatementWork::Prepared(query, &mut kept.plan, &values),
-            )
-            .await
-            .map(|()| None)
-        } else {
-            self.execute_as_written(text, multi, sink).await
-        };
-        let suits = self.templates.suits.take() == Some(true);
-        match self.templates.get(&key) {
-            Some(place) => *place = kept.filter(|_| suits || result.is_err()),
-            None if suits => {
-                if let Ok(statements) = self.parse(&key.1).await
-                    && let Ok(held) = self.ctx.memory.hold(plan_bytes(&key.1))
-                {
-                    self.templates.add(
-                        key,
-                        CachedTemplate {
-                            statements,
-                            plan: None,
-                            held,
-                        },
-                        self.ctx.vars.mem_quota_query_bytes,
-                    );
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<Option<usize>>> {
+        Box::pin(async move {
+            let (mode, vars) = (self.ctx.lex_mode(), &self.ctx.vars);
+            // The non-prepared plan cache replaces literals with parameters. That is safe only if the character
+            // sets need no conversion, because literals are converted and parameters are not.
+            let may_keep = vars.keeps_text_plans
+                && mode.charset.is_none()
+                && vars.collation_connection.charset().is_kept();
+            let Some(Template {
+                text: template,
+                values,
+            }) = may_keep.then(|| Template::of(text)).flatten()
+            else {
+                return self.execute_as_written(text, multi, sink).await;
+            };
+            let key = (mode, template);
+            self.templates.suits = Some(false);
+            let mut kept = self.templates.get(&key).and_then(Option::take);
+            let result = if let Some(kept) = &mut kept
+                && let [parsed] = &kept.statements[..]
+                && let Statement::Query(query) = &parsed.statement
+            {
+                let text = ilmenite_parser::lossy(text.trim_ascii()).into();
+                self.around(
+                    (parsed, &text),
+                    false,
+                    sink,
+                    StatementWork::Prepared(query, &mut kept.plan, &values),
+                )
+                .await
+                .map(|()| None)
+            } else {
+                self.execute_as_written(text, multi, sink).await
+            };
+            let suits = self.templates.suits.take() == Some(true);
+            match self.templates.get(&key) {
+                Some(place) => *place = kept.filter(|_| suits || result.is_err()),
+                None if suits => {
+                    if let Ok(statements) = self.parse(&key.1).await
+                        && let Ok(held) = self.ctx.memory.hold(plan_bytes(&key.1))
+                    {
+                        self.templates.add(
+                            key,
+                            CachedTemplate {
+                                statements,
+                                plan: None,
+                                held,
+                            },
+                            self.ctx.vars.mem_quota_query_bytes,
+                        );
+                    }
                 }
+                None => {}
             }
-            None => {}
-        }
-        result
+            result
+        })
     }
 
     async fn execute_as_written(

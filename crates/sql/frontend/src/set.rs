@@ -10,7 +10,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::{SetExpr, SetItem, SetScope};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{evaluate, evaluate_variable};
 use ilmenite_session::txn::Characteristics;

@@ -5,7 +5,7 @@ use std::path::Path;
 use ilmenite_error::{Error, Result};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_objstore::uri::{Scheme, StorageUri};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
 use crate::server_files::barred;

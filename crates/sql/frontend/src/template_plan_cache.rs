@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use ilmenite_base::memory::MemoryReservation;
 use ilmenite_parser::{LexMode, Statements};
-use ilmenite_planner::PlannedStatement;
+use ilmenite_plan::PlannedStatement;
 use ilmenite_session::statement::PreparedPlan;
 
 /// The maximum cache size for one session, which is also limited to `1 / QUOTA_SHARE` of its memory quota.

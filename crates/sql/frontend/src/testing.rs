@@ -12,7 +12,7 @@ use ilmenite_error::Result;
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_infoschema::show;
 use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use ilmenite_session::{NodeServices, NodeServicesConfig, SessionContext, statement};
 use ilmenite_store::StoreRef;
 use ilmenite_types::Datum;

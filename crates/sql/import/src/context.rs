@@ -12,10 +12,10 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
     BuildOptions, EvalContext, Sequences, StatementFacts, UserLocks, UserNames, UserVariable, Variables,
 };
-use ilmenite_planner::{
-    LoadPlan, PlanContext, PlanEnv, PlanMode, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable,
-    UsedVariables, VirtualTable, plan_load, same_name,
+use ilmenite_plan::{
+    LoadPlan, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, UsedVariables, VirtualTable,
 };
+use ilmenite_planner::{PlanContext, PlanEnv, PlanMode, plan_load, same_name};
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
 use ilmenite_vars::SessionVars;

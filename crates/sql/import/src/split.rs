@@ -5,7 +5,7 @@ use ilmenite_alter::ImportInto;
 use ilmenite_error::Result;
 use ilmenite_executor::Format;
 use ilmenite_parser::DataFormat;
-use ilmenite_planner::LoadPlan;
+use ilmenite_plan::LoadPlan;
 use tokio_util::sync::CancellationToken;
 
 use crate::file_reader::ImportFileReader;

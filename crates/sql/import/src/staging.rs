@@ -12,7 +12,7 @@ use ilmenite_base::{ErrorClass, off_the_runtime};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, SpillDir, encode_row};
 use ilmenite_formats::LiteralConverter;
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 use ilmenite_types::FieldType;
 use jiff::tz::TimeZone;
 

@@ -7,7 +7,7 @@ use ilmenite_codec::key::decode_table_id;
 use ilmenite_ddl::{BlockerRow, BuildCost, ConflictRow, JobRow};
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_store::Timestamp;
 use ilmenite_table::row_text;

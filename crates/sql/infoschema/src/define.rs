@@ -4,7 +4,7 @@
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::{VirtualColumn, VirtualTable};
+use ilmenite_plan::{VirtualColumn, VirtualTable};
 use ilmenite_session::SessionContext;
 use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, Time, TimeKind, TypeCode};
 
@@ -77,14 +77,20 @@ impl Table {
     }
 
     /// Returns the table's rows, with one datum per column. Rows that do not match `filter` may be omitted.
-    pub async fn rows(&self, ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
-        let mut rows = match self.definition.source {
-            VirtualRowSource::Empty => Vec::new(),
-            VirtualRowSource::Memory(make) => make(ctx, filter)?,
-            VirtualRowSource::Store(make) => make(ctx, filter).await?,
-        };
-        rows.iter_mut().try_for_each(|row| self.fit(row))?;
-        Ok(rows)
+    pub fn rows<'a>(
+        &'a self,
+        ctx: &'a SessionContext,
+        filter: &'a VirtualFilter,
+    ) -> BoxFuture<'a, Result<Vec<Row>>> {
+        Box::pin(async move {
+            let mut rows = match self.definition.source {
+                VirtualRowSource::Empty => Vec::new(),
+                VirtualRowSource::Memory(make) => make(ctx, filter)?,
+                VirtualRowSource::Store(make) => make(ctx, filter).await?,
+            };
+            rows.iter_mut().try_for_each(|row| self.fit(row))?;
+            Ok(rows)
+        })
     }
 
     /// Checks that the row has the right number of values, and converts the strings in ENUM columns to member

@@ -9,7 +9,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_codec::key::{decode_table_id, record_range};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::write_key_sampler::MINUTES;
 use ilmenite_session::{NodeRequest, SessionContext};
 use ilmenite_store::KeyRange;

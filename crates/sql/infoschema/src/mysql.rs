@@ -3,7 +3,7 @@
 use ilmenite_auth::{Account, PrivilegeSet};
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_types::{Datum, Json};
 use serde_json::{Map, Value, json};

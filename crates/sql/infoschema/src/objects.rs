@@ -7,7 +7,7 @@ use ilmenite_catalog::{ColumnInfo, Name, SchemaRef, SchemaState, SchemaView, Tab
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_parser::TableName;
-use ilmenite_planner::{VirtualTable, virtual_schema};
+use ilmenite_plan::{VirtualTable, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_types::{Datum, FieldFlags};
 

@@ -4,7 +4,7 @@ use ilmenite_auth::quote::grantee;
 use ilmenite_auth::{Account, AccountKey, PrivilegeSet};
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_types::Datum;
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::{VirtualTable, virtual_schema};
+use ilmenite_plan::{VirtualTable, virtual_schema};
 use ilmenite_session::{SessionContext, VirtualTables};
 
 use crate::define::Table;

@@ -10,10 +10,11 @@ mod partition;
 mod regions;
 mod statistics;
 
+use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome, VirtualFilter};
 use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowTarget, TableName};
-use ilmenite_planner::{Privilege, ResultColumn, VirtualTable, virtual_schema};
+use ilmenite_plan::{Privilege, ResultColumn, VirtualTable, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
 use ilmenite_types::{Datum, FieldType, TypeCode};
@@ -30,18 +31,20 @@ pub use imports::{find_import_job, import_jobs};
 const SHORT_INFO_CHARS: usize = 100;
 
 /// Executes a SHOW statement without clearing the session's warnings.
-pub async fn run(
-    ctx: &mut SessionContext,
-    show: &Show,
-    sink: &mut dyn ResultSink,
-) -> Result<StatementOutcome> {
-    let mut found = rows(ctx, show).await?;
-    match &show.filter {
-        Some(ShowFilter::Where(condition)) => found.filter(ctx, condition)?,
-        Some(ShowFilter::Like(pattern)) => like(ctx, &mut found, pattern)?,
-        None => {}
-    }
-    found.send(sink).await
+pub fn run<'a>(
+    ctx: &'a mut SessionContext,
+    show: &'a Show,
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<StatementOutcome>> {
+    Box::pin(async move {
+        let mut found = rows(ctx, show).await?;
+        match &show.filter {
+            Some(ShowFilter::Where(condition)) => found.filter(ctx, condition)?,
+            Some(ShowFilter::Like(pattern)) => like(ctx, &mut found, pattern)?,
+            None => {}
+        }
+        found.send(sink).await
+    })
 }
 
 async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {

@@ -1,5 +1,5 @@
 use ilmenite_executor::VirtualFilter;
-use ilmenite_planner::VirtualTable;
+use ilmenite_plan::VirtualTable;
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use crate::define::column_type;

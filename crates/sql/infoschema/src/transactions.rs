@@ -6,7 +6,7 @@
 use ilmenite_catalog::OpenTransaction;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::{Process, SessionContext};
 use ilmenite_types::Datum;
 

@@ -2,7 +2,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_types::Datum;
 

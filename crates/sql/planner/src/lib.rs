@@ -49,7 +49,6 @@ pub use binder::from::split_name;
 pub use binder::same_name;
 pub use binder::view::is_updatable;
 pub use context::{PlanContext, PlanEnv, PlanMode};
-pub use ilmenite_plan::*;
 pub use optimizer_switch::OptimizerSwitches;
 pub use safety_limits::SafetyLimits;
 pub use statement::{plan, plan_expression, plan_load};

@@ -12,7 +12,7 @@ use ilmenite_error::{Error, Result, Warning, WarningLevel};
 use ilmenite_executor::{Row, Settings, StatementContext, StatementEnv, VirtualFilter, VirtualRows};
 use ilmenite_expr::{SqlMode, UserNames, UserVariable};
 use ilmenite_parser::{LexMode, ParsedStatement, TableName};
-use ilmenite_planner::{Privilege, PrivilegeChecker, VirtualTable, virtual_schema};
+use ilmenite_plan::{Privilege, PrivilegeChecker, VirtualTable, virtual_schema};
 use ilmenite_types::{Collation, Datum};
 use ilmenite_vars::{Scope, SessionVars};
 

@@ -8,7 +8,7 @@ use ilmenite_catalog::Catalog;
 use ilmenite_error::Result;
 use ilmenite_expr::{Sequences, UserLocks, Variables};
 use ilmenite_import::ExpressionServices;
-use ilmenite_planner::UsedVariables;
+use ilmenite_plan::UsedVariables;
 use ilmenite_types::FieldType;
 use ilmenite_vars::{Globals, SessionVars};
 

@@ -9,7 +9,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{CallHandler, CallResponse, NodeInfo, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StopReason;
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

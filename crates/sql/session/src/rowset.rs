@@ -9,7 +9,7 @@ use crate::context::SessionContext;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_expr::{BuildOptions, ColumnName, EvalContext, Expr, ExprBuilder, Scope, StatementFacts};
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 
 #[derive(Debug, Clone, Default)]
 pub struct RowSet {

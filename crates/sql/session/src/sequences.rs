@@ -7,7 +7,7 @@ use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{Catalog, TableId};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{SequenceFuture, Sequences};
-use ilmenite_planner::{Privilege, PrivilegeChecker};
+use ilmenite_plan::{Privilege, PrivilegeChecker};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{UserVariable, Variables};
-use ilmenite_planner::UsedVariables;
+use ilmenite_plan::UsedVariables;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use ilmenite_vars::{Globals, Scope, SessionVars, VariableKind, find};
 use parking_lot::Mutex;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use serde::{Deserialize, Serialize};
 
 use super::set::PrivilegeSet;

@@ -1,6 +1,6 @@
 //! A set of privileges, represented as a bitmask.
 
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

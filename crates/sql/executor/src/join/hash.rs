@@ -5,7 +5,7 @@ use ahash::AHashMap;
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, append_group_key};
-use ilmenite_planner::{EvalRequirements, Join};
+use ilmenite_plan::{EvalRequirements, Join};
 use ilmenite_types::Datum;
 
 use super::JoinMatcher;

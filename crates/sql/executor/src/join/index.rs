@@ -7,7 +7,7 @@ use std::time::Instant;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::{Join, Node, NodeKind};
+use ilmenite_plan::{Join, Node, NodeKind};
 
 use super::JoinMatcher;
 use crate::build::build;

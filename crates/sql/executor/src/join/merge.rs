@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::{Join, Node, SortKey};
+use ilmenite_plan::{Join, Node, SortKey};
 use ilmenite_types::Datum;
 
 use super::JoinMatcher;

@@ -11,7 +11,7 @@ use ilmenite_codec::row::RowWriter;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, FastTextConverter, UserVariable, convert_for_column};
 use ilmenite_parser::LoadData;
-use ilmenite_planner::{LoadItem, LoadPlan};
+use ilmenite_plan::{LoadItem, LoadPlan};
 use ilmenite_store::KvBatch;
 use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 

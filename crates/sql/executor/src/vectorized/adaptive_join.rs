@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ilmenite_error::Result;
 use ilmenite_expr::vectorized::Batch;
 use ilmenite_expr::{Comparer, Expr};
-use ilmenite_planner::{Join, TableScan};
+use ilmenite_plan::{Join, TableScan};
 use ilmenite_store::KeyRange;
 use ilmenite_types::column::ChunkRowIndex;
 

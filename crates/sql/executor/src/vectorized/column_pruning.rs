@@ -2,7 +2,7 @@
 
 use ahash::AHashSet;
 use ilmenite_expr::Expr;
-use ilmenite_planner::Slot;
+use ilmenite_plan::Slot;
 
 /// The slots (row positions) that operators higher in the plan read. `None` means all slots.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! Decides which plan fragments are eligible for vectorized execution.
 
 use ilmenite_expr::Expr;
-use ilmenite_planner::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
+use ilmenite_plan::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
 
 /// The approximate cost of one key lookup, expressed as the number of rows that a sequential scan reads in
 /// the same time.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ilmenite_error::Result;
 use ilmenite_expr::vectorized::{Batch, GroupedStates, KeyTable};
 use ilmenite_expr::{AggregateCall, Comparer, EvalContext, Expr};
-use ilmenite_planner::Aggregate;
+use ilmenite_plan::Aggregate;
 use ilmenite_types::column::Values;
 use ilmenite_types::{Column, Datum};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ilmenite_error::Result;
 use ilmenite_expr::vectorized::{Batch, KeyTable, NO_KEY, rows_where};
 use ilmenite_expr::{Comparer, EvalContext, Expr};
-use ilmenite_planner::{Join, JoinKind, Slot};
+use ilmenite_plan::{Join, JoinKind, Slot};
 use ilmenite_types::Column;
 use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
 

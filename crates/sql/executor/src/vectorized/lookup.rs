@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 use ilmenite_expr::vectorized::Batch;
-use ilmenite_planner::{Join, Slot, TableScan};
+use ilmenite_plan::{Join, Slot, TableScan};
 use ilmenite_store::KeyRange;
 use ilmenite_types::Datum;
 use ilmenite_types::column::ChunkRowIndex;

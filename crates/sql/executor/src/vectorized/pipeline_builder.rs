@@ -6,7 +6,7 @@ use ilmenite_base::lanes::{self, Lane};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::vectorized::Batch;
 use ilmenite_expr::{AggregateCall, Comparer, Expr};
-use ilmenite_planner::{Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot};
+use ilmenite_plan::{Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot};
 
 use super::column_pruning::NeededSlots;
 use super::groups::{Grouping, Groups};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ilmenite_error::Result;
 use ilmenite_expr::vectorized::{Batch, KeyTable, NO_KEY};
 use ilmenite_expr::{Comparer, EvalContext, Expr, Op};
-use ilmenite_planner::{Join, Slot};
+use ilmenite_plan::{Join, Slot};
 use ilmenite_types::Column;
 
 /// The number of rows of each batch on which a runtime filter is tested first. If most of them pass, the

@@ -8,7 +8,7 @@ use ilmenite_codec::StoredRows;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::vectorized::{Batch, rows_where};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_planner::{AccessPath, EntryReader, Node, Slot, TableScan};
+use ilmenite_plan::{AccessPath, EntryReader, Node, Slot, TableScan};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_table::stored_scan_options;
 use ilmenite_types::column::{ChunkRowIndex, NO_ROW};

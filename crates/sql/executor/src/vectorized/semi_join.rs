@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::vectorized::Batch;
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_planner::SemiJoin;
+use ilmenite_plan::SemiJoin;
 use ilmenite_types::Datum;
 
 use super::scan::all;

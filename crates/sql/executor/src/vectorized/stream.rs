@@ -11,7 +11,7 @@ use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::Expr;
 use ilmenite_expr::vectorized::{Batch, rows_where};
-use ilmenite_planner::{Node, Slot};
+use ilmenite_plan::{Node, Slot};
 use ilmenite_store::{KeyRange, KvBatch};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};

@@ -3,7 +3,7 @@
 use ilmenite_auth::{AccountChange, ColumnGrants, Grants, PrivilegeSet};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::{AccountName, GrantLevel, PrivilegeName};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
 use super::{check_may_change, check_may_grant, resolve};

@@ -7,7 +7,7 @@ use ilmenite_auth::{
 };
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AccountName, RoleChoice};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::{SessionContext, first_roles};
 
 use super::{check_may_grant, check_name, existing_accounts, missing_users, own, resolve};

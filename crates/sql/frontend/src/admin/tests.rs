@@ -6,7 +6,7 @@ use std::time::Duration;
 use ilmenite_auth::{Grants, PrivilegeSet};
 use ilmenite_catalog::PinOutcome;
 use ilmenite_executor::StopReason;
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 
 use crate::testing::{Captured, Node, run};
 

@@ -9,7 +9,7 @@ use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_ddl::{BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, RowCountSource};
 use ilmenite_error::{Result, WarningLevel};
 use ilmenite_parser::Ddl;
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::{NodeRequest, SessionContext};
 use serde::Serialize;
 

@@ -2,7 +2,8 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AlterAction, CreateTable, Ddl, ForeignKeyDef, PartitionChange, Recover, TableName};
-use ilmenite_planner::{Privilege, same_name, virtual_schema};
+use ilmenite_plan::{Privilege, virtual_schema};
+use ilmenite_planner::same_name;
 use ilmenite_session::SessionContext;
 
 /// The privileges that EXCHANGE PARTITION requires on both tables.

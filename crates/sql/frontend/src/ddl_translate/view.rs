@@ -11,9 +11,8 @@ use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{self as parser, AstVisitor, CreateView, Statement as Parsed, Walk, parse_single};
-use ilmenite_planner::{
-    PlannedStatementKind, Privilege, ResultColumn, WildcardExpansion, is_updatable, same_name,
-};
+use ilmenite_plan::{PlannedStatementKind, Privilege, ResultColumn, WildcardExpansion};
+use ilmenite_planner::{is_updatable, same_name};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{TEXT_MODES, describe_for_view, view_columns};
 use sqlparser::ast::{ObjectName, Query, Statement};

@@ -4,7 +4,7 @@ use ilmenite_catalog::Settings;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{BindingStatement, Digest, Hints, LexMode, Statement, parse_single};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::bindings::{Binding, name};
 use ilmenite_session::rowset::{RowSet, text_column};

@@ -17,10 +17,10 @@ use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, StatementOutcome, Sub
 use ilmenite_expr::EvalContext;
 use ilmenite_import::StagedRows;
 use ilmenite_parser::{Ddl, ImportSource, LoadData, LoadTarget, OnDuplicate, TableName};
-use ilmenite_planner::{
-    InsertPlan, InsertSource, Node, NodeKind, PlanMode, PlannedStatement, PlannedStatementKind, QueryPlan,
-    ResultColumn,
+use ilmenite_plan::{
+    InsertPlan, InsertSource, Node, NodeKind, PlannedStatement, PlannedStatementKind, QueryPlan, ResultColumn,
 };
+use ilmenite_planner::PlanMode;
 use ilmenite_session::SessionContext;
 use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_session::statement::{

@@ -7,7 +7,8 @@ use futures::FutureExt;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OperatorStatistics, Profile, ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
-use ilmenite_planner::{ExplainRow, PlanMode, Privilege, ResultColumn};
+use ilmenite_plan::{ExplainRow, Privilege, ResultColumn};
+use ilmenite_planner::PlanMode;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
     DiscardSink, StatementTables, eval_context, is_dml, plan, run_query_or_dml,
@@ -128,7 +129,7 @@ async fn explain_inner(
     };
     let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
     check_views_shown(ctx, &tables)?;
-    let mut rows = ilmenite_planner::explain(&planned, &eval);
+    let mut rows = ilmenite_plan::explain(&planned, &eval);
     if may_copy(ctx, statement, params) && Box::pin(BulkCopy::of(ctx, &planned)).await?.is_some() {
         rows[0].info = TRIED.into();
     }
@@ -173,7 +174,7 @@ fn of_connection(ctx: &SessionContext, id: u64) -> Result<Vec<ExplainRow>> {
     let Some(running) = entry.statement().and_then(|statement| statement.running_plan()) else {
         return Ok(Vec::new());
     };
-    Ok(ilmenite_planner::explain(
+    Ok(ilmenite_plan::explain(
         (*running.plan).as_ref(),
         &eval_context(ctx, false, &running.params),
     ))

@@ -18,7 +18,8 @@ use ilmenite_import::{BYTE_ORDER_MARK, gives_numbers};
 use ilmenite_parser::{
     DataFormat, Explain, ExplainTarget, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate,
 };
-use ilmenite_planner::{LoadPlan, PlanEnv, PlanMode, plan_load};
+use ilmenite_plan::LoadPlan;
+use ilmenite_planner::{PlanEnv, PlanMode, plan_load};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
     PlanView, RunVariables, StatementTables, begin_run, build_options, eval_context, take_over, until_stopped,

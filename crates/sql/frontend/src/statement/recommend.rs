@@ -14,7 +14,7 @@ use ilmenite_catalog::{IndexId, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_parser::{Statement, parse_single};
-use ilmenite_planner::{PlannedStatement, Privilege};
+use ilmenite_plan::{PlannedStatement, Privilege};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};
 use ilmenite_types::Datum;

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use ilmenite_auth::{Grants, PrivilegeSet};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use rand::Rng;
 

@@ -157,7 +157,7 @@ async fn explain_load_data_reports_the_chosen_method_and_the_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explain_applies_the_same_access_checks_as_the_statement() {
-    use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};
+    use ilmenite_plan::Privilege::{Alter, Delete, Insert, Select, Update};
     let node = Node::open().await;
     let (root, files) = (&mut node.session(), tempfile::tempdir().unwrap());
     ok(root, "CREATE TABLE t (id INT)").await;

@@ -254,7 +254,7 @@ async fn malformed_files_are_rejected_and_a_byte_order_mark_is_accepted() {
 /// credentials. SET expressions are evaluated as the user who runs the import.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn uri_requires_file_privilege_and_expressions_run_as_the_calling_user() {
-    use ilmenite_planner::Privilege::{Alter, Delete, Insert, Select, Update};
+    use ilmenite_plan::Privilege::{Alter, Delete, Insert, Select, Update};
     let node = Node::open().await;
     ok(&mut node.session(), "CREATE TABLE t (id INT, who TEXT)").await;
     let ann = &mut super::views_and_temporary_tables::session_of(

@@ -8,7 +8,7 @@ use ilmenite_error::{Result, WarningLevel};
 use ilmenite_executor::VirtualFilter;
 use ilmenite_infoschema::show::{create_table_text, run};
 use ilmenite_parser::{LexMode, Statement, parse_single};
-use ilmenite_planner::{Privilege, VirtualTable};
+use ilmenite_plan::{Privilege, VirtualTable};
 use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_types::{DateFlags, Datum};
 use jiff::tz::TimeZone;

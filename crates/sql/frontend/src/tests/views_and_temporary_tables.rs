@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::maybe_done;
 use ilmenite_auth::{Grants, PrivilegeSet, UserPrivileges};
 use ilmenite_parser::{LexMode, Statement, parse_single};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::run_prepared;
 use ilmenite_session::temporary_tables::remove_abandoned;

@@ -4,7 +4,7 @@ use ilmenite_auth::quote::{authorization, grantee, quoted};
 use ilmenite_auth::{Account, AccountKey, Accounts, roles_named};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AccountName, RoleChoice};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
 use ilmenite_types::Datum;

@@ -3,7 +3,7 @@
 use ilmenite_backup::JobStatus;
 use ilmenite_error::Result;
 use ilmenite_parser::Transfer;
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
 use ilmenite_session::rowset::{

@@ -6,7 +6,7 @@ use ilmenite_auth::quote::{authorization, identifier, quoted};
 use ilmenite_catalog::{CheckInfo, ColumnInfo, SequenceInfo, TableInfo, ViewCheck, ViewInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{SHOWN_TABLE_OPTIONS, TableName};
-use ilmenite_planner::{Privilege, virtual_schema};
+use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
 use ilmenite_types::{Collation, Datum, FieldFlags, TypeCode};

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use ilmenite_error::{Result, WarningLevel};
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
 use ilmenite_types::Datum;

@@ -6,7 +6,7 @@ use ilmenite_alter::{DdlError, ImportInto as Import, JobId, TableName};
 use ilmenite_ddl::{Job, JobRow};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::Row;
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column};
 use ilmenite_types::Datum;

@@ -3,7 +3,7 @@
 use ilmenite_codec::{index_range, table_range};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::TableName;
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
 use ilmenite_store::KeyRange;

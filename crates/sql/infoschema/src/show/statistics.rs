@@ -6,7 +6,7 @@ use ilmenite_codec::ColumnCodec;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_parser::StatisticsView;
-use ilmenite_planner::Privilege;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{RowSet, datetime};
 use ilmenite_stats::write_counters::{self, WriteCounters};

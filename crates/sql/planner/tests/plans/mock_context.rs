@@ -26,10 +26,10 @@ use ilmenite_catalog::SchemaState;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, SqlMode, StatementFacts, UserVariable};
 use ilmenite_parser::{Ddl, LexMode, Statement, literal_value, parse_single};
-use ilmenite_planner::{
-    PlanContext, PlanEnv, PlanMode, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable,
-    VirtualColumn, VirtualTable, plan, plan_expression, plan_load, same_name,
+use ilmenite_plan::{
+    Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualColumn, VirtualTable,
 };
+use ilmenite_planner::{PlanContext, PlanEnv, PlanMode, plan, plan_expression, plan_load, same_name};
 use ilmenite_store::Timestamp;
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 

@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_planner::{
+use ilmenite_plan::{
     AccessPath, AssignmentPlan, ExplainRow, InsertSource, LoadItem, LoadPlan, Node, NodeKind,
     PlannedStatement, PlannedStatementKind, QueryPlan, ResolvedTable, TableScan, UsedVariables, explain,
 };

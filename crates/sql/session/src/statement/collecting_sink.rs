@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row};
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 
 #[derive(Default)]
 pub(crate) struct CollectingSink {

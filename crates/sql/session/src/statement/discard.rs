@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ilmenite_error::Result;
 use ilmenite_executor::{OkInfo, ResultSink, Row};
-use ilmenite_planner::ResultColumn;
+use ilmenite_plan::ResultColumn;
 
 /// A result sink that discards all rows.
 pub struct DiscardSink;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, StatementFacts, Subqueries, UserVariable, Variables};
-use ilmenite_planner::UsedVariables;
+use ilmenite_plan::UsedVariables;
 use ilmenite_types::Datum;
 use ilmenite_vars::{Scope, find};
 use parking_lot::Mutex;

@@ -6,7 +6,8 @@ use std::time::Instant;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LONG_BYTES, compute_aside};
 use ilmenite_expr::EvalContext;
-use ilmenite_planner::{PlanEnv, PlanMode, PlannedStatement};
+use ilmenite_plan::PlannedStatement;
+use ilmenite_planner::{PlanEnv, PlanMode};
 use ilmenite_store::Timestamp;
 use sqlparser::ast::{LockType, Statement};
 

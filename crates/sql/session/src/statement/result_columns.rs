@@ -2,7 +2,8 @@
 
 use ilmenite_catalog::{ColumnInfo, Name, SchemaState};
 use ilmenite_error::{Error, Result};
-use ilmenite_planner::{PlannedStatement, PlannedStatementKind, ResultColumn, same_name};
+use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
+use ilmenite_planner::same_name;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use super::tables::StatementTables;

@@ -8,7 +8,7 @@ use ilmenite_executor::{
     SubqueryRows, attempt, send,
 };
 use ilmenite_expr::{EvalContext, Subqueries};
-use ilmenite_planner::{PlannedStatement, PlannedStatementKind};
+use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
 use ilmenite_store::TxnMode;
 use ilmenite_vars::Isolation;
 
@@ -25,7 +25,7 @@ pub async fn run_planned(
 ) -> Result<StatementOutcome> {
     ctx.vars.guards.check(planned)?;
     if let Some(profile) = Profile::current() {
-        profile.set_plan(ilmenite_planner::explain(planned, eval));
+        profile.set_plan(ilmenite_plan::explain(planned, eval));
     }
     let rows = SubqueryRows::new(planned.subqueries().len());
     let subqueries = rows.clone() as Arc<dyn Subqueries>;

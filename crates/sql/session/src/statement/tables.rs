@@ -8,10 +8,10 @@ use ilmenite_catalog::{ForeignKeyBackReference, PinOutcome, SchemaView, TableId,
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::{Walk, walk_relations};
-use ilmenite_planner::{
-    PlanContext, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualTable, same_name,
-    split_name, virtual_schema,
+use ilmenite_plan::{
+    Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualTable, virtual_schema,
 };
+use ilmenite_planner::{PlanContext, same_name, split_name};
 use ilmenite_store::TxnMode;
 use ilmenite_types::{Collation, FieldType};
 use sqlparser::ast::{Expr, FromTable, Insert, SetExpr, Statement, TableWithJoins};

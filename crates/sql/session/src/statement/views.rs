@@ -9,9 +9,8 @@ use ilmenite_catalog::{ColumnInfo, Name, SchemaView, TableInfo, TableRef, ViewIn
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{LexMode, Statement as Parsed, Statements};
-use ilmenite_planner::{
-    PlanEnv, PlanMode, PlannedStatement, ResolvedTable, ResolvedView, is_updatable, same_name,
-};
+use ilmenite_plan::{PlannedStatement, ResolvedTable, ResolvedView};
+use ilmenite_planner::{PlanEnv, PlanMode, is_updatable, same_name};
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{Query, Statement, TableFactor, TableWithJoins};

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ahash::AHashMap;
 use ilmenite_catalog::Catalog;
 use ilmenite_parser::{Digest, ParsedStatement};
-use ilmenite_planner::PlannedStatement;
+use ilmenite_plan::PlannedStatement;
 
 use super::Summary;
 use super::counters::{Counters, Sample, SummaryKey, Totals};
