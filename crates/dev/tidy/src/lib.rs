@@ -1,13 +1,14 @@
 //! Repository lint rules, written as tests over the sources, manifests and documentation. They build no
-//! product code, so CI runs them first.
+//! product code.
 //!
 //! This library reads the source tree, and `modules.rs` extracts the crate and module dependency graphs. Each
-//! rule is a file in `tests/`.
+//! rule is a file in `tests/rules/`.
 
 mod modules;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use serde_json::Value;
 
@@ -18,24 +19,26 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
-/// Returns the output of `cargo metadata` for the workspace and all its dependencies.
-pub fn metadata() -> Value {
+/// Runs Cargo in the root directory and returns its output. Panics if it fails.
+pub fn cargo(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO"))
-        .args([
-            "metadata",
-            "--format-version",
-            "1",
-            "--locked",
-            "--filter-platform",
-            "x86_64-unknown-linux-gnu",
-        ])
+        .args(arguments)
         .current_dir(root())
         .output()
-        .unwrap_or_else(|e| panic!("cannot run cargo metadata: {e}"));
+        .unwrap_or_else(|e| panic!("cannot run cargo: {e}"));
     let problem = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{problem}");
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|e| panic!("cargo metadata printed invalid JSON: {e}"))
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Returns the output of `cargo metadata` for the workspace and all its dependencies.
+pub fn metadata() -> &'static Value {
+    static METADATA: LazyLock<Value> = LazyLock::new(|| {
+        let platform = "--filter-platform=x86_64-unknown-linux-gnu";
+        serde_json::from_str(&cargo(&["metadata", "--format-version=1", "--locked", platform]))
+            .unwrap_or_else(|e| panic!("cargo metadata printed invalid JSON: {e}"))
+    });
+    &METADATA
 }
 
 /// Returns the sorted paths of the files under `dir` that end in `ending`. Skips `target` and `.git`

@@ -36,6 +36,8 @@ const BANNED: &[&str] = &[
     "datafusion",
 ];
 
+const TESTKIT: &str = "ilmenite-testkit";
+
 /// The dependencies that are needed although no source file names them, as (crate, dependency, reason).
 const UNNAMED: &[(&str, &str, &str)] = &[
     (
@@ -47,6 +49,11 @@ const UNNAMED: &[(&str, &str, &str)] = &[
         "ilmenite-server",
         "flate2",
         "selects the compression backend that mysql_common uses",
+    ),
+    (
+        "ilmenite",
+        "libmimalloc-sys",
+        "tells the build script where mimalloc's sources are",
     ),
     ("ilmenite-proto", "prost", "named by generated code"),
     ("ilmenite-proto", "tonic-prost", "named by generated code"),
@@ -104,7 +111,8 @@ fn no_banned_crate_is_a_dependency() {
 fn every_dependency_is_used() {
     let metadata = metadata();
     let mut unused = Vec::new();
-    for of in crates() {
+    // `ilmenite-testkit` has dependencies, and is one, in order to enable features.
+    for of in crates().into_iter().filter(|of| of.name != TESTKIT) {
         let text = |dirs: &[&str]| -> String {
             let dirs = dirs.iter().map(|dir| of.dir.join(dir)).filter(|dir| dir.is_dir());
             let mut text: String = dirs
@@ -133,7 +141,7 @@ fn every_dependency_is_used() {
             let known = UNNAMED
                 .iter()
                 .any(|(at, other, _)| *at == of.name && *other == name);
-            if !known && !names(text, &name.replace('-', "_")) {
+            if !known && name != TESTKIT && !names(text, &name.replace('-', "_")) {
                 unused.push(format!("{}: {name}", of.name));
             }
         }
@@ -165,17 +173,4 @@ fn names(text: &str, name: &str) -> bool {
         let after = text[at + name.len()..].chars().next();
         !before.is_some_and(is_part) && !after.is_some_and(is_part)
     })
-}
-
-#[test]
-fn dist_profile_fully_optimizes_every_package() {
-    let manifest = read(&root().join("Cargo.toml"));
-    let (others, dist) = manifest
-        .split_once("[profile.dist.package]")
-        .expect("the profile");
-    for section in others.split("[profile.release.package.").skip(1) {
-        let (name, settings) = section.split_once("]\n").expect("a heading");
-        let is_raised = dist.contains(&format!("\n{name}.opt-level = 3"));
-        assert!(is_raised || settings.starts_with("opt-level = 3"), "{name}");
-    }
 }

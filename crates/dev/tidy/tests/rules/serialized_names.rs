@@ -5,7 +5,7 @@
 //! and types from the sources, and the test compares them with `golden.txt`.
 //!
 //! Names in `json!` literals and in manual implementations of the two traits are not covered. The fixtures of
-//! `crates/ilmenite/tests/upgrade.rs` exercise those.
+//! `crates/ilmenite/tests/e2e/upgrade.rs` exercise those.
 
 mod shapes;
 
@@ -16,7 +16,7 @@ use shapes::{Shape, Shapes, Source, shapes};
 
 const HEADER: &str = "\
 # The serialised form of the product's types, as `path: encoding | option | …`. Quoted names are serialised.
-# Add lines with: UPDATE_GOLDEN=1 cargo test -p ilmenite-tidy --test serialized_names
+# Add lines with: UPDATE_GOLDEN=1 cargo test -p ilmenite-tidy serialized_names
 ";
 
 const REMOVAL_HELP: &str = "\
@@ -28,7 +28,7 @@ UPDATE_GOLDEN=1 never removes or changes a line. Edit golden.txt by hand only if
 
 const ADDITION_HELP: &str = "\
 Old rows lack a new field, so in a stored type it needs #[serde(default)] or an Option type. Then run:
-UPDATE_GOLDEN=1 cargo test -p ilmenite-tidy --test serialized_names";
+UPDATE_GOLDEN=1 cargo test -p ilmenite-tidy serialized_names";
 
 /// Parses the sources of all crates outside `crates/dev`, except for their test modules.
 fn product_sources() -> Vec<Source> {
@@ -114,7 +114,7 @@ fn compare(pinned: &Shapes, current: &Shapes, update: bool) -> Result<(), String
 
 #[test]
 fn serialized_names_match_the_golden_file() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/serialized_names/golden.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules/serialized_names/golden.txt");
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     let current = shapes(&product_sources());
     if let Err(message) = compare(&parse_golden(&read(&path)), &current, update) {

@@ -1,0 +1,9 @@
+//! The repository rules. Each module checks one kind of rule.
+
+mod dependencies;
+mod documents;
+mod features;
+mod layers;
+mod monitoring;
+mod serialized_names;
+mod sizes;
