@@ -222,5 +222,5 @@ async fn two_thousand_tables_load_within_a_second() {
         assert_eq!(view.table_count(), 2000);
     }
     println!("2000 tables in {best:?}");
-    assert!(best < Duration::from_secs(4), "{best:?}");
+    assert!(best < Duration::from_secs(1), "{best:?}");
 }

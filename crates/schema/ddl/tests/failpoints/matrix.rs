@@ -82,11 +82,11 @@ macro_rules! whole {
 
 whole! {
     whole_matrix_over_an_empty_table: Size::Empty,
-        "long (minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
+        "soak test (minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
     whole_matrix_over_a_small_table: Size::Small,
-        "long (ten minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
+        "soak test (ten minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
     whole_matrix_over_a_large_table: Size::Large,
-        "long (half an hour): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
+        "soak test (half an hour): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
 }
 
 async fn whole_matrix(size: Size) {
