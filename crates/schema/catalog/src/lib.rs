@@ -59,7 +59,7 @@ pub use locks::{ALL_TABLES, LockHolder, LockMode, ReadOnly, SessionId, TableLock
 pub use mdl::{PinOutcome, TransactionPins};
 pub use meta::{AffectedTable, Meta, MetaReader, SchemaDiff};
 pub use model::*;
-pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodeThrottling};
+pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodeThrottling, directory_of};
 pub use node_requests::{CallHandler, CallResponse};
 pub use owner::{OwnerInfo, OwnerTerm};
 pub use pins::{Blocker, OpenTransaction, UsedTable};

@@ -167,6 +167,13 @@ pub(crate) async fn nodes_at(store: &StoreRef, ts: Timestamp) -> Result<Vec<Node
     Ok(rows.into_iter().map(|row| row.value).collect())
 }
 
+/// Returns the directory part of a node's local id (`directory@boot`), which survives a reboot.
+pub fn directory_of(local_id: &str) -> &str {
+    local_id
+        .split_once('@')
+        .map_or(local_id, |(directory, _)| directory)
+}
+
 impl Catalog {
     /// Returns this node's id, which is new on every start.
     pub fn node_id(&self) -> &str {

@@ -60,13 +60,6 @@ pub fn local_id(dir: &Path) -> Result<String, Error> {
     Ok(format!("{}@{}", directory_id(dir)?, boot_id.trim()))
 }
 
-/// Returns the directory part of a [`local_id`], which survives a reboot.
-pub fn directory_of(local_id: &str) -> &str {
-    local_id
-        .split_once('@')
-        .map_or(local_id, |(directory, _)| directory)
-}
-
 /// Returns the directory's permanent id, creating it on first use.
 fn directory_id(dir: &Path) -> Result<String, Error> {
     let path = dir.join("node-id");

@@ -24,7 +24,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_task::{DEFAULT_RETRY, SubtaskPlacement, TaskKind, Tasks, TasksConfig};
 
 use identity::cluster_id;
-pub use identity::{become_another_cluster, cluster_secret, directory_of, local_id, shuffle_secret};
+pub use identity::{become_another_cluster, cluster_secret, local_id, shuffle_secret};
 
 /// A hook that can wrap or replace the task kinds before the task framework starts.
 pub type TaskKindWrapper = Box<dyn FnOnce(Vec<Arc<dyn TaskKind>>) -> Vec<Arc<dyn TaskKind>> + Send>;

@@ -11,12 +11,12 @@ use ilmenite_backup::{
     ExportSpec, ExportTotals, ExportedFile, delete_files, file_stem, write_sums,
 };
 use ilmenite_base::{memory, rng};
+use ilmenite_catalog::directory_of;
 use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};
 use ilmenite_infoschema::show::{create_database_text, create_text};
-use ilmenite_node::directory_of;
 use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
 use ilmenite_parser::{
     BackupSelection, DataFormat, Export, ExportSelection, Statement, Transfer, parse_single,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ilmenite_alter::{BuildFailure, Conflict, DdlError, DdlStatement, VerifyLevel};
+use ilmenite_alter::{BuildFailure, Conflict, DdlError, VerifyLevel};
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{OwnerTerm, TableInfo};
+use ilmenite_catalog::{OwnerTerm, TableInfo, directory_of};
 use ilmenite_error::{Error, code};
 use ilmenite_stats::IndexStatistics;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
@@ -96,10 +96,10 @@ impl Worker {
         // Other nodes cannot read sorted runs on this node's disk, so a local sort pins the task to this
         // node.
         let here = || Some(self.catalog.local_id().to_owned());
-        let only_at = match &job.statement {
-            DdlStatement::ImportInto(import) if import.only_at.is_some() => import.only_at.clone(),
-            _ if job.reorg.use_cloud_storage => None,
-            _ => here().filter(|id| !id.is_empty()),
+        let only_at = match local_files_of(job) {
+            Some(files) => Some(self.node_with(files).await?.unwrap_or_else(|| files.to_owned())),
+            None if job.reorg.use_cloud_storage => None,
+            None => here().filter(|id| !id.is_empty()),
         };
         let kind = match job.statement.import() {
             Some(import) if import.resolves() => RESOLVING_KIND,
@@ -108,6 +108,18 @@ impl Worker {
         };
         self.submit(txn, job, table, job.backfill_key(), kind, only_at)
             .await
+    }
+
+    /// Returns the current local id of the live node that had `local_id` earlier. A reboot changes the id and
+    /// may lose the node's sort files, but the files that it imports are still there.
+    async fn node_with(&self, local_id: &str) -> StepResult<Option<String>> {
+        let mut ids = self
+            .catalog
+            .live_nodes()
+            .await?
+            .into_iter()
+            .map(|node| node.local_id);
+        Ok(ids.find(|id| directory_of(id) == directory_of(local_id)))
     }
 
     pub(super) async fn submit_finish(
@@ -312,8 +324,8 @@ impl Worker {
             }
         };
         let Some(watched) = watched else {
-            if let DdlStatement::ImportInto(import) = &next.statement
-                && import.only_at.is_some()
+            if let Some(files) = local_files_of(next)
+                && self.node_with(files).await?.is_none()
             {
                 let reason = "the node that has the files on its local disk has left the cluster";
                 return Err(StepError::Final(Error::import_cannot_read(reason).into()));
@@ -550,6 +562,11 @@ fn totals(id: i64, reads: &[ReadOutput], ingests: &[IngestOutput]) -> (EntryDige
         written.merge(&output.ingested);
     }
     (read, written)
+}
+
+/// Returns the local id of the node whose disk has the job's source files, if no other node can read them.
+fn local_files_of(job: &Job) -> Option<&str> {
+    job.statement.import()?.only_at.as_deref()
 }
 
 /// Returns the cause of a task's failure, preferring the build's structured error if the task recorded one.

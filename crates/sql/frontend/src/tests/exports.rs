@@ -231,7 +231,7 @@ async fn server_reclaims_its_own_stale_export_lock_after_a_crash() {
     let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());
     let export = format!("EXPORT QUERY 'SELECT 1' TO {}", uri(dir.path(), ""));
     let catalog = &node.engine.catalog;
-    let here = ilmenite_node::directory_of(catalog.local_id());
+    let here = ilmenite_catalog::directory_of(catalog.local_id());
     let claim =
         |directory: &str, node: &str| serde_json::json!({ "directory": directory, "node": node }).to_string();
     let leave = |claim: String| std::fs::write(dir.path().join("EXPORTING"), claim).unwrap();
