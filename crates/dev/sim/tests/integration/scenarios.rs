@@ -235,7 +235,7 @@ fn errors_during_cancel_are_retried_and_keep_the_cancel_reason() {
     settings.rates.error = 0.15;
     course(settings, |sim| async move {
         let node = owner(&sim);
-        for _ in 0..8 {
+        for _ in 0..ilmenite_testkit::rounds(2, 8) {
             let id = submit(&sim, &node, false, slow()).await;
             at_stage(&sim, id, JobStage::Backfill).await;
             jobs::cancel(&sim, &node, id).await.expect("taken on");

@@ -93,12 +93,12 @@ fn same_seed_produces_the_same_events() {
 fn deliberate_bugs_are_detected() {
     for mutation in Mutation::ALL {
         let known = match mutation {
-            Mutation::NoReconcile => 118,
-            Mutation::NoLeaseCheck => 11,
-            Mutation::ErrorIsEmpty => 48,
-            Mutation::GapInRanges | Mutation::LockRecordsLeft => 1,
+            Mutation::NoReconcile => 18,
+            Mutation::NoLeaseCheck | Mutation::ErrorIsEmpty => 11,
+            Mutation::GapInRanges => 1,
+            Mutation::LockRecordsLeft => 5,
             Mutation::GoesOnWriting => 4,
-            Mutation::EntriesLeft => 19,
+            Mutation::EntriesLeft => 27,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
             // moment. A scripted scenario in `partitions.rs` covers it instead.
             Mutation::MovesForgotten => continue,
