@@ -59,3 +59,19 @@ pub fn seed() -> u64 {
     println!("ILMENITE_TEST_SEED={seed}");
     seed
 }
+
+/// Creates a temporary data directory. The fast tier keeps it in memory if a large enough tmpfs is available,
+/// because creating a store, a table or an index syncs files even when commits are not synced.
+///
+/// # Panics
+///
+/// Panics if the directory cannot be created.
+pub fn data_directory() -> tempfile::TempDir {
+    const MEMORY: &str = "/dev/shm";
+    let is_large = rustix::fs::statvfs(MEMORY).is_ok_and(|fs| fs.f_bavail * fs.f_frsize >= 4 << 30);
+    let directory = match by_tier(is_large, false) {
+        true => tempfile::tempdir_in(MEMORY),
+        false => tempfile::tempdir(),
+    };
+    directory.expect("a temporary directory")
+}

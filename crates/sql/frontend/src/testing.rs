@@ -15,6 +15,7 @@ use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
 use ilmenite_plan::ResultColumn;
 use ilmenite_session::{NodeServices, NodeServicesConfig, SessionContext, statement};
 use ilmenite_store::StoreRef;
+use ilmenite_testkit::data_directory;
 use ilmenite_types::Datum;
 
 use crate::{admin, analyze, backup, import, lock_tables};
@@ -23,17 +24,6 @@ pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
     sessions: AtomicU64,
     _directory: tempfile::TempDir,
-}
-
-/// Creates a node's data directory. The fast tier keeps it in memory if a large enough tmpfs is available,
-/// because creating a store, a table or an index syncs files even when commits are not synced.
-pub(crate) fn data_directory() -> tempfile::TempDir {
-    let memory = std::path::Path::new("/dev/shm");
-    let is_large = ilmenite_base::disk::free_bytes(memory).is_ok_and(|free| free >= 4 << 30);
-    match ilmenite_testkit::by_tier(is_large, false) {
-        true => tempfile::tempdir_in(memory).unwrap(),
-        false => tempfile::tempdir().unwrap(),
-    }
 }
 
 pub(crate) fn embedded_store(directory: &std::path::Path) -> StoreRef {

@@ -28,6 +28,7 @@ use ilmenite_table::{
     checksum_table_at, handle_layout, row_column,
 };
 use ilmenite_task::Tasks;
+pub(crate) use ilmenite_testkit::data_directory;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use tokio_util::sync::CancellationToken;
 
@@ -67,17 +68,6 @@ impl Default for Options {
                 max_delay: Duration::from_millis(50),
             },
         }
-    }
-}
-
-/// Creates a node's data directory. The fast tier keeps it in memory if a large enough tmpfs is available,
-/// because creating a store, a table or an index syncs files even when commits are not synced.
-pub(crate) fn data_directory() -> tempfile::TempDir {
-    let memory = Path::new("/dev/shm");
-    let is_large = ilmenite_base::disk::free_bytes(memory).is_ok_and(|free| free >= 4 << 30);
-    match ilmenite_testkit::by_tier(is_large, false) {
-        true => tempfile::tempdir_in(memory).unwrap(),
-        false => tempfile::tempdir().unwrap(),
     }
 }
 
