@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
-use super::load_data::{load_into, targets};
+use super::load_data::targets;
 use super::with_options::{WithOption, format, options};
 
 pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
@@ -14,7 +14,7 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         fields_terminated_by: ",".into(),
         fields_enclosed_by: "\"".into(),
         lines_end_anyhow: true,
-        ..load_into(c.table_name()?)
+        ..LoadData::with_defaults(c.table_name()?)
     };
     targets(c, &mut load)?;
     c.expect_word("FROM")?;

@@ -24,7 +24,7 @@ pub(crate) fn load_data(c: &mut Cursor) -> Parse<Statement> {
         local,
         file,
         on_duplicate,
-        ..load_into(c.table_name()?)
+        ..LoadData::with_defaults(c.table_name()?)
     };
     if c.word("PARTITION") {
         c.expect_token(&Token::LParen)?;
@@ -58,26 +58,28 @@ pub(crate) fn load_data(c: &mut Cursor) -> Parse<Statement> {
     Ok(Statement::LoadData(Box::new(load)))
 }
 
-/// Returns a LOAD DATA statement for `table` with MySQL's default options.
-pub(crate) fn load_into(table: TableName) -> LoadData {
-    LoadData {
-        local: false,
-        file: String::new(),
-        on_duplicate: OnDuplicate::Default,
-        table,
-        partitions: Vec::new(),
-        charset: None,
-        fields_terminated_by: "\t".into(),
-        fields_enclosed_by: String::new(),
-        fields_optionally_enclosed: false,
-        fields_escaped_by: "\\".into(),
-        lines_starting_by: String::new(),
-        lines_terminated_by: "\n".into(),
-        lines_end_anyhow: false,
-        null: None,
-        ignore_lines: 0,
-        columns: Vec::new(),
-        assignments: Vec::new(),
+impl LoadData {
+    /// Returns a LOAD DATA statement for `table` with MySQL's default options.
+    pub fn with_defaults(table: TableName) -> LoadData {
+        LoadData {
+            local: false,
+            file: String::new(),
+            on_duplicate: OnDuplicate::Default,
+            table,
+            partitions: Vec::new(),
+            charset: None,
+            fields_terminated_by: "\t".into(),
+            fields_enclosed_by: String::new(),
+            fields_optionally_enclosed: false,
+            fields_escaped_by: "\\".into(),
+            lines_starting_by: String::new(),
+            lines_terminated_by: "\n".into(),
+            lines_end_anyhow: false,
+            null: None,
+            ignore_lines: 0,
+            columns: Vec::new(),
+            assignments: Vec::new(),
+        }
     }
 }
 

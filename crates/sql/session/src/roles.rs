@@ -16,7 +16,7 @@ pub(crate) fn definer_privileges(
     Some(UserPrivileges::new(accounts, account, host, roles))
 }
 
-/// Builds a snapshot of the accounts in which everybody has the roles in `mandatory_roles`.
+/// Builds a snapshot of the accounts in which each one has the roles in `mandatory_roles`.
 pub(crate) fn with_mandatory_roles(globals: &Globals, accounts: Vec<Account>) -> Accounts {
     // SET validates `mandatory_roles`. If the stored value nevertheless cannot be parsed, treat it as empty.
     let roles = mandatory_roles(&globals.get("mandatory_roles")).unwrap_or_default();

@@ -16,7 +16,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, StatementOutcome, SubqueryRows, send};
 use ilmenite_expr::EvalContext;
 use ilmenite_import::StagedRows;
-use ilmenite_parser::{Ddl, ImportSource, LoadData, LoadTarget, OnDuplicate, TableName};
+use ilmenite_parser::{Ddl, ImportSource, LoadData, LoadTarget, TableName};
 use ilmenite_plan::{
     InsertPlan, InsertSource, Node, NodeKind, PlannedStatement, PlannedStatementKind, QueryPlan, ResultColumn,
 };
@@ -378,27 +378,13 @@ impl<'p> BulkCopy<'p> {
 fn load_statement(insert: &InsertPlan) -> LoadData {
     let table = &insert.table.info;
     let target = |column: &usize| LoadTarget::Column(table.columns[*column].name.original.clone());
+    let name = TableName {
+        database: Some(insert.table.database.to_string()),
+        name: table.name.original.clone(),
+    };
     LoadData {
-        local: false,
-        file: String::new(),
-        on_duplicate: OnDuplicate::Default,
-        table: TableName {
-            database: Some(insert.table.database.to_string()),
-            name: table.name.original.clone(),
-        },
-        partitions: Vec::new(),
-        charset: None,
-        fields_terminated_by: "\t".into(),
-        fields_enclosed_by: String::new(),
-        fields_optionally_enclosed: false,
-        fields_escaped_by: "\\".into(),
-        lines_starting_by: String::new(),
-        lines_terminated_by: "\n".into(),
-        lines_end_anyhow: false,
-        null: None,
-        ignore_lines: 0,
         columns: insert.columns.iter().map(target).collect(),
-        assignments: Vec::new(),
+        ..LoadData::with_defaults(name)
     }
 }
 
