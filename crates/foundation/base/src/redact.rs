@@ -1,17 +1,47 @@
 //! Redacts secrets in object storage URIs, so that they never appear in displayed text.
+//!
+//! A value is shown only if its parameter is known to be public. Any other parameter may be a misspelled
+//! secret one.
 
 /// The placeholder that replaces a secret.
 pub const REDACTED: &str = "xxxxxx";
 
-/// The URI parameters whose values are redacted. An access key id is not a secret, but TiDB redacts it too.
-const SECRET_PARAMETERS: [&str; 6] = [
+/// The URI parameters whose values are shown.
+const PUBLIC_PARAMETERS: [&str; 16] = [
+    "access-tier",
+    "account-name",
+    "acl",
+    "credentials-file",
+    "endpoint",
+    "force-path-style",
+    "object-lock-enabled",
+    "predefined-acl",
+    "profile",
+    "provider",
+    "region",
+    "role-arn",
+    "sse",
+    "sse-kms-key-id",
+    "storage-class",
+    "use-accelerate-endpoint",
+];
+
+/// The URI parameters that hold credentials. An access key id is not a secret, but TiDB redacts it too.
+const SECRET_PARAMETERS: [&str; 7] = [
     "access-key",
     "secret-access-key",
     "session-token",
+    "external-id",
     "account-key",
     "sas-token",
     "encryption-key",
 ];
+
+/// The beginnings of storage URIs.
+const SCHEMES: [&str; 6] = ["s3:/", "gcs:/", "gs:/", "azure:/", "azblob:/", "file:/"];
+
+/// The maximum length of an unknown parameter name that is shown. Secret keys are longer.
+const MAX_NAME_BYTES: usize = 28;
 
 /// Returns the canonical name of a storage URI parameter. TiDB also accepts spellings such as `access_key`
 /// and `Access-Key`.
@@ -19,41 +49,76 @@ pub fn parameter_name(name: &str) -> String {
     name.to_ascii_lowercase().replace('_', "-")
 }
 
-/// Returns `uri` with any password and the values of secret parameters redacted. The input does not have to
-/// be a well-formed URI.
+/// Returns `uri` with any password and the values of all but the public parameters redacted. The input does
+/// not have to be a well-formed URI.
 pub fn redact_uri(uri: &str) -> String {
     let (base, query) = match uri.split_once('?') {
         Some((base, query)) => (base, Some(query)),
         None => (uri, None),
     };
     let mut out = without_user(base).unwrap_or_else(|| base.to_string());
-    // A secret parameter before the URI's query string means that the `?` was mistyped. It is then unclear
-    // where the secret ends, so redact everything after the first `=`.
+    // A secret parameter before the URI's query string means that the `?` was mistyped.
     if names_secret(&out) {
-        return format!("{}={REDACTED}", out.split('=').next().unwrap_or_default());
+        return without_values(&out);
     }
     if let Some(query) = query {
-        let mut separator = '?';
-        for pair in query.split('&') {
-            out.push(separator);
-            separator = '&';
-            match pair.split_once('=') {
-                Some((name, _)) if is_secret_name(name) => {
-                    out.push_str(name);
-                    out.push('=');
-                    out.push_str(REDACTED);
-                }
-                // A parameter value such as an endpoint URL may also contain a password.
-                Some((name, value)) => {
-                    out.push_str(name);
-                    out.push('=');
-                    out.push_str(&without_user(&decoded(value)).unwrap_or_else(|| value.to_string()));
-                }
-                None => out.push_str(pair),
-            }
-        }
+        let pairs: Vec<String> = query.split('&').map(redact_pair).collect();
+        out.push('?');
+        out.push_str(&pairs.join("&"));
     }
     out
+}
+
+/// Redacts text that may contain a storage URI or a part of one, such as the rest of a statement after a
+/// syntax error. The end of the URI is unknown, so text that follows it may be redacted too.
+pub fn redact_text(text: &str) -> String {
+    let is_start = |at: &usize| has_storage_scheme(&text.as_bytes()[*at..]);
+    let (before, uri) = text.split_at((0..text.len()).find(is_start).unwrap_or(text.len()));
+    match names_secret(before) {
+        true => without_values(before),
+        false => format!("{before}{}", redact_uri(uri)),
+    }
+}
+
+/// Returns whether `text` begins like a storage URI.
+pub fn has_storage_scheme(text: &[u8]) -> bool {
+    SCHEMES.iter().any(|scheme| {
+        text.get(..scheme.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(scheme.as_bytes()))
+    })
+}
+
+/// Redacts everything after the first `=`, for text in which it is unclear where a secret ends.
+fn without_values(text: &str) -> String {
+    format!("{}={REDACTED}", text.split('=').next().unwrap_or_default())
+}
+
+fn redact_pair(pair: &str) -> String {
+    match pair.split_once('=') {
+        Some((name, value)) if is_public_name(name) => {
+            // A value such as an endpoint URL may contain a password, or the next parameter if the `&` was
+            // mistyped.
+            let value = without_user(&decoded(value)).unwrap_or_else(|| value.to_string());
+            match decoded(&value).contains('=') {
+                true => format!("{name}={}", without_values(&decoded(&value))),
+                false => format!("{name}={value}"),
+            }
+        }
+        Some(_) => format!("{}={REDACTED}", shown_name(pair)),
+        None => shown_name(pair).to_owned(),
+    }
+}
+
+/// Returns the name of the parameter in `pair`, or the placeholder if the text may be a secret instead. That
+/// happens if a `=` was mistyped, or if a secret contains an unescaped `&`.
+pub fn shown_name(pair: &str) -> &str {
+    let name = pair.split('=').next().unwrap_or_default();
+    let is_word =
+        name.len() <= MAX_NAME_BYTES && name.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
+    match pair.is_empty() || is_public_name(name) || is_secret_name(name) || (is_word && name != pair) {
+        true => name,
+        false => REDACTED,
+    }
 }
 
 /// Returns `url` with its user name and password redacted, or `None` if it has neither.
@@ -65,27 +130,24 @@ fn without_user(url: &str) -> Option<String> {
 
 /// Percent-decodes part of a URI.
 fn decoded(part: &str) -> String {
-    let (name, value) = match part.split_once('=') {
-        Some((name, value)) => (name, Some(value)),
-        None => (part, None),
-    };
     let decode = |text: &str| {
         let mut pairs = form_urlencoded::parse(text.as_bytes());
         pairs.next().map_or(String::new(), |(text, _)| text.into_owned())
     };
-    match value {
-        Some(value) => format!("{}={}", decode(name), decoded(value)),
-        None => decode(name),
-    }
+    part.split('=').map(decode).collect::<Vec<_>>().join("=")
 }
 
-/// Returns whether the value of the parameter `name` must be redacted. `name` is spelled as in the URI.
-pub fn is_secret_name(name: &str) -> bool {
+/// Returns whether the value of the parameter `name` may be shown. `name` is spelled as in the URI.
+pub fn is_public_name(name: &str) -> bool {
     // Decode first, because a name may spell `-` as `%2D`.
+    PUBLIC_PARAMETERS.contains(&parameter_name(&decoded(name)).as_str())
+}
+
+fn is_secret_name(name: &str) -> bool {
     SECRET_PARAMETERS.contains(&parameter_name(&decoded(name)).as_str())
 }
 
-/// Returns whether `text`, a URI or a fragment of one, assigns a secret parameter.
+/// Returns whether `text`, a URI or a fragment of one, assigns a secret parameter or a misspelling of one.
 pub fn names_secret(text: &str) -> bool {
     let mut parts = text.split('=');
     // The text after the last `=` is a value, not a parameter name.
@@ -94,7 +156,13 @@ pub fn names_secret(text: &str) -> bool {
         let name = part
             .rsplit(|c: char| !c.is_ascii_alphanumeric() && !"-_%".contains(c))
             .next();
-        name.is_some_and(is_secret_name)
+        let name = parameter_name(&decoded(name.unwrap_or_default()));
+        // Ordinary data and partition directories have names such as `key`, `token` and `external_id`, so a
+        // single word is not enough.
+        let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
+        (name != "external-id" && is_secret_name(&name))
+            || (has(&["secr", "acces", "aces"]) && has(&["key", "kye"]))
+            || (has(&["secr"]) && has(&["acces", "aces"]))
     })
 }
 
@@ -111,10 +179,10 @@ mod tests {
                 "s3://b/p#secret-access-key=a&x=1",
                 "s3://b/p#secret-access-key=xxxxxx",
             ),
-            ("s3://b/day=1?x=1", "s3://b/day=1?x=1"),
+            ("s3://b/day=1/key=2?region=r", "s3://b/day=1/key=2?region=r"),
             (
                 "s3://b?access-key=a&x=1&secret-access-key",
-                "s3://b?access-key=xxxxxx&x=1&secret-access-key",
+                "s3://b?access-key=xxxxxx&x=xxxxxx&secret-access-key",
             ),
             (
                 "s3://b?SECRET_ACCESS_KEY=a=b&secret%2Daccess%2Dkey=c",
@@ -133,6 +201,31 @@ mod tests {
         ] {
             assert_eq!(redact_uri(uri), redacted);
         }
+    }
+
+    #[test]
+    fn secrets_after_typing_errors_are_redacted() {
+        for uri in [
+            "s3://b/p?secret-acess-key=hush",
+            "s3://b/p?password=hush&region=r",
+            "s3://b/p?secret-access-key:hush",
+            "s3://b/p?secret-access-key hush=",
+            "s3://b/p?secret-access-key=a&hush",
+            "s3://b/p?secret-access-key&hush/1+2==",
+            "s3://b/p?region=r;secret-access-key=hush",
+            "s3://b/p?region=r?secret=hush",
+            "s3://b/p?region=r%26secret%3Dhush",
+            "s3://b/p?region=r&amp;secret-access-key=hush",
+            "s3://b/p&secret-acess-key=hush",
+            "S3:/b/p?AWS_SECRET=hush",
+            "azure://c?sas-token=sv=1&sig=hush",
+        ] {
+            assert!(!redact_uri(uri).contains("hush"), "{}", redact_uri(uri));
+            let text = redact_text(&format!("TOO '{uri}' LAST_BACKUP = 1"));
+            assert!(text.starts_with("TOO '") && !text.contains("hush"), "{text}");
+        }
+        assert_eq!(redact_text("&secret-key=hush' x"), "&secret-key=xxxxxx");
+        assert_eq!(redact_text("größe = ? AND b = 2"), "größe = ? AND b = 2");
     }
 
     #[test]

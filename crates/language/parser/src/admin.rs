@@ -81,6 +81,11 @@ fn job_ids(c: &mut Cursor) -> Parse<Vec<i64>> {
 
 fn alter_job(c: &mut Cursor) -> Parse<Admin> {
     let id = c.signed()?;
+    if c.word("SOURCE_URI") {
+        c.expect_token(&Token::Eq)?;
+        let uri = c.string()?;
+        return Ok(Admin::AlterJobSource { id, uri });
+    }
     let (mut thread, mut batch_size, mut max_write_speed) = (None, None, None);
     loop {
         let slot = match c.any_word(&["THREAD", "BATCH_SIZE", "MAX_WRITE_SPEED"]) {

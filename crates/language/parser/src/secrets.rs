@@ -1,8 +1,8 @@
 //! Masks passwords and storage credentials in the statement text that process lists and logs display.
 
-use ilmenite_base::redact::{names_secret, redact_uri};
+use ilmenite_base::redact::{has_storage_scheme, names_secret, redact_uri};
 
-use crate::ast::{Account, SetItem, Statement};
+use crate::ast::{Account, Admin, SetItem, Statement};
 use crate::lexer::lossy;
 
 /// Returns whether a string in this kind of statement may be a password or a storage URI.
@@ -17,6 +17,16 @@ fn may_set_secrets(statement: &Statement) -> bool {
             _ => false,
         }),
         Statement::Prepare { .. } | Statement::QueryInto { .. } | Statement::Backup(_) => true,
+        Statement::Admin(Admin::AlterJobSource { .. }) => true,
+        _ => false,
+    }
+}
+
+/// Returns whether this kind of statement reads or writes files, whose URI may have a mistyped scheme.
+fn names_files(statement: &Statement) -> bool {
+    match statement {
+        Statement::ImportInto(_) | Statement::Export(_) | Statement::LoadData(_) => true,
+        Statement::Explain(explain) => explain.is_of_load(),
         _ => false,
     }
 }
@@ -32,8 +42,10 @@ pub(crate) fn has_secrets(statement: &Statement, text: &[u8], strings: &[(usize,
     let near = strings.iter().take_while(|(start, _)| start - begin < LOOKED_AT);
     may_set_secrets(statement)
         || near.into_iter().any(|(start, end)| {
-            let end = (*end).min(start + LOOKED_AT);
-            names_secret(&lossy(&text[*start..end]))
+            let literal = lossy(&text[*start..(*end).min(start + LOOKED_AT)]);
+            let inner = literal.trim_matches(['\'', '"', ' ']);
+            let may_be_uri = has_storage_scheme(inner.as_bytes()) || names_files(statement);
+            names_secret(inner) || (may_be_uri && redact_uri(inner) != inner)
         })
 }
 

@@ -264,6 +264,27 @@ fn secrets_are_masked_in_the_displayed_text() {
 }
 
 #[test]
+fn secrets_in_mistyped_uris_and_statements_are_masked() {
+    for sql in [
+        "IMPORT INTO t FROM 's3://b/f.csv?password=hush'",
+        "IMPORT INTO t FROM 's4://b/f.csv?password=hush'",
+        "EXPLAIN IMPORT INTO t FROM 'b/f.csv?password=hush'",
+        "SET GLOBAL tidb_cloud_storage_url = 's3://b?password=hush'",
+        "ADMIN ALTER DDL JOBS 1 SOURCE_URI = 's3://b/f.csv?password=hush'",
+        "SELECT 'azure://c?acount-key=hush'",
+        "BACKUP DATABASE d TOO 's3://b?secret-access-key=hush'",
+        "BACKUP DATABASE d TO 's3://b?secret-access-key=hush",
+        "BACKUP DATABASE d TO s3://b?secret-access-key=hush",
+    ] {
+        let shown = match parse_single(sql.as_bytes(), LexMode::default()) {
+            Ok(parsed) => parsed.text.to_string(),
+            Err(error) => error.to_string(),
+        };
+        assert!(!shown.contains("hush"), "{shown}");
+    }
+}
+
+#[test]
 fn insert_prefix_cache_does_not_change_parse_results() {
     let (cache, memory) = (ParseCache::default(), Arc::default());
     for text in [

@@ -149,6 +149,11 @@ pub enum Admin {
         batch_size: Option<sql::Expr>,
         max_write_speed: Option<sql::Expr>,
     },
+    /// `ADMIN ALTER DDL JOBS id SOURCE_URI = 'uri'`.
+    AlterJobSource {
+        id: i64,
+        uri: String,
+    },
     CheckTables(Vec<TableName>),
     CheckIndex {
         table: TableName,
