@@ -149,6 +149,10 @@ impl Backend for EncryptedBackend {
         Ok((plain.slice(skipped as usize..), plain_bytes(total)))
     }
 
+    async fn version(&self, path: &str) -> BackendResult<String> {
+        self.inner.version(path).await
+    }
+
     async fn list(&self, prefix: &str) -> BackendResult<Vec<ObjectEntry>> {
         let mut entries = self.inner.list(prefix).await?;
         for entry in &mut entries {

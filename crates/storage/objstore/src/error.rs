@@ -12,6 +12,8 @@ pub enum StorageErrorKind {
     NotFound,
     /// The credentials are invalid or lack the permission for this operation.
     Permission,
+    /// The temporary credentials have expired. A job can continue with new ones.
+    Expired,
     /// The object store rejected the request as invalid.
     Invalid,
     /// Overload, a lost connection, a timeout or a truncated response. A retry may succeed.
@@ -28,7 +30,7 @@ impl StorageErrorKind {
     pub fn class(self) -> ErrorClass {
         match self {
             StorageErrorKind::Transient => ErrorClass::Transient,
-            StorageErrorKind::OutOfSpace => ErrorClass::Resource,
+            StorageErrorKind::OutOfSpace | StorageErrorKind::Expired => ErrorClass::Resource,
             StorageErrorKind::NotFound
             | StorageErrorKind::Permission
             | StorageErrorKind::Invalid

@@ -4,9 +4,10 @@
 //! and export all use it.
 //!
 //! - `storage`: the handle, which adds retries, timeouts and cancellation to a backend. `retry` defines the
-//!   retry policies, and `probe` checks that a location is usable.
+//!   retry policies, `attempt` detects stalled requests, and `probe` checks that a location is usable.
 //! - [`uri`]: parses storage URIs and redacts their secrets.
-//! - `backend`: the [`Backend`] trait, in which each operation is one request, and the cloud backend.
+//! - `backend`: the [`Backend`] trait, in which each operation is one request.
+//! - `cloud`: the backend for S3, Google Cloud Storage and Azure.
 //! - `local`: the backend for a local directory. `encrypted` wraps a backend with client-side encryption.
 //! - `error`, `metrics`: errors with their classes, and request counters.
 //! - `testing`: fault injection for tests.
@@ -14,7 +15,9 @@
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
+mod attempt;
 mod backend;
+mod cloud;
 mod encrypted;
 mod error;
 mod local;

@@ -16,6 +16,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::{background, rng};
 
+use crate::attempt::Attempt;
 use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry};
 use crate::error::StorageErrorKind;
 
@@ -194,7 +195,11 @@ fn walk(root: &Path, dir: &Path, out: &mut Vec<ObjectEntry>) -> BackendResult<()
     Ok(())
 }
 
-fn read_at(path: &Path, range: impl FnOnce(u64) -> Range<u64>) -> BackendResult<(Bytes, u64)> {
+fn read_at(
+    path: &Path,
+    attempt: &Attempt,
+    range: impl FnOnce(u64) -> Range<u64>,
+) -> BackendResult<(Bytes, u64)> {
     let mut file = File::open(path).map_err(|error| failed("open", path, &error))?;
     let total = file
         .metadata()
@@ -209,6 +214,7 @@ fn read_at(path: &Path, range: impl FnOnce(u64) -> Range<u64>) -> BackendResult<
         for at in (0..len).step_by(PIECE_BYTES) {
             let piece = (len - at).min(PIECE_BYTES as u64);
             (&file).take(piece).read_to_end(&mut data)?;
+            attempt.progressed();
             let_others_run();
         }
         Ok(data.len())
@@ -226,13 +232,14 @@ impl LocalBackend {
         let target = self.file(path)?;
         let staged = self.file(&format!("{path}.{}{UNFINISHED}", rng::hex_id()))?;
         let (root, sync) = (self.root.clone(), self.sync);
-        let abandoned = AbandonedFlag::default();
+        let (abandoned, attempt) = (AbandonedFlag::default(), Attempt::current());
         let _waiting = AbandonOnDrop(abandoned.clone());
         blocking(move || {
             let write = || {
                 let file = create(&staged)?;
                 for (at, piece) in data.chunks(PIECE_BYTES).enumerate() {
                     file.write_all_at(piece, (at * PIECE_BYTES) as u64)?;
+                    attempt.sent(piece.len());
                     let_others_run();
                 }
                 if sync {
@@ -272,13 +279,24 @@ impl Backend for LocalBackend {
     }
 
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {
-        let file = self.file(path)?;
-        blocking(move || Ok(read_at(&file, |_| range)?.0)).await
+        let (file, attempt) = (self.file(path)?, Attempt::current());
+        blocking(move || Ok(read_at(&file, &attempt, |_| range)?.0)).await
     }
 
     async fn get_tail(&self, path: &str, bytes: u64) -> BackendResult<(Bytes, u64)> {
+        let (file, attempt) = (self.file(path)?, Attempt::current());
+        blocking(move || read_at(&file, &attempt, |total| total.saturating_sub(bytes)..total)).await
+    }
+
+    async fn version(&self, path: &str) -> BackendResult<String> {
         let file = self.file(path)?;
-        blocking(move || read_at(&file, |total| total.saturating_sub(bytes)..total)).await
+        blocking(move || {
+            let modified = fs::metadata(&file).and_then(|found| found.modified());
+            let modified = modified.map_err(|error| failed("open", &file, &error))?;
+            let since_epoch = modified.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+            Ok(since_epoch.as_nanos().to_string())
+        })
+        .await
     }
 
     async fn list(&self, prefix: &str) -> BackendResult<Vec<ObjectEntry>> {

@@ -16,8 +16,8 @@ pub(crate) const PATIENT: RetryPolicy = RetryPolicy {
     base_delay: Duration::from_millis(100),
     max_delay: Duration::from_secs(15),
 };
-/// The timeout of a single request. A timeout counts as a transient failure.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a request may make no progress. A timeout counts as a transient failure.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The retry policy for requests that a user is waiting for, so that a wrong address is reported quickly.
 pub(crate) const INTERACTIVE: RetryPolicy = RetryPolicy {

@@ -12,12 +12,14 @@ use bytes::Bytes;
 use ilmenite_base::RetryPolicy;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Backend, BackendError, BackendResult, CloudBackend, MAX_DELETES, ObjectEntry};
+use crate::attempt::{Attempt, StallLimits};
+use crate::backend::{Backend, BackendError, BackendResult, MAX_DELETES, ObjectEntry};
+use crate::cloud::{CloudBackend, Environment, process_environment};
 use crate::encrypted::EncryptedBackend;
 use crate::error::{Error, Result, StorageErrorKind};
 use crate::local::LocalBackend;
 use crate::metrics::{Op, RequestCounters, RequestStats};
-use crate::retry::{ObserverRef, PATIENT, REQUEST_TIMEOUT, RetryEvent, RetryObserver};
+use crate::retry::{ObserverRef, PATIENT, RetryEvent, RetryObserver, STALL_TIMEOUT};
 use crate::uri::{ENCRYPTION_KEY, Scheme, Secrets, StorageUri};
 
 /// How long to wait for an in-flight put after cancellation. If the request were dropped immediately, it
@@ -27,6 +29,9 @@ const PUBLISH_GRACE: Duration = Duration::from_secs(2);
 /// The maximum number of attempts for a read that returns corrupt data. Corruption in transit disappears
 /// within a few retries, while corruption at rest never does.
 const DAMAGED_READS: u32 = 5;
+
+/// The maximum number of attempts with expired credentials. A retry helps only if they can be refreshed.
+const EXPIRED_ATTEMPTS: u32 = 3;
 
 /// The number of list-and-delete rounds before giving up on a prefix whose objects remain or keep appearing.
 const DELETE_ROUNDS: u32 = 4;
@@ -39,8 +44,7 @@ pub struct ObjectStorage {
     location: Arc<Location>,
     counters: Arc<RequestCounters>,
     retry: RetryPolicy,
-    /// The timeout of a single request. A timeout counts as a transient failure.
-    request_timeout: Duration,
+    limits: StallLimits,
     observer: Option<ObserverRef>,
 }
 
@@ -74,6 +78,10 @@ impl ObjectStorage {
 
     /// Opens a storage URI that has already been parsed.
     pub fn open(uri: &StorageUri) -> Result<ObjectStorage> {
+        Self::open_in(uri, &process_environment())
+    }
+
+    pub(crate) fn open_in(uri: &StorageUri, environment: &Environment) -> Result<ObjectStorage> {
         let (backend, prefix): (Arc<dyn Backend>, String) = match uri.scheme {
             Scheme::File => {
                 let backend = LocalBackend::open(Path::new(&uri.prefix), true)
@@ -81,7 +89,7 @@ impl ObjectStorage {
                 (Arc::new(backend), String::new())
             }
             _ => (
-                Arc::new(CloudBackend::open(uri, REQUEST_TIMEOUT)?),
+                Arc::new(CloudBackend::open(uri, environment)?),
                 uri.prefix.clone(),
             ),
         };
@@ -131,7 +139,10 @@ impl ObjectStorage {
             location: Arc::new(location),
             counters: Arc::default(),
             retry: PATIENT,
-            request_timeout: REQUEST_TIMEOUT,
+            limits: StallLimits {
+                timeout: STALL_TIMEOUT,
+                hedge_after: None,
+            },
             observer: None,
         }
     }
@@ -152,14 +163,21 @@ impl ObjectStorage {
         }
     }
 
-    /// Returns a handle with the same location and counters, but a different retry policy and request
-    /// timeout.
-    pub fn with_retry(&self, retry: RetryPolicy, request_timeout: Duration) -> ObjectStorage {
-        ObjectStorage {
-            retry,
-            request_timeout,
-            ..self.clone()
-        }
+    /// Returns a handle with the same location and counters, but a different retry policy. A request fails
+    /// after `stall_timeout` without progress.
+    pub fn with_retry(&self, retry: RetryPolicy, stall_timeout: Duration) -> ObjectStorage {
+        let mut storage = self.clone();
+        (storage.retry, storage.limits.timeout) = (retry, stall_timeout);
+        storage
+    }
+
+    /// Returns a handle that repeats a request on a new connection after `delay` without progress, and uses
+    /// the first response. The other copy can still arrive later, so use the handle only for reads and for
+    /// [`Self::create`].
+    pub fn with_hedging(&self, delay: Duration) -> ObjectStorage {
+        let mut storage = self.clone();
+        storage.limits.hedge_after = Some(delay);
+        storage
     }
 
     /// Returns a handle with separate counters whose backend is wrapped by `wrap`. Tests use this to inject
@@ -281,6 +299,13 @@ impl ObjectStorage {
         .await
     }
 
+    /// Returns a text that changes whenever the object is replaced with other contents.
+    pub async fn version(&self, path: &str, cancel: &CancellationToken) -> Result<String> {
+        let full = self.full(path);
+        self.run(Op::Get, path, cancel, || self.backend.version(&full))
+            .await
+    }
+
     /// Lists all objects under `prefix`, which is matched as whole path segments. Unfinished uploads in a
     /// local directory are included.
     pub async fn list(&self, prefix: &str, cancel: &CancellationToken) -> Result<Vec<ObjectEntry>> {
@@ -361,13 +386,17 @@ impl ObjectStorage {
         Fut: Future<Output = BackendResult<T>> + 'a,
     {
         let mut attempts = self.retry.begin();
+        let mut current = Attempt::first();
+        let counted = || {
+            self.counters.request(op);
+            with_failpoints(op, request())
+        };
         loop {
             let attempt = attempts.number();
             if cancel.is_cancelled() {
                 return Err(Error::Cancelled);
             }
-            self.counters.request(op);
-            let outcome = self.attempt(op, cancel, request()).await?;
+            let outcome = until_cancelled(op, cancel, current.clone().run(self.limits, &counted)).await?;
             let error = match outcome {
                 Ok(value) => {
                     if attempt > 1
@@ -383,9 +412,20 @@ impl ObjectStorage {
             let may_pass = match error.kind {
                 StorageErrorKind::Transient => true,
                 StorageErrorKind::Damaged => attempt < DAMAGED_READS,
+                StorageErrorKind::Expired => attempt < EXPIRED_ATTEMPTS,
+                // A quota that comes with a time to retry is a rate limit.
+                StorageErrorKind::OutOfSpace => current.retry_after().is_some(),
                 _ => false,
             };
-            let Some(delay) = attempts.failed().filter(|_| may_pass) else {
+            let requested = current
+                .retry_after()
+                .unwrap_or_default()
+                .min(self.retry.max_elapsed);
+            let Some(delay) = attempts
+                .failed()
+                .filter(|_| may_pass)
+                .map(|delay| delay.max(requested))
+            else {
                 let path = path.to_string();
                 if error.kind == StorageErrorKind::Damaged {
                     return Err(Error::Damaged { path, detail });
@@ -416,35 +456,27 @@ impl ObjectStorage {
                 () = cancel.cancelled() => return Err(Error::Cancelled),
                 () = tokio::time::sleep(delay) => {}
             }
+            current = current.next(error.kind);
         }
     }
+}
 
-    /// Executes one attempt with a timeout. The outer result fails only with `Cancelled`.
-    async fn attempt<T>(
-        &self,
-        op: Op,
-        cancel: &CancellationToken,
-        request: impl Future<Output = BackendResult<T>>,
-    ) -> Result<BackendResult<T>> {
-        let timeout = self.request_timeout;
-        let timed = tokio::time::timeout(timeout, with_failpoints(op, request));
-        tokio::pin!(timed);
-        let finished = tokio::select! {
-            biased;
-            finished = &mut timed => finished,
-            () = cancel.cancelled() => {
-                if op == Op::Put {
-                    drop(tokio::time::timeout(PUBLISH_GRACE, timed).await);
-                }
-                return Err(Error::Cancelled);
+/// Runs one attempt. The outer result fails only with `Cancelled`.
+async fn until_cancelled<T>(
+    op: Op,
+    cancel: &CancellationToken,
+    attempt: impl Future<Output = BackendResult<T>>,
+) -> Result<BackendResult<T>> {
+    tokio::pin!(attempt);
+    tokio::select! {
+        biased;
+        finished = &mut attempt => Ok(finished),
+        () = cancel.cancelled() => {
+            if op == Op::Put {
+                drop(tokio::time::timeout(PUBLISH_GRACE, attempt).await);
             }
-        };
-        Ok(finished.unwrap_or_else(|_| {
-            Err(BackendError::new(
-                StorageErrorKind::Transient,
-                format!("no answer within {} s", timeout.as_secs_f64()),
-            ))
-        }))
+            Err(Error::Cancelled)
+        }
     }
 }
 

@@ -175,6 +175,7 @@ fn error(kind: StorageErrorKind) -> BackendError {
     let text = match kind {
         StorageErrorKind::Transient => "503 SlowDown: please reduce your request rate",
         StorageErrorKind::Permission => "403 AccessDenied: access denied",
+        StorageErrorKind::Expired => "400 ExpiredToken: the provided token has expired",
         StorageErrorKind::OutOfSpace => "no space left on device (os error 28)",
         StorageErrorKind::NotFound => "404 NoSuchKey: the specified key does not exist",
         StorageErrorKind::Invalid => "400 InvalidRequest",
@@ -256,6 +257,10 @@ impl Backend for FaultStore {
             (spoil_bytes(data, fault), total)
         })
         .await
+    }
+
+    async fn version(&self, path: &str) -> BackendResult<String> {
+        self.plain(Op::Get, path, self.inner.version(path)).await
     }
 
     async fn list(&self, prefix: &str) -> BackendResult<Vec<ObjectEntry>> {

@@ -1,6 +1,11 @@
-//! Tests for the whole crate, and their shared helpers. The tests of retries and of S3 run whole sorts, so
-//! they are in `ilmenite_sort`.
+//! Tests for the whole crate, and their shared helpers. The tests that run whole sorts, with injected faults
+//! and on S3, are in `ilmenite_sort`.
 
+mod mock;
+mod responses;
+mod s3_parameters;
+mod servers;
+mod stalls;
 mod storage;
 
 use bytes::Bytes;

@@ -1,17 +1,13 @@
 //! Parses storage URIs, in the format of TiDB's `tidb_cloud_storage_uri`, and redacts their credentials.
 //!
-//! | scheme | parameters |
-//! |---|---|
-//! | `s3://bucket/prefix` | `endpoint`, `region`, `access-key`, `secret-access-key`, `session-token`, `force-path-style` (default true), `use-accelerate-endpoint`, `sse`, `sse-kms-key-id` |
-//! | `gcs://`, `gs://bucket/prefix` | `endpoint`, `credentials-file` |
-//! | `azure://`, `azblob://container/prefix` | `account-name`, `account-key`, `sas-token`, `endpoint` |
-//! | `file:///dir` | none |
+//! `Scheme::parameters` lists the parameters of each scheme. They are described in
+//! `docs/operations/object-storage.md`.
 //!
 //! Every scheme also accepts `encryption-key`: 64 hexadecimal digits, used to encrypt each object before it
 //! leaves the process.
 //!
 //! A prefix may contain any characters. Write `?` as `%3F`, and write a `%` that precedes two hexadecimal
-//! digits as `%25`.
+//! digits as `%25`. As in TiDB, a `+` in a value is not a space, because secret keys contain it.
 //!
 //! If the URI has no credentials, they are taken from the environment or the machine's role. An unknown
 //! parameter is an error, because ignoring it could silently change the intended behaviour.
@@ -19,13 +15,26 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ilmenite_base::redact::{REDACTED, is_secret_name, names_secret, parameter_name, redact_uri};
+use ilmenite_base::redact::{REDACTED, is_public_name, names_secret, parameter_name, redact_uri, shown_name};
 use object_store::path::Path;
-use url::Url;
+use url::{Url, form_urlencoded};
 
 use crate::error::{Error, Result};
 
 pub(crate) const ENCRYPTION_KEY: &str = "encryption-key";
+
+/// The parameters that determine who accesses a location, and not the location or the form of its objects.
+const CREDENTIAL_PARAMETERS: [&str; 9] = [
+    "access-key",
+    "secret-access-key",
+    "session-token",
+    "profile",
+    "role-arn",
+    "external-id",
+    "credentials-file",
+    "account-key",
+    "sas-token",
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {
@@ -45,7 +54,7 @@ impl Scheme {
         }
     }
 
-    fn parameters(self) -> &'static [&'static str] {
+    pub(crate) fn parameters(self) -> &'static [&'static str] {
         match self {
             Scheme::S3 => &[
                 "endpoint",
@@ -57,9 +66,22 @@ impl Scheme {
                 "use-accelerate-endpoint",
                 "sse",
                 "sse-kms-key-id",
+                "profile",
+                "role-arn",
+                "external-id",
+                "provider",
+                "storage-class",
+                "acl",
+                "object-lock-enabled",
             ],
-            Scheme::Gcs => &["endpoint", "credentials-file"],
-            Scheme::Azure => &["account-name", "account-key", "sas-token", "endpoint"],
+            Scheme::Gcs => &["endpoint", "credentials-file", "storage-class", "predefined-acl"],
+            Scheme::Azure => &[
+                "account-name",
+                "account-key",
+                "sas-token",
+                "endpoint",
+                "access-tier",
+            ],
             Scheme::File => &[],
         }
     }
@@ -112,38 +134,16 @@ impl StorageUri {
             ));
         }
 
-        let mut parameters = BTreeMap::new();
+        let parameters = parse_parameters(scheme, url.query().unwrap_or_default()).map_err(invalid)?;
         let mut secrets = Secrets::default();
-        for (name, value) in url.query_pairs() {
-            let name = parameter_name(&name);
-            if name != ENCRYPTION_KEY && !scheme.parameters().contains(&name.as_str()) {
-                // Omit the URI from the message, because this may be a misspelled secret parameter whose
-                // value would not be redacted.
-                return Err(Error::InvalidUri(format!(
-                    "unknown parameter '{name}' for {} (known: {})",
-                    scheme.as_str(),
-                    [scheme.parameters(), &[ENCRYPTION_KEY]].concat().join(", ")
-                )));
+        for (name, value) in &parameters {
+            if !is_public_name(name) {
+                secrets.add(value);
             }
-            if is_secret_name(&name) {
-                secrets.add(&value);
-            }
-            if let Ok(url) = Url::parse(&value) {
+            if let Ok(url) = Url::parse(value) {
                 secrets.add(url.username());
                 secrets.add(url.password().unwrap_or_default());
             }
-            if parameters.insert(name.clone(), value.into_owned()).is_some() {
-                return Err(invalid(format!("parameter '{name}' is given twice")));
-            }
-        }
-        if parameters.contains_key("access-key") != parameters.contains_key("secret-access-key") {
-            return Err(invalid(
-                "'access-key' and 'secret-access-key' must be given together".into(),
-            ));
-        }
-
-        if parameters.get(ENCRYPTION_KEY).is_some_and(String::is_empty) {
-            return Err(invalid(format!("'{ENCRYPTION_KEY}' is empty")));
         }
         let (bucket, prefix) = if scheme == Scheme::File {
             if url
@@ -192,21 +192,46 @@ impl StorageUri {
             .filter(|value| !value.is_empty())
     }
 
+    /// Returns the `endpoint` parameter without a trailing slash.
+    pub(crate) fn endpoint(&self) -> Result<Option<&str>> {
+        let is_valid = |endpoint: &str| {
+            !endpoint.contains(|c: char| !c.is_ascii_graphic() || "?#<>`\"".contains(c))
+                && endpoint.contains("://")
+                && Url::parse(endpoint).is_ok_and(|url| matches!(url.scheme(), "http" | "https"))
+        };
+        match self.get("endpoint") {
+            Some(endpoint) if !is_valid(endpoint) => {
+                Err(self.invalid("'endpoint' must be a URL that begins with http:// or https://"))
+            }
+            endpoint => Ok(endpoint.map(|endpoint| endpoint.trim_end_matches('/'))),
+        }
+    }
+
+    /// Returns whether both URIs name the same objects and store them in the same way.
+    pub fn differs_only_in_credentials(&self, other: &StorageUri) -> bool {
+        let is_setting = |(name, _): &(&String, &String)| !CREDENTIAL_PARAMETERS.contains(&name.as_str());
+        let settings = self.parameters.iter().filter(is_setting);
+        (self.scheme, &self.bucket, &self.prefix) == (other.scheme, &other.bucket, &other.prefix)
+            && settings.eq(other.parameters.iter().filter(is_setting))
+    }
+
     pub fn is_encrypted(&self) -> bool {
         self.get(ENCRYPTION_KEY).is_some()
     }
 
     /// Returns a boolean parameter, or `default` if it is not set.
-    pub fn get_bool(&self, parameter: &str, default: bool) -> Result<bool> {
-        match self.get(parameter) {
+    pub(crate) fn get_bool(&self, parameter: &str, default: bool) -> Result<bool> {
+        match self.get(parameter).map(str::to_ascii_lowercase).as_deref() {
             None => Ok(default),
-            Some("true" | "1" | "on") => Ok(true),
-            Some("false" | "0" | "off") => Ok(false),
-            Some(other) => Err(Error::InvalidUri(format!(
-                "'{parameter}' must be true or false, not '{other}': '{}'",
-                self.redacted
-            ))),
+            Some("true" | "t" | "1" | "on") => Ok(true),
+            Some("false" | "f" | "0" | "off") => Ok(false),
+            Some(_) => Err(self.invalid(format!("'{parameter}' must be true or false"))),
         }
+    }
+
+    /// Returns the error for a problem with this URI. `reason` must not contain a secret.
+    pub(crate) fn invalid(&self, reason: impl fmt::Display) -> Error {
+        Error::InvalidUri(format!("{reason}: '{}'", self.redacted))
     }
 
     /// Returns the URI with its secrets replaced by `xxxxxx`. Use only this form in status records, logs and
@@ -218,6 +243,67 @@ impl StorageUri {
     pub(crate) fn secrets(&self) -> &Secrets {
         &self.secrets
     }
+}
+
+/// Parses and validates a query string. An error contains no value, because a typing error can move a secret
+/// into any of them.
+fn parse_parameters(scheme: Scheme, query: &str) -> std::result::Result<BTreeMap<String, String>, String> {
+    let mut parameters = BTreeMap::new();
+    for pair in query.split('&') {
+        // Earlier versions read `+` as a space, which remains useful only in a file name.
+        let is_path = parameter_name(pair).starts_with("credentials-file=");
+        let escaped = if is_path {
+            pair.to_owned()
+        } else {
+            pair.replace('+', "%2B")
+        };
+        let Some((name, value)) = form_urlencoded::parse(escaped.as_bytes()).next() else {
+            continue;
+        };
+        let name = parameter_name(&name);
+        if name != ENCRYPTION_KEY && !scheme.parameters().contains(&name.as_str()) {
+            return Err(format!(
+                "unknown parameter '{}' for {} (known: {})",
+                shown_name(pair),
+                scheme.as_str(),
+                [scheme.parameters(), &[ENCRYPTION_KEY]].concat().join(", ")
+            ));
+        }
+        if value.contains(|c: char| c.is_ascii_control()) {
+            return Err(format!("parameter '{name}' contains a control character"));
+        }
+        // Requests and their errors repeat a public value, so it must not include the next parameter.
+        let has_next = match name.as_str() {
+            "credentials-file" | "profile" | "role-arn" => names_secret(&value),
+            _ => value.rsplit('@').next().is_some_and(|rest| rest.contains('=')),
+        };
+        if has_next && is_public_name(&name) {
+            return Err(format!(
+                "parameter '{name}' contains '='; separate parameters with '&'"
+            ));
+        }
+        if parameters.insert(name.clone(), value.into_owned()).is_some() {
+            return Err(format!("parameter '{name}' is given twice"));
+        }
+    }
+    let has = |name: &str| {
+        parameters
+            .get(name)
+            .is_some_and(|value: &String| !value.is_empty())
+    };
+    if has("access-key") != has("secret-access-key") {
+        return Err("'access-key' and 'secret-access-key' must be given together".into());
+    }
+    if has("profile") && (has("access-key") || has("session-token")) {
+        return Err("'profile' cannot be combined with 'access-key' or 'session-token'".into());
+    }
+    if has("external-id") && !has("role-arn") {
+        return Err("'external-id' requires 'role-arn'".into());
+    }
+    if parameters.get(ENCRYPTION_KEY).is_some_and(String::is_empty) {
+        return Err(format!("'{ENCRYPTION_KEY}' is empty"));
+    }
+    Ok(parameters)
 }
 
 impl fmt::Display for StorageUri {
@@ -241,7 +327,7 @@ impl Secrets {
         if secret.is_empty() {
             return;
         }
-        let encoded: String = url::form_urlencoded::byte_serialize(secret.as_bytes()).collect();
+        let encoded: String = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
         // An object store may echo the value with XML escaping.
         let escaped = secret
             .replace('&', "&amp;")

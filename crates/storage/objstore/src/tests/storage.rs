@@ -51,16 +51,60 @@ fn uris_are_parsed() {
 }
 
 #[test]
+fn plus_sign_in_a_value_is_literal() {
+    let uri = StorageUri::parse("s3://b/a+b?access-key=k&secret-access-key=a+b/c%2B=").unwrap();
+    assert_eq!(
+        (&*uri.prefix, uri.get("secret-access-key")),
+        ("a+b", Some("a+b/c+="))
+    );
+}
+
+#[test]
+fn every_parameter_is_either_shown_or_a_credential() {
+    let hidden = [
+        "access-key",
+        "secret-access-key",
+        "session-token",
+        "external-id",
+        "account-key",
+        "sas-token",
+    ];
+    for name in [Scheme::S3, Scheme::Gcs, Scheme::Azure]
+        .iter()
+        .flat_map(|scheme| scheme.parameters())
+    {
+        assert_ne!(
+            ilmenite_base::redact::is_public_name(name),
+            hidden.contains(name),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn only_credentials_may_differ_for_the_same_location() {
+    let parse = |uri: &str| StorageUri::parse(uri).unwrap();
+    let old = parse("s3://b/p?region=r&access-key=a&secret-access-key=b&session-token=c");
+    for (new, expected) in [
+        ("s3://b/p/?profile=other&region=r", true),
+        ("s3://b/q?region=r", false),
+        ("s3://b/p?region=r&endpoint=http://127.0.0.1:1", false),
+        ("s3://b/p?region=r&encryption-key=5a", false),
+    ] {
+        assert_eq!(old.differs_only_in_credentials(&parse(new)), expected, "{new}");
+    }
+}
+
+#[test]
 fn cloud_clients_open_without_a_request() {
     for uri in [
-        "s3://bucket/p?access-key=a&secret-access-key=b&endpoint=https://s3.example.com",
-        "s3://bucket?access-key=a&secret-access-key=b&session-token=t&use-accelerate-endpoint=true",
+        "s3://bucket?access-key=a&secret-access-key=b&session-token=t",
         "s3://bucket?access-key=a&secret-access-key=b&sse=aws:kms&sse-kms-key-id=k",
-        "s3://bucket?access-key=a&secret-access-key=b&sse=AES256",
+        "s3://bucket?access-key=a&secret-access-key=b&sse=AES256&provider=alibaba",
         "azure://c/p?account-name=a&account-key=a2V5",
         "azblob://c?account-name=a&sas-token=sv%3D2020%26sig%3Dabc",
     ] {
-        ObjectStorage::from_uri(uri).unwrap();
+        ObjectStorage::from_uri(&format!("{uri}&endpoint=http://127.0.0.1:1")).unwrap();
     }
 }
 
@@ -88,6 +132,29 @@ fn unusable_uris_are_refused_without_their_secrets() {
             "http:// or https://",
         ),
         ("s3://bucket?force-path-style=maybe", "true or false"),
+        (
+            "s3://bucket?secret-acess-key=hidden",
+            "unknown parameter 'secret-acess-key'",
+        ),
+        (
+            "s3://bucket?secret-access-key:hidden",
+            "unknown parameter 'xxxxxx'",
+        ),
+        ("s3://bucket&secret-acess-key=hidden", "must follow a '?'"),
+        (
+            "s3://bucket?region=r;secret=hidden",
+            "separate parameters with '&'",
+        ),
+        ("s3://bucket?session-token=hidden%0A", "control character"),
+        ("s3://bucket?external-id=hidden", "requires 'role-arn'"),
+        (
+            "s3://bucket?profile=p&access-key=hidden&secret-access-key=hidden",
+            "cannot be combined",
+        ),
+        (
+            "s3://bucket?sse=AES256&sse-kms-key-id=k",
+            "requires 'sse' to be aws:kms",
+        ),
         ("file://relative/dir", "three slashes"),
         ("file:///etc/passwd/sub", "Not a directory"),
         ("file:///tmp?x=1", "unknown parameter"),
@@ -108,7 +175,10 @@ fn unusable_uris_are_refused_without_their_secrets() {
 
 #[test]
 fn secrets_are_redacted_in_every_encoding() {
-    let storage = ObjectStorage::from_uri("s3://b?access-key=KEYID&secret-access-key=s%2Fe+c%26r").unwrap();
+    let storage = ObjectStorage::from_uri(
+        "s3://b?access-key=KEYID&secret-access-key=s%2Fe%20c%26r&endpoint=http://127.0.0.1:1",
+    )
+    .unwrap();
     let text = storage.scrub("<Id>KEYID</Id> s/e c&r s%2Fe+c%26r s%2Fe%20c%26r s/e c&amp;r");
     assert_eq!(text, "<Id>xxxxxx</Id> xxxxxx xxxxxx xxxxxx xxxxxx");
 }
