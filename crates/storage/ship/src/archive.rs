@@ -12,6 +12,7 @@
 //! Numbers are hexadecimal. The checksum is the xxh3_64 of the object's path and of everything after the
 //! first line.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,7 +29,7 @@ use crate::blocking;
 use crate::error::{Error, Result};
 
 const FORMAT: u32 = 1;
-const GROUP_SEGMENTS: u64 = 4096;
+pub(crate) const GROUP_SEGMENTS: u64 = 4096;
 /// The size limit of an archive object. It exceeds the size of the largest transaction.
 const MAX_OBJECT_BYTES: u64 = 1 << 30;
 const ZSTD_LEVEL: i32 = 1;
@@ -72,6 +73,13 @@ pub(crate) struct Manifest {
     pub bytes: u64,
 }
 
+impl Manifest {
+    /// Returns the key that orders base backups from the oldest to the newest.
+    pub(crate) fn order(&self) -> (u64, Timestamp) {
+        (self.first_segment, self.ts)
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Pin {
     pub since: Timestamp,
@@ -88,6 +96,10 @@ pub(crate) struct Archive {
 
 pub(crate) fn segment_path(number: u64) -> String {
     format!("log/{:08x}/{number:016x}", number / GROUP_SEGMENTS)
+}
+
+fn part_path(base: &str, part: u64) -> String {
+    format!("base/{base}/{part:08x}")
 }
 
 pub(crate) fn new_base_name(first_segment: u64) -> String {
@@ -134,6 +146,17 @@ pub(crate) fn unpack(packed: &[u8]) -> Result<Vec<u8>> {
     zstd::decode_all(packed).map_err(|error| Error::Hole(format!("cannot decompress log records: {error}")))
 }
 
+/// Converts the error for a missing object to `None`.
+fn found<T>(read: std::result::Result<T, StorageError>) -> Result<Option<T>> {
+    match read {
+        Err(StorageError::Storage {
+            kind: StorageErrorKind::NotFound,
+            ..
+        }) => Ok(None),
+        read => Ok(Some(read?)),
+    }
+}
+
 impl Archive {
     pub(crate) fn new(storage: &ObjectStorage) -> Archive {
         Archive {
@@ -178,18 +201,16 @@ impl Archive {
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<(T, Bytes)>> {
         let decode = |object, _| decode(path, object);
-        match self
-            .storage
-            .get_tail(path, MAX_OBJECT_BYTES, decode, &self.never)
-            .await
-        {
-            Ok(found) => Ok(Some(found)),
-            Err(StorageError::Storage {
-                kind: StorageErrorKind::NotFound,
-                ..
-            }) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        found(
+            self.storage
+                .get_tail(path, MAX_OBJECT_BYTES, decode, &self.never)
+                .await,
+        )
+    }
+
+    pub(crate) async fn exists(&self, path: &str) -> Result<bool> {
+        let tail = self.storage.get_tail(path, 1, |_, _| Ok(()), &self.never).await;
+        Ok(found(tail)?.is_some())
     }
 
     /// Reads a segment's header and compressed records. Returns `None` if the segment does not exist.
@@ -215,7 +236,15 @@ impl Archive {
             .await?;
         // Segments are deleted in ascending order, so if the previous segment exists, this number was never
         // deleted.
-        Ok(created && (is_sure || number == 0 || self.segment(number - 1).await?.is_some()))
+        if !created || is_sure || number == 0 || self.exists(&segment_path(number - 1)).await? {
+            return Ok(created);
+        }
+        // A newer leader always retains its latest segments. If there are none, something else has deleted
+        // the previous segment, and `archive_check` reports the gap.
+        Ok(self
+            .last_segment()
+            .await?
+            .is_none_or(|last| last.number <= number))
     }
 
     async fn groups(&self) -> Result<Vec<String>> {
@@ -231,6 +260,10 @@ impl Archive {
         let mut numbers: Vec<u64> = objects.iter().filter_map(|object| number(&object.path)).collect();
         numbers.sort_unstable();
         Ok(numbers)
+    }
+
+    pub(crate) async fn numbers_in_group(&self, group: u64) -> Result<Vec<u64>> {
+        self.numbers(&format!("{group:08x}")).await
     }
 
     /// Returns the header of the last segment, or `None` if the archive has no log.
@@ -269,7 +302,7 @@ impl Archive {
     }
 
     pub(crate) async fn put_part(&self, base: &str, part: u64, records: Vec<u8>) -> Result<()> {
-        let path = format!("base/{base}/{part:08x}");
+        let path = part_path(base, part);
         let named = path.clone();
         let object = blocking(move || encode(&named, &(), &records)).await?;
         Ok(self.storage.put(&path, object, &self.never).await?)
@@ -277,10 +310,26 @@ impl Archive {
 
     /// Returns the compressed records of one part of a base backup.
     pub(crate) async fn part(&self, base: &str, part: u64) -> Result<Bytes> {
-        let path = format!("base/{base}/{part:08x}");
+        let path = part_path(base, part);
         let found = self.get::<()>(&path).await?;
         let missing = || Error::Hole(format!("'{path}' is missing"));
         found.map(|((), packed)| packed).ok_or_else(missing)
+    }
+
+    /// Returns the path of a part that the base backup lacks, if there is one.
+    pub(crate) async fn missing_part(&self, base: &Manifest) -> Result<Option<String>> {
+        let listed = self
+            .storage
+            .list(&format!("base/{}", base.name), &self.never)
+            .await?;
+        let listed: BTreeSet<String> = listed.into_iter().map(|object| object.path).collect();
+        for part in 0..base.parts {
+            let path = part_path(&base.name, part);
+            if !listed.contains(&path) && !self.exists(&path).await? {
+                return Ok(Some(path));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) async fn put_manifest(&self, manifest: &Manifest) -> Result<()> {
@@ -310,7 +359,7 @@ impl Archive {
         for name in self.base_names().await? {
             bases.extend(self.manifest(&name).await?);
         }
-        bases.sort_by_key(|base| (base.first_segment, base.ts));
+        bases.sort_by_key(Manifest::order);
         let mut has_begun = false;
         bases.retain(|base| {
             has_begun |= base.position.timeline == timeline;

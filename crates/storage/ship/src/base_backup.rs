@@ -2,14 +2,16 @@
 //! backups and segments that the retention period no longer needs.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ilmenite_base::{background, clock};
 use ilmenite_embedded::{BaseBackupReader, StoreLog};
+use ilmenite_store::Timestamp;
 use tokio::sync::mpsc;
 
 use crate::archive::{Archive, Manifest, new_base_name};
+use crate::archive_check::ArchiveCheck;
 use crate::error::{Error, Result};
 use crate::leader::AGAIN;
 use crate::pins::pinned_since;
@@ -22,19 +24,41 @@ const LEAST_LOG_BYTES: u64 = 256 << 20;
 /// A new base backup is also due after this time, or after half the retention period if that is shorter. This
 /// limits the number of segments, each of which costs a restore one request.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
-/// The interval for checking that the newest base backup still exists. Segment writes would keep succeeding
-/// in a bucket that was emptied.
-const STILL_THERE: Duration = Duration::from_secs(60);
+/// The interval for checking that the archive is complete. Segment writes would keep succeeding in a bucket
+/// that was emptied.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Writes and expires base backups in an endless loop. `next` is the number of the segment that is being
-/// written or will be written next.
-pub(crate) async fn keep(archive: Archive, log: StoreLog, next: Arc<AtomicU64>, retention: Duration) {
-    let keeper = BaseBackupManager {
+/// The state that the writer of segments shares with the writer of base backups.
+pub(crate) struct ShippingProgress {
+    /// The number of the segment that is being written or will be written next.
+    pub next: AtomicU64,
+    /// Set to request a segment even if there are no new records.
+    pub needs_segment: AtomicBool,
+}
+
+impl ShippingProgress {
+    pub(crate) fn at(next: u64) -> Arc<ShippingProgress> {
+        Arc::new(ShippingProgress {
+            next: AtomicU64::new(next),
+            needs_segment: AtomicBool::new(false),
+        })
+    }
+}
+
+/// Writes and expires base backups in an endless loop.
+pub(crate) async fn keep(
+    archive: Archive,
+    log: StoreLog,
+    progress: Arc<ShippingProgress>,
+    retention: Duration,
+) {
+    let mut keeper = BaseBackupManager {
         archive,
         log,
-        next,
+        progress,
         retention,
+        check: ArchiveCheck::new(),
     };
     let mut attempts = AGAIN.begin();
     loop {
@@ -51,47 +75,73 @@ pub(crate) async fn keep(archive: Archive, log: StoreLog, next: Arc<AtomicU64>, 
 struct BaseBackupManager {
     archive: Archive,
     log: StoreLog,
-    next: Arc<AtomicU64>,
+    progress: Arc<ShippingProgress>,
     retention: Duration,
+    check: ArchiveCheck,
 }
 
 impl BaseBackupManager {
-    /// Deletes expired data, waits until a new base backup is due, and writes it.
-    async fn round(&self) -> Result<()> {
+    /// Deletes expired data, waits until a new base backup is due, and writes it. Returns early if the
+    /// archive has lost an object, so that the next round starts from what is left.
+    async fn round(&mut self) -> Result<()> {
         let timeline = self.log.end().timeline;
         let mut bases = self.archive.bases(timeline).await?;
-        let newest = bases
+        let usable = self.check.usable(&bases);
+        let newest = usable
             .iter()
             .rfind(|base| base.position.timeline == timeline)
             .cloned();
         self.log.based(newest.as_ref().map(|_| timeline));
-        if let Some(newest) = &newest {
-            self.log
-                .show(|shown| (shown.since, shown.until) = (bases[0].ts, shown.until.max(newest.ts)));
-            // Only log a failure, so that credentials without delete permission do not prevent new base
-            // backups.
-            match self.expire(&mut bases, newest).await {
-                Ok(()) => drop(self.log.show(|shown| shown.since = bases[0].ts)),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot delete archived log data that is older than the retention period")
-                }
-            }
-            let mut seen = Instant::now();
-            while !self.is_due(newest) {
-                tokio::time::sleep(LOOK).await;
-                if seen.elapsed() >= STILL_THERE.min(self.retention / 8) {
-                    if self.archive.manifest(&newest.name).await?.is_none() {
-                        tracing::error!(
-                            base = newest.name,
-                            "the newest base backup is missing from the log archive; writing a new one"
-                        );
-                        return Ok(());
-                    }
-                    seen = Instant::now();
-                }
+        self.show_range(&bases);
+        let Some(newest) = newest else {
+            return self.write().await;
+        };
+        self.log.show(|shown| shown.until = shown.until.max(newest.ts));
+        // Only log a failure, so that credentials without delete permission do not prevent new base backups.
+        match self.expire(&mut bases, &newest).await {
+            Ok(()) => self.show_range(&bases),
+            Err(error) => {
+                tracing::warn!(%error, "cannot delete archived log data that is older than the retention period")
             }
         }
-        self.write().await
+        let mut checked: Option<Instant> = None;
+        loop {
+            if checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL.min(self.retention / 8)) {
+                if self.has_lost_objects(&bases, &newest).await? {
+                    // The last segment may be among them, and a restore needs one to find the end of the log.
+                    self.progress.needs_segment.store(true, Ordering::SeqCst);
+                    return Ok(());
+                }
+                checked = Some(Instant::now());
+            }
+            if self.is_due(&newest) {
+                return self.write().await;
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    async fn has_lost_objects(&mut self, bases: &[Manifest], newest: &Manifest) -> Result<bool> {
+        if self.archive.manifest(&newest.name).await?.is_none() {
+            tracing::error!(
+                base = newest.name,
+                "the newest base backup is missing from the log archive"
+            );
+            return Ok(true);
+        }
+        let next = self.progress.next.load(Ordering::SeqCst);
+        self.check.run(&self.archive, bases, next).await
+    }
+
+    /// Shows the start of the restorable range, which is after any gap, and the gap itself.
+    fn show_range(&self, bases: &[Manifest]) {
+        self.log.show(|shown| {
+            shown.gap = self.check.describe(bases);
+            match self.check.usable(bases).first() {
+                Some(oldest) => shown.since = oldest.ts,
+                None => (shown.since, shown.until) = (Timestamp::ZERO, Timestamp::ZERO),
+            }
+        });
     }
 
     fn is_due(&self, newest: &Manifest) -> bool {
@@ -132,7 +182,7 @@ impl BaseBackupManager {
 
     async fn write(&self) -> Result<()> {
         let (first_segment, base) = loop {
-            let first_segment = self.next.load(Ordering::SeqCst);
+            let first_segment = self.progress.next.load(Ordering::SeqCst);
             match ilmenite_base::off_the_runtime(|| self.log.base()) {
                 Some(base) => break (first_segment, base),
                 None => tokio::time::sleep(LOOK).await,

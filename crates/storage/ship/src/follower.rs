@@ -255,8 +255,8 @@ impl Standby {
     /// directory wrote the last segment, it becomes the leader immediately. Fails with `Refused` if the
     /// directory contains other data.
     pub async fn lead(self) -> Result<Leader> {
-        let archive = Archive::new(&self.ship.storage);
-        archive.probe().await?;
+        Archive::new(&self.ship.storage).probe().await?;
+        let archive = Archive::new(&self.ship.segment_storage());
         let last = archive.last_segment().await?;
         if last.is_none_or(|last| Some(last.writer) != known_writer(&self.path)) {
             let opened = Follower::open(archive, &self.path, &self.options).await;

@@ -1,7 +1,7 @@
 //! The leader: claims the log archive for a store and ships the store's log as segments.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::archive::{Archive, Segment};
+use crate::base_backup::ShippingProgress;
 use crate::error::{Error, Result};
 use crate::{ShipOptions, base_backup, blocking};
 
@@ -124,12 +125,12 @@ impl Leader {
         let show =
             move |event: &RetryEvent| drop(shown.show(|shown| shown.error = Some(event.error.clone())));
         let mut shipper = Shipper {
-            archive: Archive::new(&ship.storage.with_observer(Arc::new(show))),
+            archive: Archive::new(&ship.segment_storage().with_observer(Arc::new(show))),
             log: log.clone(),
             options: ship.clone(),
             writer: writer(path)?,
             epoch: last.as_ref().map_or(1, |last| last.epoch + 1),
-            next: Arc::new(AtomicU64::new(last.map_or(0, |last| last.number + 1))),
+            progress: ShippingProgress::at(last.map_or(0, |last| last.number + 1)),
             began: None,
         };
         log.show(|shown| (shown.place, shown.epoch) = (archive.place().to_owned(), shipper.epoch));
@@ -178,8 +179,7 @@ struct Shipper {
     options: ShipOptions,
     writer: String,
     epoch: u64,
-    /// The number of the segment that is being written or will be written next.
-    next: Arc<AtomicU64>,
+    progress: Arc<ShippingProgress>,
     /// The time at which the last successful segment write started.
     began: Option<Instant>,
 }
@@ -187,7 +187,12 @@ struct Shipper {
 impl Shipper {
     async fn run(mut self, fenced: CancellationToken) {
         let (archive, log) = (Archive::new(&self.options.storage), self.log.clone());
-        let keeping = base_backup::keep(archive, log.clone(), self.next.clone(), self.options.retention);
+        let keeping = base_backup::keep(
+            archive,
+            log.clone(),
+            self.progress.clone(),
+            self.options.retention,
+        );
         tokio::select! {
             () = self.keep_shipping() => {}
             () = keeping => {}
@@ -208,7 +213,8 @@ impl Shipper {
             // The timeout is not an error. Check for new records both when immediate shipping is requested
             // and when the pause ends.
             let _ = tokio::time::timeout(pause, self.log.wanted()).await;
-            let is_due = self.began.is_none_or(|began| began.elapsed() >= idle);
+            let is_due = self.progress.needs_segment.swap(false, Ordering::SeqCst)
+                || self.began.is_none_or(|began| began.elapsed() >= idle);
             let mut more = is_due || self.log.shipped_to() != self.log.end();
             while more {
                 more = match self.ship().await {
@@ -233,7 +239,7 @@ impl Shipper {
     /// has taken over. After any other error, the segment counts as not written.
     async fn ship(&mut self) -> Result<bool> {
         let (log, writer, epoch) = (self.log.clone(), self.writer.clone(), self.epoch);
-        let (number, lease) = (self.next.load(Ordering::SeqCst), self.options.lease);
+        let (number, lease) = (self.progress.next.load(Ordering::SeqCst), self.options.lease);
         let made = blocking(move || {
             let records = log.read()?;
             let segment = Segment {
@@ -273,7 +279,7 @@ impl Shipper {
             return Err(Error::Fenced);
         }
         self.began = Some(began);
-        self.next.store(number + 1, Ordering::SeqCst);
+        self.progress.next.store(number + 1, Ordering::SeqCst);
         if let Some(lease) = lease {
             self.log.lease_until(began + lease);
         }

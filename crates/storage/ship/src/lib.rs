@@ -5,6 +5,7 @@
 //!   backups* hold the whole store at one log position.
 //! - `leader` writes segments.
 //! - `base_backup` writes base backups and deletes data that is older than the retention period.
+//! - `archive_check` detects objects that have disappeared from the archive.
 //! - `pins` protect data from deletion while a restore reads it.
 //! - `follower` applies base backups and segments to a replica.
 //!
@@ -18,6 +19,7 @@
 //! its own monotonic clock, so wall-clock skew does not matter.
 
 mod archive;
+mod archive_check;
 mod base_backup;
 mod error;
 mod follower;
@@ -34,6 +36,13 @@ pub use error::{Error, Result};
 pub use follower::{Standby, restore};
 pub use leader::Leader;
 pub use pins::{pinned, pinned_since};
+
+/// The fraction of the lease after which a stalled request is repeated. A renewal starts with three quarters
+/// of the lease left, which leaves time for two repetitions.
+const HEDGES_PER_LEASE: u32 = 8;
+/// The limits of that delay. The maximum also applies without a lease.
+const MIN_HEDGE_DELAY: Duration = Duration::from_millis(100);
+const MAX_HEDGE_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone)]
 pub struct ShipOptions {
@@ -61,6 +70,16 @@ impl ShipOptions {
             retention: Duration::from_secs(7 * 24 * 3600),
             spool_bytes: 4 << 30,
         }
+    }
+
+    /// Returns the storage handle for reading and appending segments. It repeats a stalled request early,
+    /// because the lease, synchronous commits and a failover all wait for these requests.
+    fn segment_storage(&self) -> ObjectStorage {
+        let delay = self
+            .lease
+            .map_or(MAX_HEDGE_DELAY, |lease| lease / HEDGES_PER_LEASE);
+        self.storage
+            .with_hedging(delay.clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY))
     }
 }
 

@@ -1,5 +1,8 @@
 //! Tests log shipping with real stores, a local directory as the object store, and injected faults.
 
+mod gaps;
+mod stalls;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
