@@ -2,7 +2,7 @@
 //! on the `task` and `sort` crates), verification and rollback.
 //!
 //! - `ddl`, `view`: the public API, which submits, controls and lists jobs.
-//! - `job`: the durable record of one schema change.
+//! - `job`: the durable record of one schema change. `credentials` renews the credentials in its URIs.
 //! - `worker`: advances each job step by step on the DDL owner.
 //! - `estimate` predicts the cost of a build, and `preview` performs the dry runs for EXPLAIN.
 //! - `backfill`: index builds and their correctness argument. Index maintenance by concurrent DML is in
@@ -20,6 +20,7 @@
 #![deny(clippy::iter_over_hash_type)]
 
 mod backfill;
+mod credentials;
 mod ddl;
 mod estimate;
 mod events;

@@ -1,7 +1,8 @@
-//! Opens object storage from a user-supplied URI, with access checks.
+//! Opens object storage from a user-supplied URI, with access checks, and renews the credentials of imports.
 
 use std::path::Path;
 
+use ilmenite_alter::{DdlError, JobId};
 use ilmenite_error::{Error, Result};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_objstore::uri::{Scheme, StorageUri};
@@ -40,4 +41,20 @@ pub(crate) async fn open_storage(
         probed.map_err(|e| refused(storage.scrub(&e.to_string())))?;
     }
     Ok(storage)
+}
+
+/// Executes `ADMIN ALTER DDL JOBS id SOURCE_URI = uri`.
+pub(crate) async fn renew_source_credentials(ctx: &SessionContext, id: JobId, uri: &str) -> Result<()> {
+    ctx.check(Privilege::File, "", "")?;
+    if let Some(reason) = ilmenite_import::local_path(uri)?.and_then(|path| barred(ctx, &path)) {
+        return Err(DdlError::CannotAlter { id, reason }.into());
+    }
+    // Try the credentials first, because an import that is denied access rolls back and loses its work.
+    let files = ilmenite_import::find_files(uri, &ctx.statement.cancel).await;
+    ctx.statement.check()?;
+    if files?.is_empty() {
+        let reason = "SOURCE_URI matches no file".into();
+        return Err(DdlError::CannotAlter { id, reason }.into());
+    }
+    Ok(ctx.engine.ddl.renew_source_credentials(id, uri).await?)
 }

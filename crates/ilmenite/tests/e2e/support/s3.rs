@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use hyper::service::service_fn;
 use hyper::{Request, StatusCode, body::Incoming};
@@ -18,6 +18,8 @@ use s3s::{Body, HttpError, HttpResponse, S3Request, S3Result, s3_error};
 use super::files_below;
 
 pub(crate) const KEY_ID: &str = "AKIDOFTHETESTS";
+/// A second key with the same secret, which is valid until [`S3::expire_temporary_key`].
+pub(crate) const TEMPORARY_KEY_ID: &str = "ASIAOFTHETESTS";
 pub(crate) const SECRET: &str = "very/secret+key&with=signs";
 /// The name of the only bucket.
 pub(crate) const BUCKET: &str = "bucket";
@@ -27,6 +29,7 @@ pub(crate) const BUCKET: &str = "bucket";
 struct TestBucketPolicy {
     root: PathBuf,
     denied: &'static [&'static str],
+    has_expired: Arc<AtomicBool>,
 }
 
 #[async_trait::async_trait]
@@ -38,6 +41,12 @@ impl S3Access for TestBucketPolicy {
                 "the policy denies {}",
                 context.s3_op().name()
             ));
+        }
+        let is_temporary = context
+            .credentials()
+            .is_some_and(|keys| keys.access_key == TEMPORARY_KEY_ID);
+        if is_temporary && self.has_expired.load(Ordering::SeqCst) {
+            return Err(s3_error!(ExpiredToken));
         }
         if let S3Path::Bucket { bucket } | S3Path::Object { bucket, .. } = context.s3_path()
             && !self.root.join(&**bucket).is_dir()
@@ -79,6 +88,7 @@ pub(crate) struct S3 {
     port: u16,
     /// The number of range reads served so far.
     parts: Arc<AtomicU64>,
+    has_expired: Arc<AtomicBool>,
 }
 
 impl S3 {
@@ -96,10 +106,14 @@ impl S3 {
         let root = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut builder = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("an S3 service"));
-        builder.set_auth(SimpleAuth::from_single(KEY_ID, SECRET));
+        let mut keys = SimpleAuth::from_single(KEY_ID, SECRET);
+        keys.register(TEMPORARY_KEY_ID.into(), SECRET.into());
+        builder.set_auth(keys);
+        let has_expired = Arc::new(AtomicBool::new(false));
         builder.set_access(TestBucketPolicy {
             root: root.path().to_path_buf(),
             denied,
+            has_expired: has_expired.clone(),
         });
         let service = builder.build();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
@@ -132,7 +146,16 @@ impl S3 {
                 });
             }
         });
-        S3 { root, port, parts }
+        S3 {
+            root,
+            port,
+            parts,
+            has_expired,
+        }
+    }
+
+    pub(crate) fn expire_temporary_key(&self) {
+        self.has_expired.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn uri(&self) -> String {
