@@ -1,5 +1,5 @@
 //! Builds TLS server and client configurations from PEM files. `ReloadableTls` reloads a configuration when
-//! its files are replaced.
+//! its files are replaced, or when `reload_all` is called.
 
 mod reload;
 
@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-pub use reload::ReloadableTls;
+pub use reload::{ReloadableTls, reload_all};
 
 /// The paths of the PEM files for one TLS endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Caches a value built from PEM files, and rebuilds it when the files change.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
@@ -10,6 +10,26 @@ use crate::PemFiles;
 /// A file's modification time and length, or `None` if the file is missing.
 type FileStamp = Option<(SystemTime, u64)>;
 
+/// The configurations of this process that were loaded from files.
+static LOADED: Mutex<Vec<Weak<dyn Reload>>> = Mutex::new(Vec::new());
+
+trait Reload: Send + Sync {
+    fn reload_files(&self) -> Result<(), String>;
+}
+
+impl<T: Send + Sync> Reload for ReloadableTls<T> {
+    fn reload_files(&self) -> Result<(), String> {
+        self.reload()
+    }
+}
+
+/// Reloads every configuration of this process that was loaded from files, and returns the errors. A
+/// configuration whose files are unusable keeps its previous value.
+pub fn reload_all() -> Vec<String> {
+    let loaded: Vec<_> = LOADED.lock().iter().filter_map(Weak::upgrade).collect();
+    loaded.iter().filter_map(|tls| tls.reload_files().err()).collect()
+}
+
 pub struct ReloadableTls<T> {
     files: PemFiles,
     make: fn(&PemFiles) -> Result<T, String>,
@@ -17,10 +37,20 @@ pub struct ReloadableTls<T> {
 }
 
 impl<T> ReloadableTls<T> {
-    pub fn new(files: PemFiles, make: fn(&PemFiles) -> Result<T, String>) -> Result<Self, String> {
+    pub fn new(files: PemFiles, make: fn(&PemFiles) -> Result<T, String>) -> Result<Arc<Self>, String>
+    where
+        T: Send + Sync + 'static,
+    {
         let written = written(&files);
         let current = Mutex::new((Arc::new(make(&files)?), written));
-        Ok(ReloadableTls { files, make, current })
+        let tls = Arc::new(ReloadableTls { files, make, current });
+        if tls.files.all().next().is_some() {
+            let weak: Weak<Self> = Arc::downgrade(&tls);
+            let mut loaded = LOADED.lock();
+            loaded.retain(|known| known.strong_count() > 0);
+            loaded.push(weak);
+        }
+        Ok(tls)
     }
 
     /// Returns the value for a new connection, after reloading any changed files. If the new files are
@@ -90,6 +120,7 @@ mod tests {
         std::fs::write(path("cert"), "nothing").unwrap();
         assert_eq!(*fresh.get(), [first]);
         assert!(fresh.reload().unwrap_err().contains("cert"));
+        assert_eq!(reload_all(), [fresh.reload().unwrap_err()]);
         let second = write("a second one");
         assert_eq!(*fresh.get(), [second]);
     }

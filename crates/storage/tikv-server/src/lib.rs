@@ -127,7 +127,7 @@ impl Server {
 
             let background = BackgroundRuntime::new("store-rows", cpu::count())
                 .map_err(|e| ServeError::Failed(format!("cannot start the background threads: {e}")))?;
-            let (usual, for_background) = parted(incoming::connections(listener, tls.map(Arc::new)));
+            let (usual, for_background) = parted(incoming::connections(listener, tls));
             let (stop, stopped) = watch::channel(false);
             let tasks = vec![
                 tokio::spawn(serve(cluster.clone(), usual, stopped.clone())),
@@ -246,8 +246,10 @@ async fn keep_up(cluster: Arc<Cluster>, stopped: watch::Receiver<bool>) {
         tokio::select! {
             () = &mut ended => return,
             _ = split.tick() => {
-                let cluster = cluster.clone();
-                match tokio::task::spawn_blocking(move || cluster.split_large()).await {
+                let (shared, began) = (cluster.clone(), std::time::Instant::now());
+                match tokio::task::spawn_blocking(move || shared.split_large()).await {
+                    // The search visits every table. Keep a fruitless search to a small share of the CPU.
+                    Ok(Ok(0)) => split.reset_after(cluster.options.split_interval.max(began.elapsed() * 20)),
                     Ok(Ok(_)) => {}
                     Ok(Err(e)) => tracing::warn!(error = %e, "splitting regions failed"),
                     Err(e) => tracing::error!(error = %e, "splitting regions failed"),

@@ -87,7 +87,7 @@ impl Dialer {
                 Error::Unavailable(format!("cannot start the threads for cluster connections: {e}"))
             })?;
         Ok(Dialer {
-            tls: tls.map(Arc::new),
+            tls,
             usual: Handle::current(),
             background: Arc::new(background),
         })
