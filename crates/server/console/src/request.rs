@@ -77,6 +77,7 @@ impl PageRequest {
             user: &self.viewer.user,
             address: self.peer.address,
             tls: self.peer.tls.as_ref(),
+            on_unix_socket: false,
         };
         let Some(login) = engine.renewed(&self.viewer.login, caller) else {
             self.end_session();

@@ -2,13 +2,14 @@
 //! clients, because a CPU-bound statement cannot watch its own socket.
 
 use std::collections::HashMap;
-use std::net::TcpStream;
+use std::mem::MaybeUninit;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ilmenite_session::NodeServices;
 use parking_lot::Mutex;
+use socket2::Socket;
 use tokio_util::sync::CancellationToken;
 
 /// The interval between checks for disconnected clients.
@@ -21,7 +22,7 @@ pub(crate) struct DisconnectMonitor {
 
 pub(crate) struct MonitoredClient {
     /// A non-blocking duplicate of the connection's socket.
-    socket: TcpStream,
+    socket: Socket,
     /// Whether the client has a statement running.
     busy: AtomicBool,
 }
@@ -36,7 +37,7 @@ impl MonitoredClient {
     }
 
     fn has_gone(&self) -> bool {
-        match self.socket.peek(&mut [0]) {
+        match self.socket.peek(&mut [MaybeUninit::uninit()]) {
             Ok(n) => n == 0,
             // `WouldBlock` means that the client is still connected and waiting for its result.
             Err(e) => e.kind() != std::io::ErrorKind::WouldBlock,
@@ -51,7 +52,7 @@ impl Drop for BusyClientGuard<'_> {
 }
 
 impl DisconnectMonitor {
-    pub(crate) fn add(&self, id: u64, socket: TcpStream) -> Arc<MonitoredClient> {
+    pub(crate) fn add(&self, id: u64, socket: Socket) -> Arc<MonitoredClient> {
         let client = Arc::new(MonitoredClient {
             socket,
             busy: AtomicBool::new(false),

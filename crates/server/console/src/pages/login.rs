@@ -38,6 +38,7 @@ pub(super) async fn log_in(
         user,
         address: peer.address,
         tls: peer.tls.as_ref(),
+        on_unix_socket: false,
     };
     let engine = &console.client.engine;
     let login = match engine.login_by_password(caller, field("password")).await {
