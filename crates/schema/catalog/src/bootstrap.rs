@@ -4,6 +4,7 @@
 use futures::FutureExt;
 use ilmenite_store::format::Format;
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
+use ilmenite_types::Collation;
 
 use crate::error::{Error, Result};
 use crate::format::{UPGRADES, newest};
@@ -13,9 +14,26 @@ use crate::{Name, SchemaInfo, SchemaState, keys};
 /// TiDB's job type number for CREATE DATABASE.
 const CREATE_SCHEMA: u8 = 1;
 
+/// The settings with which a new store is initialized.
+pub struct InitialSettings {
+    /// The default collation of the database `test`.
+    pub collation: Collation,
+    /// The names and values of global variables, which are stored as SET GLOBAL stores them.
+    pub variables: Vec<(&'static str, &'static str)>,
+}
+
+/// Calls `bootstrap_with` with the default settings.
+pub(crate) async fn bootstrap(store: &StoreRef) -> Result<()> {
+    let settings = InitialSettings {
+        collation: Collation::UTF8MB4_BIN,
+        variables: Vec::new(),
+    };
+    bootstrap_with(store, &settings).await
+}
+
 /// Initializes the store unless it is already initialized. Several nodes may try concurrently, and one
 /// transaction wins. Fails with `OtherOwner` if TiDB initialized the store.
-pub(crate) async fn bootstrap(store: &StoreRef) -> Result<()> {
+pub async fn bootstrap_with(store: &StoreRef, settings: &InitialSettings) -> Result<()> {
     let ts = store.timestamp().await?;
     let found = store.batch_get(&owner_marks(), ts).await?;
     if found[0].is_some() {
@@ -28,6 +46,7 @@ pub(crate) async fn bootstrap(store: &StoreRef) -> Result<()> {
         return Ok(());
     }
     run_txn(store, CommitOptions::default(), |txn| {
+        let (collation, variables) = (settings.collation, settings.variables.clone());
         async move {
             let found = txn.batch_get(&owner_marks()).await?;
             if found[0].is_some() {
@@ -38,18 +57,21 @@ pub(crate) async fn bootstrap(store: &StoreRef) -> Result<()> {
             }
             let format = Format::of_this_program(newest(UPGRADES));
             txn.put(keys::BOOTSTRAP, format.encode(), Check::Unchanged)?;
+            for (name, value) in variables {
+                txn.put([keys::VARIABLES, name.as_bytes()].concat(), value, Check::None)?;
+            }
             let mut meta = Meta::new(txn);
             let mut diff = SchemaDiff {
                 kind: CREATE_SCHEMA,
                 ..SchemaDiff::default()
             };
-            for name in ["mysql", "test"] {
+            for (name, collation) in [("mysql", Collation::UTF8MB4_BIN), ("test", collation)] {
                 let id = meta.alloc_global_ids(1).await?;
                 meta.put_schema(&SchemaInfo {
                     id,
                     name: Name::new(name),
-                    charset: "utf8mb4".into(),
-                    collate: "utf8mb4_bin".into(),
+                    charset: collation.charset().name.into(),
+                    collate: collation.name().into(),
                     state: SchemaState::Public,
                     unknown: Default::default(),
                 })?;

@@ -9,6 +9,8 @@ pub(crate) const BOOTSTRAP: &[u8] = b"i/bootstrap";
 pub(crate) const OWNER: &[u8] = b"i/owner";
 /// The key of the settings version, which changes with every settings update.
 pub(crate) const SETTINGS: &[u8] = b"i/settings";
+/// The prefix of the global variables, which is followed by the variable's name.
+pub(crate) const VARIABLES: &[u8] = b"i/var/";
 const NODES: &str = "i/node/";
 const WAITS: &str = "i/mdl/";
 const REPORTS: &str = "i/sync/";

@@ -52,6 +52,7 @@ mod user_locks;
 mod view;
 mod wake;
 
+pub use bootstrap::{InitialSettings, bootstrap_with};
 pub use catalog::{Catalog, CatalogConfig};
 pub use clock::{Clock, SystemClock};
 pub use error::{Error, Result};

@@ -39,7 +39,7 @@ impl Settings {
 
     fn prefix(self) -> &'static [u8] {
         match self {
-            Settings::Variables => b"i/var/",
+            Settings::Variables => keys::VARIABLES,
             Settings::Users => b"i/user/",
             Settings::Bindings => b"i/binding/",
         }
