@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::ClusterTlsArgs;
 use crate::logging::{self, LogFormat};
+use crate::units::ByteSize;
 use progress::Progress;
 use report::{Report, TableCheckOutcome, TableCheckVerdict};
 use target::{CheckUnit, TableToCheck};
@@ -41,9 +42,9 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Throttling")]
     threads: Option<u16>,
 
-    /// Maximum number of bytes to read per second; 0 means no limit
-    #[arg(long, value_name = "BYTES", default_value_t = 0, help_heading = "Throttling")]
-    read_limit: u64,
+    /// Maximum amount of data to read per second, such as 50MiB; 0 means no limit
+    #[arg(long, value_name = "SIZE", default_value = "0", help_heading = "Throttling")]
+    read_limit: ByteSize,
 
     /// Maximum number of differences to list per index; entry counts always cover the whole index
     #[arg(long, value_name = "N", default_value_t = 100, help_heading = "Output")]
@@ -95,7 +96,7 @@ async fn check(store: &Arc<TikvStore>, args: &CheckArgs) -> Result<Report, Strin
     let mut checking = TableCheckContext::new(CancellationToken::new());
     checking.named = args.differences.max(1);
     checking.workers = args.threads.map_or(checking.workers, usize::from);
-    checking.limiter.set_rate(args.read_limit);
+    checking.limiter.set_rate(args.read_limit.0);
     let checking = Arc::new(checking);
     let progress = Progress::start(checking.clone(), subjects.len());
     let mut outcomes = Vec::with_capacity(subjects.len());

@@ -1,17 +1,23 @@
 //! Settings of `ilmenite server` and `ilmenite store`. In increasing order of precedence, they come from the
 //! defaults, the TOML file, `ILMENITE_…` environment variables and flags.
 
+#[cfg(test)]
+mod tests;
+
 use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
 use ilmenite_base::redact::redact_uri;
+use ilmenite_server::ListenConfig;
 use ilmenite_session::NodeSetting;
 use ilmenite_tls::PemFiles;
 use serde::Deserialize;
 
+use crate::default_collation::DefaultCollation;
 use crate::logging::LogFormat;
 use crate::shipping::LogShippingArgs;
+use crate::units::ByteSize;
 
 /// The smallest allowed `--memory-limit`. An idle server with an empty store uses about half of it.
 const MEMORY_LIMIT_LEAST: u64 = 256 << 20;
@@ -82,6 +88,12 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "ILMENITE_STORE", value_name = "URL", help_heading = "Storage")]
     pub store: Option<String>,
 
+    /// Default collation of a new store, such as MySQL's utf8mb4_0900_ai_ci. An existing store keeps its
+    /// default [default: utf8mb4_bin]
+    #[arg(long, env = "ILMENITE_DEFAULT_COLLATION", value_name = "NAME")]
+    #[arg(help_heading = "Storage")]
+    pub default_collation: Option<DefaultCollation>,
+
     /// Directory for the spill files of sorts and large queries [default: the store's directory; with a
     /// tikv:// store, ilmenite-PORT in the system's temporary directory]
     #[arg(long, env = "ILMENITE_TEMP_DIR", value_name = "DIR", help_heading = "Storage")]
@@ -92,10 +104,10 @@ pub(crate) struct ServerArgs {
     #[arg(
         long,
         env = "ILMENITE_TMP_STORAGE_QUOTA",
-        value_name = "BYTES",
+        value_name = "SIZE",
         help_heading = "Storage"
     )]
-    pub tmp_storage_quota: Option<u64>,
+    pub tmp_storage_quota: Option<ByteSize>,
 
     /// Restrict file:// URIs, such as `tidb_cloud_storage_uri`, to this directory and its subdirectories. The
     /// directory is created if missing [default: users with the FILE privilege may use any directory except
@@ -125,7 +137,11 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "ILMENITE_PORT", help_heading = "Network")]
     pub port: Option<u16>,
 
-    /// HTTP port for the console, /status, /metrics and /api; 0 picks a free port [default: 10080]
+    /// Unix socket for MySQL clients on this machine, in addition to --port [default: none]
+    #[arg(long, env = "ILMENITE_SOCKET", value_name = "PATH", help_heading = "Network")]
+    pub socket: Option<PathBuf>,
+
+    /// HTTP port for the console, health checks, metrics and the API; 0 picks a free port [default: 10080]
     #[arg(long, env = "ILMENITE_STATUS_PORT", help_heading = "Network")]
     pub status_port: Option<u16>,
 
@@ -150,32 +166,32 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "ILMENITE_SYNC", value_enum, help_heading = "Storage")]
     pub sync: Option<Switch>,
 
-    /// Memory limit of the process, covering caches, index builds, statements and client buffers. Near the
-    /// limit, the statement that uses the most memory fails with error 8175 [default: 80% of the machine's or
-    /// cgroup's memory]
-    #[arg(long, env = "ILMENITE_MEMORY_LIMIT", value_name = "BYTES", value_parser = clap::value_parser!(u64).range(MEMORY_LIMIT_LEAST..))]
+    /// Memory limit of the process, such as 2GiB, covering caches, index builds, statements and client
+    /// buffers. Near the limit, the statement that uses the most memory fails with error 8175 [default: 80% of
+    /// the machine's or cgroup's memory]
+    #[arg(long, env = "ILMENITE_MEMORY_LIMIT", value_name = "SIZE", value_parser = parse_memory_limit)]
     #[arg(help_heading = "Memory")]
-    pub memory_limit: Option<u64>,
+    pub memory_limit: Option<ByteSize>,
 
     /// Size of the store's block cache. One eighth of it caches frequently read or written rows [default: 256
     /// MiB or one eighth of --memory-limit, whichever is smaller]
     #[arg(
         long,
         env = "ILMENITE_CACHE_BYTES",
-        value_name = "BYTES",
+        value_name = "SIZE",
         help_heading = "Memory"
     )]
-    pub cache_bytes: Option<u64>,
+    pub cache_bytes: Option<ByteSize>,
 
     /// Free space to reserve on the store's disk. When less is free, writes are rejected but deletes still
     /// work [default: 128 MiB]
     #[arg(
         long,
         env = "ILMENITE_RESERVE_BYTES",
-        value_name = "BYTES",
+        value_name = "SIZE",
         help_heading = "Storage"
     )]
-    pub reserve_bytes: Option<u64>,
+    pub reserve_bytes: Option<ByteSize>,
 
     /// Maximum number of subtasks that this node runs concurrently [default: one per CPU core]
     #[arg(long, env = "ILMENITE_SLOTS", help_heading = "Index builds")]
@@ -285,29 +301,29 @@ pub(crate) struct StoreArgs {
     #[arg(
         long,
         env = "ILMENITE_CACHE_BYTES",
-        value_name = "BYTES",
+        value_name = "SIZE",
         help_heading = "Storage"
     )]
-    pub cache_bytes: Option<u64>,
+    pub cache_bytes: Option<ByteSize>,
 
     /// Free space to reserve on the store's disk. When less is free, writes are rejected but deletes still
     /// work [default: 128 MiB]
     #[arg(
         long,
         env = "ILMENITE_RESERVE_BYTES",
-        value_name = "BYTES",
+        value_name = "SIZE",
         help_heading = "Storage"
     )]
-    pub reserve_bytes: Option<u64>,
+    pub reserve_bytes: Option<ByteSize>,
 
     /// Target size of a region [default: 96 MiB]
     #[arg(
         long,
         env = "ILMENITE_REGION_BYTES",
-        value_name = "BYTES",
+        value_name = "SIZE",
         help_heading = "Storage"
     )]
-    pub region_bytes: Option<u64>,
+    pub region_bytes: Option<ByteSize>,
 
     #[command(flatten)]
     pub security: ClusterTlsArgs,
@@ -361,12 +377,14 @@ impl ServerArgs {
             node_lease_ms: self.node_lease_ms,
             config: self.config,
             store: self.store.or(file.store),
+            default_collation: self.default_collation.or(file.default_collation),
             temp_dir: self.temp_dir.or(file.temp_dir),
             tmp_storage_quota: self.tmp_storage_quota.or(file.tmp_storage_quota),
             secure_file_priv: self.secure_file_priv.or(file.secure_file_priv),
             host: self.host.or(file.host),
             advertise_address: self.advertise_address.or(file.advertise_address),
             port: self.port.or(file.port),
+            socket: self.socket.or(file.socket),
             status_port: self.status_port.or(file.status_port),
             metrics_token_file: self.metrics_token_file.or(file.metrics_token_file),
             service_scope: self.service_scope.or(file.service_scope),
@@ -380,7 +398,7 @@ impl ServerArgs {
             tls_key: self.tls_key.or(file.tls_key),
             tls_ca: self.tls_ca.or(file.tls_ca),
             security: self.security.or(file.security),
-            shipping: self.shipping.or(file.shipping),
+            shipping: self.shipping.or(file.shipping)?,
             init_file: self.init_file.or(file.init_file),
             log_level: self.log_level.or(file.log_level),
             log_format: self.log_format.or(file.log_format),
@@ -393,6 +411,21 @@ impl ServerArgs {
 
     pub(crate) fn port(&self) -> u16 {
         self.port.unwrap_or(4000)
+    }
+
+    pub(crate) fn listen_config(&self) -> Result<ListenConfig, String> {
+        // The path is made absolute because clients read it from the variable `socket`.
+        let socket = self.socket.as_ref().map(std::path::absolute).transpose();
+        Ok(ListenConfig {
+            host: self.host.clone().unwrap_or_else(|| "127.0.0.1".into()),
+            port: self.port(),
+            status_port: self.status_port.unwrap_or(10080),
+            socket: socket.map_err(|e| format!("--socket: {e}"))?,
+            tls: PemFiles {
+                certificate: self.tls_cert.clone().zip(self.tls_key.clone()),
+                ca: self.tls_ca.clone(),
+            },
+        })
     }
 
     /// Reads the token from `--metrics-token-file`. Error messages never include the file's contents.
@@ -438,7 +471,7 @@ impl StoreArgs {
             reserve_bytes: self.reserve_bytes.or(file.reserve_bytes),
             region_bytes: self.region_bytes.or(file.region_bytes),
             security: self.security.or(file.security),
-            shipping: self.shipping.or(file.shipping),
+            shipping: self.shipping.or(file.shipping)?,
             testing: self.testing.or(file.testing),
             pretend_stores: self.pretend_stores.or(file.pretend_stores),
             log_level: self.log_level.or(file.log_level),
@@ -452,6 +485,13 @@ impl StoreArgs {
 
     pub(crate) fn log_format(&self) -> LogFormat {
         self.log_format.unwrap_or(LogFormat::Text)
+    }
+}
+
+fn parse_memory_limit(text: &str) -> Result<ByteSize, String> {
+    match text.parse()? {
+        ByteSize(..MEMORY_LIMIT_LEAST) => Err(format!("the minimum is {}MiB", MEMORY_LIMIT_LEAST >> 20)),
+        limit => Ok(limit),
     }
 }
 
@@ -488,7 +528,8 @@ fn given(matches: Option<&ArgMatches>, file: &toml::Table) -> Vec<NodeSetting> {
     let command = ServerArgs::augment_args(Command::new("server"));
     let settings = command.get_arguments().filter_map(|arg| {
         let name = arg.get_long()?;
-        let (value, source) = at_start(arg.get_id().as_str()).or_else(|| in_file(name))?;
+        let mut names = arg.get_long_and_visible_aliases()?.into_iter();
+        let (value, source) = at_start(arg.get_id().as_str()).or_else(|| names.find_map(in_file))?;
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
         let default = help.rsplit_once("[default: ");
         Some(NodeSetting {
@@ -499,111 +540,4 @@ fn given(matches: Option<&ArgMatches>, file: &toml::Table) -> Vec<NodeSetting> {
         })
     });
     settings.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn explicit_settings_are_listed_with_their_source_and_secrets_redacted() {
-        let command = ServerArgs::augment_args(Command::new("server"));
-        let matches = command.get_matches_from(["server", "--port", "2"]);
-        let file = "port = 1\nslots = 3\n[shipping]\nship-to = 's3://b/p?secret-access-key=hush'\n";
-        let all = given(Some(&matches), &toml::from_str(file).unwrap());
-        let of = |name: &str| {
-            let one = all.iter().find(|one| one.name == name)?;
-            Some((one.value.as_str(), one.source.as_str(), one.default.as_deref()))
-        };
-        assert_eq!(of("port"), Some(("2", "flag", Some("4000"))));
-        assert_eq!(of("slots"), Some(("3", "file", Some("one per CPU core"))));
-        assert_eq!(of("host"), None);
-        let (place, ..) = of("ship-to").unwrap();
-        assert!(
-            place.starts_with("s3://b/p") && !place.contains("hush"),
-            "{place}"
-        );
-    }
-
-    #[test]
-    fn config_file_error_reports_the_line_without_leaking_secrets() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("ilmenite.toml");
-        for line in [
-            "ship-to = 's3://b/p?secret-access-key=hush'",
-            "shipping = 's3://b/p?secret-access-key=hush'",
-            "store = 's3://b/p?secret-access-key=hush",
-        ] {
-            std::fs::write(&path, format!("port = 1\n{line}")).unwrap();
-            let error = read_file::<ServerArgs>(&path).err().unwrap();
-            assert!(error.contains("line 2") && !error.contains("hush"), "{error}");
-        }
-    }
-
-    #[test]
-    fn metrics_token_is_validated_and_never_appears_in_errors() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("token");
-        let args = ServerArgs {
-            metrics_token_file: Some(path.clone()),
-            ..Default::default()
-        };
-        assert!(args.metrics_token().is_err(), "there is no such file");
-        for wrong in ["", "hush-hush\n", "hush-hush-hush-hush\nhush-hush"] {
-            std::fs::write(&path, wrong).unwrap();
-            let error = args.metrics_token().unwrap_err();
-            assert!(
-                error.contains("one word") && !error.contains("hush-hush"),
-                "{error}"
-            );
-        }
-        std::fs::write(&path, "hush-hush-hush-hush\n").unwrap();
-        assert_eq!(args.metrics_token(), Ok(Some("hush-hush-hush-hush".to_owned())));
-    }
-
-    #[test]
-    fn flags_win_over_the_file_and_unknown_settings_are_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("c.toml");
-        std::fs::write(
-            &path,
-            "port = 1\nstore = \"/d\"\nsync = \"off\"\nlog-format = \"json\"\n",
-        )
-        .unwrap();
-        let args = ServerArgs {
-            config: Some(path.clone()),
-            port: Some(2),
-            ..Default::default()
-        };
-        let merged = args.clone().with_file(None).unwrap();
-        assert_eq!(
-            (merged.port, merged.store(), merged.sync),
-            (Some(2), "/d", Some(Switch::Off))
-        );
-        assert_eq!(merged.log_format(), LogFormat::Json);
-        std::fs::write(&path, "prot = 1\n").unwrap();
-        assert!(args.with_file(None).unwrap_err().contains("prot"));
-        std::fs::write(
-            &path,
-            "listen = \"h:1\"\ntesting = true\n[security]\ncluster-ssl-ca = \"a\"\n",
-        )
-        .unwrap();
-        let args = StoreArgs {
-            config: Some(path),
-            testing: Some(false),
-            ..Default::default()
-        };
-        let merged = args.with_file().unwrap();
-        assert_eq!(
-            (merged.listen.as_deref(), merged.testing),
-            (Some("h:1"), Some(false))
-        );
-        let files = merged.security.files().unwrap().unwrap();
-        assert_eq!((files.ca, files.certificate), (Some("a".into()), None));
-        let alone = ClusterTlsArgs {
-            cluster_ssl_key: Some("k".into()),
-            ..ClusterTlsArgs::default()
-        };
-        assert!(alone.files().unwrap_err().contains("must be specified together"));
-    }
 }

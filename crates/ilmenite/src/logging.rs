@@ -8,10 +8,13 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -20,23 +23,53 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+/// A handle that changes the level of the global logger.
+pub(crate) struct LogLevelHandle(reload::Handle<EnvFilter, Registry>);
+
+impl LogLevelHandle {
+    pub(crate) fn set(&self, level: &str) -> Result<(), String> {
+        self.0.reload(parse_filter(level)?).map_err(|e| e.to_string())
+    }
+}
+
 /// Installs the global logger. `level` is error, warn, info, debug, trace, or a full filter such as
 /// `info,ilmenite_ddl=debug`.
-pub(crate) fn init(level: &str, format: LogFormat) -> Result<(), String> {
-    let filter = EnvFilter::try_new(level).map_err(|e| format!("log level '{level}': {e}"))?;
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr);
-    match format {
-        LogFormat::Text => builder.event_format(UnifiedLogFormatter).try_init(),
-        LogFormat::Json => builder
+pub(crate) fn init(level: &str, format: LogFormat) -> Result<LogLevelHandle, String> {
+    let (filter, handle) = reload::Layer::new(parse_filter(level)?);
+    // Write errors are not reported, because the report would panic once the terminal has been closed.
+    let output = tracing_subscriber::fmt::layer()
+        .with_writer(std::io::stderr)
+        .log_internal_errors(false);
+    let output = match format {
+        LogFormat::Text => output.event_format(UnifiedLogFormatter).boxed(),
+        LogFormat::Json => output
             .json()
             .with_file(true)
             .with_line_number(true)
             .flatten_event(true)
-            .try_init(),
+            .boxed(),
+    };
+    let logger = tracing_subscriber::registry().with(filter).with(output);
+    logger.try_init().map_err(|e| e.to_string())?;
+    Ok(LogLevelHandle(handle))
+}
+
+/// Parses a log level or filter. `EnvFilter` takes any unknown word for the name of a module, so a misspelled
+/// level would silence the log. A word without a level must therefore look like one of our log targets.
+fn parse_filter(level: &str) -> Result<EnvFilter, String> {
+    let is_valid = |directive: &str| {
+        directive.parse::<LevelFilter>().is_ok()
+            || directive.contains(['=', ':', '['])
+            || directive.starts_with("ilmenite")
+            || directive == "audit"
+    };
+    if level.trim_matches(',').is_empty() || !level.split(',').all(is_valid) {
+        return Err(format!(
+            "unknown log level '{level}'; use error, warn, info, debug or trace, or a filter such as \
+             info,ilmenite_ddl=debug"
+        ));
     }
-    .map_err(|e| e.to_string())
+    EnvFilter::try_new(level).map_err(|e| format!("log level '{level}': {e}"))
 }
 
 struct UnifiedLogFormatter;
@@ -108,7 +141,34 @@ fn quoted(text: &str, always: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::quoted;
+    use super::{parse_filter, quoted};
+
+    #[test]
+    fn misspelled_log_level_is_an_error() {
+        for level in [
+            "inof",
+            "warning",
+            "",
+            ",",
+            "info,debgu",
+            "inof,audit=info",
+            "audit=inof",
+        ] {
+            let error = parse_filter(level).err().unwrap_or_else(|| panic!("{level}"));
+            assert!(error.contains(&format!("log level '{level}'")), "{error}");
+        }
+        for level in [
+            "info",
+            "WARN",
+            "off",
+            "warn,audit=info,",
+            "info,ilmenite_ddl",
+            "audit",
+            "h2::codec",
+        ] {
+            assert!(parse_filter(level).is_ok(), "{level}");
+        }
+    }
 
     #[test]
     fn log_values_are_quoted_only_when_required() {

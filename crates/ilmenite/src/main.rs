@@ -6,7 +6,8 @@
 //! - `check` compares tables with their indexes by reading directly from TiKV.
 //! - `demo` builds indexes on a generated TPC-H table under load.
 //!
-//! The remaining modules handle process-wide concerns: the allocator, logging, file permissions and restarts.
+//! `units` and `default_collation` implement settings. The remaining modules handle process-wide concerns:
+//! the allocator, logging, file permissions, security warnings, systemd, reloads and restarts.
 
 // The future that executes a statement is nested more deeply than the compiler's default recursion limit
 // allows.
@@ -16,18 +17,25 @@ mod allocator;
 mod check;
 mod client;
 mod config;
+mod default_collation;
 mod demo;
+mod exposure;
 mod file_permissions;
 mod logging;
+mod partition_names;
+mod reload;
 mod restart;
 mod serve;
 mod shipping;
 mod store;
+mod systemd;
+mod units;
 
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The number of the "file size limit exceeded" signal on Linux and macOS.
@@ -53,13 +61,15 @@ enum Command {
     /// Run a SQL node
     ///
     /// Every flag can also be set in an environment variable or, under its long name, in the TOML file given
-    /// by --config. Flags override environment variables, which override the file.
+    /// by --config. Flags override environment variables, which override the file. Sizes and durations take
+    /// units, such as 2GiB or 10s. SIGHUP reloads the TLS files and the log level.
     Server(Box<config::ServerArgs>),
     /// Run a store that several SQL nodes can share over the PD and TiKV protocols
     ///
     /// The store is a single process on one port and is not replicated. Every flag can also be set in an
     /// environment variable or, under its long name, in the TOML file given by --config. Flags override
-    /// environment variables, which override the file.
+    /// environment variables, which override the file. Sizes and durations take units, such as 2GiB or 10s.
+    /// SIGHUP reloads the TLS files and the log level.
     Store(Box<config::StoreArgs>),
     /// Check that indexes match their tables on a running Ilmenite or TiDB cluster
     ///
@@ -112,10 +122,25 @@ enum Command {
         /// The shell to generate the script for
         shell: clap_complete::Shell,
     },
+    /// Write the man pages to a directory
+    ManPages {
+        /// The directory for the pages, created if missing
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+    },
 }
 
 fn main() -> ExitCode {
-    let matches = Cli::command().get_matches();
+    let matches = Cli::command().try_get_matches().unwrap_or_else(|error| {
+        // A usage error quotes the offending argument, which can be a storage URI with credentials.
+        let message = error.to_string();
+        let redacted: Vec<String> = message.lines().map(ilmenite_base::redact::redact_text).collect();
+        if !error.use_stderr() || message.lines().eq(redacted.iter().map(String::as_str)) {
+            error.exit();
+        }
+        eprintln!("{}", redacted.join("\n"));
+        std::process::exit(error.exit_code())
+    });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
     file_permissions::keep_files_private();
     ilmenite_base::open_file_limit::raise_limit();
@@ -127,33 +152,16 @@ fn main() -> ExitCode {
     // failing like a write to a full disk.
     let _file_size = runtime.block_on(async { signal(SignalKind::from_raw(SIGXFSZ)) });
     let result = match cli.command {
-        Command::Store(args) => {
-            let args = match args.with_file() {
-                Ok(args) => args,
-                Err(e) => {
-                    eprintln!("ilmenite: {e}");
-                    return ExitCode::from(2);
-                }
-            };
-            if let Err(e) = logging::init(args.log_level(), args.log_format()) {
-                eprintln!("ilmenite: {e}");
-                return ExitCode::from(2);
-            }
-            runtime.block_on(store::run(args))
-        }
+        Command::Store(args) => match runtime.block_on(async { configure_store(*args) }) {
+            Ok(args) => runtime.block_on(store::run(args)),
+            Err(e) => return invalid_usage(&e),
+        },
         Command::Server(args) => {
-            let args = match args.with_file(matches.subcommand_matches("server")) {
-                Ok(args) => args,
-                Err(e) => {
-                    eprintln!("ilmenite: {e}");
-                    return ExitCode::from(2);
-                }
-            };
-            if let Err(e) = logging::init(args.log_level(), args.log_format()) {
-                eprintln!("ilmenite: {e}");
-                return ExitCode::from(2);
+            let matches = matches.subcommand_matches("server");
+            match runtime.block_on(async { configure_server(*args, matches) }) {
+                Ok(args) => runtime.block_on(serve::run(args)),
+                Err(e) => return invalid_usage(&e),
             }
-            runtime.block_on(serve::run(args))
         }
         Command::Check(args) => {
             let checked = runtime.block_on(check::run(args));
@@ -176,6 +184,7 @@ fn main() -> ExitCode {
         Command::TakeOver(args) => runtime.block_on(client::take_over(args)),
         Command::Demo(args) => runtime.block_on(demo::run(args)),
         Command::Completions { shell } => completions(shell),
+        Command::ManPages { dir } => man_pages(&dir),
     };
     // Do not wait for background threads, because their results are no longer needed and they would delay the
     // exit.
@@ -186,11 +195,42 @@ fn main() -> ExitCode {
     }
 }
 
+/// Reads the config file, starts logging, and installs the SIGHUP handler. Must be called within the runtime.
+fn configure_server(
+    flags: config::ServerArgs,
+    matches: Option<&ArgMatches>,
+) -> Result<config::ServerArgs, String> {
+    let args = flags.clone().with_file(matches)?;
+    let log = logging::init(args.log_level(), args.log_format())?;
+    reload::reload_on_sighup(log, move || {
+        Ok(flags.clone().with_file(None)?.log_level().to_owned())
+    })?;
+    Ok(args)
+}
+
+/// Does the same as `configure_server` for `ilmenite store`.
+fn configure_store(flags: config::StoreArgs) -> Result<config::StoreArgs, String> {
+    let args = flags.clone().with_file()?;
+    let log = logging::init(args.log_level(), args.log_format())?;
+    reload::reload_on_sighup(log, move || Ok(flags.clone().with_file()?.log_level().to_owned()))?;
+    Ok(args)
+}
+
+fn man_pages(dir: &Path) -> Result<(), String> {
+    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
+    written.map_err(|e| format!("{}: {e}", dir.display()))
+}
+
 fn completions(shell: clap_complete::Shell) -> Result<(), String> {
     // Generate into a buffer, because the generator panics if it writes to a closed stdout.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "ilmenite", &mut script);
     std::io::stdout().write_all(&script).map_err(|e| e.to_string())
+}
+
+fn invalid_usage(message: &str) -> ExitCode {
+    eprintln!("ilmenite: {message}");
+    ExitCode::from(2)
 }
 
 fn failed(message: &str) -> ExitCode {

@@ -10,17 +10,17 @@ use ilmenite_base::memory;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_frontend::Session;
-use ilmenite_server::{Server, ServerConfig};
+use ilmenite_server::{ListenConfig, Server, ServerConfig};
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 use ilmenite_store::StoreRef;
 use ilmenite_tikv::{TikvOptions, TikvStore};
-use ilmenite_tls::PemFiles;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{ServerArgs, Switch};
-use crate::file_permissions;
 use crate::shipping::InProcessStore;
+use crate::units::ByteSize;
+use crate::{exposure, file_permissions, systemd};
 
 /// The default grace period for running statements after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(4);
@@ -36,6 +36,9 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
         // signals during startup.
         () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
     };
+    let address = node.server.address();
+    exposure::warn_about_open_accounts(address, &node.engine.accounts());
+    systemd::notify_ready(&format!("Listening on {address}"));
     let ended = async {
         match &node.own {
             Some(own) => own.ended().await,
@@ -44,6 +47,10 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
     };
     let ended = tokio::select! {
         () = told_to_stop => None,
+        () = node.engine.shutdown_request.cancelled() => {
+            systemd::notify_stopping();
+            None
+        }
         ended = ended => Some(ended),
     };
     if tokio::time::timeout(STOP, node.stop()).await.is_err() {
@@ -64,6 +71,7 @@ pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
             _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
             _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
         }
+        systemd::notify_stopping();
     })
 }
 
@@ -130,14 +138,44 @@ impl Drop for StatementRuntimes {
     }
 }
 
+/// The inputs of a node that are read and checked before its store is opened, so that a mistake in them
+/// neither creates nor upgrades a store.
+struct CheckedInputs {
+    listen: ListenConfig,
+    metrics_token: Option<String>,
+    /// The path and the contents of `--init-file`.
+    init_file: Option<(PathBuf, Vec<u8>)>,
+}
+
+impl CheckedInputs {
+    async fn read(args: &ServerArgs) -> Result<CheckedInputs, String> {
+        let metrics_token = args.metrics_token()?;
+        let listen = args.listen_config()?;
+        listen.check_tls().map_err(|e| e.to_string())?;
+        // A standby listens only after it takes over. Until then, its leader may use the same addresses.
+        if !args.shipping.is_standby() {
+            listen.check_addresses().await.map_err(|e| e.to_string())?;
+        }
+        let read = |path: &PathBuf| match std::fs::read(path) {
+            Ok(text) => Ok((path.clone(), text)),
+            Err(e) => Err(format!("--init-file {}: {e}", path.display())),
+        };
+        Ok(CheckedInputs {
+            listen,
+            metrics_token,
+            init_file: args.init_file.as_ref().map(read).transpose()?,
+        })
+    }
+}
+
 impl Node {
     pub(crate) async fn start(args: &ServerArgs) -> Result<Node, String> {
         background::start_steward();
         let share = || Some(memory::machine_bytes()? / 100 * MEMORY_PERCENT);
-        if let Some(bytes) = args.memory_limit.or_else(share) {
+        if let Some(bytes) = args.memory_limit.map(|size| size.0).or_else(share) {
             memory::set_limit(bytes, crate::allocator::give_back);
         }
-        let metrics_token = args.metrics_token()?;
+        let inputs = CheckedInputs::read(args).await?;
         let url = args.store();
         let mut own = None;
         let (store, data_dir): (StoreRef, PathBuf) = match url.split_once("://") {
@@ -157,69 +195,36 @@ impl Node {
                 (own.insert(opened).store.clone(), data_dir)
             }
         };
-        let host = args.host.clone().unwrap_or_else(|| "127.0.0.1".into());
-        let port = args.port();
-        let mut config = NodeServicesConfig::new(store.clone(), data_dir);
-        config.address = format!("{host}:{port}");
-        config.spill_quota_bytes = args.tmp_storage_quota;
-        config.given.clone_from(&args.given);
-        config.own_files.extend(args.tls_key.clone());
-        config.own_files.extend(args.metrics_token_file.clone());
-        config
-            .own_files
-            .extend((!url.contains("://")).then(|| url.into()));
-        config.service_scope = args.service_scope.clone().unwrap_or_default();
-        config.lease = args.node_lease_ms.map_or(config.lease, Duration::from_millis);
-        if let Some(slots) = args.slots {
-            config.slots = slots;
-        }
-        if let Some(dir) = &args.secure_file_priv {
-            let real = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
-            let real = real.map_err(|e| format!("--secure-file-priv {}: {e}", dir.display()))?;
-            config
-                .fixed
-                .push(("secure_file_priv", real.display().to_string()));
-        }
-        for (variable, file) in [
-            ("ssl_cert", &args.tls_cert),
-            ("ssl_key", &args.tls_key),
-            ("ssl_ca", &args.tls_ca),
-        ] {
-            let file = file.iter().map(|file| (variable, file.display().to_string()));
-            config.fixed.extend(file);
-        }
-        let engine = ilmenite_frontend::open(config).await.map_err(|e| e.to_string())?;
-        if let Some(path) = &args.init_file {
-            let failed = |e: &dyn std::fmt::Display| format!("--init-file {}: {e}", path.display());
-            let text = std::fs::read(path).map_err(|e| failed(&e))?;
-            let ran = Session::run_unchecked(&engine, &text).await;
-            ran.map_err(|e| failed(&e))?;
-            tracing::warn!(file = %path.display(), "ran the statements of --init-file without authentication");
-        }
-        let (_statements, statements) = StatementRuntimes::start().map_err(|e| e.to_string())?;
-        let config = ServerConfig {
-            host,
-            statements,
-            advertise_address: args.advertise_address.clone(),
-            port,
-            status_port: args.status_port.unwrap_or(10080),
-            metrics_token,
-            tls: PemFiles {
-                certificate: args.tls_cert.clone().zip(args.tls_key.clone()),
-                ca: args.tls_ca.clone(),
-            },
+        let started = async {
+            let engine = open_engine(args, &inputs.listen, store.clone(), data_dir).await?;
+            if let Some(own) = &own {
+                let namer = crate::partition_names::namer(Some(&engine.catalog));
+                own.store.name_partitions_with(namer);
+            }
+            match start_server(args, inputs, &engine).await {
+                Ok((server, statements)) => Ok((engine, server, statements)),
+                Err(error) => {
+                    engine.shutdown().await;
+                    Err(error)
+                }
+            }
         };
-        let server = Server::start(engine.clone(), config)
-            .await
-            .map_err(|e| e.to_string())?;
-        Ok(Node {
-            engine,
-            server,
-            store,
-            own,
-            drain: args.drain_ms.map_or(DRAIN, Duration::from_millis),
-            _statements,
-        })
+        match started.await {
+            Ok((engine, server, _statements)) => Ok(Node {
+                engine,
+                server,
+                store,
+                own,
+                drain: args.drain_ms.map_or(DRAIN, Duration::from_millis),
+                _statements,
+            }),
+            Err(error) => {
+                if let Some(own) = own {
+                    own.abandon().await;
+                }
+                Err(error)
+            }
+        }
     }
 
     pub(crate) async fn stop(self) {
@@ -234,6 +239,75 @@ impl Node {
         }
         tracing::info!("stopped");
     }
+}
+
+/// Starts the SQL engine on `store`. `data_dir` is the node's directory for temporary files.
+async fn open_engine(
+    args: &ServerArgs,
+    listen: &ListenConfig,
+    store: StoreRef,
+    data_dir: PathBuf,
+) -> Result<Arc<NodeServices>, String> {
+    if let Some(collation) = args.default_collation {
+        collation.apply_to_new_store(&store).await?;
+    }
+    let url = args.store();
+    let mut config = NodeServicesConfig::new(store, data_dir);
+    config.address = format!("{}:{}", listen.host, listen.port);
+    config.spill_quota_bytes = args.tmp_storage_quota.map(|size| size.0);
+    config.given.clone_from(&args.given);
+    config.own_files.extend(args.tls_key.clone());
+    config.own_files.extend(args.metrics_token_file.clone());
+    config
+        .own_files
+        .extend((!url.contains("://")).then(|| url.into()));
+    config.service_scope = args.service_scope.clone().unwrap_or_default();
+    config.lease = args.node_lease_ms.map_or(config.lease, Duration::from_millis);
+    if let Some(slots) = args.slots {
+        config.slots = slots;
+    }
+    if let Some(dir) = &args.secure_file_priv {
+        let real = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
+        let real = real.map_err(|e| format!("--secure-file-priv {}: {e}", dir.display()))?;
+        config
+            .fixed
+            .push(("secure_file_priv", real.display().to_string()));
+    }
+    for (variable, file) in [
+        ("socket", &listen.socket),
+        ("ssl_cert", &args.tls_cert),
+        ("ssl_key", &args.tls_key),
+        ("ssl_ca", &args.tls_ca),
+    ] {
+        let file = file.iter().map(|file| (variable, file.display().to_string()));
+        config.fixed.extend(file);
+    }
+    ilmenite_frontend::open(config).await.map_err(|e| e.to_string())
+}
+
+/// Runs `--init-file`, and then starts accepting clients.
+async fn start_server(
+    args: &ServerArgs,
+    inputs: CheckedInputs,
+    engine: &Arc<NodeServices>,
+) -> Result<(Server, StatementRuntimes), String> {
+    if let Some((path, text)) = &inputs.init_file {
+        let ran = Session::run_unchecked(engine, text).await;
+        ran.map_err(|e| format!("--init-file {}: {e}", path.display()))?;
+        tracing::warn!(file = %path.display(), "ran the statements of --init-file without authentication");
+    }
+    if let Some(collation) = args.default_collation {
+        collation.warn_if_not_in_effect(engine);
+    }
+    let (runtimes, statements) = StatementRuntimes::start().map_err(|e| e.to_string())?;
+    let config = ServerConfig {
+        listen: inputs.listen,
+        advertise_address: args.advertise_address.clone(),
+        metrics_token: inputs.metrics_token,
+        statements,
+    };
+    let server = Server::start(engine.clone(), config).await;
+    Ok((server.map_err(|e| e.to_string())?, runtimes))
 }
 
 /// Opens the embedded store. Returns the store and the node's directory for temporary files, which defaults
@@ -253,10 +327,10 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBu
         options.memtable_bytes = options.memtable_bytes.min(memtable_bytes);
         options.max_lock_bytes = options.max_lock_bytes.min((limit / STORE_SHARE) as usize);
     }
-    if let Some(bytes) = args.cache_bytes {
+    if let Some(ByteSize(bytes)) = args.cache_bytes {
         options.cache_bytes = bytes;
     }
-    if let Some(bytes) = args.reserve_bytes {
+    if let Some(ByteSize(bytes)) = args.reserve_bytes {
         options.reserve_disk_bytes = bytes;
     }
     if !options.sync {
@@ -281,6 +355,14 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
              cannot be set on a node that connects to {url}"
         ));
     }
+    let options = TikvOptions {
+        tls: args.security.files()?,
+        build_resource_group: args.build_resource_group.clone().unwrap_or_default(),
+        ..TikvOptions::default()
+    };
+    let store = TikvStore::connect(url, options)
+        .await
+        .map_err(|e| e.to_string())?;
     let (temp_dir, made) = match &args.temp_dir {
         Some(dir) => (dir.clone(), std::fs::create_dir_all(dir)),
         None => {
@@ -296,13 +378,5 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
         }
     };
     made.map_err(|e| format!("--temp-dir {}: {e}", temp_dir.display()))?;
-    let options = TikvOptions {
-        tls: args.security.files()?,
-        build_resource_group: args.build_resource_group.clone().unwrap_or_default(),
-        ..TikvOptions::default()
-    };
-    let store = TikvStore::connect(url, options)
-        .await
-        .map_err(|e| e.to_string())?;
     Ok((Arc::new(store), temp_dir))
 }

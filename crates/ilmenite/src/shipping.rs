@@ -1,6 +1,7 @@
 //! Opens the embedded store for `ilmenite server` and `ilmenite store`, with log shipping if configured. Also
 //! implements `ilmenite restore-store`, which rebuilds a store from the shipped log.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +15,13 @@ use ilmenite_store::{Store, StoreRef, Timestamp};
 use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::file_permissions;
+use crate::units::{ByteSize, DurationOrHours, DurationOrMillis};
+use crate::{file_permissions, systemd};
 
 /// The time allowed at shutdown for shipping the rest of the log.
 const LAST_SEGMENT: Duration = Duration::from_secs(2);
-const LEASE_LEAST_MS: u64 = 500;
+const MIN_LEASE: Duration = Duration::from_millis(500);
+const MIN_RETENTION: Duration = Duration::from_secs(3600);
 
 // Log shipping settings. This is not a doc comment, because clap would use it as the help text of the
 // enclosing command.
@@ -42,23 +45,26 @@ pub(crate) struct LogShippingArgs {
     )]
     ship: Option<ShipMode>,
 
-    /// Leader lease for automatic failover. The leader stops serving if it cannot reach the log archive for
-    /// this long, and a standby then takes over [default: no lease; the leader keeps serving, and a standby
-    /// takes over on SIGUSR1]
-    #[arg(long, env = "ILMENITE_SHIP_LEASE_MS", value_name = "MS")]
-    #[arg(help_heading = "Log shipping and failover")]
-    ship_lease_ms: Option<u64>,
+    /// Leader lease for automatic failover, in milliseconds or with a unit such as 10s. The leader stops
+    /// serving if it cannot reach the log archive for this long, and a standby then takes over [default: no
+    /// lease; the leader keeps serving, and a standby takes over on SIGUSR1]
+    #[arg(long, env = "ILMENITE_SHIP_LEASE_MS", value_name = "DURATION")]
+    #[arg(visible_alias = "ship-lease", help_heading = "Log shipping and failover")]
+    #[serde(alias = "ship-lease")]
+    ship_lease_ms: Option<DurationOrMillis>,
 
-    /// How far back point-in-time recovery can go [default: 168]
-    #[arg(long, env = "ILMENITE_SHIP_RETENTION_HOURS", value_name = "HOURS")]
+    /// How far back point-in-time recovery can go, in hours or with a unit such as 30d [default: 168]
+    #[arg(long, env = "ILMENITE_SHIP_RETENTION_HOURS", value_name = "DURATION")]
+    #[arg(visible_alias = "ship-retention")]
     #[arg(help_heading = "Log shipping and failover")]
-    ship_retention_hours: Option<std::num::NonZeroU32>,
+    #[serde(alias = "ship-retention")]
+    ship_retention_hours: Option<DurationOrHours>,
 
     /// Maximum size of unshipped changes buffered on the store's disk. If it is exceeded, a full copy of the
     /// store is shipped instead [default: 4 GiB]
-    #[arg(long, env = "ILMENITE_SHIP_SPOOL_BYTES", value_name = "BYTES")]
+    #[arg(long, env = "ILMENITE_SHIP_SPOOL_BYTES", value_name = "SIZE")]
     #[arg(help_heading = "Log shipping and failover")]
-    ship_spool_bytes: Option<std::num::NonZeroU64>,
+    ship_spool_bytes: Option<ByteSize>,
 
     /// Run as a standby: follow the leader's shipped log, and accept connections only after taking over. A
     /// store that was the last to write to the archive starts as the leader
@@ -75,15 +81,30 @@ enum ShipMode {
 }
 
 impl LogShippingArgs {
-    pub(crate) fn or(self, file: LogShippingArgs) -> LogShippingArgs {
-        LogShippingArgs {
+    /// Merges in the settings of the config file, and checks the ranges of the values.
+    pub(crate) fn or(self, file: LogShippingArgs) -> Result<LogShippingArgs, String> {
+        let merged = LogShippingArgs {
             ship_to: self.ship_to.or(file.ship_to),
             ship: self.ship.or(file.ship),
             ship_lease_ms: self.ship_lease_ms.or(file.ship_lease_ms),
             ship_retention_hours: self.ship_retention_hours.or(file.ship_retention_hours),
             ship_spool_bytes: self.ship_spool_bytes.or(file.ship_spool_bytes),
             standby: self.standby.or(file.standby),
+        };
+        if merged
+            .ship_retention_hours
+            .is_some_and(|period| period.0 < MIN_RETENTION)
+        {
+            return Err("--ship-retention-hours must be at least one hour".into());
         }
+        if merged.ship_spool_bytes == Some(ByteSize(0)) {
+            return Err("--ship-spool-bytes must not be 0".into());
+        }
+        Ok(merged)
+    }
+
+    pub(crate) fn is_standby(&self) -> bool {
+        self.standby == Some(true)
     }
 
     pub(crate) fn is_asked_for(&self) -> bool {
@@ -95,19 +116,21 @@ impl LogShippingArgs {
             .ship_to
             .as_deref()
             .ok_or("the --ship* and --standby flags require --ship-to")?;
-        if self
-            .ship_lease_ms
-            .is_some_and(|lease_ms| lease_ms < LEASE_LEAST_MS)
-        {
-            return Err(format!("--ship-lease-ms must be at least {LEASE_LEAST_MS}"));
+        let lease = self.ship_lease_ms.map(|period| period.0);
+        if lease.is_some_and(|lease| lease < MIN_LEASE) {
+            return Err(format!(
+                "--ship-lease-ms must be at least {}",
+                MIN_LEASE.as_millis()
+            ));
         }
         let plain = ShipOptions::new(ObjectStorage::from_uri(uri).map_err(|e| format!("--ship-to: {e}"))?);
-        let hours = |hours: std::num::NonZeroU32| Duration::from_secs(u64::from(hours.get()) * 3600);
         Ok(ShipOptions {
             sync: self.ship == Some(ShipMode::Sync),
-            lease: self.ship_lease_ms.map(Duration::from_millis),
-            retention: self.ship_retention_hours.map_or(plain.retention, hours),
-            spool_bytes: self.ship_spool_bytes.map_or(plain.spool_bytes, Into::into),
+            lease,
+            retention: self
+                .ship_retention_hours
+                .map_or(plain.retention, |period| period.0),
+            spool_bytes: self.ship_spool_bytes.map_or(plain.spool_bytes, |size| size.0),
             ..plain
         })
     }
@@ -117,6 +140,8 @@ impl LogShippingArgs {
 pub(crate) struct InProcessStore {
     pub store: Arc<EmbeddedStore>,
     leader: Option<Leader>,
+    /// The data directory and its parents, innermost first, as far as opening the store created them.
+    created: Vec<PathBuf>,
 }
 
 /// The reason why the process cannot keep using its store.
@@ -139,12 +164,18 @@ impl InProcessStore {
                 InProcessStore {
                     store: leader.store.clone(),
                     leader: Some(leader),
+                    // The archive now belongs to this directory, so the directory must never be removed.
+                    created: Vec::new(),
                 }
             }
-            false => InProcessStore {
-                store: Arc::new(open(dir, options).await?),
-                leader: None,
-            },
+            false => {
+                let created = missing_directories(dir);
+                InProcessStore {
+                    store: Arc::new(open(dir, options).await?),
+                    leader: None,
+                    created,
+                }
+            }
         };
         file_permissions::close_to_others(dir);
         Ok(opened)
@@ -174,6 +205,41 @@ impl InProcessStore {
         };
         closed.map_err(|e| format!("the store did not close cleanly: {e}"))
     }
+
+    /// Closes the store after a failed start, and removes its directory if this start created it. Call this
+    /// only if no client has been served.
+    pub(crate) async fn abandon(mut self) {
+        let created = std::mem::take(&mut self.created);
+        // This reference holds the directory's lock, so that no other process opens the store meanwhile.
+        let _locked = self.store.clone();
+        if let Err(error) = self.close().await {
+            tracing::error!(error, "error during shutdown");
+        }
+        let Some((dir, parents)) = created.split_first() else {
+            return;
+        };
+        if let Err(error) = std::fs::remove_dir_all(dir) {
+            tracing::warn!(directory = %dir.display(), %error, "cannot remove the new data directory");
+        }
+        for parent in parents {
+            // This fails for a parent that now has other contents, which must stay.
+            let _ = std::fs::remove_dir(parent);
+        }
+    }
+}
+
+/// Returns `dir` and its parents, innermost first, as far as they do not exist.
+fn missing_directories(dir: &Path) -> Vec<PathBuf> {
+    let is_missing = |path: &&Path| {
+        path.symlink_metadata()
+            .is_err_and(|e| e.kind() == ErrorKind::NotFound)
+    };
+    let missing: Vec<&Path> = dir.ancestors().take_while(is_missing).collect();
+    // A path such as `new/../old` is missing now, but leads to an existing directory once `new` is created.
+    if missing.iter().any(|path| path.ends_with("..")) {
+        return Vec::new();
+    }
+    missing.into_iter().map(Path::to_owned).collect()
 }
 
 impl StoreStopReason {
@@ -195,7 +261,7 @@ async fn open(dir: &Path, options: EmbeddedOptions) -> Result<EmbeddedStore, Str
 
 async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &LogShippingArgs) -> Result<Leader, String> {
     let ship = shipping.options()?;
-    if shipping.standby != Some(true) {
+    if !shipping.is_standby() {
         return Leader::open(dir, options, &ship).await.map_err(|e| e.to_string());
     }
     let standby = Standby::new(dir, options, ship);
@@ -208,6 +274,8 @@ async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &LogShippingArgs) 
             told.notify_one();
         }
     });
+    // A standby can follow its leader indefinitely, so the service manager must not wait for the takeover.
+    systemd::notify_ready("Standby: following the leader's log");
     standby.lead().await.map_err(|e| e.to_string())
 }
 
@@ -261,4 +329,24 @@ pub(crate) async fn restore_store(args: RestoreStoreArgs) -> Result<(), String> 
         args.store.display()
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn existing_directory_never_counts_as_missing() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        std::fs::create_dir(path("old")).unwrap();
+        std::os::unix::fs::symlink(path("unmounted"), path("link")).unwrap();
+        assert_eq!(
+            missing_directories(&path("old/a/b")),
+            [path("old/a/b"), path("old/a")]
+        );
+        for name in ["old", "old/", "old/.", "link", "new/../old", "new/.."] {
+            assert!(missing_directories(&path(name)).is_empty(), "{name}");
+        }
+    }
 }

@@ -11,6 +11,8 @@ use ilmenite_tikv_server::{Server, ServerOptions};
 use crate::config::{StoreArgs, Switch};
 use crate::serve::told_to_stop;
 use crate::shipping::InProcessStore;
+use crate::units::ByteSize;
+use crate::{exposure, systemd};
 
 /// The grace period for in-flight requests after SIGTERM. Streams that clients still hold open are then
 /// closed.
@@ -35,10 +37,10 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
         options.max_lock_bytes = (memory / 8) as usize;
         options.max_transaction_lock_bytes = options.max_lock_bytes;
     }
-    if let Some(bytes) = args.cache_bytes {
+    if let Some(ByteSize(bytes)) = args.cache_bytes {
         options.cache_bytes = bytes;
     }
-    if let Some(bytes) = args.reserve_bytes {
+    if let Some(ByteSize(bytes)) = args.reserve_bytes {
         options.reserve_disk_bytes = bytes;
     }
     if !options.sync {
@@ -57,26 +59,43 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
              address with --advertise"
         ));
     }
+    // Find the likely mistakes before the store is opened, which creates its directory.
+    let tls = args.security.files()?;
+    if let Some(files) = &tls {
+        let loaded = files.identity().and_then(|_| files.authorities());
+        loaded.map_err(|e| format!("cannot set up TLS: {e}"))?;
+    }
+    if !args.shipping.is_standby() {
+        std::net::TcpListener::bind(&listen).map_err(|e| format!("cannot listen on {listen}: {e}"))?;
+    }
     let dir = args.path.clone().unwrap_or_else(|| "./ilmenite-data".into());
     let own = tokio::select! {
         own = InProcessStore::open(&dir, options, &args.shipping) => own?,
         // Opening a standby does not return until it takes over, so it must handle signals here too.
         () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
     };
+    own.store
+        .name_partitions_with(crate::partition_names::namer(None));
     let mut options = ServerOptions {
         address: advertise,
-        tls: args.security.files()?,
+        tls: tls.clone(),
         testing,
         stores,
         ..Default::default()
     };
-    if let Some(bytes) = args.region_bytes {
+    if let Some(ByteSize(bytes)) = args.region_bytes {
         options.region_bytes = bytes.max(1 << 16);
     }
-    let server = Server::start(own.store.clone(), &listen, options)
-        .await
-        .map_err(|e| e.to_string())?;
+    let server = match Server::start(own.store.clone(), &listen, options).await {
+        Ok(server) => server,
+        Err(error) => {
+            own.abandon().await;
+            return Err(error.to_string());
+        }
+    };
+    exposure::warn_about_open_store(server.address(), tls.as_ref());
     tracing::info!(address = %server.address(), "store is ready for connections");
+    systemd::notify_ready(&format!("Listening on {}", server.address()));
     let ended = tokio::select! {
         () = told_to_stop => None,
         ended = own.ended() => Some(ended),

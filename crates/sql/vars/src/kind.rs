@@ -352,7 +352,7 @@ impl VarDef {
 }
 
 /// Parses a byte count such as `64MiB`, `1.5 GB` or `1024`. As in TiDB, both KB and KiB mean 1024 bytes.
-pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
+pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
     let digits = text
         .find(|c: char| !c.is_ascii_digit() && c != '.')

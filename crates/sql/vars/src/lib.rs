@@ -14,7 +14,9 @@ mod tidb;
 mod values;
 mod webhook_target;
 
-pub use kind::{SetValue, VarDef, VariableEffect, VariableKind, VariableScopes, check_client_charset};
+pub use kind::{
+    SetValue, VarDef, VariableEffect, VariableKind, VariableScopes, check_client_charset, parse_bytes,
+};
 pub use table::{DATABASE_CHARSET, DATABASE_COLLATION};
 pub use values::{
     Globals, Isolation, Scope, SessionVars, TypedVars, VARIABLES, find, position, quota, switches,

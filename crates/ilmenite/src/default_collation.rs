@@ -1,0 +1,66 @@
+//! Implements `--default-collation`, which chooses the default collation of a new store.
+
+use std::str::FromStr;
+
+use ilmenite_catalog::{InitialSettings, bootstrap_with};
+use ilmenite_session::NodeServices;
+use ilmenite_store::StoreRef;
+use ilmenite_types::Collation;
+use serde::Deserialize;
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct DefaultCollation(Collation);
+
+impl FromStr for DefaultCollation {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let unknown =
+            "unknown collation; MySQL's default is utf8mb4_0900_ai_ci, and SHOW COLLATION lists all";
+        let collation = Collation::by_name(name).ok_or(unknown)?;
+        Ok(DefaultCollation(collation))
+    }
+}
+
+impl TryFrom<String> for DefaultCollation {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        name.parse()
+    }
+}
+
+impl DefaultCollation {
+    /// Initializes `store` with this default, in one transaction. A store that is already initialized is not
+    /// changed, because its applications may depend on its default.
+    pub(crate) async fn apply_to_new_store(self, store: &StoreRef) -> Result<(), String> {
+        let collation = self.0;
+        // `default_collation_for_utf8mb4` accepts only these three collations.
+        let for_utf8mb4 = match collation.name() {
+            "utf8mb4_general_ci" => "utf8mb4_general_ci",
+            _ if collation.is_bin() => "utf8mb4_bin",
+            _ => "utf8mb4_0900_ai_ci",
+        };
+        let variables = vec![
+            ("character_set_server", collation.charset().name),
+            ("collation_server", collation.name()),
+            ("default_collation_for_utf8mb4", for_utf8mb4),
+        ];
+        let settings = InitialSettings { collation, variables };
+        bootstrap_with(store, &settings).await.map_err(|e| e.to_string())
+    }
+
+    /// Logs a warning if the store has another default.
+    pub(crate) fn warn_if_not_in_effect(self, engine: &NodeServices) {
+        let in_effect = engine.globals.get("collation_server");
+        if *in_effect != *self.0.name() {
+            tracing::warn!(
+                default_collation = self.0.name(),
+                collation_server = &*in_effect,
+                "--default-collation applies only to a new store, and this store has another default; to \
+                 change it, use SET GLOBAL for collation_server and default_collation_for_utf8mb4"
+            );
+        }
+    }
+}
