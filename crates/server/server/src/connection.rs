@@ -14,39 +14,22 @@ use ilmenite_error::Error;
 use ilmenite_executor::{OkInfo, Spool, SpoolFiles};
 use ilmenite_frontend::Session;
 use ilmenite_plan::ResultColumn;
+use ilmenite_session::Counter;
 use ilmenite_types::{Collation, Datum};
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_util::sync::CancellationToken;
 
+use crate::command;
 use crate::cursor::{FetchOutcome, READ_ONLY, send_rows};
 use crate::disconnect_monitor::MonitoredClient;
 use crate::idle_timer::IdleTimer;
-use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader};
-use crate::reply::{put_end, put_eof, put_error, put_ok};
+use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader, put_lenenc_bytes};
+use crate::reply::{put_end, put_error, put_ok};
 use crate::sink::Sink;
 use crate::values::{ParamType, put_column, read_param};
 
-/// The command codes of the MySQL protocol.
-mod command {
-    pub(super) const QUIT: u8 = 0x01;
-    pub(super) const INIT_DB: u8 = 0x02;
-    pub(super) const QUERY: u8 = 0x03;
-    pub(super) const FIELD_LIST: u8 = 0x04;
-    pub(super) const STATISTICS: u8 = 0x09;
-    pub(super) const PROCESS_INFO: u8 = 0x0a;
-    pub(super) const PROCESS_KILL: u8 = 0x0c;
-    pub(super) const DEBUG: u8 = 0x0d;
-    pub(super) const PING: u8 = 0x0e;
-    pub(super) const CHANGE_USER: u8 = 0x11;
-    pub(super) const STMT_PREPARE: u8 = 0x16;
-    pub(super) const STMT_EXECUTE: u8 = 0x17;
-    pub(super) const STMT_SEND_LONG_DATA: u8 = 0x18;
-    pub(super) const STMT_CLOSE: u8 = 0x19;
-    pub(super) const STMT_RESET: u8 = 0x1a;
-    pub(super) const SET_OPTION: u8 = 0x1b;
-    pub(super) const STMT_FETCH: u8 = 0x1c;
-    pub(super) const RESET_CONNECTION: u8 = 0x1f;
-}
+/// The length prefix that stands for NULL.
+const NULL_LENGTH: u8 = 0xfb;
 
 /// The protocol-level state of a prepared statement.
 #[derive(Default)]
@@ -94,18 +77,22 @@ pub(crate) struct Connection {
     cursor_files: SpoolFiles,
 }
 
-/// The command loop's next action after a command.
-enum CommandLoopAction {
-    Continue,
-    Close,
+/// The reason why the command loop ended. Before the connection is closed, a final error packet may still be
+/// buffered for the client.
+pub(crate) enum CommandLoopExit {
+    /// The client sent `COM_QUIT`.
+    Quit,
+    /// The connection broke, timed out or was killed.
+    Aborted,
     ChangeUser(Bytes),
 }
 
-/// The reason why the command loop ended.
-pub(crate) enum CommandLoopExit {
-    /// The connection must be closed. A final error packet may still be buffered for the client.
-    Closed,
-    ChangeUser(Bytes),
+/// Removes the zero bytes that some clients, such as mysqlslap, send after the SQL text.
+fn without_terminator(mut text: &[u8]) -> &[u8] {
+    while let [rest @ .., 0] = text {
+        text = rest;
+    }
+    text
 }
 
 /// Returns a future that completes when the server shuts down or the connection is killed.
@@ -158,54 +145,53 @@ impl Connection {
                 payload = self.io.read_packet() => payload,
                 _ = &mut told_to_end => {
                     self.put_err(&Error::server_shutdown());
-                    return CommandLoopExit::Closed;
+                    return CommandLoopExit::Aborted;
                 }
                 _ = idle.timeout() => {
                     tracing::info!(connection = self.session.id(), "closed an idle connection after wait_timeout");
-                    return CommandLoopExit::Closed;
+                    return CommandLoopExit::Aborted;
                 }
             };
             let payload = match payload {
                 Ok(payload) => payload,
-                Err(ReadError::Closed) => return CommandLoopExit::Closed,
+                Err(ReadError::Closed) => return CommandLoopExit::Aborted,
                 Err(ReadError::TooLarge) => {
                     self.put_err(&Error::packet_too_large());
-                    return CommandLoopExit::Closed;
+                    return CommandLoopExit::Aborted;
                 }
                 Err(ReadError::NoMemory { begin, why }) => {
                     self.passed_over(begin, why);
                     if !self.answer().await {
-                        return CommandLoopExit::Closed;
+                        return CommandLoopExit::Aborted;
                     }
                     continue;
                 }
                 Err(ReadError::OutOfOrder) => {
                     self.put_err(&Error::packets_out_of_order());
-                    return CommandLoopExit::Closed;
+                    return CommandLoopExit::Aborted;
                 }
                 Err(ReadError::Io(e)) => {
                     tracing::debug!(connection = self.session.id(), error = %e, "connection broken");
-                    return CommandLoopExit::Closed;
+                    return CommandLoopExit::Aborted;
                 }
             };
             self.session.command_came();
-            let next = match self.dispatch(payload).await {
-                Ok(next) => next,
+            self.count_traffic();
+            let exit = match self.dispatch(payload).await {
+                Ok(exit) => exit,
                 Err(e) => {
                     tracing::debug!(connection = self.session.id(), error = %e, "connection broken");
-                    return CommandLoopExit::Closed;
+                    return CommandLoopExit::Aborted;
                 }
             };
             // Move this task back to the runtime for short statements, because the next command may be short
             // even if this one was long.
             lanes::change_to(Lane::Short);
             if !self.answer().await {
-                return CommandLoopExit::Closed;
+                return CommandLoopExit::Aborted;
             }
-            match next {
-                CommandLoopAction::Continue => {}
-                CommandLoopAction::Close => return CommandLoopExit::Closed,
-                CommandLoopAction::ChangeUser(payload) => return CommandLoopExit::ChangeUser(payload),
+            if let Some(exit) = exit {
+                return exit;
             }
         }
     }
@@ -214,71 +200,68 @@ impl Connection {
     /// does not wait for a client that is not reading, and does not run commands that are already queued.
     async fn answer(&mut self) -> bool {
         let killed = self.session.killed();
-        tokio::select! {
+        let continues = tokio::select! {
             biased;
             sent = self.io.flush() => sent.is_ok() && !killed.is_cancelled(),
             () = killed.cancelled() => false,
-        }
+        };
+        self.count_traffic();
+        continues
     }
 
-    async fn dispatch(&mut self, mut payload: Bytes) -> std::io::Result<CommandLoopAction> {
+    fn count_traffic(&mut self) {
+        let (traffic, counters) = (self.io.take_traffic(), self.session.counters());
+        counters.add(Counter::Bytes_received, traffic.received);
+        counters.add(Counter::Bytes_sent, traffic.sent);
+    }
+
+    /// Sends the OK packet that completes a login.
+    pub(crate) async fn confirm_login(&mut self) -> std::io::Result<()> {
+        self.put_ok(&OkInfo::default());
+        self.io.flush().await
+    }
+
+    /// Runs one command and buffers its response. Returns `None` if the command loop continues.
+    async fn dispatch(&mut self, mut payload: Bytes) -> std::io::Result<Option<CommandLoopExit>> {
         if payload.is_empty() {
             self.put_err(&Error::malformed_packet());
-            return Ok(CommandLoopAction::Close);
+            return Ok(Some(CommandLoopExit::Aborted));
         }
         background::note_statement();
         let command = payload.get_u8();
+        if let Some(counter) = command::counter(command) {
+            self.session.counters().increment(counter);
+        }
         match command {
-            command::QUIT => return Ok(CommandLoopAction::Close),
+            command::QUIT => return Ok(Some(CommandLoopExit::Quit)),
             command::CHANGE_USER => {
                 self.prepared.clear();
-                return Ok(CommandLoopAction::ChangeUser(payload));
+                return Ok(Some(CommandLoopExit::ChangeUser(payload)));
             }
             command::PING => self.put_ok(&OkInfo::default()),
-            command::QUERY => self.run_text(&payload).await?,
+            command::QUERY => self.run_text(without_terminator(&payload)).await?,
             command::INIT_DB => {
                 let name = self.text(&payload);
                 let result = self.session.init_db(&name).await;
                 self.put_result(result);
             }
-            command::FIELD_LIST => {
-                let mut r = Reader::new(payload);
-                let table = self.text(&r.zero_terminated());
-                match self.session.field_list(&table).await {
-                    Ok(columns) => {
-                        for column in &columns {
-                            self.put_field(column);
-                        }
-                        self.put_eof();
-                    }
-                    Err(e) => self.put_err(&e),
-                }
-            }
+            command::FIELD_LIST => self.list_fields(payload),
             command::STATISTICS => {
                 let text = self.session.statistics();
                 self.io.put(|out| out.extend_from_slice(text.as_bytes()));
             }
-            command::PROCESS_INFO => {
-                return self
-                    .run_text(b"SHOW PROCESSLIST")
-                    .await
-                    .map(|()| CommandLoopAction::Continue);
-            }
-            command::PROCESS_KILL => match Reader::new(payload).uint(4) {
-                Ok(id) => {
-                    return self
-                        .run_text(format!("KILL {id}").as_bytes())
-                        .await
-                        .map(|()| CommandLoopAction::Continue);
+            command::REFRESH | command::SHUTDOWN | command::PROCESS_INFO | command::PROCESS_KILL => {
+                match command::equivalent_statement(command, &payload) {
+                    Some(text) => self.run_text(text.as_bytes()).await?,
+                    None => self.put_err(&Error::malformed_packet()),
                 }
-                Err(MalformedPacket) => self.put_err(&Error::malformed_packet()),
-            },
-            command::DEBUG => self.put_eof(),
+            }
+            command::DEBUG => self.put_end(StatusFlags::empty()),
             command::SET_OPTION => match Reader::new(payload).uint(2) {
                 Ok(option @ (0 | 1)) => {
                     self.capabilities
                         .set(CapabilityFlags::CLIENT_MULTI_STATEMENTS, option == 0);
-                    self.put_eof();
+                    self.put_end(StatusFlags::empty());
                 }
                 _ => self.put_err(&Error::malformed_packet()),
             },
@@ -311,7 +294,29 @@ impl Connection {
             },
             _ => self.put_err(&Error::unknown_command()),
         }
-        Ok(CommandLoopAction::Continue)
+        Ok(None)
+    }
+
+    /// Answers `COM_FIELD_LIST`, whose column definitions end with the column's default value.
+    fn list_fields(&mut self, payload: Bytes) {
+        let mut r = Reader::new(payload);
+        let (table, pattern) = (self.text(&r.zero_terminated()), self.text(&r.zero_terminated()));
+        let fields = match self.session.field_list(&table, &pattern) {
+            Ok(fields) => fields,
+            Err(e) => return self.put_err(&e),
+        };
+        let collation = self.session.results_collation();
+        for (column, default) in &fields {
+            self.io.put(|out| {
+                put_column(out, column, collation);
+                match (default, collation) {
+                    (None, _) => out.push(NULL_LENGTH),
+                    (Some(text), None) => put_lenenc_bytes(out, text.as_bytes()),
+                    (Some(text), Some(of)) => put_lenenc_bytes(out, &of.charset().encode(text.as_bytes())),
+                }
+            });
+        }
+        self.put_end(StatusFlags::empty());
     }
 
     /// Decodes `bytes` from the client's character set.
@@ -354,7 +359,7 @@ impl Connection {
     }
 
     async fn prepare(&mut self, payload: Bytes) {
-        let text = self.session.decode_statement(&payload);
+        let text = self.session.decode_statement(without_terminator(&payload));
         let info = match self.session.prepare(&text).await {
             Ok(info) => info,
             Err(e) => {
@@ -382,7 +387,7 @@ impl Connection {
                 self.put_field(column);
             }
             if !list.is_empty() && eof {
-                self.put_eof();
+                self.put_end(StatusFlags::empty());
             }
         }
     }
@@ -448,12 +453,7 @@ impl Connection {
                 return Ok(());
             }
         };
-        let info = OkInfo {
-            session: self.session.status(),
-            ..Default::default()
-        };
-        let capabilities = self.capabilities;
-        self.io.put(|out| put_end(out, capabilities, &info, of_cursor));
+        self.put_end(of_cursor);
         Ok(())
     }
 
@@ -572,7 +572,7 @@ impl Connection {
         self.io.put(|out| put_column(out, column, collation));
     }
 
-    pub(crate) fn put_ok(&mut self, info: &OkInfo) {
+    fn put_ok(&mut self, info: &OkInfo) {
         let info = OkInfo {
             session: self.session.status(),
             ..info.clone()
@@ -580,15 +580,17 @@ impl Connection {
         self.io.put(|out| put_ok(out, &info));
     }
 
-    fn put_eof(&mut self) {
+    fn put_end(&mut self, of_cursor: StatusFlags) {
         let info = OkInfo {
             session: self.session.status(),
             ..Default::default()
         };
-        self.io.put(|out| put_eof(out, &info));
+        let capabilities = self.capabilities;
+        self.io.put(|out| put_end(out, capabilities, &info, of_cursor));
     }
 
-    pub(crate) fn put_err(&mut self, error: &Error) {
+    fn put_err(&mut self, error: &Error) {
+        self.session.counters().count_error(error);
         let capabilities = self.capabilities;
         let charset = self.session.results_collation().map(Collation::charset);
         self.io.put(|out| put_error(out, error, capabilities, charset));

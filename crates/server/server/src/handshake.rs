@@ -1,23 +1,18 @@
-//! The connection phase of the MySQL protocol: greeting, TLS upgrade and authentication.
-//!
-//! Two authentication plugins are supported: `mysql_native_password` and `caching_sha2_password`. The latter
-//! has fast authentication, and full authentication over TLS or with RSA. See MySQL internals, "Connection
-//! Phase".
-
-use std::sync::Arc;
+//! The start of the MySQL protocol's connection phase: the greeting, the TLS upgrade and the client's
+//! handshake response. See MySQL internals, "Connection Phase".
 
 use bytes::Bytes;
+use ilmenite_auth::NATIVE;
 use ilmenite_base::rng;
+use ilmenite_error::Error;
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_rustls::TlsAcceptor;
 
 use crate::compress::Compression;
 use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader};
-use crate::password_key::PasswordKey;
 
-pub(crate) const NATIVE: &str = "mysql_native_password";
-pub(crate) const CACHING_SHA2: &str = "caching_sha2_password";
-pub(crate) const NONCE_BYTES: usize = 20;
+const NONCE_BYTES: usize = 20;
+pub(crate) type Nonce = [u8; NONCE_BYTES];
 /// The collation ID of `utf8mb4_bin`.
 const GREETING_COLLATION: u8 = 46;
 
@@ -57,7 +52,8 @@ pub(crate) struct ClientHello {
     pub user: String,
     pub database: Option<String>,
     pub plugin: String,
-    pub auth_response: Bytes,
+    /// The response of `plugin` to the current nonce, if the client has sent one.
+    pub auth_response: Option<Bytes>,
     pub attributes: Vec<(String, String)>,
     /// The requested zstd level. Only meaningful with `CLIENT_ZSTD_COMPRESSION_ALGORITHM`.
     pub zstd_level: u8,
@@ -88,6 +84,18 @@ pub(crate) enum HandshakeError {
     Tls(std::io::Error),
     #[error("the client does not support MySQL protocol 4.1; upgrade the client")]
     TooOld,
+    #[error("{}", .0.message)]
+    Refused(Error),
+    #[error("the login did not finish within connect_timeout")]
+    TimedOut,
+    #[error("too many handshakes are in progress")]
+    Displaced,
+}
+
+impl From<Error> for HandshakeError {
+    fn from(e: Error) -> Self {
+        HandshakeError::Refused(e)
+    }
 }
 
 impl From<ReadError> for HandshakeError {
@@ -110,8 +118,8 @@ impl From<MalformedPacket> for HandshakeError {
 
 /// Returns 20 random bytes for the authentication challenge. None of them is zero or `$`, because clients
 /// treat the nonce as a C string.
-pub(crate) fn nonce() -> [u8; NONCE_BYTES] {
-    let mut nonce: [u8; NONCE_BYTES] = rng::bytes();
+pub(crate) fn nonce() -> Nonce {
+    let mut nonce: Nonce = rng::bytes();
     for byte in &mut nonce {
         *byte &= 0x7f;
         if *byte == 0 || *byte == b'$' {
@@ -121,7 +129,7 @@ pub(crate) fn nonce() -> [u8; NONCE_BYTES] {
     nonce
 }
 
-pub(crate) fn put_greeting(out: &mut Vec<u8>, version: &str, id: u64, nonce: &[u8; NONCE_BYTES], tls: bool) {
+pub(crate) fn put_greeting(out: &mut Vec<u8>, version: &str, id: u64, nonce: &Nonce, tls: bool) {
     let flags = capabilities(tls).bits();
     out.push(10);
     out.extend_from_slice(version.as_bytes());
@@ -147,7 +155,7 @@ pub(crate) async fn greet(
     mut io: PacketIo,
     version: &str,
     id: u64,
-    nonce: &[u8; NONCE_BYTES],
+    nonce: &Nonce,
     tls: Option<&TlsAcceptor>,
 ) -> Result<(PacketIo, ClientHello), HandshakeError> {
     io.put(|out| put_greeting(out, version, id, nonce, tls.is_some()));
@@ -201,6 +209,12 @@ fn parse_hello(payload: Bytes) -> Result<ClientHello, MalformedPacket> {
     if capabilities.contains(CapabilityFlags::CLIENT_PLUGIN_AUTH) && !r.is_empty() {
         plugin = text(r.zero_terminated());
     }
+    if plugin.is_empty() {
+        plugin = NATIVE.to_owned();
+    }
+    // A client whose plugin differs from the one in the greeting may ignore the greeting's nonce. It then
+    // sends an empty response and waits for a switch request, even if it has a password.
+    let auth_response = Some(auth_response).filter(|response| plugin == NATIVE || !response.is_empty());
     let mut attributes = Vec::new();
     if capabilities.contains(CapabilityFlags::CLIENT_CONNECT_ATTRS) && !r.is_empty() {
         attributes = parse_attributes(&mut r)?;
@@ -246,8 +260,9 @@ pub(crate) fn parse_change_user(
 ) -> Result<ClientHello, MalformedPacket> {
     let mut r = Reader::new(payload);
     let user = text(r.zero_terminated());
+    // Skip the response, because the client computed it from the nonce of its earlier login.
     let n = r.u8()? as usize;
-    let auth_response = r.bytes(n)?;
+    r.bytes(n)?;
     let database = Some(text(r.zero_terminated())).filter(|d| !d.is_empty());
     let collation = if r.is_empty() {
         GREETING_COLLATION.into()
@@ -269,96 +284,11 @@ pub(crate) fn parse_change_user(
         user,
         database,
         plugin,
-        auth_response,
+        auth_response: None,
         attributes,
         // `COM_CHANGE_USER` does not change the connection's compression.
         zstd_level: 0,
     })
-}
-
-/// Sends an authentication switch request for `plugin` and returns the client's response.
-async fn switch(io: &mut PacketIo, plugin: &str, nonce: &[u8; NONCE_BYTES]) -> Result<Bytes, HandshakeError> {
-    io.put(|out| {
-        out.push(0xfe);
-        out.extend_from_slice(plugin.as_bytes());
-        out.push(0);
-        out.extend_from_slice(nonce);
-        out.push(0);
-    });
-    io.flush().await?;
-    Ok(io.read_packet().await?)
-}
-
-/// The credentials that the client presented.
-pub(crate) enum AuthResponse {
-    /// An empty password.
-    Empty,
-    /// The client's response to the server's nonce, computed with `plugin`.
-    Scramble { plugin: &'static str, response: Bytes },
-}
-
-/// Obtains the client's credentials for an account that uses `plugin`, and asks the client to switch plugins
-/// if necessary.
-pub(crate) async fn prove(
-    io: &mut PacketIo,
-    hello: &ClientHello,
-    plugin: &'static str,
-    nonce: &[u8; NONCE_BYTES],
-) -> Result<AuthResponse, HandshakeError> {
-    let response = if hello.plugin == plugin || (hello.plugin.is_empty() && plugin == NATIVE) {
-        hello.auth_response.clone()
-    } else {
-        switch(io, plugin, nonce).await?
-    };
-    Ok(match &response[..] {
-        [] | [0] => AuthResponse::Empty,
-        _ => AuthResponse::Scramble { plugin, response },
-    })
-}
-
-/// Tells a `caching_sha2_password` client that fast authentication succeeded.
-pub(crate) fn put_fast_auth_ok(io: &mut PacketIo) {
-    io.put(|out| out.extend_from_slice(&[1, 3]));
-}
-
-/// Performs `caching_sha2_password` full authentication and returns the password. The client sends the
-/// password in plain text over TLS, and otherwise encrypts it with the server's RSA key.
-pub(crate) async fn full_auth(
-    io: &mut PacketIo,
-    nonce: &[u8; NONCE_BYTES],
-    key: &Arc<PasswordKey>,
-) -> Result<Vec<u8>, HandshakeError> {
-    io.put(|out| out.extend_from_slice(&[1, 4]));
-    io.flush().await?;
-    let mut payload = io.read_packet().await?;
-    if io.tls().is_some() {
-        return Ok(without_zero(payload.to_vec()));
-    }
-    if payload[..] == [2] {
-        let pem = PasswordKey::public_pem(key)
-            .await
-            .ok_or(HandshakeError::Malformed)?;
-        io.put(|out| {
-            out.push(1);
-            out.extend_from_slice(pem.as_bytes());
-        });
-        io.flush().await?;
-        payload = io.read_packet().await?;
-    }
-    let mut password = PasswordKey::decrypt(key, payload)
-        .await
-        .ok_or(HandshakeError::Malformed)?;
-    for (byte, key) in password.iter_mut().zip(nonce.iter().chain(&[0]).cycle()) {
-        *byte ^= key;
-    }
-    Ok(without_zero(password))
-}
-
-fn without_zero(mut password: Vec<u8>) -> Vec<u8> {
-    if password.last() == Some(&0) {
-        password.pop();
-    }
-    password
 }
 
 #[cfg(test)]

@@ -64,6 +64,14 @@ pub(crate) struct PacketIo {
     pub memory: Arc<MemoryTracker>,
     /// The compression codec, set after the handshake if the client requested compression.
     compression: Option<Compression>,
+    /// The bytes that were read and written since the last `take_traffic`, without compression.
+    traffic: Traffic,
+}
+
+#[derive(Default)]
+pub(crate) struct Traffic {
+    pub received: u64,
+    pub sent: u64,
 }
 
 impl PacketIo {
@@ -79,7 +87,12 @@ impl PacketIo {
             write_timeout: Duration::from_secs(60),
             memory: Arc::default(),
             compression: None,
+            traffic: Traffic::default(),
         }
+    }
+
+    pub(crate) fn take_traffic(&mut self) -> Traffic {
+        std::mem::take(&mut self.traffic)
     }
 
     /// Enables compression for all subsequent reads and writes.
@@ -90,6 +103,11 @@ impl PacketIo {
     /// Returns the connection's TLS state, if it uses TLS.
     pub(crate) fn tls(&self) -> Option<&ServerConnection> {
         self.stream.tls()
+    }
+
+    /// Returns whether the connection uses TLS or the Unix socket.
+    pub(crate) fn is_secure(&self) -> bool {
+        self.stream.is_secure()
     }
 
     /// Splits the connection for a TLS upgrade. Returns the raw stream, the bytes already read from it, and
@@ -246,14 +264,17 @@ impl PacketIo {
 
     /// Reads more bytes into the buffer. Returns `false` at the end of the stream.
     async fn read_more(&mut self) -> io::Result<bool> {
-        match &mut self.compression {
-            None => Ok(self.stream.read_buf(&mut self.read).await? > 0),
+        let before = self.read.len();
+        let more = match &mut self.compression {
+            None => self.stream.read_buf(&mut self.read).await? > 0,
             Some(compression) => {
                 let more = compression.read(&mut self.stream, &mut self.read).await?;
                 self.sequence = compression.sequence();
-                Ok(more)
+                more
             }
-        }
+        };
+        self.traffic.received += (self.read.len() - before) as u64;
+        Ok(more)
     }
 
     /// Calls `build` to append one payload to the write buffer, and adds the packet headers.
@@ -325,6 +346,7 @@ impl PacketIo {
                 }
             }
         }
+        self.traffic.sent += self.write.len() as u64;
         self.write.clear();
         self.written = 0;
         if self.write.capacity() > 4 * WRITE_BUFFER_BYTES {

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ilmenite_error::{Error, Result};
 use rsa::pkcs8::{EncodePublicKey, LineEnding};
+use rsa::rand_core::{CryptoRngCore, OsRng};
 use rsa::{Oaep, RsaPrivateKey};
 use sha1::Sha1;
 use tokio::sync::OnceCell;
+use tokio::task::spawn_blocking;
 
 const RSA_BITS: usize = 2048;
 
@@ -14,36 +17,84 @@ const RSA_BITS: usize = 2048;
 /// second.
 #[derive(Default)]
 pub(crate) struct PasswordKey {
-    key: OnceCell<Option<RsaPrivateKey>>,
+    key: OnceCell<Arc<RsaPrivateKey>>,
 }
 
 impl PasswordKey {
-    async fn get(&self) -> Option<&RsaPrivateKey> {
-        self.key
-            .get_or_init(|| async {
-                let made =
-                    tokio::task::spawn_blocking(|| RsaPrivateKey::new(&mut rsa::rand_core::OsRng, RSA_BITS));
-                made.await
-                    .ok()?
-                    .inspect_err(|e| tracing::error!(error = %e, "cannot generate the RSA key for password encryption"))
-                    .ok()
-            })
-            .await
-            .as_ref()
+    async fn get(&self) -> Result<&Arc<RsaPrivateKey>> {
+        let generate = || async {
+            let generated = spawn_blocking(|| RsaPrivateKey::new(&mut OsRng, RSA_BITS)).await;
+            generated.map_err(unusable)?.map(Arc::new).map_err(unusable)
+        };
+        self.key.get_or_try_init(generate).await
     }
 
-    pub(crate) async fn public_pem(this: &Arc<Self>) -> Option<String> {
-        this.get()
-            .await?
-            .to_public_key()
-            .to_public_key_pem(LineEnding::LF)
-            .ok()
+    pub(crate) async fn public_pem(&self) -> Result<String> {
+        let public = self.get().await?.to_public_key();
+        public.to_public_key_pem(LineEnding::LF).map_err(unusable)
     }
 
-    /// Decrypts a password with RSA-OAEP and SHA-1, the padding that `caching_sha2_password` clients use.
-    pub(crate) async fn decrypt(this: &Arc<Self>, encrypted: Bytes) -> Option<Vec<u8>> {
-        let key = this.get().await?.clone();
-        let decrypted = tokio::task::spawn_blocking(move || key.decrypt(Oaep::new::<Sha1>(), &encrypted));
-        decrypted.await.ok()?.ok()
+    /// Decrypts a password. Returns `None` if `encrypted` was not encrypted with this key.
+    pub(crate) async fn decrypt(&self, encrypted: Bytes) -> Result<Option<Vec<u8>>> {
+        let key = self.get().await?.clone();
+        let decrypted = spawn_blocking(move || decrypt_blinded(&key, &mut OsRng, &encrypted));
+        decrypted.await.map_err(unusable)
+    }
+}
+
+/// Decrypts with RSA-OAEP and SHA-1, the padding that `caching_sha2_password` clients use. An unauthenticated
+/// client chooses the ciphertext, so it is blinded with a random factor. The exponentiation's running time
+/// would otherwise reveal information about the private key.
+fn decrypt_blinded(key: &RsaPrivateKey, rng: &mut impl CryptoRngCore, encrypted: &[u8]) -> Option<Vec<u8>> {
+    key.decrypt_blinded(rng, Oaep::new::<Sha1>(), encrypted).ok()
+}
+
+fn unusable(error: impl std::fmt::Display) -> Error {
+    tracing::error!(%error, "cannot use the RSA key for password encryption");
+    Error::bug("cannot use the RSA key for password encryption; connect with TLS instead")
+}
+
+#[cfg(test)]
+mod tests {
+    use rsa::rand_core::{self, CryptoRng, RngCore, impls};
+
+    use super::*;
+
+    /// A random number generator that counts the bytes that it supplies.
+    struct CountingRng(usize);
+
+    impl CryptoRng for CountingRng {}
+
+    impl RngCore for CountingRng {
+        fn next_u32(&mut self) -> u32 {
+            impls::next_u32_via_fill(self)
+        }
+
+        fn next_u64(&mut self) -> u64 {
+            impls::next_u64_via_fill(self)
+        }
+
+        fn fill_bytes(&mut self, bytes: &mut [u8]) {
+            self.0 += bytes.len();
+            OsRng.fill_bytes(bytes);
+        }
+
+        fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand_core::Error> {
+            self.fill_bytes(bytes);
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn decryption_draws_a_blinding_factor_as_long_as_the_key() {
+        let key = RsaPrivateKey::new(&mut OsRng, 512).unwrap();
+        let public = key.to_public_key();
+        let encrypted = public
+            .encrypt(&mut OsRng, Oaep::new::<Sha1>(), b"secret")
+            .unwrap();
+        let mut rng = CountingRng(0);
+        assert_eq!(decrypt_blinded(&key, &mut rng, &encrypted).unwrap(), b"secret");
+        assert!(rng.0 >= 512 / 8, "{}", rng.0);
+        assert_eq!(decrypt_blinded(&key, &mut rng, &[7; 64]), None);
     }
 }

@@ -85,9 +85,26 @@ impl Credential {
         }
     }
 
-    pub(crate) fn is_passwordless(&self) -> bool {
+    pub fn is_passwordless(&self) -> bool {
         match self {
             Credential::Native { hash } | Credential::CachingSha2 { hash, .. } => hash.is_empty(),
+        }
+    }
+
+    /// Returns whether `password` is the account's password. This takes about a millisecond for
+    /// `caching_sha2_password`.
+    pub fn accepts(&self, password: &[u8]) -> bool {
+        match self {
+            _ if self.is_passwordless() => password.is_empty(),
+            Credential::Native { hash } => {
+                let stage2 = hash.strip_prefix('*').and_then(|h| hex::decode(h).ok());
+                stage2.is_some_and(|stage2| same(&Sha1::digest(Sha1::digest(password)), &stage2))
+            }
+            Credential::CachingSha2 { .. } if password.len() > PASSWORD_BYTES_MAX => false,
+            Credential::CachingSha2 { salt, hash } => match (STANDARD.decode(salt), STANDARD.decode(hash)) {
+                (Ok(salt), Ok(hash)) => same(&stretch(password, &salt), &hash),
+                _ => false,
+            },
         }
     }
 
@@ -410,27 +427,15 @@ impl Login {
             return false;
         }
         let single: Vec<u8> = response.iter().zip(mask).map(|(r, m)| r ^ m).collect();
-        same(&Sha256::digest(single), &double)
+        same(&Sha256::digest(single), &double) && !self.is_decoy
     }
 
     /// Verifies a plain-text password (full authentication).
     pub async fn verify_password(&self, password: &[u8]) -> bool {
-        let (salt, hash) = match &self.account.credential {
-            Credential::CachingSha2 { .. } if password.len() > PASSWORD_BYTES_MAX => return false,
-            Credential::CachingSha2 { salt, hash } => (salt, hash),
-            Credential::Native { hash } => {
-                let stage2 = hash.strip_prefix('*').and_then(|h| hex::decode(h).ok());
-                let shown = Sha1::digest(Sha1::digest(password));
-                return stage2.is_some_and(|stage2| same(&shown, &stage2)) && !self.is_decoy;
-            }
-        };
-        let (Ok(salt), Ok(hash)) = (STANDARD.decode(salt), STANDARD.decode(hash)) else {
-            return false;
-        };
-        let password = password.to_vec();
-        let double: [u8; 32] = Sha256::digest(Sha256::digest(&password)).into();
-        let stretched = tokio::task::spawn_blocking(move || stretch(&password, &salt)).await;
-        let right = stretched.is_ok_and(|s| same(&s, &hash)) && !self.is_decoy;
+        let double: [u8; 32] = Sha256::digest(Sha256::digest(password)).into();
+        let (credential, password) = (self.account.credential.clone(), password.to_vec());
+        let accepted = tokio::task::spawn_blocking(move || credential.accepts(&password)).await;
+        let right = matches!(accepted, Ok(true)) && !self.is_decoy;
         if right {
             self.cache.put(&self.account, double);
         }

@@ -17,7 +17,7 @@ mod privilege;
 pub mod quote;
 mod tls;
 mod tls_requirement;
-mod wildcard;
+pub mod wildcard;
 
 pub use account::password::FailedLogins;
 pub use account::snapshot::{Accounts, mandatory_roles};

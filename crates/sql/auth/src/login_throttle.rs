@@ -134,6 +134,13 @@ impl LoginThrottle {
         }
     }
 
+    /// Forgets all failed logins, for FLUSH HOSTS.
+    pub fn forget_failures(&self) {
+        let LoginFailureRecords { young, old } = &mut *self.records.lock();
+        young.retain(|_, record| record.failures == 0);
+        old.retain(|_, record| record.failures == 0);
+    }
+
     pub fn succeeded(&self, address: IpAddr, user: &str) {
         let who = (address, Some(user.to_string()));
         let mut records = self.records.lock();
@@ -200,6 +207,15 @@ mod tests {
         assert_eq!(guesses.wait(HERE, "ann"), Duration::ZERO, "it was waited already");
         guesses.failed(HERE, "ann");
         guesses.succeeded(HERE, "ann");
+        assert_eq!(guesses.wait(HERE, "ann"), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn forgetting_failures_ends_the_delay() {
+        let guesses = LoginThrottle::default();
+        (0..40).for_each(|_| guesses.failed(HERE, "ann"));
+        assert_eq!(guesses.wait(HERE, "ann"), WAIT_MAX);
+        guesses.forget_failures();
         assert_eq!(guesses.wait(HERE, "ann"), Duration::ZERO);
     }
 

@@ -3,7 +3,7 @@
 
 /// Returns whether `text` matches `pattern`, case-sensitively. The running time is bounded by the product of
 /// the two lengths.
-pub(crate) fn matches(pattern: &str, text: &str) -> bool {
+pub fn matches(pattern: &str, text: &str) -> bool {
     let text: Vec<Part> = text.chars().map(Part::Literal).collect();
     stands_for(&parse(pattern), &text)
 }

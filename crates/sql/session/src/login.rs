@@ -8,6 +8,7 @@ use ilmenite_auth::{Login, TlsClient, USER_CHARS_MAX};
 use ilmenite_error::{Error, Result};
 
 use crate::node_services::NodeServices;
+use crate::status::Counter;
 
 /// The client that is attempting to log in.
 #[derive(Debug, Clone, Copy)]
@@ -16,6 +17,67 @@ pub struct Caller<'a> {
     pub address: IpAddr,
     /// The connection's TLS properties, or `None` if the connection is unencrypted.
     pub tls: Option<&'a TlsClient>,
+    /// Whether the client connected through the Unix socket. Its `address` is then the loopback address.
+    pub on_unix_socket: bool,
+}
+
+impl Caller<'_> {
+    /// Returns the host that is matched against accounts. As in MySQL, it is `localhost` on the Unix socket.
+    pub fn host(&self) -> String {
+        match self.on_unix_socket {
+            true => "localhost".to_owned(),
+            false => self.address.to_string(),
+        }
+    }
+
+    /// Returns whether the connection satisfies `require_secure_transport`.
+    fn is_secure(&self) -> bool {
+        self.tls.is_some() || self.on_unix_socket
+    }
+}
+
+/// A password check in progress. Dropping it counts as a failed login, because a client can learn that a
+/// guess is wrong before the check ends: `caching_sha2_password` then asks for full authentication.
+pub struct PasswordCheck<'a> {
+    engine: &'a NodeServices,
+    caller: Caller<'a>,
+    login: &'a Login,
+    /// Whether the client supplied a password, correct or not.
+    with_password: bool,
+    is_finished: bool,
+}
+
+impl PasswordCheck<'_> {
+    /// Finishes the login with the result of the check.
+    pub fn finish(mut self, proved: bool) -> Result<()> {
+        self.record(proved)
+    }
+
+    fn record(&mut self, proved: bool) -> Result<()> {
+        self.is_finished = true;
+        let (engine, caller, host) = (self.engine, self.caller, self.caller.host());
+        let error = match self.login.settle(&host, proved) {
+            Ok(()) if proved && self.login.is_met_by(caller.tls) => {
+                engine.guesses.succeeded(caller.address, caller.user);
+                return Ok(());
+            }
+            Ok(()) => Error::access_denied(caller.user, &host, if self.with_password { "YES" } else { "NO" }),
+            Err(blocked) => blocked,
+        };
+        engine.guesses.failed(caller.address, caller.user);
+        tracing::info!(target: "audit", user = caller.user, host, error = error.message, "login refused");
+        engine.count_refused_login();
+        Err(error)
+    }
+}
+
+impl Drop for PasswordCheck<'_> {
+    fn drop(&mut self) {
+        if !self.is_finished {
+            // No client is waiting for the error.
+            drop(self.record(false));
+        }
+    }
 }
 
 impl NodeServices {
@@ -23,64 +85,60 @@ impl NodeServices {
     /// delayed first. An unknown user gets a decoy account, so that user names cannot be probed.
     pub async fn begin_login(&self, caller: Caller<'_>) -> Result<Login> {
         // A name that is too long for any account is rejected without creating a throttling record.
-        if let Some((end, _)) = caller.user.char_indices().nth(USER_CHARS_MAX) {
-            return Err(Error::access_denied(&caller.user[..end], caller.address, "YES"));
-        }
-        if !self.guesses.take_turn(caller.address, caller.user).await {
-            return Err(Error::too_many_connections());
-        }
-        self.login(caller.user, &caller.address.to_string(), caller.tls.is_some())
+        let login = if let Some((end, _)) = caller.user.char_indices().nth(USER_CHARS_MAX) {
+            Err(Error::access_denied(&caller.user[..end], caller.address, "YES"))
+        } else if self.guesses.take_turn(caller.address, caller.user).await {
+            self.login(caller.user, &caller.host(), caller.is_secure())
+        } else {
+            Err(Error::too_many_connections())
+        };
+        login.inspect_err(|_| self.count_refused_login())
     }
 
-    /// Finishes a login with the result of the password check. `with_password` is whether the client supplied
-    /// a password, correct or not.
-    pub fn end_login(
-        &self,
-        caller: Caller<'_>,
-        login: &Login,
-        proved: bool,
+    /// Call this when the client has presented its credentials, and before verifying them.
+    pub fn begin_password_check<'a>(
+        &'a self,
+        caller: Caller<'a>,
+        login: &'a Login,
         with_password: bool,
-    ) -> Result<()> {
-        let Caller { user, address, tls } = caller;
-        let host = address.to_string();
-        let with_password = if with_password { "YES" } else { "NO" };
-        let refused = match login.settle(&host, proved) {
-            Err(blocked) => Some(blocked),
-            Ok(()) if proved && login.is_met_by(tls) => None,
-            Ok(()) => Some(Error::access_denied(user, &host, with_password)),
-        };
-        match refused {
-            Some(error) => {
-                self.guesses.failed(address, user);
-                tracing::info!(target: "audit", user, host, error = error.message, "login refused");
-                Err(error)
-            }
-            None => {
-                self.guesses.succeeded(address, user);
-                Ok(())
-            }
+    ) -> PasswordCheck<'a> {
+        PasswordCheck {
+            engine: self,
+            caller,
+            login,
+            with_password,
+            is_finished: false,
         }
+    }
+
+    fn count_refused_login(&self) {
+        self.registry.counters.increment(Counter::Ilmenite_logins_refused);
+    }
+
+    /// Ends the delays that earlier failed logins cause on this node, for FLUSH HOSTS.
+    pub fn forget_failed_logins(&self) {
+        self.guesses.forget_failures();
     }
 
     /// Performs a complete login for an entry point that receives a plain-text password.
     pub async fn login_by_password(&self, caller: Caller<'_>, password: &str) -> Result<Login> {
         let login = self.begin_login(caller).await?;
+        let check = self.begin_password_check(caller, &login, !password.is_empty());
         let proved = match password {
             "" => login.is_passwordless(),
             password => login.verify_password(password.as_bytes()).await,
         };
-        self.end_login(caller, &login, proved, !password.is_empty())?;
+        check.finish(proved)?;
         Ok(login)
     }
 
     /// Revalidates an earlier login against the current accounts and returns the updated login. Returns
     /// `None` if the caller could no longer log in to the same account with the same password.
     pub fn renewed(&self, login: &Login, caller: Caller<'_>) -> Option<Login> {
-        let Caller { user, address, tls } = caller;
-        let renewed = self.login(user, &address.to_string(), tls.is_some()).ok()?;
+        let renewed = self.login(caller.user, &caller.host(), caller.is_secure()).ok()?;
         let (was, is) = (&login.account, &renewed.account);
         let same = (&was.user, &was.host, &was.credential) == (&is.user, &is.host, &is.credential)
             && was.password.changed_ms == is.password.changed_ms;
-        (same && !renewed.is_decoy && renewed.is_met_by(tls)).then_some(renewed)
+        (same && !renewed.is_decoy && renewed.is_met_by(caller.tls)).then_some(renewed)
     }
 }
