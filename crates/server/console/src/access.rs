@@ -84,33 +84,54 @@ fn is_own_name(host: &str, host_names: &[String]) -> bool {
         || host_names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
+/// The request extension that marks a request to a monitoring route as made by an account with PROCESS.
+/// Without it, the response must not contain row values.
+#[derive(Debug, Clone, Copy)]
+pub struct ProcessPrivilege;
+
 /// Guards the monitoring routes. Local clients need no account. Remote clients need the PROCESS privilege or
 /// the metrics token.
 pub(crate) async fn require_monitoring_access(
     State(console): State<Arc<Console>>,
     Extension(peer): Extension<Peer>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
-    if peer.address.is_loopback() || is_scraper(console.metrics_token.as_deref(), &request) {
+    let is_local = peer.address.is_loopback();
+    if (is_local && SCRAPED.contains(&request.uri().path()))
+        || is_scraper(console.metrics_token.as_deref(), &request)
+    {
         return next.run(request).await;
     }
-    let account = match account(&console, peer, request.headers()).await {
+    match refusal(&console, peer, request.headers()).await {
+        None => {
+            request.extensions_mut().insert(ProcessPrivilege);
+        }
+        // A local request stays anonymous, because its credentials may be meant for a reverse proxy.
+        Some(_) if is_local => {}
+        Some(refusal) => return refusal,
+    }
+    next.run(request).await
+}
+
+/// Returns the response that rejects a request, unless the request logs in to an account with PROCESS.
+async fn refusal(console: &Console, peer: Peer, headers: &HeaderMap) -> Option<Response> {
+    let account = match account(console, peer, headers).await {
         Ok(account) => account,
-        Err(message) => return (StatusCode::UNAUTHORIZED, CHALLENGE, message + "\n").into_response(),
+        Err(message) => return Some((StatusCode::UNAUTHORIZED, CHALLENGE, message + "\n").into_response()),
     };
-    match console.client.execute(account, QueryBatch::default()).await {
-        Ok(results) if results.has_process_privilege => next.run(request).await,
+    let (status, message) = match console.client.execute(account, QueryBatch::default()).await {
+        Ok(results) if results.has_process_privilege => return None,
         Ok(_) => (
             StatusCode::FORBIDDEN,
-            "This request requires the PROCESS privilege.\n",
-        )
-            .into_response(),
+            "This request requires the PROCESS privilege.".to_owned(),
+        ),
         Err(error) if error.code == ilmenite_error::code::too_many_connections => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.message)).into_response()
+            (StatusCode::SERVICE_UNAVAILABLE, error.message)
         }
-        Err(error) => (StatusCode::FORBIDDEN, format!("{}\n", error.message)).into_response(),
-    }
+        Err(error) => (StatusCode::FORBIDDEN, error.message),
+    };
+    Some((status, message + "\n").into_response())
 }
 
 fn is_scraper(token: Option<&str>, request: &Request) -> bool {
@@ -127,6 +148,7 @@ pub(crate) async fn account(console: &Console, peer: Peer, headers: &HeaderMap) 
         user: &user,
         address: peer.address,
         tls: peer.tls.as_ref(),
+        on_unix_socket: false,
     };
     let login = console.client.engine.login_by_password(caller, &password).await;
     Ok(Account {
