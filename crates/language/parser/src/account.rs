@@ -66,6 +66,20 @@ fn auth_spec(c: &mut Cursor) -> Parse<AuthSpec> {
     Ok(auth)
 }
 
+/// Parses the optional clause `REPLACE 'current password'`.
+pub(crate) fn current_password(c: &mut Cursor) -> Parse<Option<String>> {
+    c.word("REPLACE").then(|| c.string()).transpose()
+}
+
+/// Parses the authentication options of ALTER USER, where REPLACE may follow a new password.
+fn changed_auth_spec(c: &mut Cursor) -> Parse<AuthSpec> {
+    let mut auth = auth_spec(c)?;
+    if auth.password.is_some() {
+        auth.current_password = current_password(c)?;
+    }
+    Ok(auth)
+}
+
 /// Parses the TLS requirements that follow REQUIRE.
 fn tls_requirement(c: &mut Cursor) -> Parse<TlsRequirement> {
     match c.any_word(&["NONE", "SSL", "X509"]) {
@@ -124,17 +138,17 @@ fn user_options(c: &mut Cursor) -> Parse<UserOptions> {
     Ok(options)
 }
 
-fn users(c: &mut Cursor) -> Parse<Vec<(AccountName, AuthSpec)>> {
+fn users(c: &mut Cursor, auth: fn(&mut Cursor) -> Parse<AuthSpec>) -> Parse<Vec<(AccountName, AuthSpec)>> {
     c.list(|c| {
         let name = account_name(c)?;
-        Ok((name, auth_spec(c)?))
+        Ok((name, auth(c)?))
     })
 }
 
 pub(crate) fn create_user(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("USER")?;
     let if_not_exists = c.if_not_exists();
-    let users = users(c)?;
+    let users = users(c, auth_spec)?;
     Ok(Statement::Account(Account::Create {
         users,
         if_not_exists,
@@ -155,14 +169,14 @@ pub(crate) fn alter_user(c: &mut Cursor) -> Parse<Statement> {
             host: String::new(),
             current: true,
         };
-        let auth = auth_spec(c)?;
+        let auth = changed_auth_spec(c)?;
         return Ok(Statement::Account(Account::Alter {
             users: vec![(current, auth)],
             if_exists,
             options: UserOptions::default(),
         }));
     }
-    let users = users(c)?;
+    let users = users(c, changed_auth_spec)?;
     // DEFAULT ROLE cannot be combined with other changes.
     let only_names = users.iter().all(|(_, auth)| *auth == AuthSpec::default());
     if only_names && let Some(roles) = role::default_roles(c)? {

@@ -41,7 +41,11 @@ fn alone(c: &mut Cursor) -> Parse<Option<SetItem>> {
         } else {
             c.string()?
         };
-        return Ok(Some(SetItem::Password { account, password }));
+        return Ok(Some(SetItem::Password {
+            account,
+            password,
+            current_password: account::current_password(c)?,
+        }));
     }
     if c.word("ROLE") {
         return Ok(Some(SetItem::Role(role::choice(c)?)));

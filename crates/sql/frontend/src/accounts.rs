@@ -147,6 +147,7 @@ pub(crate) async fn set_password(
     ctx: &mut SessionContext,
     account: Option<&AccountName>,
     password: &str,
+    current_password: Option<&str>,
 ) -> Result<()> {
     change(ctx, |ctx, now_ms| {
         let (user, host) = match account {
@@ -162,11 +163,24 @@ pub(crate) async fn set_password(
         if !is_own {
             check_may_change(ctx, &found)?;
         }
+        check_current_password(ctx, &found, current_password)?;
         found.credential = Credential::new(found.credential.plugin(), password)?;
         found.password.changed(now_ms);
         Ok(("SET PASSWORD", vec![found.written()]))
     })
     .await
+}
+
+/// Checks the password of a REPLACE clause, if there is one. The clause is allowed only for the session's own
+/// account, so that it cannot be used to guess the passwords of others.
+fn check_current_password(ctx: &SessionContext, account: &Account, password: Option<&str>) -> Result<()> {
+    match password {
+        Some(_) if account.key() != own(ctx) => Err(Error::current_password_of_other_user()),
+        Some(password) if !account.credential.accepts(password.as_bytes()) => {
+            Err(Error::incorrect_current_password())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks that the session's user may alter or drop `account`. This is never allowed if the account has a
@@ -416,6 +430,7 @@ fn alter(
         if !only_own_password {
             check_may_change(ctx, &account)?;
         }
+        check_current_password(ctx, &account, auth.current_password.as_deref())?;
         if *auth != AuthSpec::default() {
             account.credential = credential(ctx, auth, Some(&account.credential))?;
             account.password.changed(now_ms);

@@ -123,10 +123,15 @@ async fn prepare(
                 });
             }
         }
-        SetItem::Password { account, password } => {
+        SetItem::Password {
+            account,
+            password,
+            current_password,
+        } => {
             ctx.check_writable()?;
             ctx.txn.commit().await?;
-            crate::accounts::set_password(ctx, account.as_ref(), password).await?;
+            crate::accounts::set_password(ctx, account.as_ref(), password, current_password.as_deref())
+                .await?;
         }
         SetItem::Role(choice) => crate::accounts::roles::set_role(ctx, choice)?,
     }
@@ -432,6 +437,9 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
         }
         engine.globals.set_local(at, &value);
         return Ok(());
+    }
+    if def.name == "tidb_cloud_storage_uri" && !value.is_empty() {
+        engine.ddl.renew_storage_credentials(&value).await?;
     }
     let stored = text.map(|text| Bytes::copy_from_slice(text.as_bytes()));
     engine

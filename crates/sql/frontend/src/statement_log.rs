@@ -44,6 +44,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
         | Statement::Backup(_)
         | Statement::Export(_)
         | Statement::Kill { .. }
+        | Statement::Shutdown
         | Statement::ReloadTls => true,
         // EXPLAIN of an import is audited because it makes the server read files or contact a remote address.
         Statement::Explain(explain) => explain.is_of_load(),

@@ -99,6 +99,10 @@ async fn every_sql_feature_matches_its_declared_support_level() {
         let [kind, name, support, code, example] = &feature[..] else {
             panic!("five columns")
         };
+        // This example would stop the server. The tests in `administration` cover it.
+        if example == "SHUTDOWN" {
+            continue;
+        }
         run(&mut conn, "UNLOCK TABLES").await;
         run(&mut conn, "DROP TABLE IF EXISTS x").await;
         run(&mut conn, "DROP VIEW IF EXISTS v").await;

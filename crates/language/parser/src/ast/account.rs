@@ -11,6 +11,8 @@ pub struct AuthSpec {
     pub password: Option<String>,
     /// The password hash from IDENTIFIED … AS.
     pub hash: Option<String>,
+    /// The password from the REPLACE clause of ALTER USER, which must be the current one.
+    pub current_password: Option<String>,
 }
 
 /// The options that follow the user list. The parser rejects restrictions that the server would not enforce.

@@ -32,6 +32,8 @@ pub enum SetItem {
     Password {
         account: Option<AccountName>,
         password: String,
+        /// The password from the REPLACE clause, which must be the current one.
+        current_password: Option<String>,
     },
     Role(RoleChoice),
 }
