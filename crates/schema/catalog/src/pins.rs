@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ilmenite_base::clock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -31,10 +32,25 @@ pub struct Blocker {
     /// The milliseconds since the transaction took its first metadata lock. For a node, the duration of the
     /// wait so far.
     pub age_ms: u64,
+    /// The Unix time in milliseconds at which `age_ms` was measured, or 0 if it is unknown. A blocker is
+    /// reported again only when something other than its age changes.
+    #[serde(default)]
+    pub measured_ms: u64,
     /// The table on which the transaction holds a metadata lock.
     pub table_id: TableId,
     /// The table's name, as `schema.table`.
     pub table: String,
+}
+
+impl Blocker {
+    /// Advances the age to the current time.
+    pub fn update_age(&mut self) {
+        if self.measured_ms > 0 {
+            let now_ms = clock::wall_ms().max(self.measured_ms);
+            self.age_ms += now_ms - self.measured_ms;
+            self.measured_ms = now_ms;
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_base::ErrorClass;
+use ilmenite_base::{ErrorClass, clock};
 use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome, StoredMetadataRow, encode};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, Precondition, ScanOptions, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,7 @@ const MAX_STATEMENT: usize = 1024;
 fn same(a: &[Blocker], b: &[Blocker]) -> bool {
     let ageless = |b: &Blocker| Blocker {
         age_ms: 0,
+        measured_ms: 0,
         ..b.clone()
     };
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| ageless(a) == ageless(b))
@@ -312,6 +313,7 @@ impl Catalog {
             user: h.user.to_string(),
             statement: h.statement.chars().take(MAX_STATEMENT).collect(),
             age_ms: h.age.as_millis() as u64,
+            measured_ms: clock::wall_ms(),
             table_id: h.table.id,
             table: view
                 .qualified_name(h.table.id)
@@ -356,6 +358,7 @@ impl Catalog {
                     connection_id: 0,
                     user: String::new(),
                     age_ms: began.elapsed().as_millis() as u64,
+                    measured_ms: clock::wall_ms(),
                     table_id: 0,
                     table: String::new(),
                 }),

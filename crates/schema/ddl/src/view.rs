@@ -194,6 +194,7 @@ impl Ddl {
                 rows.extend(lockers.map(|blocker| BlockerRow { job_id, blocker }));
             }
         }
+        rows.iter_mut().for_each(|row| row.blocker.update_age());
         rows.sort_by_key(|row| row.job_id);
         Ok(rows)
     }
