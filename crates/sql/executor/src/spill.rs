@@ -41,6 +41,7 @@ pub struct SpillDir {
     quota_bytes: u64,
     keep_free_bytes: u64,
     used_bytes: AtomicU64,
+    created_files: AtomicU64,
 }
 
 impl SpillDir {
@@ -52,7 +53,13 @@ impl SpillDir {
             quota_bytes: quota_bytes.unwrap_or(u64::MAX),
             keep_free_bytes: reserve_bytes.map_or(0, |bytes| bytes.saturating_add(MARGIN_BYTES)),
             used_bytes: AtomicU64::new(0),
+            created_files: AtomicU64::new(0),
         })
+    }
+
+    /// Returns the number of spill files created since the node started.
+    pub fn created_files(&self) -> u64 {
+        self.created_files.load(Ordering::Relaxed)
     }
 
     pub fn path(&self) -> &Path {
@@ -183,6 +190,7 @@ impl SpillWriter {
             dir: dir.clone(),
             bytes: 0,
         };
+        dir.created_files.fetch_add(1, Ordering::Relaxed);
         Ok(SpillWriter {
             file: BufWriter::with_capacity(BUFFER_BYTES, file),
             scratch: Vec::new(),

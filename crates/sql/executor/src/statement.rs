@@ -43,6 +43,9 @@ pub struct StatementContext {
     pub memory: Arc<MemoryTracker>,
     /// The progress of a writing statement.
     pub progress: Progress,
+    /// The number of rows and index entries read from the store. It is shared with worker tasks, and
+    /// allocated on first use.
+    rows_read: OnceLock<Arc<AtomicU64>>,
     plan: OnceLock<Weak<RunningPlan>>,
     began: Instant,
     /// The start of the current time slice, in microseconds since `began`.
@@ -157,6 +160,7 @@ impl StatementContext {
             stop_reason: AtomicU8::new(0),
             memory,
             progress: Progress::default(),
+            rows_read: OnceLock::new(),
             plan: OnceLock::new(),
             began: Instant::now(),
             turn_began_us: AtomicU64::new(0),
@@ -171,8 +175,19 @@ impl StatementContext {
     pub(crate) fn of_worker(&self) -> StatementContext {
         StatementContext {
             cancel: self.cancel.clone(),
+            rows_read: self.rows_read.get_or_init(Arc::default).clone().into(),
             ..StatementContext::new(self.text.clone(), self.memory.clone())
         }
+    }
+
+    pub(crate) fn count_rows_read(&self, rows: usize) {
+        let count = self.rows_read.get_or_init(Arc::default);
+        count.fetch_add(rows as u64, Ordering::Relaxed);
+    }
+
+    pub fn rows_read(&self) -> u64 {
+        let count = self.rows_read.get();
+        count.map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
     pub fn began(&self) -> Instant {

@@ -1,6 +1,7 @@
 //! Caches the writers and decoders that DML needs for each table version, for use by all sessions.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ahash::AHashMap;
 use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef};
@@ -19,9 +20,20 @@ const KEPT_TABLES: usize = 4096;
 #[derive(Default)]
 pub struct TableCache {
     writable: Mutex<AHashMap<TableId, Arc<WritableTable>>>,
+    opened: AtomicU64,
 }
 
 impl TableCache {
+    /// Returns the number of cached tables.
+    pub fn open_tables(&self) -> usize {
+        self.writable.lock().len()
+    }
+
+    /// Returns the number of cache misses since the node started.
+    pub fn opened_tables(&self) -> u64 {
+        self.opened.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn writable(&self, table: &TableRef) -> Result<Arc<WritableTable>> {
         if let Some(found) = self.writable.lock().get(&table.id)
             && Arc::ptr_eq(found.writer.table(), table)
@@ -29,6 +41,7 @@ impl TableCache {
             return Ok(found.clone());
         }
         let made = Arc::new(WritableTable::new(table)?);
+        self.opened.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.writable.lock();
         if kept.len() >= KEPT_TABLES {
             kept.clear();

@@ -12,20 +12,22 @@ use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{OkInfo, ResultSink, StatementOutcome, StopReason};
 use ilmenite_infoschema::show;
 use ilmenite_parser::{
-    Account, AccountName, Completion, ParsedStatement, PrepareSource, SetItem, Statement,
+    Account, AccountName, Completion, Ddl, ParsedStatement, PrepareSource, SetItem, Statement,
     TransactionStatement,
 };
-use ilmenite_plan::Privilege;
-use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{self, PreparedPlan, evaluate};
 use ilmenite_session::summary::{Execution, Totals};
 use ilmenite_session::txn::Characteristics;
+use ilmenite_session::{Counter, SessionContext};
 use ilmenite_types::Datum;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::session::Session;
 use crate::statement::{binding, bulk_copy, explain, load, recommend};
-use crate::{accounts, admin, analyze, backup, export, import, lock_tables, set, statement_log};
+use crate::{
+    accounts, admin, analyze, backup, export, import, lock_tables, server_control, set, statement_counters,
+    statement_log,
+};
 
 static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
     histograms(
@@ -113,7 +115,7 @@ impl Session {
         sink: &mut dyn ResultSink,
         work: StatementWork<'_>,
     ) -> Result<()> {
-        self.ctx.engine.statements.fetch_add(1, Ordering::Relaxed);
+        self.entry.counters.increment(Counter::Questions);
         self.ctx.begin_statement(parsed, text);
         let unhinted = match &parsed.statement {
             Statement::Query(_) | Statement::QueryInto { .. } | Statement::Explain(_)
@@ -192,7 +194,8 @@ impl Session {
         self.conclude(result, more_results, sink).await
     }
 
-    /// Records a finished statement for index build throttling, the statement summary and the slow query log.
+    /// Records a finished statement for the status variables, index build throttling, the statement summary
+    /// and the slow query log.
     fn count(
         &mut self,
         parsed: &ParsedStatement,
@@ -202,12 +205,18 @@ impl Session {
     ) {
         let plan = self.ctx.plan.take();
         self.templates.note(plan.as_deref().map(|plan| &plan.planned));
-        let (Some(recorder), ctx) = (&mut self.recorder, &self.ctx) else {
-            return;
-        };
         let executed = match &parsed.statement {
             Statement::Execute { name, .. } => self.prepared.named(name),
             _ => None,
+        };
+        let (counters, outcome) = (&self.entry.counters, result.as_ref().ok());
+        if executed.is_some() {
+            counters.increment(Counter::Com_execute_sql);
+        }
+        statement_counters::count(counters, &executed.unwrap_or(parsed).statement, outcome);
+        counters.add(Counter::Innodb_rows_read, self.ctx.statement.rows_read());
+        let (Some(recorder), ctx) = (&mut self.recorder, &self.ctx) else {
+            return;
         };
         let (parsed, kind) = executed.map_or((parsed, kind), |parsed| (parsed, type_of(&parsed.statement)));
         let is_query = matches!(
@@ -220,7 +229,7 @@ impl Session {
         if is_query || matches!(parsed.statement, Statement::Transaction(_)) {
             pacing::note_took(took);
         }
-        let (nanos, outcome) = (took.as_nanos() as u64, result.as_ref().ok());
+        let nanos = took.as_nanos() as u64;
         let execution = Execution {
             parsed,
             kind,
@@ -243,8 +252,11 @@ impl Session {
         };
         recorder.record(&ctx.engine.summary, &execution);
         let slow_ms = ctx.vars.slow_statement_ms;
-        if slow_ms > 0 && nanos / 1_000_000 >= slow_ms && ctx.engine.globals.flag("slow_query_log") {
-            statement_log::slow(ctx, &execution);
+        if slow_ms > 0 && nanos / 1_000_000 >= slow_ms {
+            counters.increment(Counter::Slow_queries);
+            if ctx.engine.globals.flag("slow_query_log") {
+                statement_log::slow(ctx, &execution);
+            }
         }
     }
 
@@ -307,6 +319,9 @@ impl Session {
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {
+        if crate::system_dump::skip(&mut self.ctx, &parsed.statement)? {
+            return Ok(StatementOutcome::default());
+        }
         if !statement_log::is_audited(&parsed.statement) {
             return self.run_one(parsed, params, sink).await;
         }
@@ -337,6 +352,9 @@ impl Session {
             Statement::Binding(binding) => Box::pin(binding::binding(ctx, binding, sink)).await,
             Statement::RecommendIndex(text) => Box::pin(recommend::recommend(ctx, text, sink)).await,
             Statement::Ddl(ddl) => {
+                if matches!(&**ddl, Ddl::Truncate(table) if server_control::is_host_cache(ctx, table)) {
+                    return server_control::truncate_host_cache(ctx).boxed().await;
+                }
                 // Temporary tables are not part of the shared schema, so their DDL causes no implicit commit.
                 if !ddl.is_temporary() {
                     ctx.check_writable()?;
@@ -387,8 +405,9 @@ impl Session {
                 ctx.txn.commit().await?;
                 Box::pin(accounts::run_account(ctx, statement)).await
             }
-            // FLUSH only commits, because the server always uses the stored state and has no caches to flush.
-            Statement::Flush(_) => ctx.txn.commit().await.map(|()| StatementOutcome::default()),
+            Statement::Flush(targets) => server_control::flush(ctx, targets).boxed().await,
+            Statement::ResetReplication => server_control::reset_replication(ctx).boxed().await,
+            Statement::Shutdown => server_control::shut_down(ctx),
             Statement::FlushWithReadLock(tables) => Box::pin(lock_tables::flush(ctx, tables))
                 .await
                 .map(|()| StatementOutcome::default()),
@@ -400,11 +419,7 @@ impl Session {
             Statement::UnlockTables => Box::pin(lock_tables::unlock_tables(ctx))
                 .await
                 .map(|()| StatementOutcome::default()),
-            Statement::ReloadTls => {
-                ctx.check(Privilege::ConnectionAdmin, "", "")?;
-                ctx.engine.reload_tls()?;
-                Ok(StatementOutcome::default())
-            }
+            Statement::ReloadTls => server_control::reload_tls(ctx),
             Statement::Maintain {
                 kind,
                 tables,

@@ -2,20 +2,20 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_auth::{Login, TlsClient, UserPrivileges};
+use ilmenite_auth::{Login, TlsClient, UserPrivileges, wildcard};
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{LONG_BYTES, ResultSink, SessionStatus, SpillDir, compute_detached};
 use ilmenite_expr::{Coercibility, SqlMode};
+use ilmenite_infoschema::default_text;
 use ilmenite_parser::{Statement, Statements, Template};
 use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_session::statement::DiscardSink;
 use ilmenite_session::summary::Recorder;
-use ilmenite_session::{NodeServices, SessionContext, SessionEntry, first_roles};
+use ilmenite_session::{Counter, NodeServices, SessionContext, SessionEntry, StatusCounters, first_roles};
 use ilmenite_types::{Charset, Collation};
 use ilmenite_vars::check_client_charset;
 use tokio_util::sync::CancellationToken;
@@ -101,7 +101,8 @@ impl Session {
             );
             ctx.client_found_rows = info.found_rows;
             ctx.tls = info.tls;
-            let entry = Arc::new(SessionEntry::new(info.user, info.host, ctx.memory.clone()));
+            let entry = SessionEntry::new(info.user, info.host, ctx.memory.clone());
+            let entry = Arc::new(entry.with_attributes(info.attributes));
             let mut session = Session {
                 ctx,
                 entry: entry.clone(),
@@ -133,12 +134,19 @@ impl Session {
         })
     }
 
-    /// Runs the statements in `text` with all privileges, and stops at the first error. This runs before
-    /// clients can connect, so that locked-out administrators can regain access.
+    /// Runs the script `text` with all privileges, and stops at the first error. This runs before clients can
+    /// connect, so that locked-out administrators can regain access.
     pub fn run_unchecked<'a>(engine: &'a Arc<NodeServices>, text: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let mut session = Session::internal(engine);
-            let result = session.execute(text, true, &mut DiscardSink).await;
+            let texts = ilmenite_formats::split_script(text);
+            let texts = texts.map_err(|e| Error::other(ilmenite_base::ErrorClass::User, e.0))?;
+            let (mut session, mut result) = (Session::internal(engine), Ok(()));
+            for text in &texts {
+                result = session.execute(text, true, &mut DiscardSink).await;
+                if result.is_err() {
+                    break;
+                }
+            }
             session.close().await;
             result
         })
@@ -317,8 +325,9 @@ impl Session {
         self.ctx.use_database(name)
     }
 
-    /// Returns the columns of a table, for `COM_FIELD_LIST`.
-    pub async fn field_list(&mut self, table: &str) -> Result<Vec<ResultColumn>> {
+    /// Returns the columns of a table with their constant default values, for `COM_FIELD_LIST`. A `pattern`
+    /// that is not empty selects columns by name, as LIKE does.
+    pub fn field_list(&mut self, table: &str, pattern: &str) -> Result<Vec<(ResultColumn, Option<String>)>> {
         self.check_may_go_on()?;
         let database = self.ctx.current_database()?.to_string();
         self.ctx.check(Privilege::Select, &database, table)?;
@@ -326,9 +335,12 @@ impl Session {
         let Some(info) = view.table(&database, table) else {
             return Err(Error::no_such_table(&database, table));
         };
-        Ok(info
-            .public_columns()
-            .map(|c| ResultColumn {
+        let pattern = pattern.to_lowercase();
+        let is_selected =
+            |name: &str| pattern.is_empty() || wildcard::matches(&pattern, &name.to_lowercase());
+        let columns = info.public_columns().filter(|c| is_selected(&c.name.original));
+        let fields = columns.map(|c| {
+            let column = ResultColumn {
                 name: c.name.original.clone(),
                 original_name: c.name.original.clone(),
                 table: info.name.original.clone(),
@@ -337,8 +349,16 @@ impl Session {
                 field_type: c.field_type.clone(),
                 coercibility: Coercibility::Implicit,
                 never_null: c.field_type.is_not_null(),
-            })
-            .collect())
+            };
+            let default = default_text(c, &self.ctx.vars.time_zone);
+            (column, default.filter(|_| !c.default_is_expr))
+        });
+        Ok(fields.collect())
+    }
+
+    /// Returns the session's status counters.
+    pub fn counters(&self) -> &StatusCounters {
+        &self.entry.counters
     }
 
     /// Returns the connection's memory tracker.
@@ -365,11 +385,17 @@ impl Session {
     /// Returns the response to `COM_STATISTICS`.
     pub fn statistics(&self) -> String {
         let engine = &self.ctx.engine;
+        let (totals, uptime) = (engine.registry.totals(), engine.uptime().as_secs());
+        let questions = totals.get(Counter::Questions);
         format!(
-            "Uptime: {}  Threads: {}  Questions: {}  Slow queries: 0  Opens: 0  Flush tables: 0  Open tables: 0",
-            engine.uptime().as_secs(),
+            "Uptime: {uptime}  Threads: {}  Questions: {questions}  Slow queries: {}  Opens: {}  \
+             Flush tables: {}  Open tables: {}  Queries per second avg: {:.3}",
             engine.registry.count(),
-            engine.statements.load(Ordering::Relaxed),
+            totals.get(Counter::Slow_queries),
+            engine.table_cache.opened_tables(),
+            totals.get(Counter::Flush_commands),
+            engine.table_cache.open_tables(),
+            questions as f64 / uptime.max(1) as f64,
         )
     }
 
@@ -520,7 +546,10 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Option<usize>> {
         let parsed = self.parse(text).await;
-        let parsed = parsed.inspect_err(|error| self.ctx.warnings.only(error))?;
+        let parsed = parsed.inspect_err(|error| {
+            self.entry.counters.increment(Counter::Questions);
+            self.ctx.warnings.only(error);
+        })?;
         if parsed.len() > 1 && !multi {
             if let Statement::Unreadable(error) = &parsed[1].statement {
                 return Err(error.clone());
@@ -555,7 +584,10 @@ fn collation_numbered(number: u16) -> Option<Collation> {
     let known = Collation::by_id(number);
     let charset = match number {
         5 | 15 | 31 | 49 | 94 => "latin1",
+        2 | 21 | 27 => "latin2",
+        14 | 23 | 52 => "cp1251",
         28 => "gbk",
+        34 | 44 | 99 => "cp1250",
         192..=215 => "utf8mb3",
         224..=247 | 256..=323 => "utf8mb4",
         248 | 250 => "gb18030",
@@ -574,8 +606,8 @@ fn clients_name_a_character_set_by_any_of_its_collations() {
     ]
     .map(Some);
     assert_eq!(named, expected);
-    // Collation 13 belongs to Shift-JIS, which is not supported.
-    assert_eq!(charset(13), None);
+    // Collation 12 belongs to EUC-JP, which is not supported.
+    assert_eq!(charset(12), None);
 }
 
 impl Drop for Session {

@@ -236,6 +236,50 @@ empty! {
         STATUS varchar(193) not null
         TYPE varchar(193) not null
         COMMENT varchar(193) not null";
+    "information_schema" "INNODB_CMP" "
+        page_size int not null
+        compress_ops int not null
+        compress_ops_ok int not null
+        compress_time int not null
+        uncompress_ops int not null
+        uncompress_time int not null";
+    "information_schema" "INNODB_CMPMEM" "
+        page_size int not null
+        buffer_pool_instance int not null
+        pages_used int not null
+        pages_free int not null
+        relocation_ops bigint not null
+        relocation_time int not null";
+    "performance_schema" "host_cache" "
+        IP varchar(64) not null
+        HOST varchar(255)
+        HOST_VALIDATED enum('YES','NO') not null
+        SUM_CONNECT_ERRORS bigint not null
+        COUNT_HOST_BLOCKED_ERRORS bigint not null
+        COUNT_NAMEINFO_TRANSIENT_ERRORS bigint not null
+        COUNT_NAMEINFO_PERMANENT_ERRORS bigint not null
+        COUNT_FORMAT_ERRORS bigint not null
+        COUNT_ADDRINFO_TRANSIENT_ERRORS bigint not null
+        COUNT_ADDRINFO_PERMANENT_ERRORS bigint not null
+        COUNT_FCRDNS_ERRORS bigint not null
+        COUNT_HOST_ACL_ERRORS bigint not null
+        COUNT_NO_AUTH_PLUGIN_ERRORS bigint not null
+        COUNT_AUTH_PLUGIN_ERRORS bigint not null
+        COUNT_HANDSHAKE_ERRORS bigint not null
+        COUNT_PROXY_USER_ERRORS bigint not null
+        COUNT_PROXY_USER_ACL_ERRORS bigint not null
+        COUNT_AUTHENTICATION_ERRORS bigint not null
+        COUNT_SSL_ERRORS bigint not null
+        COUNT_MAX_USER_CONNECTIONS_ERRORS bigint not null
+        COUNT_MAX_USER_CONNECTIONS_PER_HOUR_ERRORS bigint not null
+        COUNT_DEFAULT_DATABASE_ERRORS bigint not null
+        COUNT_INIT_CONNECT_ERRORS bigint not null
+        COUNT_LOCAL_ERRORS bigint not null
+        COUNT_UNKNOWN_ERRORS bigint not null
+        FIRST_SEEN timestamp not null
+        LAST_SEEN timestamp not null
+        FIRST_ERROR_SEEN timestamp
+        LAST_ERROR_SEEN timestamp";
     "performance_schema" "events_statements_summary_by_digest" "
         SCHEMA_NAME varchar(64)
         DIGEST varchar(64)

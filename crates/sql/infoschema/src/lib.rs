@@ -4,8 +4,8 @@
 //! - `registry`: finds a virtual table by name. [`SystemTables`] makes the tables available to sessions.
 //! - `define`: builds a table from a list of column names and types.
 //! - `objects`, `tables`, `columns`, `constraints` and `views`: the tables that describe the schema.
-//! - `server`, `cluster`, `variables`, `transactions`, `statements`, `hot_ranges` and `ddl`: the tables that
-//!   describe the server and its activity.
+//! - `server`, `cluster`, `variables`, `status`, `connections`, `transactions`, `data_locks`, `statements`,
+//!   `hot_ranges` and `ddl`: the tables that describe the server and its activity.
 //! - `privileges` and `mysql`: the tables of accounts and grants, and the rest of the `mysql` schema.
 //! - `empty`: tables that exist only for client compatibility.
 //! - `keys`, `keywords`, `key_text`, `partitions` and `types`: listing and formatting helpers.
@@ -13,7 +13,9 @@
 
 mod cluster;
 mod columns;
+mod connections;
 mod constraints;
+mod data_locks;
 mod ddl;
 mod define;
 mod empty;
@@ -29,6 +31,7 @@ mod registry;
 mod server;
 pub mod show;
 mod statements;
+mod status;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -37,4 +40,5 @@ mod types;
 mod variables;
 mod views;
 
+pub use columns::default_text;
 pub use registry::{SystemTables, all_tables, resolve};

@@ -39,6 +39,9 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
         statements::INDEX_USAGE,
         views::TABLES,
         transactions::TABLES,
+        crate::data_locks::TABLES,
+        crate::connections::TABLES,
+        crate::status::TABLES,
         empty::TABLES,
     ];
     let all: Vec<Arc<Table>> = definitions

@@ -3,11 +3,14 @@
 //! `performance_schema`. They support the usual MySQL queries for finding the transaction that blocks a
 //! schema change.
 
+use std::collections::HashMap;
+use std::time::Duration;
+
 use ilmenite_catalog::OpenTransaction;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_plan::Privilege;
-use ilmenite_session::{Process, SessionContext};
+use ilmenite_session::{RowLock, SessionContext};
 use ilmenite_types::Datum;
 
 use crate::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, timestamp};
@@ -101,40 +104,49 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
     },
 ];
 
-/// Returns the open transactions that use tables, with their sessions. Users without PROCESS see only their
-/// own.
-fn transactions(ctx: &SessionContext) -> Vec<(OpenTransaction, Option<Process>)> {
-    let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
+/// Returns the open transactions that use tables. Users without PROCESS see only their own.
+pub(crate) fn open_transactions(ctx: &SessionContext) -> impl Iterator<Item = OpenTransaction> {
+    let only_of = ctx.only_of();
     let open = ctx.engine.catalog.open_transactions().into_iter();
-    open.filter(|open| sees_all || *open.user == *ctx.user)
-        .map(|open| {
-            let session = ctx.engine.registry.get(open.connection_id);
-            (open, session.map(|session| session.process()))
-        })
-        .collect()
+    open.filter(move |open| only_of.is_none_or(|user| *open.user == *user))
+}
+
+/// Returns the ID under which `data_locks` lists a transaction's lock.
+pub(crate) fn lock_id(open: &OpenTransaction, lock: &RowLock) -> String {
+    format!("{}:{:x}", open.id, lock.fingerprint())
 }
 
 fn innodb_trx(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     let now_ms = ctx.statement.now.as_millisecond().max(0) as u64;
+    let time_before = |age: Duration| timestamp(ctx, now_ms.saturating_sub(age.as_millis() as u64));
     let zero = || Datum::UInt(0);
-    let rows = transactions(ctx).into_iter().map(|(open, process)| {
+    let listing = ctx.engine.row_locks.list();
+    let mut locks: HashMap<u64, Vec<&RowLock>> = HashMap::new();
+    for lock in &listing.locks {
+        locks.entry(lock.connection_id).or_default().push(lock);
+    }
+    let rows = open_transactions(ctx).map(|open| {
         let written = open.tables.iter().filter(|table| table.written).count() as u64;
-        let started = now_ms.saturating_sub(open.age.as_millis() as u64);
+        let session = ctx.engine.registry.get(open.connection_id);
+        let locks = locks.remove(&open.connection_id).unwrap_or_default();
+        let awaited = locks.iter().find(|lock| lock.waited.is_some());
         vec![
             Datum::UInt(open.id),
-            Datum::text("RUNNING"),
-            timestamp(ctx, started),
-            Datum::Null,
-            Datum::Null,
+            Datum::text(if awaited.is_some() { "LOCK WAIT" } else { "RUNNING" }),
+            time_before(open.age),
+            maybe_text(awaited.map(|lock| lock_id(&open, lock))),
+            awaited
+                .and_then(|lock| lock.waited)
+                .map_or(Datum::Null, time_before),
             Datum::UInt(written),
             Datum::UInt(open.connection_id),
-            maybe_text(process.and_then(|process| process.statement)),
+            maybe_text(session.and_then(|session| session.process().statement)),
             Datum::Null,
             Datum::UInt(open.tables.len() as u64),
             Datum::UInt(written),
+            Datum::UInt(locks.len() as u64),
             zero(),
-            zero(),
-            zero(),
+            Datum::UInt(locks.len() as u64),
             zero(),
             zero(),
             Datum::text("REPEATABLE READ"),
@@ -154,7 +166,7 @@ fn innodb_trx(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 fn metadata_locks(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     let view = ctx.engine.catalog.view();
     let mut rows = Vec::new();
-    for (open, _) in transactions(ctx) {
+    for open in open_transactions(ctx) {
         for table in &open.tables {
             let schema = view
                 .schema_of(table.table.id)
@@ -213,7 +225,7 @@ fn threads(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 fn events(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
-    let rows = transactions(ctx).into_iter().map(|(open, _)| {
+    let rows = open_transactions(ctx).map(|open| {
         vec![
             Datum::UInt(open.connection_id),
             Datum::UInt(open.id),

@@ -1,5 +1,5 @@
-//! Defines the tables of session and global variables and status counters, and SQL_FEATURES, which lists how
-//! each MySQL feature is supported.
+//! Defines the tables of session and global variables, and SQL_FEATURES, which lists how each MySQL feature
+//! is supported.
 
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
@@ -11,7 +11,7 @@ use ilmenite_vars::{Scope, VARIABLES, VariableEffect, VariableKind, VariableScop
 
 use crate::define::{VirtualRowSource, VirtualTableDefinition, maybe_text, yes_no};
 
-const VARIABLE: &str = "
+pub(crate) const VARIABLE: &str = "
     VARIABLE_NAME varchar(64) not null
     VARIABLE_VALUE varchar(1024)";
 
@@ -53,18 +53,6 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
         name: "global_variables",
         columns: VARIABLE,
         source: VirtualRowSource::Memory(|ctx, filter| variables(ctx, filter, Scope::Global)),
-    },
-    VirtualTableDefinition {
-        schema: "performance_schema",
-        name: "session_status",
-        columns: VARIABLE,
-        source: VirtualRowSource::Memory(status),
-    },
-    VirtualTableDefinition {
-        schema: "performance_schema",
-        name: "global_status",
-        columns: VARIABLE,
-        source: VirtualRowSource::Memory(status),
     },
 ];
 
@@ -165,36 +153,4 @@ fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Ro
         ]);
     }
     Ok(rows)
-}
-
-/// Returns this node's status variables. Counters that Ilmenite does not track are omitted.
-fn status(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
-    let engine = &ctx.engine;
-    let sessions = engine.sessions();
-    let running = sessions
-        .iter()
-        .filter(|s| s.process().statement.is_some())
-        .count();
-    let uptime = engine.uptime().as_secs().to_string();
-    let statements = ctx
-        .engine
-        .statements
-        .load(std::sync::atomic::Ordering::Relaxed)
-        .to_string();
-    let tls = ctx.tls.clone().unwrap_or_default();
-    let figures = [
-        ("Queries", statements.clone()),
-        ("Questions", statements),
-        ("Ssl_cipher", tls.cipher),
-        ("Ssl_version", tls.version.into()),
-        ("Threads_connected", sessions.len().to_string()),
-        ("Threads_running", running.to_string()),
-        ("Uptime", uptime.clone()),
-        ("Uptime_since_flush_status", uptime),
-    ];
-    let rows = figures
-        .into_iter()
-        .filter(|(name, _)| filter.admits("VARIABLE_NAME", name))
-        .map(|(name, value)| vec![Datum::text(name), Datum::text(value)]);
-    Ok(rows.collect())
 }

@@ -94,6 +94,8 @@ impl SessionContext {
             engine.store.clone(),
             engine.catalog.clone(),
             engine.written_rows.clone(),
+            engine.row_locks.clone(),
+            engine.user_locks.clone(),
             memory.clone(),
             &user,
         );

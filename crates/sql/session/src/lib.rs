@@ -23,6 +23,7 @@
 //! - [`auto_analyze`], `analyze_task`, `modified_row_counts` and `table_stats_cache` maintain table
 //!   statistics.
 //! - [`summary`] aggregates statements by digest, and [`write_key_sampler`] samples the keys that they write.
+//! - `status` holds the counters of SHOW STATUS, and `row_locks` records row locks and their waits.
 //! - `import_services` shares sequences and named locks with the expressions of import jobs.
 //! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
 
@@ -44,11 +45,13 @@ mod node_requests;
 mod node_services;
 mod registry;
 mod roles;
+mod row_locks;
 pub mod rowset;
 pub mod scratch;
 mod sequences;
 pub mod statement;
 mod statement_variables;
+mod status;
 pub mod summary;
 pub mod table_locks;
 mod table_stats_cache;
@@ -59,8 +62,10 @@ mod version;
 pub mod write_key_sampler;
 
 pub use context::{SessionContext, VirtualTables, Warnings};
-pub use login::Caller;
+pub use login::{Caller, PasswordCheck};
 pub use node_requests::NodeRequest;
 pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};
 pub use registry::{Process, SessionEntry};
 pub use roles::first_roles;
+pub use row_locks::{RowLock, RowLockListing};
+pub use status::{Counter, ERROR_COUNTERS, StatusCounters};

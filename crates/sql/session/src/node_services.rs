@@ -35,6 +35,7 @@ use crate::import_services::ImportServices;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::registry::{Registry, SessionEntry};
 use crate::roles::with_mandatory_roles;
+use crate::row_locks::RowLocks;
 use crate::summary::Summary;
 use crate::table_locks::release::release_abandoned;
 use crate::table_stats_cache::TableStatsCache;
@@ -138,13 +139,12 @@ pub struct NodeServices {
     pub bindings: arc_swap::ArcSwap<Bindings>,
     /// Incremented when the plan bindings change, which invalidates cached plans.
     pub(crate) bindings_generation: AtomicU64,
-    pub(crate) table_cache: TableCache,
+    pub table_cache: TableCache,
     pub known_tables: TableStatsCache,
     pub written_rows: Arc<ModifiedRowCounts>,
     pub registry: Arc<Registry>,
     pub summary: Summary,
-    /// The number of statements run since startup.
-    pub statements: AtomicU64,
+    pub row_locks: Arc<RowLocks>,
     /// The number of prepared statements currently open on all connections.
     pub prepared_statements: AtomicU64,
     /// The named locks acquired with GET_LOCK.
@@ -165,6 +165,8 @@ pub struct NodeServices {
     pub control: Handle,
     connection_ids: Arc<ConnectionIds>,
     reload_tls: OnceLock<ReloadTls>,
+    /// Cancelled by the SHUTDOWN statement, to make the process stop as it does on SIGTERM.
+    pub shutdown_request: CancellationToken,
     stop: CancellationToken,
 }
 
@@ -223,7 +225,7 @@ impl NodeServices {
                 written_rows: Arc::default(),
                 registry: shared.registry,
                 summary: Summary::default(),
-                statements: AtomicU64::new(0),
+                row_locks: Arc::default(),
                 prepared_statements: AtomicU64::new(0),
                 own_tables: Arc::default(),
                 spill_dir,
@@ -238,6 +240,7 @@ impl NodeServices {
                 control: Handle::current(),
                 connection_ids: shared.connection_ids,
                 reload_tls: OnceLock::new(),
+                shutdown_request: CancellationToken::new(),
                 stop: CancellationToken::new(),
             });
             engine.load_settings().await?;

@@ -1,9 +1,9 @@
-//! The registry of a node's sessions, used by SHOW PROCESSLIST and KILL.
+//! The registry of a node's sessions, used by SHOW PROCESSLIST, SHOW STATUS and KILL.
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use ilmenite_base::memory::MemoryTracker;
@@ -13,13 +13,21 @@ use tokio_util::sync::CancellationToken;
 
 use ilmenite_executor::{StatementContext, StopReason};
 
+use crate::status::StatusCounters;
+
+/// The maximum total size of the connection attributes that are retained for one session.
+const ATTRIBUTE_BYTES_MAX: usize = 2 << 10;
+
 /// The part of a session that other sessions can inspect, interrupt or kill.
 pub struct SessionEntry {
-    pub(crate) id: u64,
+    pub id: u64,
     pub user: String,
     pub(crate) host: String,
     /// The session's memory tracker.
     pub(crate) memory: Arc<MemoryTracker>,
+    /// The connection attributes from the client's handshake, as names and values.
+    pub attributes: Vec<(String, String)>,
+    pub counters: StatusCounters,
     awaits_command: AtomicBool,
     state: Mutex<State>,
     killed: CancellationToken,
@@ -60,10 +68,31 @@ impl SessionEntry {
             user,
             host,
             memory,
+            attributes: Vec::new(),
+            counters: StatusCounters::default(),
             awaits_command: AtomicBool::new(false),
             state: Mutex::new(state),
             killed: CancellationToken::new(),
         }
+    }
+
+    /// Sets the connection attributes. As in MySQL, those beyond the size limit are replaced by the attribute
+    /// `_truncated`, which holds the number of bytes lost.
+    pub fn with_attributes(mut self, attributes: Vec<(String, String)>) -> Self {
+        let (mut bytes, mut lost) = (0, 0);
+        for (name, value) in attributes {
+            // The two length prefixes are included, so that the number of empty attributes is limited too.
+            let size = name.len() + value.len() + 2;
+            bytes += size;
+            match bytes <= ATTRIBUTE_BYTES_MAX {
+                true => self.attributes.push((name, value)),
+                false => lost += size,
+            }
+        }
+        if lost > 0 {
+            self.attributes.push(("_truncated".into(), lost.to_string()));
+        }
+        self
     }
 
     pub fn process(&self) -> Process {
@@ -139,6 +168,12 @@ impl SessionEntry {
 #[derive(Default)]
 pub struct Registry {
     sessions: Mutex<AHashMap<u64, Arc<SessionEntry>>>,
+    /// The counts that belong to no open session: those of closed sessions, those that FLUSH STATUS took from
+    /// open sessions, and those of the node itself.
+    pub counters: StatusCounters,
+    /// The highest number of sessions since the start or the last FLUSH STATUS.
+    max_used: AtomicUsize,
+    status_flushed: Mutex<Option<Instant>>,
 }
 
 impl Registry {
@@ -153,11 +188,45 @@ impl Registry {
             }
         }
         sessions.insert(entry.id, entry);
+        self.max_used.fetch_max(sessions.len(), Ordering::Relaxed);
         true
     }
 
     pub fn remove(&self, id: u64) {
-        self.sessions.lock().remove(&id);
+        // The lock is held while the counts move, so that `totals` sees each of them exactly once.
+        let mut sessions = self.sessions.lock();
+        if let Some(session) = sessions.remove(&id) {
+            session.counters.move_to(&self.counters);
+        }
+    }
+
+    /// Returns the node's status counters, including those of all open sessions.
+    pub fn totals(&self) -> StatusCounters {
+        let (sessions, totals) = (self.sessions.lock(), StatusCounters::default());
+        self.counters.add_to(&totals);
+        for session in sessions.values() {
+            session.counters.add_to(&totals);
+        }
+        totals
+    }
+
+    /// Runs FLUSH STATUS, which resets the counters of all sessions and leaves the totals unchanged.
+    pub fn flush_status(&self) {
+        let sessions = self.sessions.lock();
+        for session in sessions.values() {
+            session.counters.move_to(&self.counters);
+        }
+        self.max_used.store(sessions.len(), Ordering::Relaxed);
+        *self.status_flushed.lock() = Some(Instant::now());
+    }
+
+    /// Returns the time since the last FLUSH STATUS, if there has been one.
+    pub fn since_status_flush(&self) -> Option<Duration> {
+        self.status_flushed.lock().map(|flushed| flushed.elapsed())
+    }
+
+    pub fn max_used(&self) -> usize {
+        self.max_used.load(Ordering::Relaxed)
     }
 
     pub fn get(&self, id: u64) -> Option<Arc<SessionEntry>> {
