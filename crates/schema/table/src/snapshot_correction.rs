@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, SchemaState, TableId, TableInfo, TableRef};
 use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{TableKey, decode_record_handle, decode_table_id, decode_table_key};
-use ilmenite_store::{Timestamp, Transaction};
+use ilmenite_store::{ScanDiff, ScanOptions, Timestamp, Transaction};
 
 use crate::encoding::IndexCodec;
 use crate::error::Result;
@@ -22,9 +22,11 @@ const BATCH_ROWS: usize = 1024;
 /// Sets the snapshot for the transaction's non-locking reads to `ts`, and starts tracking the rows that it
 /// writes.
 pub fn take_snapshot(txn: &mut Transaction, ts: Timestamp) {
-    txn.set_snapshot(ts, |key| {
-        matches!(decode_table_key(key), Ok(TableKey::Record { .. }))
-    });
+    txn.set_snapshot(ts, is_record_key);
+}
+
+pub fn is_record_key(key: &[u8]) -> bool {
+    matches!(decode_table_key(key), Ok(TableKey::Record { .. }))
 }
 
 /// Corrects the transaction's view of the indexes for the rows that it wrote since the previous call. Call
@@ -35,58 +37,103 @@ pub async fn correct_snapshot(
     txn: &mut Transaction,
     table_of: impl Fn(TableId) -> Option<TableRef>,
 ) -> Result<()> {
-    let (rows, Some(ts)) = (txn.uncorrected_rows(), txn.snapshot_ts()) else {
+    let ((rows, ranges), Some(ts)) = (txn.uncorrected_rows(), txn.snapshot_ts()) else {
         return Ok(());
     };
     let mut corrected = Vec::new();
     let place = |key: &Bytes| decode_table_id(key).unwrap_or_default();
+    let indexes_of = |key: &Bytes| match table_of(place(key)).filter(|table| table.rows_since <= ts.0) {
+        Some(table) => SnapshotIndexEncoders::readable(&table, place(key), ts),
+        None => Ok(None),
+    };
     for rows in rows.chunk_by(|a, b| place(a) == place(b)) {
-        let place = place(&rows[0]);
-        let Some(table) = table_of(place).filter(|table| table.rows_since <= ts.0) else {
-            continue;
-        };
-        let Some(mut indexes) = SnapshotIndexEncoders::readable(&table, place, ts)? else {
+        let Some(mut indexes) = indexes_of(&rows[0])? else {
             continue;
         };
         for rows in rows.chunks(BATCH_ROWS) {
-            let then = txn.store().batch_get(rows, ts).await?;
-            let own = txn.batch_get_at(rows, ts).await?;
-            // Collect the index entries that differ between the snapshot's version of each row and the
-            // transaction's own version, each with its row's position in the batch.
-            let mut wanted = Vec::new();
-            for (at, row) in rows.iter().enumerate() {
-                let mut then = indexes.entries(row, then[at].as_ref())?;
-                for (key, value) in indexes.entries(row, own[at].as_ref())? {
-                    if then.remove(&key).as_ref() != Some(&value) {
-                        wanted.push((at, (key, Some(value)), None));
-                    }
-                }
-                wanted.extend(then.into_iter().map(|(key, old)| (at, (key, None), Some(old))));
-            }
-            // Skip the index entries that the transaction already reads correctly because of its own writes.
-            // If no other transaction modified the row, that is all of them.
-            let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _), _)| key.clone()).collect();
-            let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
-            wanted.retain(|(_, (_, value), old)| {
-                let seen = seen.next().flatten();
-                // A large transaction spills writes to the store, and such a write may have assigned this
-                // unique key to another row. Do not hide the snapshot's entry in that case, because the other
-                // row's entry would be hidden too.
-                let is_anothers = txn.has_pieces() && old.is_some() && seen != *old;
-                seen != *value && !is_anothers
-            });
-            for of_row in wanted.chunk_by(|a, b| a.0 == b.0) {
-                let entries = of_row.iter().map(|(_, entry, _)| entry.clone());
-                corrected.push((rows[of_row[0].0].clone(), entries.collect()));
-            }
+            correct_rows(txn, ts, &mut indexes, rows, &mut corrected).await?;
+        }
+    }
+    for range in ranges {
+        let Some(mut indexes) = indexes_of(&range.start)? else {
+            continue;
+        };
+        // The written rows of the range are those in which the transaction's view differs from the snapshot.
+        let then = txn.store().scan(range.clone(), ts, ScanOptions::default())?;
+        let mut written = ScanDiff::new(then, txn.scan_at(range, ts, ScanOptions::default())?);
+        let mut rows = Vec::new();
+        while let Some(change) = written.next_change().await? {
+            rows.push(change.key);
             if rows.len() == BATCH_ROWS {
-                // In-memory reads never wait, so yield to let other tasks run and to allow cancellation.
-                tokio::task::yield_now().await;
+                correct_rows(txn, ts, &mut indexes, &rows, &mut corrected).await?;
+                rows.clear();
             }
         }
+        correct_rows(txn, ts, &mut indexes, &rows, &mut corrected).await?;
     }
     txn.correct(corrected);
     Ok(())
+}
+
+/// A row key, and the index entries to show or hide for that row.
+type RowCorrections = (Bytes, Vec<(Bytes, Option<Bytes>)>);
+
+/// Appends the corrections that a batch of written rows needs to `corrected`.
+async fn correct_rows(
+    txn: &Transaction,
+    ts: Timestamp,
+    indexes: &mut SnapshotIndexEncoders,
+    rows: &[Bytes],
+    corrected: &mut Vec<RowCorrections>,
+) -> Result<()> {
+    let then = txn.store().batch_get(rows, ts).await?;
+    let own = txn.batch_get_at(rows, ts).await?;
+    // Collect the index entries that differ between the snapshot's version of each row and the
+    // transaction's own version, each with its row's position in the batch.
+    let mut wanted = Vec::new();
+    for (at, row) in rows.iter().enumerate() {
+        let mut then = indexes.entries(row, then[at].as_ref())?;
+        for (key, value) in indexes.entries(row, own[at].as_ref())? {
+            if then.remove(&key).as_ref() != Some(&value) {
+                wanted.push((at, (key, Some(value)), None));
+            }
+        }
+        wanted.extend(then.into_iter().map(|(key, old)| (at, (key, None), Some(old))));
+    }
+    // Skip the index entries that the transaction already reads correctly because of its own writes.
+    // If no other transaction modified the row, that is all of them.
+    let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _), _)| key.clone()).collect();
+    let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
+    wanted.retain(|(_, (_, value), old)| {
+        let seen = seen.next().flatten();
+        // A large transaction spills writes to the store, and such a write may have assigned this
+        // unique key to another row. Do not hide the snapshot's entry in that case, because the other
+        // row's entry would be hidden too.
+        let is_anothers = txn.has_pieces() && old.is_some() && seen != *old;
+        seen != *value && !is_anothers
+    });
+    for of_row in wanted.chunk_by(|a, b| a.0 == b.0) {
+        let entries = of_row.iter().map(|(_, entry, _)| entry.clone());
+        corrected.push((rows[of_row[0].0].clone(), entries.collect()));
+    }
+    if rows.len() == BATCH_ROWS {
+        // In-memory reads never wait, so yield to let other tasks run and to allow cancellation.
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+/// Returns the entries of a stored row in the indexes that are readable at `ts`.
+pub fn index_entries(
+    table: &TableInfo,
+    key: &[u8],
+    stored: &Bytes,
+    ts: Timestamp,
+) -> Result<BTreeMap<Bytes, Bytes>> {
+    match SnapshotIndexEncoders::readable(table, decode_table_id(key).unwrap_or_default(), ts)? {
+        Some(mut indexes) => indexes.entries(key, Some(stored)),
+        None => Ok(BTreeMap::new()),
+    }
 }
 
 struct SnapshotIndexEncoders {

@@ -12,6 +12,7 @@ pub(crate) mod queue;
 pub(crate) mod write;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use ahash::RandomState;
 use bytes::Bytes;
@@ -22,24 +23,32 @@ use crate::format;
 use crate::key_gap::KeyGapCache;
 use crate::locks::CommitLocks;
 use crate::metrics::count_conflict;
+use crate::read_watch::ReadWatch;
 use crate::staged::{StagedCommit, View};
 use crate::{memtables, read};
-use ilmenite_store::{Check, CommitRequest, Durability, Error, Mutation, Precondition, Result, Timestamp};
+use ilmenite_store::{
+    Check, CommitRequest, Durability, Error, LeaseEnd, Mutation, Precondition, Result, Timestamp,
+};
 use queue::{PushOutcome, QueueReservation};
 use write::{CommitAt, VersionWrite, WRITE_OVERHEAD_BYTES, WriteRequest};
 
-/// Implements `Store::commit`.
-pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timestamp> {
+/// Implements `Store::commit`. `watch` replaces the request's reads, which the caller has validated.
+pub(crate) async fn commit(
+    core: &Core,
+    request: CommitRequest,
+    watch: Option<Arc<ReadWatch>>,
+) -> Result<Timestamp> {
     let CommitRequest {
         start_ts,
         mutations,
         preconditions,
+        reads: _,
         max_commit_ts,
         durability,
+        // `at_once` is ignored, because a commit in the embedded store needs no timestamp from another
+        // process.
         at_once: _,
-        // `at_once` and `lease` are ignored, because a commit in the embedded store never waits for another
-        // transaction.
-        lease: _,
+        lease,
         publishes,
     } = request;
     let bytes = check_sizes(core.options.max_transaction_bytes, &mutations, &preconditions)?;
@@ -65,6 +74,11 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         .await
         .inspect_err(count_conflict)?;
 
+    // A transaction's buffer supplies sorted mutations. If they are not sorted, more keys are recorded than
+    // necessary, which is harmless.
+    let is_written = |key: &Bytes| mutations.binary_search_by(|m| m.key.cmp(key)).is_ok();
+    let unwritten = core.transactions.locks.unwritten_locks(start_ts, is_written);
+
     let view = core.keyspaces.view_of(start_ts);
     let mut versions = Vec::with_capacity(mutations.len());
     let mut gap = KeyGapCache::for_keys(mutations.len());
@@ -79,13 +93,15 @@ pub(crate) async fn commit(core: &Core, request: CommitRequest) -> Result<Timest
         versions,
         rows: Vec::new(),
         preconditions,
-        at: CommitAt::Next(max_commit_ts),
+        watch,
+        // Validating the reads may have taken longer than one lease period.
+        at: CommitAt::Next(LeaseEnd::extend(lease.as_ref(), max_commit_ts)),
         staged,
         status_of: None,
         sync: durability == Durability::Sync,
         urgent: false,
         applied: Box::new(move |transactions, commit_ts| {
-            transactions.locks.stamp(start_ts, commit_ts);
+            transactions.locks.stamp(unwritten, commit_ts);
             transactions.end(start_ts);
             publishes.into_iter().for_each(|ts| transactions.end(ts));
             // Release the commit locks only now that the batch is applied.

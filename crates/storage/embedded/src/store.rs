@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::commit;
 use crate::core::Core;
+use crate::damage::PartitionNamer;
 use crate::delete_range::delete_range;
 use crate::fjall_internals::hidden_api;
 use crate::fjall_internals::sst::seal_long_memtables;
@@ -59,6 +60,11 @@ impl EmbeddedStore {
     /// the store would help. Reads continue in the meantime.
     pub async fn wants_reopening(&self) {
         self.core.failure.passed().await;
+    }
+
+    /// Sets the function that names tables and indexes in reports of corrupt data.
+    pub fn name_partitions_with(&self, namer: PartitionNamer) {
+        self.core.keyspaces.compactions.damage.set_namer(namer);
     }
 
     /// Returns the value of `key` at `ts`. The snapshot in `view` is created at the first cache miss and
@@ -246,19 +252,23 @@ impl Store for EmbeddedStore {
             existed.push((key.clone(), newest.is_some()));
             values.push(newest.and_then(|v| v.value));
         }
-        if keep_on_conflict && !shared && conflict.is_none() {
-            conflict = taken.keys.iter().find_map(|key| {
-                Some(Error::WriteConflict {
-                    conflict_ts: transactions.locks.stamped_after(key, for_update_ts)?,
-                    key: key.to_vec(),
-                    start_ts: for_update_ts,
-                })
+        if keep_on_conflict && conflict.is_none() {
+            let locks = &transactions.locks;
+            let stamped = locks.stamped_after(start_ts, &taken.keys, shared, for_update_ts);
+            conflict = stamped.map(|(key, conflict_ts)| Error::WriteConflict {
+                key: key.to_vec(),
+                start_ts: for_update_ts,
+                conflict_ts,
             });
             conflict.iter().for_each(count_conflict);
         }
         transactions.locks.set_existence(start_ts, existed.into_iter());
         taken.keep();
         conflict.map_or(Ok(values), Err)
+    }
+
+    fn has_shared_locks(&self) -> bool {
+        true
     }
 
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
@@ -278,9 +288,16 @@ impl Store for EmbeddedStore {
         Some(Box::new(EmbeddedStage::new(self.core.clone(), start_ts)))
     }
 
-    async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
+    async fn commit(&self, mut request: CommitRequest) -> Result<Timestamp> {
         self.core.check_open()?;
-        commit::commit(&self.core, request).await
+        let reads = std::mem::take(&mut request.reads);
+        let watch = (!reads.is_empty()).then(|| self.core.transactions.watches.watch(reads));
+        if let Some(watch) = &watch {
+            let now = self.core.oracle.timestamp()?;
+            let validated = Box::pin(ilmenite_store::validate_reads(self, watch.reads(), now)).await;
+            validated.inspect_err(count_conflict)?;
+        }
+        commit::commit(&self.core, request, watch).await
     }
 
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::locks::LockTable;
+use crate::read_watch::ReadWatches;
 use crate::twophase::index::LockIndex;
 use ilmenite_store::Timestamp;
 
@@ -19,6 +20,7 @@ pub(crate) struct Transactions {
     pub locks: Arc<LockTable>,
     /// The details of the locks of two-phase transactions, by key.
     pub index: LockIndex,
+    pub watches: ReadWatches,
     /// One latch per two-phase transaction, which serializes that transaction's requests. Sharing latches
     /// between transactions could deadlock: a transaction that holds the latch may wait for a key whose
     /// holder needs the same latch to release it.
@@ -32,6 +34,7 @@ impl Transactions {
         Transactions {
             locks: Arc::new(locks),
             index: LockIndex::default(),
+            watches: ReadWatches::default(),
             latches: Mutex::default(),
             active: Mutex::default(),
         }

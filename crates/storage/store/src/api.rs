@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, KvBatch, PendingIngests, Result};
+use crate::{Error, KvBatch, PendingIngests, RangeRead, Result};
 
 /// An MVCC timestamp in TiDB's format: `(milliseconds since 1970 << 18) | logical counter`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -242,6 +242,9 @@ pub struct CommitRequest {
     /// The writes, in any order. Each key may occur only once.
     pub mutations: Vec<Mutation>,
     pub preconditions: Vec<Precondition>,
+    /// The reads that must have the same result at the commit timestamp, without the transaction's own
+    /// writes. Otherwise the commit fails with `SerializationFailure`.
+    pub reads: Vec<RangeRead>,
     /// The commit fails if its timestamp would exceed this value, which is the end of the node's lease.
     pub max_commit_ts: Option<Timestamp>,
     /// Lets the engine extend `max_commit_ts` as the lease is renewed, for commits that can wait longer than
@@ -370,6 +373,8 @@ pub struct LogShippingStatus {
     pub waiting_bytes: u64,
     /// The error that is currently blocking log shipping, if any.
     pub error: Option<String>,
+    /// A description of the newest object within the retention period that is missing from the archive.
+    pub gap: Option<String>,
 }
 
 impl LogShippingStatus {
@@ -450,6 +455,11 @@ pub trait Store: Send + Sync + 'static {
     /// order. Keys that the transaction already holds do not conflict. Waiters are served in order, and
     /// deadlocks are detected.
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>>;
+
+    /// Returns whether the engine honours `LockRequest::shared`.
+    fn has_shared_locks(&self) -> bool {
+        false
+    }
 
     /// Releases the locks on `keys`, as after a statement rollback. With `None`, releases all locks and ends
     /// the transaction. Once that succeeds, a commit that returned `Undetermined` has either taken effect or

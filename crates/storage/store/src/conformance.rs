@@ -7,6 +7,7 @@ pub mod basic;
 pub mod checks;
 pub mod concurrent;
 pub mod locks;
+pub mod reads;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,6 +40,8 @@ macro_rules! conformance_tests {
                 cancelled_lock_wait_leaves_no_locks deadlocks_are_found commits_conflict_with_locks
                 locked_key_commits_despite_versions_newer_than_start_ts unlock_releases_only_the_given_keys
                 lock_records_hide_ingests_only_if_the_engine_reports_them,
+            reads: commit_fails_only_if_a_read_range_has_changed
+                concurrent_inserts_into_a_validated_range_are_serial,
         );
     };
     (@each $fixture:expr; $($module:ident: $($name:ident)+,)+) => {

@@ -15,6 +15,10 @@ pub enum Error {
         start_ts: Timestamp,
         conflict_ts: Timestamp,
     },
+    /// Another transaction changed `key`, on which a read of this transaction depends. The whole transaction
+    /// must be retried.
+    #[error("serialization failure: another transaction changed data that this transaction has read")]
+    SerializationFailure { key: Vec<u8> },
     /// A `Check::MustNotExist` mutation found an existing value.
     #[error("key already exists")]
     KeyExists { key: Vec<u8> },
@@ -93,6 +97,7 @@ impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
             Error::WriteConflict { .. }
+            | Error::SerializationFailure { .. }
             | Error::Deadlock { .. }
             | Error::LockTimeout { .. }
             | Error::LockNotAvailable { .. }

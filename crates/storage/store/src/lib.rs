@@ -3,6 +3,7 @@
 //!
 //! - [`Store`] is the trait that every engine implements. Some engines also implement [`PendingIngests`].
 //! - [`Transaction`] provides buffered writes, locks and savepoints over any engine.
+//! - [`ReadLog`] records what a transaction reads, and [`validate_reads`] checks it at the commit.
 //! - [`rows`] stores metadata as JSON rows and updates them by compare-and-swap.
 //! - [`format`](format/index.html) tracks the format version of stored metadata.
 //! - `conformance` is the test suite that every engine must pass.
@@ -18,17 +19,25 @@ pub mod conformance;
 mod digest;
 mod error;
 pub mod format;
+mod lock_observer;
 pub mod lock_records;
 pub mod memory;
 mod multi_range_read;
 mod pending_ingest;
+mod read_log;
 pub mod rows;
+mod scan_diff;
 mod txn;
+mod validation;
 
 pub use api::*;
 pub use batch::KvBatch;
 pub use digest::{EntryDigest, entry_hash};
 pub use error::{Error, Result};
+pub use lock_observer::LockObserver;
 pub use multi_range_read::read_first_ranges;
 pub use pending_ingest::{IngestConflict, PendingIngestScan, PendingIngests};
+pub use read_log::{ReadLog, ReadRecorder, ReadRole};
+pub use scan_diff::{KeyChange, ScanDiff};
 pub use txn::{CommitOptions, Savepoint, Transaction, TxnMode, run_txn};
+pub use validation::{RangeRead, RowPredicate, SnapshotSource, validate_reads};

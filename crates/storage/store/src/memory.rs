@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 use crate::lock_records::{LockRecords, NewestChange};
 use crate::{
-    Check, CommitRequest, Error, KeyRange, LockRequest, Mutation, Precondition, Result, ScanOptions,
-    Timestamp,
+    Check, CommitRequest, Error, KeyRange, LockRequest, Mutation, Precondition, RangeRead, Result,
+    ScanOptions, Timestamp,
 };
 
 /// The versions of a key, newest first. A `None` value is a delete marker.
@@ -178,6 +178,18 @@ impl MemoryStoreModel {
         }
     }
 
+    fn check_reads(&self, reads: &[RangeRead]) -> Result<()> {
+        for read in reads {
+            for key in self.data.keys().filter(|key| read.range.contains(key)) {
+                let (old, new) = (self.read(key, read.ts), self.newest(key));
+                if read.is_changed_by(key, old.as_deref(), new.as_deref()) {
+                    return Err(Error::SerializationFailure { key: key.to_vec() });
+                }
+            }
+        }
+        Ok(())
+    }
+
     pub fn check_mutations(&self, start_ts: Timestamp, mutations: &[Mutation]) -> Result<()> {
         for mutation in mutations {
             let key = &mutation.key;
@@ -211,6 +223,7 @@ impl MemoryStoreModel {
         }
         self.check_mutations(request.start_ts, &request.mutations)?;
         self.check_preconditions(&request.preconditions)?;
+        self.check_reads(&request.reads)?;
         if let Some(records) = self
             .lock_records
             .as_mut()

@@ -3,6 +3,7 @@
 
 mod locked_row;
 mod merged_scan;
+mod read_checks;
 mod snapshot_corrections;
 mod staging;
 
@@ -20,12 +21,13 @@ use ilmenite_base::RetryPolicy;
 
 use locked_row::LockedRow;
 use merged_scan::MergedScan;
+use read_checks::ReadTracking;
 use snapshot_corrections::SnapshotCorrections;
 use staging::{ROOM_BYTES, StagingState};
 
 use crate::{
-    Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockRequest, Mutation, Precondition, Result,
-    Scan, ScanOptions, StoreRef, Timestamp,
+    Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockObserver, LockRequest, Mutation,
+    Precondition, Result, Scan, ScanOptions, StoreRef, Timestamp,
 };
 
 /// The default limit on a transaction's buffered keys and values, the same as TiDB's.
@@ -65,6 +67,8 @@ struct Write {
     /// The number of savepoints taken before this write. Between two savepoints, only the first write to a
     /// key needs an undo record.
     epoch: u64,
+    /// Whether an INSERT statement has written the key.
+    inserted: bool,
 }
 
 impl Write {
@@ -101,6 +105,8 @@ pub struct Transaction {
     limit_bytes: usize,
     large: StagingState,
     locked_row: Option<LockedRow>,
+    lock_observer: Option<Box<dyn LockObserver>>,
+    reads: ReadTracking,
     /// Key ranges whose writes are visible only to this transaction and never reach the store.
     private: Vec<KeyRange>,
     publishes: Option<Timestamp>,
@@ -126,11 +132,18 @@ impl Transaction {
             limit_bytes: DEFAULT_LIMIT_BYTES,
             large: StagingState::default(),
             locked_row: None,
+            lock_observer: None,
+            reads: ReadTracking::default(),
             private: Vec::new(),
             publishes: None,
             lease: None,
             ended: false,
         })
+    }
+
+    /// Sends the lock requests through the observer that `create` returns, unless there already is one.
+    pub fn observe_locks(&mut self, create: impl FnOnce() -> Box<dyn LockObserver>) {
+        self.lock_observer.get_or_insert_with(create);
     }
 
     pub fn mode(&self) -> TxnMode {
@@ -177,6 +190,7 @@ impl Transaction {
     }
 
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.record_keys(std::iter::once(key));
         self.get_at(key, self.start_ts).await
     }
 
@@ -208,6 +222,7 @@ impl Transaction {
     }
 
     pub async fn batch_get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
+        self.record_keys(keys.iter().map(|key| &key[..]));
         self.batch_get_at(keys, self.start_ts).await
     }
 
@@ -349,17 +364,18 @@ impl Transaction {
             .map(|key| if has_none { None } else { written(key) })
             .collect();
         self.note_locked(&keys);
-        let newest = self
-            .store
-            .lock(LockRequest {
-                start_ts: self.start_ts,
-                keys,
-                for_update_ts,
-                wait,
-                shared,
-                keep_on_conflict: self.mode == TxnMode::Pessimistic,
-            })
-            .await?;
+        let request = LockRequest {
+            start_ts: self.start_ts,
+            keys,
+            for_update_ts,
+            wait,
+            shared,
+            keep_on_conflict: self.mode == TxnMode::Pessimistic,
+        };
+        let newest = match &self.lock_observer {
+            Some(observer) => observer.lock(&*self.store, request).await?,
+            None => self.store.lock(request).await?,
+        };
         Ok(newest
             .into_iter()
             .zip(own)
@@ -387,6 +403,12 @@ impl Transaction {
             snapshot.note(&key);
         }
         let epoch = self.epoch;
+        let mut write = Write {
+            value,
+            check,
+            epoch,
+            inserted: self.reads.inserting,
+        };
         match self.writes.entry(key) {
             Entry::Vacant(entry) => {
                 if self.notes_undo {
@@ -394,14 +416,15 @@ impl Transaction {
                     self.bytes += write_bytes(&key, None);
                     self.undo.push(Undo { key, before: None });
                 }
-                entry.insert(Write { value, check, epoch });
+                entry.insert(write);
             }
             Entry::Occupied(mut entry) => {
-                let check = match (entry.get().check, check) {
+                write.inserted |= entry.get().inserted;
+                write.check = match (entry.get().check, check) {
                     (Check::None, Check::Unchanged) => Check::Unchanged,
                     (first, _) => first,
                 };
-                let before = entry.insert(Write { value, check, epoch });
+                let before = entry.insert(write);
                 let key = entry.key();
                 if self.notes_undo && before.epoch < epoch {
                     let key = key.clone();
@@ -465,6 +488,7 @@ impl Transaction {
         self.writes.clear();
         self.undo.clear();
         self.preconditions.clear();
+        self.discard_attempt_reads();
         self.bytes = 0;
         true
     }
@@ -508,6 +532,7 @@ impl Transaction {
     /// Commits atomically (see `Store::commit`). On any error the transaction is rolled back.
     pub async fn commit(mut self, options: CommitOptions) -> Result<Timestamp> {
         self.before_commit().await?;
+        let reads = self.take_reads_to_validate()?;
         let mut writes = std::mem::take(&mut self.writes);
         if !self.private.is_empty() {
             writes.retain(|key, _| !self.is_private(key));
@@ -519,6 +544,7 @@ impl Transaction {
                 .map(|(key, write)| write.into_mutation(key))
                 .collect(),
             preconditions: std::mem::take(&mut self.preconditions),
+            reads,
             max_commit_ts: options.max_commit_ts,
             lease: self.lease.take(),
             durability: options.durability,

@@ -39,6 +39,20 @@
 //! timestamp then covers the rest, so one phase is enough. If a key did change, but to the required value,
 //! the commit falls back to the steps above.
 //!
+//! **Reads** (`CommitRequest::reads`) are validated in step 3 as well, by comparing each range at C with the
+//! range at its read timestamp. That needs only ordinary gets and scans, and leaves no Lock records. The
+//! snapshot at C is final for a range for the same reasons as for a key, including the keys that it lacks:
+//!
+//! - A two-phase writer gets its commit timestamp after it has prewritten. If that timestamp is below C, its
+//!   locks preceded the scan, and the scan learns the outcome or pushes the writer past C.
+//! - A one-phase or async commit gets a timestamp above every read that the store has seen. While the store
+//!   chooses it, the keys have in-memory locks, which scans check too.
+//!
+//! A commit with reads never uses one phase or async commit itself, because C must be known before the
+//! outcome is decided. If a reader pushes it past C, the reads are validated again at the new timestamp, so
+//! that the commit timestamps remain a serial order for snapshot reads. To keep that rare, such a commit
+//! marks its locks, and readers wait briefly before they push it (see `resolve`).
+//!
 //! **The lease deadline** (`max_commit_ts`) is sent with a one-phase commit and checked by the store. In a
 //! two-phase commit, the client compares it with the commit timestamp before committing the primary key. A
 //! store that cannot meet the deadline in one phase writes ordinary locks instead, and this module rolls them
@@ -64,7 +78,7 @@ use crate::lock::Engine;
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 use crate::registry::Txn;
-use check::{check_not_too_late, check_required};
+use check::{check_not_too_late, check_reads, check_required};
 use plan::CommitPlan;
 
 pub(crate) use lock_conflict::LockConflictWaiter;
@@ -87,6 +101,7 @@ impl Engine {
             let kind = match e {
                 Error::PreconditionFailed { .. } => "precondition",
                 Error::CommitTooLate { .. } => "too_late",
+                Error::SerializationFailure { .. } => "serialization",
                 _ => return outcome,
             };
             METRICS.conflicts.with_label_values(&[kind]).inc();
@@ -117,6 +132,7 @@ impl Engine {
         };
         if plan.writes.is_empty() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
+            check_reads(&self.cluster, &plan.reads, now, txn.start_ts).await?;
             // A transaction that took locks but wrote nothing must still fail if its locks were lost, because
             // other transactions may then have written the locked keys. The heartbeat checks this.
             if !txn.locks.lock().keys.is_empty() {

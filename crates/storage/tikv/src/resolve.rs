@@ -5,10 +5,15 @@
 //! belong to an ingest. It tells the store to return the values in those locks or to ignore them, and the
 //! locks are removed in the background. A lock whose owner has sent no heartbeat within the lock's TTL is
 //! rolled back.
+//!
+//! A reader normally passes the lock of a live transaction by pushing that transaction's commit timestamp
+//! past its own. A transaction that validates its reads must then validate them again, and would never commit
+//! on a frequently read key. Readers therefore first wait for such a transaction. Two validating transactions
+//! cannot wait for each other, because the older one always pushes. This affects only progress, not results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::{
@@ -27,6 +32,10 @@ use crate::outcome::Outcome;
 const LITE_KEYS: u64 = 64;
 /// The maximum total size of the keys in one request.
 const BATCH_BYTES: usize = 64 << 10;
+/// A flag in a lock's `txn_size`, which TiKV only stores. It marks a transaction that validates its reads.
+pub(crate) const VALIDATING: u64 = 1 << 62;
+/// The time for which a reader waits for validating transactions before it pushes them.
+const VALIDATION_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LockOwnerStatus {
@@ -47,9 +56,26 @@ pub(crate) struct ReadView {
     pub resolved: Vec<u64>,
     /// The start timestamps of committed transactions whose locks hold values that are visible to the reader.
     pub committed: Vec<u64>,
+    /// The reader's own start timestamp, if it is a transaction that is validating its reads.
+    pub validator: Option<Timestamp>,
+    /// The time at which the reader first waited for a validating transaction.
+    pub waiting: Option<Instant>,
 }
 
 impl ReadView {
+    /// Returns whether a read at `ts` should wait for the owner of `lock` instead of pushing it.
+    fn waits_for(&mut self, lock: &LockInfo, ts: Timestamp) -> bool {
+        let owner = lock.lock_version;
+        // The size of a pipelined transaction has all bits set. A read at the maximum timestamp never pushes.
+        if lock.txn_size / VALIDATING != 1
+            || ts == Timestamp::MAX
+            || self.validator.is_some_and(|own| own.0 < owner)
+        {
+            return false;
+        }
+        self.waiting.get_or_insert_with(Instant::now).elapsed() < VALIDATION_WAIT
+    }
+
     fn knows(&self, start_ts: u64) -> bool {
         self.resolved.contains(&start_ts) || self.committed.contains(&start_ts)
     }
@@ -285,7 +311,7 @@ impl Cluster {
         }
         if !written.is_empty() {
             let size = locks.iter().map(|l| l.txn_size).max().unwrap_or_default();
-            let lite = size < LITE_KEYS;
+            let lite = (size & !VALIDATING) < LITE_KEYS;
             let commit_version = match outcome {
                 Outcome::Committed(ts) => ts.0,
                 Outcome::RolledBack => 0,
@@ -357,7 +383,9 @@ impl Cluster {
             let Some(first) = locks.first().cloned() else {
                 continue;
             };
-            let status = self.txn_status(&first, ts, false, backoff).await?;
+            let waits = view.waits_for(&first, ts);
+            let reader = if waits { Timestamp::ZERO } else { ts };
+            let status = self.txn_status(&first, reader, false, backoff).await?;
             count_met(status);
             let again = view.knows(start_ts);
             match status {
@@ -378,7 +406,9 @@ impl Cluster {
                         in_the_way = Some(first);
                     }
                 }
-                LockOwnerStatus::Alive { pushed: true, .. } if !again => view.resolved.push(start_ts),
+                LockOwnerStatus::Alive { pushed: true, .. } if !again && !waits => {
+                    view.resolved.push(start_ts)
+                }
                 LockOwnerStatus::Alive { .. } => in_the_way = Some(first),
             }
         }

@@ -152,6 +152,10 @@ impl Store for TikvStore {
 
     async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
         self.cluster().check_open()?;
+        // TiKV answers reads below the safe point, with whatever versions are left.
+        if let Some(oldest) = request.reads.iter().map(|read| read.ts).min() {
+            self.gc.check_readable(oldest)?;
+        }
         self.engine.commit(request).await
     }
 

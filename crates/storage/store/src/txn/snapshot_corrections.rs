@@ -12,10 +12,11 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::Transaction;
-use crate::Timestamp;
+use crate::read_log::TABLE_PREFIX_BYTES;
+use crate::{KeyRange, Timestamp};
 
-/// The memory limit for row keys recorded between two reads, which is about a million keys. Index reads may
-/// be inconsistent for rows beyond this limit.
+/// The memory limit for row keys recorded between two reads, which is about a million keys. Further keys are
+/// recorded as one range per table.
 const MAX_NOTED_BYTES: usize = 64 << 20;
 
 /// A key with the value to show for it, or `None` to hide the key.
@@ -26,6 +27,8 @@ pub(super) struct SnapshotCorrections {
     is_row: fn(&[u8]) -> bool,
     noted: Vec<Bytes>,
     noted_bytes: usize,
+    /// For each table prefix, the least and greatest of the written row keys that did not fit in `noted`.
+    overflow: BTreeMap<Vec<u8>, (Vec<u8>, Vec<u8>)>,
     by_row: BTreeMap<Bytes, Vec<Correction>>,
     /// The entries to show. A unique index key can also be in `hidden`, if it moved from one row to another.
     shown: BTreeMap<Bytes, Bytes>,
@@ -34,11 +37,25 @@ pub(super) struct SnapshotCorrections {
 
 impl SnapshotCorrections {
     pub(super) fn note(&mut self, key: &[u8]) {
-        if self.noted_bytes < MAX_NOTED_BYTES && (self.is_row)(key) {
+        if !(self.is_row)(key) {
+            return;
+        }
+        if self.noted_bytes < MAX_NOTED_BYTES {
             // Copy the key, because it may be a slice of a batch that should be freed when the buffer is
             // spilled.
             self.noted.push(Bytes::copy_from_slice(key));
             self.noted_bytes += size_of::<Bytes>() + key.len();
+            return;
+        }
+        let prefix = &key[..key.len().min(TABLE_PREFIX_BYTES)];
+        match self.overflow.get_mut(prefix) {
+            Some((least, _)) if key < &least[..] => key.clone_into(least),
+            Some((_, greatest)) if key > &greatest[..] => key.clone_into(greatest),
+            Some(_) => {}
+            None => drop(
+                self.overflow
+                    .insert(prefix.to_vec(), (key.to_vec(), key.to_vec())),
+            ),
         }
     }
 
@@ -102,6 +119,7 @@ impl Transaction {
             is_row,
             noted: Vec::new(),
             noted_bytes: 0,
+            overflow: BTreeMap::new(),
             by_row: BTreeMap::new(),
             shown: BTreeMap::new(),
             hidden: BTreeSet::new(),
@@ -119,16 +137,24 @@ impl Transaction {
     }
 
     /// Returns the sorted keys of the rows that were written or rolled back since the last call to `correct`,
-    /// and discards their old corrections (index entries shown or hidden for snapshot reads).
-    pub fn uncorrected_rows(&mut self) -> Vec<Bytes> {
+    /// and discards their old corrections (index entries shown or hidden for snapshot reads). If there were
+    /// too many rows to list, it also returns ranges that contain the others.
+    pub fn uncorrected_rows(&mut self) -> (Vec<Bytes>, Vec<KeyRange>) {
         let Some(snapshot) = &mut self.snapshot else {
-            return Vec::new();
+            return Default::default();
         };
+        let bounds = snapshot.overflow.values().cloned();
+        let ranges: Vec<KeyRange> = bounds
+            .map(|(least, greatest)| KeyRange::new(least, KeyRange::point(greatest).end))
+            .collect();
+        if !ranges.is_empty() {
+            snapshot.note_corrected();
+        }
         snapshot.noted.sort_unstable();
         snapshot.noted.dedup();
         let rows = snapshot.noted.clone();
         rows.iter().for_each(|row| snapshot.forget(row));
-        rows
+        (rows, ranges)
     }
 
     /// Installs corrections, which are index entries to show or hide in snapshot reads, for those
@@ -139,6 +165,7 @@ impl Transaction {
             return;
         };
         (snapshot.noted, snapshot.noted_bytes) = (Vec::new(), 0);
+        snapshot.overflow.clear();
         for (row, corrections) in rows {
             for (key, value) in corrections.iter().cloned() {
                 match value {

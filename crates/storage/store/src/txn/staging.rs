@@ -9,6 +9,7 @@ use ilmenite_base::memory::{self, MemoryReservation, MemoryTracker};
 use parking_lot::Mutex;
 
 use super::{Savepoint, Transaction, TxnMode, Undo, Write, write_bytes};
+use crate::read_log::TABLE_PREFIX_BYTES;
 use crate::{Check, Error, Mutation, Result, StagedWrites};
 
 /// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_SHARE` of the process's
@@ -27,10 +28,6 @@ pub(super) const ROOM_BYTES: usize = 1 << 20;
 /// The maximum number of locked keys that a transaction remembers, so that undoing a later statement's staged
 /// writes does not release those locks.
 const REMEMBERED_LOCKS: usize = 1 << 16;
-
-/// The length of the key prefix by which staged writes are counted. It matches the prefix that all rows of
-/// one table share.
-const GROUP_PREFIX_BYTES: usize = 11;
 
 /// A transaction's state for memory accounting and for spilling writes to the store.
 #[derive(Default)]
@@ -60,7 +57,7 @@ pub(super) struct StagingState {
     in_batch: bool,
     /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. `locked_before` is how many of them were
     /// locked before the current statement.
-    locked: Mutex<Vec<Bytes>>,
+    pub locked: Mutex<Vec<Bytes>>,
     locked_before: usize,
     /// Whether the engine refused to stage some writes, from any statement, so that they stayed in the
     /// buffer.
@@ -83,6 +80,10 @@ impl Transaction {
         self.large.of_one_statement = true;
     }
 
+    pub fn is_of_one_statement(&self) -> bool {
+        self.large.of_one_statement
+    }
+
     /// Prepares for the next statement of a multi-statement transaction. `has_savepoints` is whether the user
     /// has set any savepoints.
     pub fn begin_statement(&mut self, has_savepoints: bool) {
@@ -93,6 +94,7 @@ impl Transaction {
         }
         (self.large.has_savepoints, self.large.in_batch) = (has_savepoints, false);
         self.large.locked_before = self.large.locked.get_mut().len();
+        self.begin_attempt(false);
     }
 
     /// While `in_batch` is set, writes are not spilled and undo records are kept, because the statement may
@@ -198,6 +200,7 @@ impl Transaction {
     /// Spilling may take longer than a lease, so a caller that limits the commit timestamp must call this
     /// before computing the limit.
     pub async fn before_commit(&mut self) -> Result<()> {
+        self.end_guards().await?;
         let large_bytes = if self.has_pieces() { ROOM_BYTES } else { *STAGE_AT };
         if self.bytes >= large_bytes && !self.large.in_memory {
             self.stage_all().await?;
@@ -243,6 +246,7 @@ impl Transaction {
         if !stage.allows_locks() {
             self.mode = TxnMode::Optimistic;
         }
+        self.check_guards().await?;
         self.locked_row = None;
         let of_statement = match self.large.before_statement {
             None if !self.large.of_one_statement => self.split_off_statement(),
@@ -304,7 +308,7 @@ impl Transaction {
             if let Some(snapshot) = &mut self.snapshot {
                 snapshot.give_way(&key);
             }
-            let prefix = &key[..key.len().min(GROUP_PREFIX_BYTES)];
+            let prefix = &key[..key.len().min(TABLE_PREFIX_BYTES)];
             match self.large.groups.get_mut(prefix) {
                 Some((_, writes)) => *writes += 1,
                 // Copy the key, because it may be a slice that keeps a large buffer alive.
@@ -326,8 +330,13 @@ impl Transaction {
         self.large.kept |= !kept.is_empty();
         for Mutation { key, value, check } in kept {
             self.bytes += write_bytes(&key, value.as_ref());
-            let epoch = 0;
-            self.writes.insert(key, Write { value, check, epoch });
+            let write = Write {
+                value,
+                check,
+                epoch: 0,
+                inserted: false,
+            };
+            self.writes.insert(key, write);
         }
         Ok(())
     }

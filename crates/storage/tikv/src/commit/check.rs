@@ -1,14 +1,19 @@
-//! Commit checks that the client performs in addition to the store's prewrite checks: the lease deadline and
-//! preconditions.
+//! Commit checks that the client performs in addition to the store's prewrite checks: the lease deadline,
+//! preconditions and reads.
 
 use std::sync::Arc;
 
-use ilmenite_store::{Error, Result, Timestamp};
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_store::{
+    Error, KeyRange, RangeRead, Result, Scan, ScanOptions, SnapshotSource, Timestamp, validate_reads,
+};
 
 use super::plan::RequiredValue;
 use crate::cluster::Cluster;
 use crate::metrics::METRICS;
 use crate::resolve::ReadView;
+use crate::scan::TikvScan;
 
 pub(super) fn check_not_too_late(commit_ts: Timestamp, max_commit_ts: Option<Timestamp>) -> Result<()> {
     match max_commit_ts {
@@ -18,6 +23,43 @@ pub(super) fn check_not_too_late(commit_ts: Timestamp, max_commit_ts: Option<Tim
         }),
         _ => Ok(()),
     }
+}
+
+/// A reader for a transaction that is validating its reads, which ignores that transaction's own locks.
+struct Validator<'c> {
+    cluster: &'c Arc<Cluster>,
+    view: ReadView,
+}
+
+#[async_trait]
+impl SnapshotSource for Validator<'_> {
+    async fn values(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
+        self.cluster.batch_get(keys, ts, self.view.clone()).await
+    }
+
+    fn pairs(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Scan>> {
+        let (cluster, options) = (self.cluster.clone(), ScanOptions::default());
+        let scan = TikvScan::new(cluster, range, ts, options, self.view.clone());
+        Ok(Box::new(scan))
+    }
+}
+
+/// Checks that the reads of the transaction `start_ts` would have the same results at `ts`.
+pub(super) async fn check_reads(
+    cluster: &Arc<Cluster>,
+    reads: &[RangeRead],
+    ts: Timestamp,
+    start_ts: Timestamp,
+) -> Result<()> {
+    if reads.is_empty() {
+        return Ok(());
+    }
+    let view = ReadView {
+        resolved: vec![start_ts.0],
+        validator: Some(start_ts),
+        ..ReadView::default()
+    };
+    Box::pin(validate_reads(&Validator { cluster, view }, reads, ts)).await
 }
 
 /// Checks that the keys have their required values at `ts`. The read ignores the committing transaction's own

@@ -12,7 +12,7 @@ use ilmenite_proto::kvrpcpb::{
 };
 use ilmenite_store::{Error, Result, Timestamp};
 
-use super::check::{check_not_too_late, check_required};
+use super::check::{check_not_too_late, check_reads, check_required};
 use super::lock_conflict::LockConflictWaiter;
 use super::plan::CommitPlan;
 use crate::backoff::{Backoff, BackoffReason};
@@ -24,6 +24,7 @@ use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 use crate::region::RegionBatch;
 use crate::registry::Txn;
+use crate::resolve::VALIDATING;
 
 /// The maximum size of one prewrite request, and therefore of a one-phase commit.
 const PREWRITE_BYTES: usize = 256 << 10;
@@ -34,7 +35,7 @@ const KEYS_BYTES: usize = 64 << 10;
 const COMMIT_TIMESTAMPS: u32 = 20;
 /// The `txn_size` reported for a large batch. It makes other clients resolve the transaction's locks for the
 /// whole region instead of key by key.
-const UNKNOWN_TXN_SIZE: u64 = u64::MAX;
+const UNKNOWN_TXN_SIZE: u64 = u32::MAX as u64;
 
 pub(super) struct CommitPhases {
     engine: Arc<Engine>,
@@ -152,6 +153,10 @@ impl CommitPhases {
                 ..kvrpcpb::Mutation::default()
             }
         };
+        let txn_size = match writes.len() {
+            n if n < 1000 => n as u64,
+            _ => UNKNOWN_TXN_SIZE,
+        };
         PrewriteRequest {
             context: Some(kvrpcpb::Context {
                 is_retry_request: retry,
@@ -165,9 +170,9 @@ impl CommitPhases {
                 true => writes.iter().map(|i| plan.writes[*i].action as i32).collect(),
                 false => Vec::new(),
             },
-            txn_size: match writes.len() {
-                n if n < 1000 => n as u64,
-                _ => UNKNOWN_TXN_SIZE,
+            txn_size: match plan.reads.is_empty() {
+                true => txn_size,
+                false => txn_size | VALIDATING,
             },
             for_update_ts: plan.for_update_ts.0,
             min_commit_ts: plan.min_commit_ts.0,
@@ -194,7 +199,7 @@ impl CommitPhases {
     async fn prewrite(&mut self) -> Result<Option<Timestamp>> {
         let cluster = self.engine.cluster.clone();
         let mut queue = self.group((0..self.plan.writes.len()).collect()).await?;
-        let mut one_phase = queue.len() == 1 && self.plan.required.is_empty();
+        let mut one_phase = queue.len() == 1 && self.plan.required.is_empty() && self.plan.reads.is_empty();
         let mut retry = false;
         // An optimistic transaction can be retried after a conflict. A pessimistic transaction waits longer,
         // because its COMMIT is expected not to fail with a conflict.
@@ -291,34 +296,39 @@ impl CommitPhases {
     }
 
     /// Runs the second phase once all keys are locked: gets a commit timestamp, checks that it is within the
-    /// commit's lease deadline and that the preconditions hold at it, and commits.
+    /// commit's lease deadline and that the preconditions and reads hold at it, and commits.
     pub(super) async fn second_phase(&mut self) -> Result<Timestamp> {
         for _ in 0..COMMIT_TIMESTAMPS {
             let commit_ts = self.cluster().timestamp().await?;
             check_not_too_late(commit_ts, self.plan.max_commit_ts())?;
             check_required(self.cluster(), &self.plan.required, commit_ts, self.txn.start_ts).await?;
+            check_reads(self.cluster(), &self.plan.reads, commit_ts, self.txn.start_ts).await?;
             match self.commit_primary(commit_ts).await? {
                 PrimaryCommitResult::Committed(done) => {
                     self.commit_rest(done, commit_ts).await;
                     return Ok(commit_ts);
                 }
                 PrimaryCommitResult::Pushed => {
-                    let why = Error::Unavailable(
-                        "concurrent readers keep pushing the transaction's minimum commit timestamp \
-                             forward"
-                            .into(),
-                    );
+                    let why = self.pushed_too_often();
                     self.backoff
                         .wait(BackoffReason::Lock, "commit_ts_pushed", why)
                         .await?;
                 }
             }
         }
-        Err(Error::Unavailable(
+        Err(self.pushed_too_often())
+    }
+
+    fn pushed_too_often(&self) -> Error {
+        if !self.plan.reads.is_empty() {
+            let key = self.plan.primary_key().to_vec();
+            return Error::SerializationFailure { key };
+        }
+        Error::Unavailable(
             "cannot commit because concurrent readers keep pushing the minimum commit timestamp forward; \
              retry the transaction"
                 .into(),
-        ))
+        )
     }
 
     /// Commits the primary key together with other keys in the same region.

@@ -7,7 +7,7 @@ use ahash::RandomState;
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_proto::kvrpcpb::prewrite_request::PessimisticAction;
-use ilmenite_store::{Check, CommitRequest, Error, LeaseEnd, Precondition, Result, Timestamp};
+use ilmenite_store::{Check, CommitRequest, Error, LeaseEnd, Precondition, RangeRead, Result, Timestamp};
 
 use crate::key::{check_key, check_mutation};
 use crate::metrics::METRICS;
@@ -51,6 +51,7 @@ pub(super) struct CommitPlan {
     /// Whether the other requests of the prewrite are sent only after the primary key is locked.
     pub primary_first: bool,
     pub required: Vec<RequiredValue>,
+    pub reads: Vec<RangeRead>,
     /// The `for_update_ts` sent with the prewrite, or zero for an optimistic transaction.
     pub for_update_ts: Timestamp,
     pub min_commit_ts: Timestamp,
@@ -116,6 +117,7 @@ impl CommitPlan {
             primary: 0,
             primary_first: false,
             required: required_by(request.preconditions),
+            reads: request.reads,
             for_update_ts: Timestamp::ZERO,
             min_commit_ts: Timestamp::ZERO,
             max_commit_ts: request.max_commit_ts,
@@ -128,6 +130,7 @@ impl CommitPlan {
         let CommitRequest {
             mutations,
             preconditions,
+            reads,
             max_commit_ts,
             lease,
             ..
@@ -193,6 +196,7 @@ impl CommitPlan {
             primary_first: false,
             writes,
             required,
+            reads,
             for_update_ts: match pessimistic {
                 true => now.max(locks.greatest_for_update_ts()),
                 false => Timestamp::ZERO,
@@ -223,6 +227,7 @@ impl CommitPlan {
             primary_first: false,
             writes,
             required: Vec::new(),
+            reads: self.reads.clone(),
             for_update_ts: self.for_update_ts,
             min_commit_ts: self.min_commit_ts,
             max_commit_ts: self.max_commit_ts,
