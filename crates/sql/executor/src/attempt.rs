@@ -1,16 +1,16 @@
 //! Executes one attempt of a DML statement or a locking read.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
 use ilmenite_plan::{
     DeletePlan, EvalRequirements, InsertPlan, InsertSource, Node, PlannedStatement, PlannedStatementKind,
     QueryPlan, ResultColumn, TargetTable, UpdatePlan,
 };
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
+use ilmenite_table::is_record_key;
 use ilmenite_types::FieldType;
 
 use crate::build::build;
@@ -21,7 +21,9 @@ use crate::insert::{
     write_rows,
 };
 use crate::query;
+use crate::read_tracking::ReadTracker;
 use crate::result::{ResultSink, Row, StatementOutcome};
+use crate::row_locks::{CorrelatedLocks, PhantomFilter, RowLocker, lock_modes};
 use crate::runtime::{
     BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, collect, row_bytes,
 };
@@ -51,8 +53,9 @@ pub enum AttemptResult {
 #[derive(Debug, Clone, Copy)]
 pub struct CurrentReadOptions {
     pub as_of: Timestamp,
-    /// Whether a statement that accesses a single row by key locks the row before reading it, even if the row
-    /// is then not written.
+    /// Whether the isolation level is at least REPEATABLE READ. A statement that accesses a single row by key
+    /// then locks the row before reading it, even if the row is not written, and other statements record the
+    /// ranges that they read.
     pub locks_first: bool,
 }
 
@@ -67,9 +70,22 @@ pub fn attempt<'a>(
     newest: CurrentReadOptions,
 ) -> BoxFuture<'a, Result<AttemptResult>> {
     Box::pin(async move {
+        transaction.begin_attempt(matches!(planned.kind, PlannedStatementKind::Insert(_)));
+        let reads = match ReadTracker::serializable(transaction, newest.as_of) {
+            None if newest.locks_first => ReadTracker::repeatable_read(planned, transaction, newest.as_of),
+            reads => reads,
+        };
+        if !env.store.has_shared_locks() && lock_modes(planned).any(|mode| !mode.is_for_update) {
+            eval.warn(Error::not_supported_yet(
+                "shared row locks on a remote store (FOR SHARE takes exclusive locks)",
+            ));
+        }
+        let correlated_locks = CorrelatedLocks::of(planned, env, newest.as_of)?;
         let runner = SubqueryRunner::new(planned.subqueries(), rows);
         let work = AttemptContext {
             runner: &runner,
+            reads: reads.as_ref(),
+            correlated_locks: correlated_locks.as_ref(),
             write: WriteContext {
                 env,
                 eval,
@@ -81,49 +97,70 @@ pub fn attempt<'a>(
                 },
             },
         };
-        for (id, subquery) in planned.subqueries().iter().enumerate() {
-            if subquery.plan.lock.is_some() {
-                // Box the future so that it does not enlarge the future of every statement. Few statements
-                // have locking subqueries.
-                Box::pin(work.lock_within(id, &subquery.plan, transaction)).await?;
-            }
+        let (result, found_none) = work.run(planned, transaction).await?;
+        // A scan records its range when it is dropped, and the subquery runner may still have open scans.
+        drop(runner);
+        if let Some(locks) = &correlated_locks {
+            Box::pin(locks.lock(transaction)).await?;
         }
-        match &planned.kind {
-            PlannedStatementKind::Query { plan, .. } => {
-                let (rows, found) = query::read_and_lock(plan, &work, transaction).await?;
-                Ok(AttemptResult::Locked {
-                    columns: plan.columns.clone(),
-                    rows,
-                    found,
-                })
+        match (&reads, &result) {
+            (Some(reads), AttemptResult::Insert(inserted)) if inserted.records == 1 => {
+                reads.inserted_one_row()
             }
-            PlannedStatementKind::Insert(plan) => work.insert(plan, transaction).await,
-            PlannedStatementKind::Update(plan) => work.update(plan, transaction).await,
-            PlannedStatementKind::Delete(plan) => work.delete(plan, transaction).await,
+            (Some(reads), AttemptResult::Locked { .. }) => reads.locked_rows(planned, found_none),
+            _ => {}
         }
+        transaction.end_attempt(newest.as_of, is_record_key);
+        Ok(result)
     })
 }
 
 /// The context of one attempt to execute a DML statement or a locking read, excluding the transaction.
 pub(crate) struct AttemptContext<'a> {
     runner: &'a SubqueryRunner<'a>,
+    reads: Option<&'a ReadTracker>,
+    correlated_locks: Option<&'a CorrelatedLocks>,
     pub write: WriteContext<'a>,
 }
 
 impl AttemptContext<'_> {
+    /// Runs the statement. Also returns whether one of its locking reads found no rows.
+    async fn run(
+        &self,
+        planned: &PlannedStatement,
+        transaction: &mut Transaction,
+    ) -> Result<(AttemptResult, bool)> {
+        let mut found_none = false;
+        for (id, subquery) in planned.subqueries().iter().enumerate() {
+            if subquery.plan.lock.is_some() {
+                // Box the future so that it does not enlarge the future of every statement. Few statements
+                // have locking subqueries.
+                found_none |= Box::pin(self.lock_within(id, &subquery.plan, transaction)).await? == 0;
+            }
+        }
+        let result = match &planned.kind {
+            PlannedStatementKind::Query { plan, .. } => {
+                let (rows, found) = query::read_and_lock(plan, self, transaction).await?;
+                found_none |= found == 0 && plan.lock.is_some();
+                AttemptResult::Locked {
+                    columns: plan.columns.clone(),
+                    rows,
+                    found,
+                }
+            }
+            PlannedStatementKind::Insert(plan) => self.insert(plan, transaction).await?,
+            PlannedStatementKind::Update(plan) => self.update(plan, transaction).await?,
+            PlannedStatementKind::Delete(plan) => self.delete(plan, transaction).await?,
+        };
+        Ok((result, found_none))
+    }
+
     /// Returns a runtime in which operators read the latest committed rows, overlaid with the transaction's
     /// own writes.
     pub(crate) fn reading<'t>(&'t self, transaction: &'t Transaction) -> Runtime<'t> {
-        Runtime {
-            env: self.write.env,
-            view: ReadView {
-                store: self.write.env.store,
-                txn: Some(transaction),
-                ts: self.write.for_update_ts,
-            },
-            eval: self.write.eval.clone(),
-            subqueries: self.runner,
-        }
+        let mut rt = self.reading_before();
+        rt.view.txn = Some(transaction);
+        rt
     }
 
     /// Returns a runtime for a statement that writes rows while it is still reading its input. The runtime
@@ -139,36 +176,42 @@ impl AttemptContext<'_> {
             },
             eval: self.write.eval.clone(),
             subqueries: self.runner,
+            reads: self.reads,
+            correlated_locks: self.correlated_locks,
         }
     }
 
     /// Reads and locks the rows of a locking subquery, and caches them for the operator that reads the
-    /// subquery.
-    async fn lock_within(&self, id: usize, plan: &QueryPlan, transaction: &mut Transaction) -> Result<()> {
-        let (rows, _) = query::read_and_lock(plan, self, transaction).await?;
+    /// subquery. Returns the number of rows that it found.
+    async fn lock_within(&self, id: usize, plan: &QueryPlan, transaction: &mut Transaction) -> Result<u64> {
+        let (rows, found) = query::read_and_lock(plan, self, transaction).await?;
         let mut memory = MemoryGuard::new(&self.reading(transaction));
         memory.grow(rows.iter().map(|row| row_bytes(row)).sum())?;
-        self.runner.keep(id, MaterializedRows::Memory(rows, memory))
+        self.runner.keep(id, MaterializedRows::Memory(rows, memory))?;
+        Ok(found)
     }
 
     async fn update(&self, plan: &UpdatePlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let tables = self.tables(&plan.targets)?;
         let mut updated = UpdateCounts::default();
-        let locked = self.lock_first(&plan.rows, self.lock_wait(), transaction).await?;
+        let locked = self.lock_first(&plan.rows, self.locker(), transaction).await?;
+        let phantoms = PhantomFilter::of(&plan.targets, &plan.rows, transaction);
         if !locked && transaction.is_read_only() && meets_rows_once(&plan.targets, &plan.rows) {
             let rt = self.reading_before();
             let mut executor = build(&plan.rows)?;
             let mut batch = Vec::new();
             while executor.next(&rt, &mut batch).await? {
                 self.env().statement.turn().await?;
-                let read = std::mem::take(&mut batch);
+                let mut read = std::mem::take(&mut batch);
+                skip_phantoms(phantoms.as_ref(), &mut read, transaction).await?;
                 let rows = with_new_values(plan, &tables, read, updated.read, &rt).await?;
                 update_rows(plan, &tables, rows, transaction, &self.write, &mut updated).await?;
                 self.wrote(updated.read, transaction).await?;
             }
         } else {
             let rt = self.reading(transaction);
-            let (read, memory) = collect(&plan.rows, &rt, usize::MAX).await?;
+            let (mut read, memory) = collect(&plan.rows, &rt, usize::MAX).await?;
+            skip_phantoms(phantoms.as_ref(), &mut read, transaction).await?;
             let rows = with_new_values(plan, &tables, read, 0, &rt).await?;
             drop(rt);
             update_rows(plan, &tables, rows, transaction, &self.write, &mut updated).await?;
@@ -183,9 +226,11 @@ impl AttemptContext<'_> {
     async fn delete(&self, plan: &DeletePlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let tables = self.tables(&plan.targets)?;
         let once = meets_rows_once(&plan.targets, &plan.rows);
-        let locked = self.lock_first(&plan.rows, self.lock_wait(), transaction).await?;
+        let locked = self.lock_first(&plan.rows, self.locker(), transaction).await?;
+        let phantoms = PhantomFilter::of(&plan.targets, &plan.rows, transaction);
         if locked || !transaction.is_read_only() || !once {
-            let (rows, memory) = collect(&plan.rows, &self.reading(transaction), usize::MAX).await?;
+            let (mut rows, memory) = collect(&plan.rows, &self.reading(transaction), usize::MAX).await?;
+            skip_phantoms(phantoms.as_ref(), &mut rows, transaction).await?;
             let deleted = delete_rows(plan, &tables, &rows, once, transaction, &self.write).await?;
             drop(memory);
             return Ok(AttemptResult::Delete(deleted));
@@ -196,6 +241,7 @@ impl AttemptContext<'_> {
         let mut deleted = 0;
         while executor.next(&rt, &mut batch).await? {
             self.env().statement.turn().await?;
+            skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
             deleted += delete_rows(plan, &tables, &batch, once, transaction, &self.write).await?;
             self.wrote(deleted, transaction).await?;
         }
@@ -207,7 +253,7 @@ impl AttemptContext<'_> {
     pub(crate) async fn lock_first(
         &self,
         rows: &Node,
-        wait: Duration,
+        locker: RowLocker,
         transaction: &mut Transaction,
     ) -> Result<bool> {
         if !self.write.locks_first || transaction.mode() == TxnMode::Optimistic {
@@ -219,14 +265,22 @@ impl AttemptContext<'_> {
         let Some(key) = TableAccess::new(scan).only_key(self.write.eval)? else {
             return Ok(false);
         };
-        transaction
-            .lock_to_read(key, self.write.for_update_ts, wait)
-            .await?;
+        if locker.shared {
+            locker.lock(vec![key], transaction).await?;
+        } else {
+            let locking = transaction.lock_to_read(key, locker.for_update_ts, locker.wait);
+            locking.await?;
+        }
         Ok(true)
     }
 
-    fn lock_wait(&self) -> Duration {
-        self.write.env.settings.lock_wait_timeout
+    /// Returns the lock parameters for the rows that the statement writes.
+    fn locker(&self) -> RowLocker {
+        RowLocker {
+            shared: false,
+            wait: self.write.env.settings.lock_wait_timeout,
+            for_update_ts: self.write.for_update_ts,
+        }
     }
 
     fn env(&self) -> &StatementEnv<'_> {
@@ -400,6 +454,17 @@ impl AttemptContext<'_> {
             }
         }
         Ok(kept)
+    }
+}
+
+async fn skip_phantoms(
+    filter: Option<&PhantomFilter<'_>>,
+    rows: &mut Vec<Row>,
+    txn: &Transaction,
+) -> Result<()> {
+    match filter {
+        Some(filter) => Box::pin(filter.apply(rows, txn)).await,
+        None => Ok(()),
     }
 }
 

@@ -6,6 +6,7 @@ use ilmenite_error::Result;
 use ilmenite_plan::TableScan;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 
+use crate::read_tracking::ReadTracker;
 use crate::runtime::{MemoryGuard, Runtime};
 use crate::scan::TableAccess;
 
@@ -53,10 +54,13 @@ impl IntersectedRowKeys {
             memory: MemoryGuard::new(rt),
         };
         let (most_bytes, mut batch) = (rt.env.statement.memory.quota_bytes() / SHARE, KvBatch::new());
+        let recorder = rt.reads.and_then(ReadTracker::of_intersection);
         for range in ranges {
-            let mut scan = rt
-                .view
-                .scan(KeyRange::new(range.start, range.end), ScanOptions::default())?;
+            let range = KeyRange::new(range.start, range.end);
+            if let Some(recorder) = &recorder {
+                recorder.record_ranges([range.clone()]);
+            }
+            let mut scan = rt.view.scan(range, ScanOptions::default())?;
             rt.env.statement.turn().await?;
             while scan.next_batch(&mut batch).await? {
                 rt.env.statement.turn().await?;

@@ -1,7 +1,6 @@
 //! Executes queries. A plain query streams its rows to the client, and a locking read locks its rows first.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -16,7 +15,9 @@ use super::runtime::{MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunne
 use crate::attempt::AttemptContext;
 use crate::build::build;
 use crate::env::StatementEnv;
+use crate::read_tracking::ReadTracker;
 use crate::result::{ResultSink, Row};
+use crate::row_locks::RowLocker;
 use crate::write::WriteContext;
 
 pub struct SentRowCounts {
@@ -73,11 +74,14 @@ pub fn send<'a>(
 ) -> BoxFuture<'a, Result<SentRowCounts>> {
     Box::pin(async move {
         let runner = SubqueryRunner::new(subqueries, rows);
+        let reads = view.txn.and_then(|txn| ReadTracker::serializable(txn, view.ts));
         let rt = Runtime {
             env,
             view,
             eval: eval.clone(),
             subqueries: &runner,
+            reads: reads.as_ref(),
+            correlated_locks: None,
         };
         let mut executor = build(&plan.root)?;
         let mut window = ResultLimit::of(plan, env, eval)?;
@@ -108,6 +112,15 @@ pub fn send<'a>(
             }
             more = executor.next(&rt, &mut batch).await?;
         }
+        if !plan.calc_found_rows {
+            // As in MySQL, FOUND_ROWS() includes the rows before the statement's own OFFSET.
+            sent.found = sent.rows
+                + if plan.has_limit {
+                    executor.skipped_rows()
+                } else {
+                    0
+                };
+        }
         Ok(sent)
     })
 }
@@ -119,7 +132,6 @@ pub(crate) async fn read_and_lock(
     work: &AttemptContext<'_>,
     transaction: &mut Transaction,
 ) -> Result<(Vec<Row>, u64)> {
-    let wait = plan.lock.map(|lock| lock.wait);
     let WriteContext {
         env,
         eval,
@@ -127,27 +139,23 @@ pub(crate) async fn read_and_lock(
         ..
     } = work.write;
     let locks = !plan.lock_keys.is_empty() && transaction.mode() == TxnMode::Pessimistic;
-    if locks && wait == Some(LockWait::SkipLocked) {
-        return lock_free_rows(plan, work, transaction).await;
-    }
-    let time = match wait {
-        Some(LockWait::Nowait) => Duration::ZERO,
-        _ => env.settings.lock_wait_timeout,
-    };
-    if locks {
-        work.lock_first(&plan.root, time, transaction).await?;
+    let mode = plan.lock.filter(|_| locks);
+    let locker = mode.map(|mode| RowLocker::new(mode, env, for_update_ts));
+    if let Some(locker) = locker {
+        if mode.is_some_and(|mode| mode.wait == LockWait::SkipLocked) {
+            return lock_free_rows(plan, work, locker, transaction).await;
+        }
+        work.lock_first(&plan.root, locker, transaction).await?;
     }
     let (mut rows, memory) = collect(&plan.root, &work.reading(transaction), usize::MAX).await?;
     let found = rows.len() as u64;
     let mut window = ResultLimit::of(plan, env, eval)?;
     window.cut(&mut rows);
-    if locks {
+    if let Some(locker) = locker {
         let mut keys: Vec<Bytes> = rows.iter().flat_map(|row| lock_keys(plan, row)).collect();
         keys.sort_unstable();
         keys.dedup();
-        if !keys.is_empty() {
-            transaction.lock(keys, for_update_ts, time).await?;
-        }
+        locker.lock(keys, transaction).await?;
     }
     rows.iter_mut().for_each(|row| row.truncate(plan.columns.len()));
     drop(memory);
@@ -155,30 +163,32 @@ pub(crate) async fn read_and_lock(
 }
 
 /// Implements SKIP LOCKED. Locks and returns rows that no other transaction has locked, and stops reading
-/// when LIMIT is reached.
+/// when LIMIT is reached. Its reads are not validated, because it asks for an inconsistent view.
 async fn lock_free_rows(
     plan: &QueryPlan,
     work: &AttemptContext<'_>,
+    locker: RowLocker,
     transaction: &mut Transaction,
 ) -> Result<(Vec<Row>, u64)> {
-    let WriteContext {
-        env,
-        eval,
-        for_update_ts,
-        ..
-    } = work.write;
+    let WriteContext { env, eval, .. } = work.write;
     let mut window = ResultLimit::of(plan, env, eval)?;
     let mut executor = build(&plan.root)?;
     let mut memory = MemoryGuard::new(&work.reading(transaction));
     let mut kept = Vec::new();
     let mut found = 0;
     let mut batch = Vec::new();
-    while !window.done() && executor.next(&work.reading(transaction), &mut batch).await? {
+    while !window.done() {
+        let mut rt = work.reading(transaction);
+        rt.reads = None;
+        if !executor.next(&rt, &mut batch).await? {
+            break;
+        }
+        drop(rt);
         for mut row in batch.drain(..) {
             env.statement.turn().await?;
             let keys = lock_keys(plan, &row).collect();
-            match transaction.lock(keys, for_update_ts, Duration::ZERO).await {
-                Ok(_) => {}
+            match locker.lock(keys, transaction).await {
+                Ok(()) => {}
                 Err(store::Error::LockNotAvailable { .. } | store::Error::LockTimeout { .. }) => continue,
                 Err(e) => return Err(e.into()),
             }

@@ -22,7 +22,9 @@ use super::cte::MaterializedRows;
 use super::decorrelation::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
 use crate::build::build;
 use crate::env::StatementEnv;
+use crate::read_tracking::ReadTracker;
 use crate::result::Row;
+use crate::row_locks::CorrelatedLocks;
 use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_aside};
 use crate::value_set::{SubqueryValueSet, extremes};
@@ -78,6 +80,9 @@ pub(crate) struct Runtime<'a> {
     pub view: ReadView<'a>,
     pub eval: EvalContext,
     pub subqueries: &'a SubqueryRunner<'a>,
+    /// The tracker that every scan must report its reads to, if the transaction validates them.
+    pub reads: Option<&'a ReadTracker>,
+    pub correlated_locks: Option<&'a CorrelatedLocks>,
 }
 
 impl Runtime<'_> {
@@ -194,6 +199,11 @@ impl Runtime<'_> {
 pub(crate) trait Executor: Send {
     /// Replaces the contents of `out` with the next non-empty batch. Returns `false` when no rows remain.
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool>;
+
+    /// Returns the number of rows that an OFFSET has removed from this operator's output so far.
+    fn skipped_rows(&self) -> u64 {
+        0
+    }
 }
 
 /// Runs `node` and collects up to `limit` rows, which count against the statement's memory quota.
@@ -444,6 +454,8 @@ impl<'a> SubqueryRunner<'a> {
             view: rt.view,
             eval: rt.eval.with_outer(outer),
             subqueries: self,
+            reads: rt.reads,
+            correlated_locks: rt.correlated_locks,
         };
         let root = &plan.plan.root;
         match &plan.wanted {

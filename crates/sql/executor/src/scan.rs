@@ -1,6 +1,7 @@
 //! Row-based table access: point lookups, range scans and index scans.
 
 use std::collections::{HashSet, VecDeque};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use jiff::tz::TimeZone;
 
 use super::runtime::{Executor, MemoryGuard, Runtime, detach, holds};
 use crate::index_intersection::IntersectedRowKeys;
+use crate::read_tracking::ScanRecorder;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
@@ -39,12 +41,26 @@ pub(crate) struct TableAccess<'p> {
     multi_valued: bool,
     /// The result of an index intersection. If it is set, only these rows are fetched.
     candidates: Option<Box<IntersectedRowKeys>>,
+    /// The owner of `scan`. It is set if the access reads rows, rather than only computing key ranges.
+    shared: Option<&'p Arc<TableScan>>,
+    recorder: OnceLock<Option<ScanRecorder>>,
 }
 
 impl<'p> TableAccess<'p> {
+    /// Creates an access that reads rows.
+    pub(crate) fn reading(scan: &'p Arc<TableScan>) -> Self {
+        TableAccess {
+            shared: Some(scan),
+            ..TableAccess::new(scan)
+        }
+    }
+
+    /// Creates an access that only computes key ranges.
     pub(crate) fn new(scan: &'p TableScan) -> Self {
         TableAccess {
             scan,
+            shared: None,
+            recorder: OnceLock::new(),
             scratch: Vec::new(),
             candidates: None,
             extension: scan.readers.extension.clone(),
@@ -56,6 +72,35 @@ impl<'p> TableAccess<'p> {
                 }
             },
         }
+    }
+
+    fn recorder(&self, rt: &Runtime<'_>) -> Result<Option<&ScanRecorder>> {
+        let Some(reads) = rt.reads else {
+            return Ok(None);
+        };
+        let unrecorded = || Error::bug("a scan reads rows without recording them");
+        let scan = self.shared.ok_or_else(unrecorded)?;
+        let recorder = self.recorder.get_or_init(|| reads.of_scan(scan, &rt.eval));
+        Ok(recorder.as_ref())
+    }
+
+    async fn read_keys(&self, keys: &[Bytes], rt: &Runtime<'_>) -> Result<Vec<Option<Bytes>>> {
+        let values = rt.view.batch_get(keys).await?;
+        if let Some(recorder) = self.recorder(rt)? {
+            let is_own = |key: &Bytes| rt.view.txn.is_some_and(|txn| txn.owns(key, rt.view.ts));
+            let read = keys.iter().zip(&values);
+            let read = read.filter(|(key, value)| recorder.records_key(value.is_some()) && !is_own(key));
+            recorder.reads.record_keys(read.map(|(key, _)| &key[..]));
+        }
+        Ok(values)
+    }
+
+    fn read_range(&self, range: KeyRange, options: ScanOptions, rt: &Runtime<'_>) -> Result<Box<dyn Scan>> {
+        let Some(recorder) = self.recorder(rt)? else {
+            return rt.view.scan(range, options);
+        };
+        let scan = rt.view.scan(range.clone(), options)?;
+        Ok(recorder.reads.record_scan(scan, range, options))
     }
 
     /// Decodes a stored row into its slots. In a join, the slots are filled into a copy of `left`.
@@ -193,6 +238,12 @@ impl<'p> TableAccess<'p> {
         if self.scan.filter.is_empty()
             || holds(&self.scan.filter, &self.scan.readers.filter_needs, &row, rt).await?
         {
+            if let (Some(locks), Some(slot), None) =
+                (rt.correlated_locks, self.scan.key_slot, self.scan.raw_slot)
+                && let Datum::Bytes(key) = &row[slot]
+            {
+                locks.add(key)?;
+            }
             out.push(row);
         }
         Ok(())
@@ -208,7 +259,8 @@ impl<'p> TableAccess<'p> {
         out: &mut Vec<Row>,
         origins: Option<&mut Vec<usize>>,
     ) -> Result<()> {
-        let found = rt.view.batch_get(keys).await?;
+        let found = self.read_keys(keys, rt).await?;
+        rt.env.statement.count_rows_read(found.iter().flatten().count());
         let zone = rt.eval.time_zone.clone();
         let mut origins = origins;
         if !self.covering()
@@ -226,7 +278,7 @@ impl<'p> TableAccess<'p> {
                     whose.push(at);
                 }
             }
-            let rows = rt.view.batch_get(&row_keys).await?;
+            let rows = self.read_keys(&row_keys, rt).await?;
             for ((key, value), at) in row_keys.iter().zip(rows).zip(whose) {
                 let value = value.ok_or_else(|| self.dangling(key))?;
                 let row = self.read_row(lefts.map(|lefts| lefts[at]), key, &value, &zone)?;
@@ -297,6 +349,7 @@ impl<'p> TableAccess<'p> {
         let before = out.len();
         let (data, entries) = batch.into_parts();
         let (count, named) = (entries.len(), pending.len());
+        rt.env.statement.count_rows_read(count);
         if self.scan.filter.is_empty() && (self.entries().is_none() || self.covering()) {
             out.reserve(count);
         }
@@ -346,7 +399,7 @@ impl<'p> TableAccess<'p> {
         out: &mut Vec<Row>,
     ) -> Result<()> {
         let zone = rt.eval.time_zone.clone();
-        let values = rt.view.batch_get(keys).await?;
+        let values = self.read_keys(keys, rt).await?;
         for (key, value) in keys.iter().zip(values) {
             let value = value.ok_or_else(|| self.dangling(key))?;
             let row = self.read_row(left, key, &value, &zone)?;
@@ -451,9 +504,8 @@ impl TableScanCursor {
             batch_bytes: SMALL_BATCH_BYTES,
             ..self.options
         };
-        let mut scan = rt
-            .view
-            .scan(KeyRange::new(range.start.clone(), range.end.clone()), options)?;
+        let mut scan =
+            access.read_range(KeyRange::new(range.start.clone(), range.end.clone()), options, rt)?;
         let mut batch = KvBatch::new();
         scan.next_batch(&mut batch).await?;
         let Some((key, _)) = batch.iter().next() else {
@@ -530,7 +582,7 @@ impl TableScanCursor {
                         .min(usize::try_from(self.remaining).unwrap_or(usize::MAX)),
                     ..self.options
                 };
-                self.open = Some(rt.view.scan(KeyRange::new(range.start, range.end), options)?);
+                self.open = Some(access.read_range(KeyRange::new(range.start, range.end), options, rt)?);
             }
             let mut batch = KvBatch::new();
             let more = match &mut self.open {
@@ -561,9 +613,9 @@ pub(crate) struct TableExecutor<'p> {
 }
 
 impl<'p> TableExecutor<'p> {
-    pub(crate) fn new(scan: &'p TableScan) -> Self {
+    pub(crate) fn new(scan: &'p Arc<TableScan>) -> Self {
         TableExecutor {
-            access: TableAccess::new(scan),
+            access: TableAccess::reading(scan),
             position: None,
         }
     }

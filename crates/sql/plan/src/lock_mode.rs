@@ -1,7 +1,7 @@
 //! The lock modes of locking reads (FOR UPDATE and FOR SHARE).
 
 /// The behaviour of a locking read when another transaction holds the row lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockWait {
     Wait,
     Nowait,
@@ -12,4 +12,14 @@ pub enum LockWait {
 pub struct LockMode {
     pub wait: LockWait,
     pub is_for_update: bool,
+}
+
+impl LockMode {
+    /// Returns the mode for locking the rows of two locking reads together.
+    pub fn combined(self, other: LockMode) -> LockMode {
+        LockMode {
+            wait: self.wait.max(other.wait),
+            is_for_update: self.is_for_update || other.is_for_update,
+        }
+    }
 }

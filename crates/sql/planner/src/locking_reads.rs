@@ -3,11 +3,12 @@
 //!
 //! A nested locking query becomes a separate plan that runs and takes its locks before the rest of the
 //! statement, which then reads the materialized rows. Grouped rows no longer have keys, so an auxiliary
-//! query, whose result is discarded, locks the underlying rows.
+//! query, whose result is discarded, locks the underlying rows. A correlated query cannot run first, so the
+//! executor collects the keys that its scans return, and locks them after the statement has run.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateKind, SortOrder};
-use ilmenite_plan::{CteScan, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
+use ilmenite_plan::{CteScan, LockMode, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 use sqlparser::ast::{
     BinaryOperator, Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select,
     SelectItem, Value,
@@ -40,9 +41,8 @@ impl Binder<'_> {
         self.outermost_read = self.outermost_read.min(before);
         let plan = plan?;
         if is_correlated {
-            let what = "a locking clause in a correlated subquery or recursive CTE (the clause is ignored and \
-                 takes no locks)";
-            self.env.warn(Error::not_supported_yet(what));
+            let modes = self.env.correlated_lock.get().into_iter().chain(plan.lock);
+            self.env.correlated_lock.set(modes.reduce(LockMode::combined));
             return Ok(unlocked(plan));
         }
         if !plan.lock_keys.is_empty() {

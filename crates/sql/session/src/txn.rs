@@ -4,10 +4,9 @@
 //! - REPEATABLE READ: plain reads use the snapshot taken by the first plain read of a table. Writes and FOR
 //!   UPDATE read the latest committed data at their own `for_update_ts`, and lock the rows that they read.
 //! - READ COMMITTED: every statement takes a new snapshot. READ UNCOMMITTED behaves the same.
-//! - SERIALIZABLE runs as REPEATABLE READ, so write skew is possible: a transaction is not aborted when rows
-//!   that it only read are changed concurrently. As in MySQL, writing a row that was read without a lock
-//!   overwrites the latest version, not the version that was read. Use FOR UPDATE for the reads that a write
-//!   depends on.
+//! - SERIALIZABLE reads and locks like REPEATABLE READ, and also records every read. The commit fails with
+//!   error 1213 unless all reads would have the same results at the commit timestamp. The module `validation`
+//!   of the store crate explains why that is sufficient, also for read-only and autocommit transactions.
 
 pub(crate) mod statement;
 
@@ -23,6 +22,8 @@ use ilmenite_vars::{Isolation, TypedVars};
 use parking_lot::Mutex;
 
 use crate::modified_row_counts::ModifiedRowCounts;
+use crate::row_locks::RowLocks;
+use crate::user_locks::UserLockTable;
 use statement::{TxnReturnSlot, TxnSlot};
 
 pub use statement::{Access, StatementTxn};
@@ -37,6 +38,8 @@ pub struct SessionTxn {
     /// The connection's memory tracker.
     memory: Arc<MemoryTracker>,
     written_rows: Arc<ModifiedRowCounts>,
+    row_locks: Arc<RowLocks>,
+    user_locks: Arc<UserLockTable>,
 }
 
 /// The characteristics that SET TRANSACTION without SESSION or GLOBAL specifies for the next transaction
@@ -63,6 +66,8 @@ impl SessionTxn {
         store: StoreRef,
         catalog: Arc<Catalog>,
         written_rows: Arc<ModifiedRowCounts>,
+        row_locks: Arc<RowLocks>,
+        user_locks: Arc<UserLockTable>,
         memory: Arc<MemoryTracker>,
         user: &str,
     ) -> Self {
@@ -75,6 +80,8 @@ impl SessionTxn {
             next: Characteristics::default(),
             memory,
             written_rows,
+            row_locks,
+            user_locks,
         }
     }
 
@@ -121,11 +128,12 @@ impl SessionTxn {
         self.open.as_ref().is_some_and(|open| open.read_only)
     }
 
-    /// Returns whether the next statement runs in its own autocommit transaction that may write and has no
-    /// SET TRANSACTION characteristics.
+    /// Returns whether the next statement runs in its own autocommit transaction that may write, is not
+    /// SERIALIZABLE and has no SET TRANSACTION characteristics.
     pub fn next_is_plain(&self, vars: &TypedVars) -> bool {
         let is_said = self.next.isolation.is_some() || self.next.read_only.is_some();
-        self.open.is_none() && vars.autocommit && !is_said && !vars.transaction_read_only
+        let is_plain = !vars.transaction_read_only && vars.isolation != Isolation::Serializable;
+        self.open.is_none() && vars.autocommit && !is_said && is_plain
     }
 
     /// Records the current statement's text, which is shown when a schema change is blocked by this
@@ -177,7 +185,16 @@ impl SessionTxn {
         if self.pins.lock().lease_was_lost() {
             return Err(Error::lease_lost());
         }
+        self.confirm_user_locks()?;
         Ok(options)
+    }
+
+    /// Fails if the connection has a named lock (GET_LOCK) that another node may have taken over.
+    fn confirm_user_locks(&self) -> Result<()> {
+        match self.user_locks.may_have_lost(self.memory.owner()) {
+            true => Err(Error::lease_lost()),
+            false => Ok(()),
+        }
     }
 
     fn release_pins(&self) {
@@ -212,6 +229,14 @@ fn mode_of(vars: &TypedVars, pessimistic: Option<bool>) -> TxnMode {
     }
 }
 
+async fn begin(store: &StoreRef, mode: TxnMode, isolation: Isolation) -> Result<Transaction> {
+    let mut txn = Transaction::begin(store, mode).await?;
+    if isolation == Isolation::Serializable {
+        txn.set_serializable();
+    }
+    Ok(txn)
+}
+
 impl OpenTxn {
     /// Takes the connection's store transaction out of its `TxnSlot` for use by a statement, and starts the
     /// transaction if necessary.
@@ -219,7 +244,7 @@ impl OpenTxn {
         let kept = self.txn.lock().take();
         match kept {
             Some(txn) => Ok(txn),
-            None => Ok(Transaction::begin(store, self.mode).await?),
+            None => begin(store, self.mode, self.isolation).await,
         }
     }
 
@@ -286,7 +311,8 @@ impl SessionTxn {
     pub async fn commit(&mut self) -> Result<()> {
         let Some(open) = self.open.take() else {
             self.release_pins();
-            return Ok(());
+            // Schema changes commit implicitly, so this also stops them after the loss of a named lock.
+            return self.confirm_user_locks();
         };
         let txn = open.txn.lock().take();
         let result = match txn {
@@ -364,6 +390,7 @@ impl SessionTxn {
 
     /// Returns the transaction in which a statement runs, starting one if necessary.
     pub async fn statement(&mut self, vars: &TypedVars, access: Access) -> Result<StatementTxn> {
+        self.confirm_user_locks()?;
         if access == Access::Nothing {
             return Ok(StatementTxn {
                 txn: None,
@@ -392,6 +419,7 @@ impl SessionTxn {
             false => open.take(store).await?,
         };
         txn.count_memory(&self.memory);
+        txn.observe_locks(|| self.row_locks.observer(self.memory.owner()));
         txn.begin_statement(!open.savepoints.is_empty());
         let whole = txn.check_whole();
         let mut work = StatementTxn {
@@ -416,9 +444,10 @@ impl SessionTxn {
     }
 
     /// Starts a single-statement transaction.
-    async fn begin_own(&self, mode: TxnMode) -> Result<Transaction> {
-        let mut txn = Transaction::begin(&self.store, mode).await?;
+    async fn begin_own(&self, mode: TxnMode, isolation: Isolation) -> Result<Transaction> {
+        let mut txn = begin(&self.store, mode, isolation).await?;
         txn.count_memory(&self.memory);
+        txn.observe_locks(|| self.row_locks.observer(self.memory.owner()));
         txn.set_of_one_statement();
         Ok(txn)
     }
@@ -432,12 +461,13 @@ impl SessionTxn {
         if !access.is_read_only() && next.read_only.unwrap_or(vars.transaction_read_only) {
             return Err(Error::read_only_transaction());
         }
+        let isolation = next.isolation.unwrap_or(vars.isolation);
         let txn = match access {
             Access::Nothing | Access::Read => None,
             // The first attempt is optimistic, because an uncontended statement then needs no locking before
             // its commit.
-            Access::Write => Some(self.begin_own(TxnMode::Optimistic).await?),
-            Access::Share | Access::Lock => Some(self.begin_own(TxnMode::Pessimistic).await?),
+            Access::Write => Some(self.begin_own(TxnMode::Optimistic, isolation).await?),
+            Access::Share | Access::Lock => Some(self.begin_own(TxnMode::Pessimistic, isolation).await?),
         };
         let read_ts = match &txn {
             Some(txn) => txn.start_ts(),
@@ -446,7 +476,7 @@ impl SessionTxn {
         Ok(StatementTxn {
             txn,
             home: None,
-            isolation: next.isolation.unwrap_or(vars.isolation),
+            isolation,
             read_ts,
         })
     }
@@ -467,7 +497,7 @@ impl SessionTxn {
     }
 
     async fn commit_one(&self, mut txn: Transaction) -> Result<()> {
-        if txn.is_read_only() {
+        if txn.has_nothing_to_commit() {
             return Ok(txn.rollback().await?);
         }
         let start = txn.start_ts();

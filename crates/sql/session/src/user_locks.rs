@@ -1,6 +1,9 @@
 //! Named user locks: GET_LOCK and related functions. A lock belongs to a connection and applies across all
 //! nodes. A connection first claims the lock within its node. If the store is shared with other nodes, it
 //! then acquires the lock's row in the store.
+//!
+//! Other nodes may take over the locks of a node whose lease has expired. A connection that holds a lock from
+//! an earlier lease therefore runs no more statements and commits nothing, and is closed soon afterwards.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,6 +27,8 @@ struct HeldUserLock {
     /// The re-entrancy count: the lock is free after it has been released as often as it was acquired. 0
     /// means that the connection is still waiting for another node.
     times: u32,
+    /// The incarnation of the node's lease before the lock was acquired.
+    incarnation: Option<u64>,
 }
 
 pub struct UserLockTable {
@@ -33,6 +38,8 @@ pub struct UserLockTable {
     held: Mutex<HashMap<String, HeldUserLock>>,
     released: Notifier,
     tickets: AtomicU64,
+    /// A lease incarnation in which no lock from an earlier lease is held.
+    confirmed: AtomicU64,
 }
 
 /// A connection's node-local claim on a lock. Dropping the claim withdraws it unless the lock was acquired.
@@ -51,6 +58,7 @@ impl UserLockTable {
             held: Mutex::default(),
             released: Notifier::default(),
             tickets: AtomicU64::new(0),
+            confirmed: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -65,6 +73,29 @@ impl UserLockTable {
     /// after the next call of `settle` deletes their rows from the store.
     pub fn abandon_all(&self, connection: u64) {
         self.remove(|held| held.lock.session.connection_id == connection);
+    }
+
+    /// Returns whether the connection holds a lock that another node may have taken over.
+    pub(crate) fn may_have_lost(&self, connection: u64) -> bool {
+        let Some(catalog) = &self.shared else {
+            return false;
+        };
+        let current = catalog.incarnation();
+        current != Some(self.confirmed.load(Ordering::SeqCst)) && self.outlived(current).contains(&connection)
+    }
+
+    /// Returns the connections that hold a lock from a lease other than `current`, which is `None` while the
+    /// node has no lease.
+    fn outlived(&self, current: Option<u64>) -> Vec<u64> {
+        let all = self.held.lock();
+        let is_outlived =
+            |held: &&HeldUserLock| held.times > 0 && (current.is_none() || held.incarnation != current);
+        let outlived = all.values().filter(is_outlived);
+        let outlived: Vec<u64> = outlived.map(|held| held.lock.session.connection_id).collect();
+        if let Some(current) = current.filter(|_| outlived.is_empty()) {
+            self.confirmed.store(current, Ordering::SeqCst);
+        }
+        outlived
     }
 
     /// Deletes the stored rows of locks that are no longer held. Returns the connections that have lost a
@@ -90,7 +121,11 @@ impl UserLockTable {
         let lost = own
             .iter()
             .filter(|lock| stored.get(&*lock.name) != Some(lock) && self.has(lock));
-        Ok(lost.map(|lock| lock.session.connection_id).collect())
+        let mut lost: Vec<u64> = lost.map(|lock| lock.session.connection_id).collect();
+        if let Some(current) = catalog.incarnation() {
+            lost.extend(self.outlived(Some(current)));
+        }
+        Ok(lost)
     }
 
     fn has(&self, lock: &UserLock) -> bool {
@@ -138,7 +173,11 @@ impl UserLockTable {
                 session: SessionId { node, connection_id },
                 ticket: self.tickets.fetch_add(1, Ordering::Relaxed),
             };
-            HeldUserLock { lock, times: 0 }
+            HeldUserLock {
+                lock,
+                times: 0,
+                incarnation: None,
+            }
         });
         let is_own = held.lock.session.connection_id == connection_id;
         is_own.then(|| (held.lock.clone(), held.times > 0 || self.shared.is_none()))
@@ -158,9 +197,12 @@ impl UserLockTable {
             }
         };
         let (claim, mut pause) = (Claim(self, &lock), LOOK);
-        while let Some(catalog) = self.shared.as_ref().filter(|_| !is_had)
-            && !catalog.take_user_lock(&lock).await?
-        {
+        let mut incarnation = None;
+        while let Some(catalog) = self.shared.as_ref().filter(|_| !is_had) {
+            incarnation = catalog.incarnation();
+            if catalog.take_user_lock(&lock).await? {
+                break;
+            }
             if Instant::now() >= deadline {
                 return Ok(false);
             }
@@ -169,6 +211,11 @@ impl UserLockTable {
         }
         if let Some(held) = self.held.lock().get_mut(name) {
             held.times += 1;
+            if !is_had {
+                held.incarnation = incarnation;
+                // The lease may have changed while the lock was being acquired.
+                self.confirmed.store(u64::MAX, Ordering::SeqCst);
+            }
         }
         std::mem::forget(claim);
         Ok(true)

@@ -74,6 +74,8 @@ async fn sessions_lose_named_locks_and_temporary_tables_with_their_lease() {
     away.signal("CONT");
     for tries in 0.. {
         assert!(tries < 600, "the connection that had the lock goes on");
+        // Until the connection is closed, it must not act as a second holder of the lock.
+        assert!(locking.query_drop("SELECT IS_USED_LOCK('x')").await.is_err());
         if locking.ping().await.is_err() {
             break;
         }

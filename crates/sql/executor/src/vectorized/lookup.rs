@@ -229,6 +229,7 @@ impl<'s> LookupRowReader<'s> {
     async fn read(&mut self, ranges: &[&KeyRange], numbers: Vec<u32>) -> Result<()> {
         let ScanReadContext { store, ts, .. } = self.reading;
         let mut left: VecDeque<KeyRange> = numbers.iter().map(|at| ranges[*at as usize].clone()).collect();
+        self.reading.record(&self.step.source.scan, left.iter().cloned());
         let mut numbers = numbers.into_iter().peekable();
         while !left.is_empty() {
             let mut stored = batch_for(left.len(), READ_BYTES);

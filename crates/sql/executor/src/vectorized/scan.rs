@@ -19,6 +19,7 @@ use super::join::gathered;
 use super::runtime_filter::RuntimeFilter;
 use crate::index_intersection::IntersectedRowKeys;
 use crate::profile::{OperatorCounters, operator_of};
+use crate::read_tracking::ReadTracker;
 use crate::runtime::{ReadView, Runtime};
 use crate::scan::TableAccess;
 use crate::statement::StatementContext;
@@ -58,6 +59,17 @@ pub(super) struct ScanReadContext {
     pub store: StoreRef,
     pub ts: Timestamp,
     pub eval: EvalContext,
+    pub reads: Option<ReadTracker>,
+}
+
+impl ScanReadContext {
+    /// Records that `scan` reads the ranges, if the transaction validates its reads.
+    pub(super) fn record(&self, scan: &Arc<TableScan>, ranges: impl IntoIterator<Item = KeyRange>) {
+        let reads = self.reads.as_ref();
+        if let Some(recorder) = reads.and_then(|reads| reads.of_scan(scan, &self.eval)) {
+            recorder.reads.record_ranges(ranges);
+        }
+    }
 }
 
 impl TableSource {
@@ -174,6 +186,7 @@ impl TableSource {
         reading: &ScanReadContext,
         statement: &StatementContext,
     ) -> Result<(Batch, Vec<u32>)> {
+        statement.count_rows_read(stored.len());
         match &self.scan.readers.entries {
             None => self.decode_rows(stored, &reading.eval),
             Some(reader) if self.is_covering() => {
@@ -210,6 +223,7 @@ impl TableSource {
         }
         keys.sort_unstable_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         let mut ranges: VecDeque<KeyRange> = keys.iter().map(|(range, _)| range.clone()).collect();
+        reading.record(&self.scan, ranges.iter().cloned());
         let mut keys = keys.into_iter();
         let mut places = vec![NO_ROW; entries.len()];
         let mut pieces = Vec::new();

@@ -164,6 +164,7 @@ impl Stream {
                 store: rt.view.store.clone(),
                 ts: rt.view.ts,
                 eval: rt.eval.clone(),
+                reads: rt.reads.cloned(),
             },
             morsels: Mutex::new(Morsels {
                 left: morsels,
@@ -291,6 +292,7 @@ impl SharedPipelineState {
             (Source::Table(table), Morsel::Range(range)) => {
                 let options = table.scan_options();
                 let ScanReadContext { store, ts, .. } = &self.reading;
+                self.reading.record(&table.scan, [range.clone()]);
                 let mut scan = store.scan(range, *ts, options)?;
                 loop {
                     // Preallocate the full size to avoid repeated copying as the batch grows.

@@ -55,6 +55,27 @@ const PLACES: &[(&str, &str, &str)] = &[
         "",
         "1 3",
     ),
+    (
+        "SELECT (SELECT v FROM t AS own WHERE own.id = t.id + 1 FOR UPDATE) FROM t WHERE id = 1",
+        "7",
+        "1 3",
+    ),
+    (
+        "SELECT (SELECT SUM(v) FROM t AS own WHERE own.id > t.id FOR SHARE) FROM t WHERE id = 1",
+        "14",
+        "1",
+    ),
+    (
+        "SELECT d.v FROM t, LATERAL (SELECT v FROM t AS own WHERE own.id = t.id + 2 FOR UPDATE) AS d",
+        "7",
+        "1 2",
+    ),
+    (
+        "WITH RECURSIVE c (n) AS (SELECT 1 UNION ALL \
+         (SELECT id FROM c JOIN t ON id = n + 1 WHERE id = 2 FOR UPDATE)) SELECT n FROM c",
+        "1 2",
+        "1 3",
+    ),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,13 +115,10 @@ async fn skip_locked_and_nowait_work_in_subqueries_and_aggregates() {
         fails(a, "SELECT COUNT(*) FROM t FOR UPDATE SKIP LOCKED").await,
         1235
     );
-    // FOR UPDATE in a correlated subquery is not applied, and a warning reports this.
-    ok(
-        a,
-        "SELECT (SELECT v FROM t AS own WHERE own.id = t.id FOR UPDATE) FROM t",
-    )
-    .await;
-    assert_eq!(a.warnings.count(), 1);
+    let correlated = "SELECT (SELECT v FROM t AS own WHERE own.id = t.id FOR UPDATE";
+    assert_eq!(fails(a, &format!("{correlated} NOWAIT) FROM t")).await, 3572);
+    assert_eq!(fails(a, &format!("{correlated} SKIP LOCKED) FROM t")).await, 1235);
+    assert_eq!(fails(a, "(SELECT * FROM t LIMIT 1) FOR UPDATE").await, 1235);
     ok(b, "ROLLBACK").await;
     node.stop().await;
 }
@@ -129,6 +147,53 @@ async fn max_plus_one_for_update_never_returns_a_duplicate() {
         rows(&mut node.session(), "SELECT COUNT(*), MAX(id) FROM t").await,
         ["43|43"]
     );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn max_for_update_reads_again_after_waiting_for_a_holder_of_many_locks() {
+    let node = Node::open().await;
+    let (a, b) = (&mut node.session(), &mut node.session());
+    tables(a).await;
+    for (round, clause) in (0..6).zip(["FOR UPDATE", "FOR SHARE"].iter().cycle()) {
+        ok(a, "BEGIN").await;
+        ok(b, "BEGIN").await;
+        ok(a, "SELECT MAX(id) FROM t FOR UPDATE").await;
+        let others: Vec<String> = (0..500).map(|n| format!("({}, 0)", round * 500 + n)).collect();
+        ok(a, &format!("INSERT INTO u VALUES {}", others.join(", "))).await;
+        ok(a, "SELECT COUNT(*) FROM u FOR UPDATE").await;
+        ok(a, &format!("INSERT INTO t VALUES ({}, 0)", round + 4)).await;
+        let query = format!("SELECT MAX(id) FROM t {clause}");
+        let commit = async {
+            tokio::time::sleep(std::time::Duration::from_millis(30)).await;
+            ok(a, "COMMIT").await;
+        };
+        let (max, ()) = tokio::join!(rows(b, &query), commit);
+        assert_eq!(max, [(round + 4).to_string()], "{clause}");
+        ok(b, "COMMIT").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn for_share_blocks_writers_but_not_other_readers() {
+    let node = Node::open().await;
+    let (a, b) = (&mut node.session(), &mut node.session());
+    tables(a).await;
+    for condition in ["id = 1", "id < 2"] {
+        ok(a, "BEGIN").await;
+        ok(b, "BEGIN").await;
+        let query = format!("SELECT id FROM t WHERE {condition}");
+        ok(a, &format!("{query} LOCK IN SHARE MODE")).await;
+        assert_eq!(a.warnings.count(), 0);
+        assert_eq!(rows(b, &format!("{query} FOR SHARE NOWAIT")).await, ["1"]);
+        assert_eq!(rows(b, &format!("{query} FOR SHARE SKIP LOCKED")).await, ["1"]);
+        assert_eq!(fails(b, &format!("{query} FOR UPDATE NOWAIT")).await, 3572);
+        ok(a, "COMMIT").await;
+        assert_eq!(affected(b, "UPDATE t SET v = v + 1 WHERE id = 1").await, 1);
+        assert_eq!(fails(a, &format!("{query} FOR SHARE NOWAIT")).await, 3572);
+        ok(b, "COMMIT").await;
+    }
     node.stop().await;
 }
 

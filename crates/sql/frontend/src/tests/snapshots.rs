@@ -134,3 +134,26 @@ async fn indexes_agree_after_overwriting_a_row_newer_than_the_snapshot() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_agree_after_more_writes_than_the_transaction_can_list() {
+    let node = Node::open().await;
+    let (a, b) = &mut (node.session(), node.session());
+    let columns = "id VARBINARY(3000) PRIMARY KEY, n INT, v INT, w INT, KEY (v)";
+    ok(a, &format!("CREATE TABLE o ({columns})")).await;
+    let values = (0..100).map(|n| format!("(RPAD('{n}', 3000, 'x'), {n}, {n}, 0)"));
+    let values: Vec<String> = values.collect();
+    ok(a, &format!("INSERT INTO o VALUES {}", values.join(", "))).await;
+    ok(a, "BEGIN").await;
+    ok(a, "SELECT COUNT(*) FROM o").await;
+    ok(b, "UPDATE o SET v = 1000 WHERE n = 99").await;
+    // The keys of these writes exceed the 64 MiB that the transaction lists between two reads.
+    for _ in 0..210 {
+        ok(a, "UPDATE o SET w = w + 1 WHERE n < 99").await;
+    }
+    ok(a, "UPDATE o SET v = 2000 WHERE n = 99").await;
+    let by_index = rows(a, "SELECT v FROM o FORCE INDEX (v) WHERE v > 97").await;
+    assert_eq!(by_index, ["98", "2000"]);
+    ok(a, "ROLLBACK").await;
+    node.stop().await;
+}

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ilmenite_base::ErrorClass;
 use ilmenite_error::{Result, code};
 use ilmenite_executor::{
     AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, StatementEnv, StatementOutcome,
@@ -58,7 +59,7 @@ pub async fn run_planned(
             let sent = result?;
             ctx.txn.confirm_read(read_ts)?;
             Ok(StatementOutcome {
-                found_rows: plan.calc_found_rows.then_some(sent.found),
+                found_rows: (sent.found != sent.rows).then_some(sent.found),
                 rows_sent: Some(sent.rows),
                 last_insert_id: set.unwrap_or_default(),
                 ..StatementOutcome::default()
@@ -105,7 +106,7 @@ async fn run_transactional(
         };
         if !retries.again(&error, mode, own, &ctx.statement).await {
             if error.code == code::deadlock {
-                // A deadlock victim's whole transaction is rolled back.
+                // After a deadlock or a serialization failure, the whole transaction is rolled back.
                 work.abandon(&mut ctx.txn).await;
             } else {
                 drop(work);
@@ -165,8 +166,14 @@ async fn try_once(
             Ok(done)
         }
         Err(error) => {
+            let transaction = work.transaction()?;
             if let Some(savepoint) = savepoint {
-                work.transaction()?.rollback_to(savepoint);
+                transaction.rollback_to(savepoint);
+            }
+            // A conflict or a lock timeout reveals nothing about the rows that the attempt read, and they
+            // have probably changed. Other errors, such as a duplicate key, can depend on those rows.
+            if error.class() != ErrorClass::User {
+                transaction.discard_attempt_reads();
             }
             Err(error)
         }

@@ -118,7 +118,7 @@ impl StatementTxn {
     /// Replaces the single-statement transaction with a new pessimistic transaction.
     pub async fn begin_again(&mut self, session: &SessionTxn) -> Result<()> {
         self.txn = None;
-        let txn = session.begin_own(TxnMode::Pessimistic).await?;
+        let txn = session.begin_own(TxnMode::Pessimistic, self.isolation).await?;
         self.read_ts = txn.start_ts();
         self.txn = Some(txn);
         Ok(())
