@@ -3,6 +3,7 @@
 //! `assignment` contains the shared code that resolves target columns and binds the values assigned to them.
 
 mod assignment;
+mod check_option;
 mod insert;
 mod load;
 mod source_columns;

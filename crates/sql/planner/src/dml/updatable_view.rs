@@ -1,17 +1,16 @@
-//! DML on updatable views: maps view columns to base table columns, checks privileges in each view's security
-//! context, and builds the WITH CHECK OPTION checks.
+//! DML on updatable views: maps view columns to base table columns, and checks privileges in each view's
+//! security context.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ilmenite_plan::{Privilege, PrivilegeExtent, ResolvedTable, RowCheck};
 use sqlparser::ast::ObjectName;
 
 use super::assignment::own_column;
+use super::check_option::checks_of_insert;
 use crate::binder::{Binder, SourceKind, ViewColumn};
 use ilmenite_catalog::Name;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, Op};
 use ilmenite_types::{FieldFlags, TypeCode};
 
 impl Binder<'_> {
@@ -109,7 +108,7 @@ impl InsertDestination {
         Ok(InsertDestination {
             table: table.clone(),
             named: table.clone(),
-            columns: (0..table.info.public_columns().count()).collect(),
+            columns: table.info.listed_columns().map(|column| column.offset).collect(),
             checks: Vec::new(),
             hides_rows: false,
         })
@@ -129,7 +128,7 @@ fn through(
     let not_insertable = || Error::not_insertable(alias, "INSERT");
     let level = binder.open_block(None);
     binder.changing = Some(level);
-    binder.view(level, view.clone(), alias.to_owned(), PrivilegeExtent::Table)?;
+    let (tree, _) = binder.view(level, view.clone(), alias.to_owned(), PrivilegeExtent::Table)?;
     binder.changing = None;
     let top = binder.blocks[level].sources.len() - 1;
     if !matches!(binder.blocks[level].sources[top].kind, SourceKind::View { .. }) {
@@ -187,7 +186,7 @@ fn through(
         }
     }
     let hides_rows = !block.view_conditions.is_empty();
-    let checks = checks_of_row(binder, level, base)?;
+    let checks = checks_of_insert(binder, level, tree, base)?;
     binder.close_block()?;
     Ok(InsertDestination {
         named: ResolvedTable {
@@ -200,44 +199,6 @@ fn through(
         checks,
         hides_rows,
     })
-}
-
-/// Returns the WITH CHECK OPTION checks of the views in block `level`, rewritten to be evaluated on a single
-/// row of the source `base`.
-fn checks_of_row(binder: &mut Binder<'_>, level: usize, base: usize) -> Result<Vec<RowCheck>> {
-    let asked = std::mem::take(&mut binder.blocks[level].view_checks);
-    let owners: Vec<Option<(usize, usize)>> = (0..binder.blocks[level].width)
-        .map(|slot| binder.blocks[level].owner(slot))
-        .collect();
-    let table = binder.blocks[level].sources[base].table();
-    let columns = table.into_iter().flat_map(|table| table.info.public_columns());
-    let generated = columns.filter(|column| column.is_generated());
-    let generated: Vec<_> = generated.map(|column| (column.offset, column.offset)).collect();
-    let mut done = BTreeSet::new();
-    let mut checks = Vec::new();
-    for (view, condition) in asked {
-        // Skip predicates that reference other tables, such as join predicates, because they cannot be
-        // checked on the new row alone.
-        if binder.sources_of(level, &condition) & !(1 << base) != 0 {
-            continue;
-        }
-        let condition = binder.rewrite_all(condition, &mut done, &mut |expr| {
-            let Op::Column { slot, .. } = &expr.op else {
-                return Ok(None);
-            };
-            let (_, column) = owners[*slot].ok_or_else(|| {
-                Error::bug("a WITH CHECK OPTION predicate reads a slot that is not assigned to a column")
-            })?;
-            Ok(Some(Expr::column(column, expr.field_type().clone(), "")))
-        })?;
-        checks.push(RowCheck {
-            target: 0,
-            condition,
-            generated: generated.clone(),
-            view,
-        });
-    }
-    Ok(checks)
 }
 
 /// Returns error 1423 if the base table has a NOT NULL column without a default for which the INSERT through

@@ -1,14 +1,13 @@
 //! Binds and plans UPDATE and DELETE: their target tables, row selection and assignments.
 
-use ilmenite_plan::{
-    AssignmentPlan, DeletePlan, Limit, Node, Privilege, RowCheck, TargetTable, UpdatePlan, ids_of,
-};
+use ilmenite_plan::{AssignmentPlan, DeletePlan, Limit, Node, Privilege, TargetTable, UpdatePlan, ids_of};
 use sqlparser::ast::{
     Delete, Expr as Ast, FromTable, ObjectName, OptimizerHint, OrderByExpr, SqliteOnConflict, TableFactor,
     TableWithJoins, Update, Value,
 };
 
 use super::assignment::{add_on_update, assignment_column, value_or_default};
+use super::check_option::{checks_of_update, refuse_rejoining};
 use crate::binder::from::{FromTree, split_name};
 use crate::binder::{Binder, Clause};
 use crate::condition::split_where;
@@ -166,7 +165,8 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         let Some(table) = binder.blocks[level].sources[source].table().cloned() else {
             return Err(Error::non_updatable_table(name, "UPDATE"));
         };
-        let value = value_or_default(&mut binder, level, &table, column, &assignment.value)?;
+        let row = (source, &*table.info);
+        let value = value_or_default(&mut binder, level, row, &table, column, &assignment.value)?;
         assignments.push(AssignmentPlan {
             target,
             column,
@@ -187,6 +187,8 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         targets.push(target);
     }
     refuse_moving_twice(&binder, level, &sources, &targets, &assignments)?;
+    let assigned = Vec::from_iter(assignments.iter().map(|one| (sources[one.target], one.column)));
+    refuse_rejoining(&binder, level, &tree, &assigned)?;
     let rows = target_rows(
         &mut binder,
         level,
@@ -196,7 +198,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         update.limit.as_ref(),
     )?;
     check_reads(&binder, level, &sources)?;
-    let checks = checks_of_views(&mut binder, level, &sources);
+    let checks = checks_of_update(&mut binder, level, &sources);
     for assignment in &mut assignments {
         assignment.slot = binder.blocks[level].sources[sources[assignment.target]].slots[assignment.column];
     }
@@ -210,28 +212,6 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         ignore,
         subqueries: binder.finish()?,
     })
-}
-
-/// Returns the WITH CHECK OPTION checks that the updated rows of the targets must pass.
-fn checks_of_views(binder: &mut Binder<'_>, level: usize, targets: &[usize]) -> Vec<RowCheck> {
-    let mut checks = Vec::new();
-    for (view, condition) in std::mem::take(&mut binder.blocks[level].view_checks) {
-        let reads = binder.sources_of(level, &condition);
-        if let Some(target) = targets.iter().position(|source| reads & (1 << source) != 0) {
-            let (block, source) = (&binder.blocks[level], targets[target]);
-            let table = block.sources[source].table();
-            let mut generated = block.used_columns(source);
-            generated
-                .retain(|(column, _)| table.is_some_and(|table| table.info.columns[*column].is_generated()));
-            checks.push(RowCheck {
-                target,
-                condition,
-                generated,
-                view,
-            });
-        }
-    }
-    checks
 }
 
 /// Returns error 1706 if a table is updated under two aliases and an assignment changes its clustered key,
