@@ -262,8 +262,47 @@ impl TableWriter {
                 .await?;
             others.rows = CurrentKeyValues { keys, values };
         }
-        others.found = find(txn, encoded, &ranges).await?;
+        others.found = self.find(txn, encoded, &ranges).await?;
         Ok(others)
+    }
+
+    /// Returns the positions of the entries whose value is a prefix of an existing key. Reads the latest
+    /// committed data together with the transaction's own writes.
+    async fn find(
+        &self,
+        txn: &Transaction,
+        encoded: &EncodedRowBatch,
+        entries: &[(usize, BatchEntry)],
+    ) -> Result<Vec<usize>> {
+        if entries.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ts: Timestamp = txn.store().timestamp().await?;
+        let (stride, own) = (self.stride(), self.own_entries());
+        let mut found = Vec::new();
+        let mut batch = ilmenite_store::KvBatch::new();
+        for (at, entry) in entries {
+            let begins: Bytes = encoded.value_bytes(entry);
+            // In a table that references itself, the key that the change removes from the row is still in the
+            // store, but it cannot be the row's parent.
+            let is_child = self.ties[at % stride - own].side == ForeignKeySide::Child;
+            let old_entries = encoded.entries()[at - at % stride..][..own].iter().step_by(2);
+            let mut old_keys = old_entries.filter(|old| old.present).map(|old| encoded.key(old));
+            let removed = old_keys.find(|key| is_child && key.starts_with(&begins));
+            let options = ScanOptions {
+                key_only: true,
+                limit: if removed.is_some() { 2 } else { 1 },
+                ..ScanOptions::default()
+            };
+            let mut scan = txn.scan_at(KeyRange::prefix(&begins), ts, options)?;
+            while scan.next_batch(&mut batch).await? {
+                if batch.iter().any(|(key, _)| Some(key) != removed) {
+                    found.push(*at);
+                    break;
+                }
+            }
+        }
+        Ok(found)
     }
 }
 
@@ -328,32 +367,4 @@ impl RowChangeWriter<'_> {
         }
         None
     }
-}
-
-/// Returns the positions of the entries whose value is a prefix of an existing key. Reads the latest
-/// committed data together with the transaction's own writes.
-async fn find(
-    txn: &Transaction,
-    encoded: &EncodedRowBatch,
-    entries: &[(usize, BatchEntry)],
-) -> Result<Vec<usize>> {
-    if entries.is_empty() {
-        return Ok(Vec::new());
-    }
-    let ts: Timestamp = txn.store().timestamp().await?;
-    let options = ScanOptions {
-        key_only: true,
-        limit: 1,
-        ..ScanOptions::default()
-    };
-    let mut found = Vec::new();
-    let mut batch = ilmenite_store::KvBatch::new();
-    for (at, entry) in entries {
-        let begins: Bytes = encoded.value_bytes(entry);
-        let mut scan = txn.scan_at(KeyRange::prefix(&begins), ts, options)?;
-        if scan.next_batch(&mut batch).await? && !batch.is_empty() {
-            found.push(*at);
-        }
-    }
-    Ok(found)
 }
