@@ -36,6 +36,10 @@ pub enum CastTarget {
         length: Option<usize>,
         charset: &'static Charset,
     },
+    /// The characters that a binary string encodes in `charset`. Invalid bytes are an error (3854).
+    Text {
+        charset: &'static Charset,
+    },
     /// A binary string. `CAST(… AS BINARY(n))` pads it with zero bytes to `length`.
     Binary {
         length: Option<usize>,
@@ -82,6 +86,7 @@ impl CastTarget {
             CastTarget::Float => "FLOAT".into(),
             CastTarget::Decimal { precision, scale } => format!("DECIMAL({precision},{scale})"),
             CastTarget::Char { length, .. } => with("CHAR", *length),
+            CastTarget::Text { .. } => "CHAR".into(),
             CastTarget::Binary { length } => with("BINARY", *length),
             CastTarget::Time {
                 kind: TimeKind::Date, ..
@@ -180,6 +185,7 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
             Datum::Decimal(fit_decimal(&exact, *precision, *scale, x, ctx)?)
         }
         CastTarget::Char { length, charset } => to_char(x, from, *length, charset, ctx)?,
+        CastTarget::Text { charset } => to_valid_text(&value::text_of(x, from), charset)?,
         CastTarget::Binary { length } => {
             let text = value::bytes_of(x, from);
             match length {
@@ -373,6 +379,14 @@ fn to_char(
         text = text.slice(..cut);
     }
     Ok(Datum::Bytes(text))
+}
+
+fn to_valid_text(bytes: &Bytes, charset: &Charset) -> Result<Datum> {
+    characters(bytes, charset).map(Datum::Bytes).ok_or_else(|| {
+        let shown: String = bytes.iter().take(6).map(|b| format!("\\x{b:02X}")).collect();
+        let more = if bytes.len() > 6 { "..." } else { "" };
+        Error::cannot_convert_string(shown + more, charset.name)
+    })
 }
 
 /// Decodes `bytes` from `charset` into the internal encoding, UTF-8. Returns `None` if the bytes are invalid.

@@ -17,8 +17,9 @@ use ilmenite_error::{Error, Result};
 /// string instead of as syntax tree nodes.
 const MIN_PACKED_TOKENS: usize = 256;
 /// The maximum length of a decimal literal, including its point, in a VALUES list that is packed into one
-/// string. A longer number may not fit in a DECIMAL.
+/// string, and the maximum number of its fractional digits. A longer number may not fit in a DECIMAL.
 const MAX_DECIMAL_BYTES: usize = 66;
+const MAX_FRACTION_DIGITS: usize = 30;
 
 /// One value of a long VALUES list whose rows the parser packed into a single string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,8 +70,11 @@ fn pack(tokens: &[TokenWithSpan], width: usize) -> Option<Parens<Vec<Expr>>> {
     let mut packed = String::with_capacity(text_bytes as usize + tokens.len());
     let (mut values, mut sign) = (0, '+');
     let is_plain = |number: &str| {
+        let fits = |(_, fraction): (&str, &str)| {
+            number.len() <= MAX_DECIMAL_BYTES && fraction.len() <= MAX_FRACTION_DIGITS
+        };
         number.parse::<i64>().is_ok()
-            || number.len() <= MAX_DECIMAL_BYTES && number.contains('.') && !number.contains(['e', 'E'])
+            || number.split_once('.').is_some_and(fits) && !number.contains(['e', 'E'])
     };
     for token in tokens {
         let (kind, text) = match &token.token {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ahash::AHashSet;
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
+use ilmenite_expr::{EvalContext, value};
 use ilmenite_plan::RecursiveCtePlan;
 use ilmenite_types::Datum;
 
@@ -56,16 +57,25 @@ impl<'p> RecursiveExecutor<'p> {
         Ok(true)
     }
 
-    fn without_signs(&self, rows: &mut [Row]) -> Result<()> {
-        for (slot, name) in &self.node.unsigned {
-            for row in rows.iter_mut() {
-                if let Datum::Decimal(value) = &row[*slot] {
-                    let value = value
-                        .to_string()
-                        .parse()
-                        .map_err(|_| Error::out_of_range(name, 1))?;
-                    row[*slot] = Datum::UInt(value);
+    /// Converts the values of the integer columns to integers. As in MySQL, a value that is out of range
+    /// fails even a query in strict mode (error 1264). Otherwise it is clamped, with a warning.
+    fn fit_integers(&self, rows: &mut [Row], eval: &EvalContext) -> Result<()> {
+        for (slot, column) in &self.node.integers {
+            let cells = rows.iter_mut().map(|row| &mut row[*slot]);
+            for cell in cells.filter(|cell| !matches!(cell, Datum::Int(_) | Datum::UInt(_) | Datum::Null)) {
+                let number = value::to_i128(cell, eval)?;
+                let fitted = match column.field_type.is_unsigned() {
+                    true => Datum::UInt(number.clamp(0, u64::MAX.into()) as u64),
+                    false => Datum::Int(number.clamp(i64::MIN.into(), i64::MAX.into()) as i64),
+                };
+                if value::to_i128(&fitted, eval)? != number {
+                    let error = Error::out_of_range(&column.name, 1);
+                    if eval.sql_mode.is_strict() && !eval.ignores() {
+                        return Err(error);
+                    }
+                    eval.warn(error);
                 }
+                *cell = fitted;
             }
         }
         Ok(())
@@ -103,7 +113,7 @@ impl Executor for RecursiveExecutor<'_> {
                 }
                 continue;
             }
-            self.without_signs(out)?;
+            self.fit_integers(out, &rt.eval)?;
             self.only_new(out, rt)?;
             if !out.is_empty() {
                 let given = self.given.get_or_insert_with(|| RowMaterializer::new(rt));

@@ -99,17 +99,12 @@ impl Binder<'_> {
             if plan.columns.len() != columns.len() {
                 return Err(Error::different_column_counts());
             }
-            // If a recursive member produces signed values for an unsigned column, convert them to DECIMAL,
-            // because a cast to unsigned would wrap a negative value to a huge number. Their range is checked
-            // during execution (see `RecursiveCtePlan::unsigned`).
+            // A cast to an integer type would wrap a value that is out of range. Other numbers therefore
+            // reach the executor unconverted (see `RecursiveCtePlan::integers`).
             let mut wanted = columns.to_vec();
             for (wanted, given) in wanted.iter_mut().zip(plan.columns.iter()) {
-                if is_unsigned(wanted) && !is_unsigned(given) {
-                    wanted.field_type = FieldType {
-                        flen: 65,
-                        decimal: 0,
-                        ..FieldType::new(TypeCode::NewDecimal)
-                    };
+                if let Some(wider) = type_before_range_check(&wanted.field_type, &given.field_type) {
+                    wanted.field_type = wider;
                 }
             }
             inputs.push(converted(plan, &wanted));
@@ -132,10 +127,10 @@ impl Binder<'_> {
             seeds: converted(seeds, &columns),
             step: Node::new(rows, NodeKind::Union(Box::new(union))),
             distinct: distinct.then(comparers),
-            unsigned: (0..)
+            integers: (0..)
                 .zip(columns.iter())
-                .filter(|(_, column)| is_unsigned(column))
-                .map(|(at, column)| (at, column.name.clone()))
+                .filter(|(_, column)| column.field_type.is_integer())
+                .map(|(at, column)| (at, column.clone()))
                 .collect(),
         };
         // The number of iterations is unknown, so assume 10.
@@ -148,8 +143,21 @@ impl Binder<'_> {
     }
 }
 
-fn is_unsigned(column: &ResultColumn) -> bool {
-    column.field_type.is_integer() && column.field_type.is_unsigned()
+/// Returns the type in which a recursive member's values of type `given` are checked against the range of an
+/// integer column. Returns `None` if the column is not an integer or can hold all of those values.
+fn type_before_range_check(column: &FieldType, given: &FieldType) -> Option<FieldType> {
+    let fits = given.is_integer() && given.is_unsigned() == column.is_unsigned();
+    if !column.is_integer() || fits {
+        return None;
+    }
+    Some(match given.tp {
+        TypeCode::Float | TypeCode::Double => given.clone(),
+        _ => FieldType {
+            flen: 65,
+            decimal: 0,
+            ..FieldType::new(TypeCode::NewDecimal)
+        },
+    })
 }
 
 fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<RecursiveCteParts<'q>> {

@@ -96,6 +96,8 @@ fn is_pure(expr: &Expr) -> bool {
         // A string-typed IF or CASE can have a numeric value that differs from its string, for example if a
         // branch is a date. Folding would keep only the string.
         _ if expr.chooses_own_number() => false,
+        // Folding would discard the digits that an assignment to a string column keeps.
+        _ if expr.digits_beyond_decimals().is_some() => false,
         Op::Func(def) => def.purity == Purity::Pure,
         // Casts to temporal types may depend on the current date or the session time zone.
         Op::Cast { target, .. } => {

@@ -182,9 +182,15 @@ fn number(text: &str) -> Result<Expr> {
     if parsed.overflow {
         // A literal that overflows DECIMAL becomes the largest decimal. Compile it as a cast from a string,
         // so that warning 1292 is raised when it is evaluated.
-        let digits = Bytes::copy_from_slice(text.trim_start_matches('0').trim_end_matches('.').as_bytes());
-        let digits = Expr::constant(Datum::Bytes(digits), types::ascii(flen));
-        return Ok(cast::implicit(digits, ty));
+        let digits = text.trim_start_matches('0').trim_end_matches('.');
+        return Ok(cast::long_literal(digits.into(), ty));
+    }
+    if cast::is_rounded_literal(text.as_bytes()) {
+        return Ok(match text.parse::<f64>() {
+            // The 30 fractional digits of a DECIMAL would keep fewer significant digits than a DOUBLE does.
+            Ok(tiny) if tiny < 1e-15 => Expr::constant(Datum::Double(tiny), types::double()),
+            _ => cast::long_literal(text.into(), ty),
+        });
     }
     Ok(Expr::constant(Datum::Decimal(value), ty))
 }

@@ -106,6 +106,12 @@ fn as_it_is_now(mut x: Expr, kind: NumberKind) -> Expr {
 /// Builds the node for `-x`.
 pub(crate) fn negate(x: Expr) -> Result<Expr> {
     let x = numeric_operand(x)?;
+    if let Some(digits) = x.digits_beyond_decimals()
+        && cast::is_rounded_literal(digits)
+        && !digits.starts_with(b"-")
+    {
+        return Ok(cast::long_literal([b"-", digits].concat(), x.ty.clone()));
+    }
     // The literal 9223372036854775808 is unsigned, but -9223372036854775808 is a BIGINT.
     if let Op::Const { value, .. } = &x.op {
         match value {

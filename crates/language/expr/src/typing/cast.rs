@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::{ArithOp, NumberKind};
 use ilmenite_kernel::cast::{CastTarget, checked_fsp};
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
@@ -96,6 +97,21 @@ pub(crate) fn is_text_for_a_parameter(x: &Expr) -> bool {
             && x.args.iter().all(|arg| is_text_parameter(arg) || is_number(arg)))
 }
 
+/// Returns whether a decimal literal has nonzero fractional digits that a DECIMAL cannot hold.
+pub(crate) fn is_rounded_literal(text: &[u8]) -> bool {
+    let Some(point) = text.iter().position(|byte| *byte == b'.') else {
+        return false;
+    };
+    let kept = usize::from(Decimal::parse_prefix(text).value.scale());
+    text.iter().skip(point + 1 + kept).any(|digit| *digit != b'0')
+}
+
+/// Builds a numeric literal that has more digits than a DECIMAL holds, as a cast of its digits to `ty`.
+pub(crate) fn long_literal(digits: Vec<u8>, ty: FieldType) -> Expr {
+    let text_type = types::ascii(digits.len().min(i32::MAX as usize) as i32);
+    implicit(Expr::constant(Datum::Bytes(digits.into()), text_type), ty)
+}
+
 pub(crate) fn is_text_parameter(x: &Expr) -> bool {
     matches!(x.op, Op::Param(_)) && x.ty.is_string()
 }
@@ -111,14 +127,22 @@ pub(crate) fn members_to_text(x: Expr) -> Expr {
 
 /// Converts a string operand for comparison under `collation`. A character string that is compared as binary
 /// must use the bytes of its own character set, which may differ from the internal encoding.
+///
+/// A binary string that is compared as characters must be valid text, because a collation gives every invalid
+/// byte the weight of U+FFFD. A `_bin` collation of UTF-8 compares the bytes themselves, and needs no check.
 pub(crate) fn to_meet(x: Expr, collation: Collation) -> Expr {
     let x = members_to_text(x);
     let (own, other) = (x.ty.collation, collation);
-    if own.is_binary() == other.is_binary() || (own.charset().is_kept() && other.charset().is_kept()) {
+    let has_same_bytes = own.charset().is_kept() && other.charset().is_kept();
+    if own.is_binary() == other.is_binary() || (has_same_bytes && other.is_bin()) {
         return x;
     }
-    let ty = types::string(types::text_length(&x.ty), collation);
-    implicit(x, ty)
+    let (ty, charset) = (types::string(types::text_length(&x.ty), other), other.charset());
+    match x.may_be_bytes() {
+        true => node(x, CastTarget::Text { charset }, ty, true),
+        false if has_same_bytes => x,
+        false => implicit(x, ty),
+    }
 }
 
 /// Casts a non-string expression to a string.
@@ -351,25 +375,56 @@ impl Expr {
         }
     }
 
-    /// Returns whether this is a numeric literal too large for DECIMAL. Such a literal is compiled as an
-    /// implicit cast of its digit string.
-    fn is_beyond_decimals(&self) -> bool {
-        let is_beyond = |digits: &Expr| match digits.const_value() {
-            Some(Datum::Bytes(text)) => Decimal::parse_prefix(text).overflow,
-            _ => false,
-        };
-        matches!(self.op, Op::Cast { implicit: true, .. })
-            && self.ty.tp == TypeCode::NewDecimal
-            && self.args.first().is_some_and(is_beyond)
+    /// Returns the digits of a numeric literal that has more of them than a DECIMAL holds. Such a literal is
+    /// compiled as an implicit cast of its digit string.
+    pub(crate) fn digits_beyond_decimals(&self) -> Option<&[u8]> {
+        let is_cast =
+            matches!(self.op, Op::Cast { implicit: true, .. }) && self.ty.tp == TypeCode::NewDecimal;
+        match self.args.first().filter(|_| is_cast)?.const_value()? {
+            Datum::Bytes(text) if Decimal::parse_prefix(text).overflow || is_rounded_literal(text) => {
+                Some(text)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether this is a sum, difference or product that is computed as a DOUBLE only because
+    /// parameters were sent as strings.
+    fn is_inexact_for_parameters(&self) -> bool {
+        let is_exact = |arg: &Expr| arg.ty.is_integer() || arg.ty.tp == TypeCode::NewDecimal;
+        let may_be_exact =
+            |arg: &Expr| is_exact(arg) || is_text_parameter(arg) || arg.is_inexact_for_parameters();
+        matches!(
+            self.op,
+            Op::Arith(ArithOp::Add | ArithOp::Sub | ArithOp::Mul, NumberKind::Real)
+        ) && self.args.iter().all(may_be_exact)
+    }
+
+    /// Converts an expression for which `is_inexact_for_parameters` holds to decimal arithmetic.
+    fn with_exact_parameters(self) -> Expr {
+        let ty = types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE);
+        match self.op {
+            Op::Arith(op, NumberKind::Real) => {
+                let args = self.args.into_iter().map(Expr::with_exact_parameters).collect();
+                Expr::new(Op::Arith(op, NumberKind::Decimal), args, ty)
+            }
+            _ => exact_parameter(self, &ty),
+        }
     }
 
     /// Prepares the expression for assignment to a column of type `target`:
     /// - A hexadecimal literal becomes a number for a numeric column.
     /// - A temporal value becomes a string for a BIT column, unless it is copied from another column.
-    /// - A literal too large for DECIMAL keeps all its digits for a string or DOUBLE column.
+    /// - A literal with more digits than a DECIMAL holds keeps all of them for a string or DOUBLE column.
+    /// - Arithmetic on string parameters is exact for a BIGINT or DECIMAL column, whose values can have more
+    ///   digits than a DOUBLE.
     pub fn into_assignment(mut self, target: &FieldType) -> Expr {
-        if self.is_beyond_decimals() && (target.is_string() || target.tp == TypeCode::Double) {
+        if self.digits_beyond_decimals().is_some() && (target.is_string() || target.tp == TypeCode::Double) {
             return self.args.swap_remove(0);
+        }
+        if matches!(target.tp, TypeCode::LongLong | TypeCode::NewDecimal) && self.is_inexact_for_parameters()
+        {
+            return self.with_exact_parameters();
         }
         let is_time = self.ty.is_time() || self.ty.tp == TypeCode::Duration;
         let is_copied = matches!(
