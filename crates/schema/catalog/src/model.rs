@@ -4,6 +4,7 @@
 mod check;
 mod foreign_key;
 mod generated;
+mod generated_key;
 mod global_index;
 mod partition;
 mod repartitioning;
@@ -23,6 +24,7 @@ pub use foreign_key::{
     ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, ForeignKeys, KeyPath, ReferentialAction,
 };
 pub use generated::{GeneratedColumnInfo, GoSetMember};
+pub use generated_key::GENERATED_KEY_COLUMN;
 pub use global_index::GlobalIndexInfo;
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use repartitioning::RepartitionTarget;
@@ -198,6 +200,13 @@ pub struct ColumnInfo {
         skip_serializing_if = "Option::is_none"
     )]
     pub first_id: Option<ColumnId>,
+    /// Whether the column is INVISIBLE. Statements can name it, but `*` and implicit column lists omit it.
+    #[serde(
+        rename = "ilmenite_invisible",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub invisible: bool,
     #[serde(flatten)]
     pub generated: GeneratedColumnInfo,
     #[serde(flatten)]
@@ -226,6 +235,7 @@ impl ColumnInfo {
             changing_type: None,
             changing_name: None,
             first_id: None,
+            invisible: false,
             generated: GeneratedColumnInfo::default(),
             unknown: UnknownFields::default(),
         }
@@ -447,6 +457,11 @@ impl TableInfo {
         self.columns.iter().filter(|c| c.is_shown())
     }
 
+    /// Returns the public columns that are not INVISIBLE. `*` and implicit column lists stand for these.
+    pub fn listed_columns(&self) -> impl Iterator<Item = &ColumnInfo> {
+        self.public_columns().filter(|c| !c.invisible)
+    }
+
     /// Sets an entry of `options`. `None` removes the entry. As in MySQL, so does `0`, except for the
     /// `STATS_*` options.
     pub fn set_option(&mut self, name: &str, value: Option<&str>) {
@@ -482,7 +497,10 @@ impl TableInfo {
         for column in &mut self.columns {
             (column.changing_type, column.changing_name) = (None, None);
         }
-        self.checks.list.retain(|check| is_public(check.state));
+        self.checks.list.retain(CheckInfo::is_defined);
+        for check in &mut self.checks.list {
+            (check.enforced, check.state) = (check.is_validated(), SchemaState::Public);
+        }
         self.foreign_keys.own.retain(|key| is_public(key.state));
         self.kept_indexes.clear();
         self.kept_columns.clear();

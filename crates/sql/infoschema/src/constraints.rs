@@ -245,7 +245,7 @@ fn table_constraints(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec
                 Datum::text(schema),
                 Datum::text(&table.name.original),
                 Datum::text("CHECK"),
-                yes_no(check.enforced),
+                yes_no(check.is_validated()),
             ]);
         }
     }

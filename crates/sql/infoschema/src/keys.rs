@@ -129,16 +129,9 @@ pub(crate) fn foreign_keys(table: &TableInfo) -> impl Iterator<Item = &ForeignKe
     keys.into_iter()
 }
 
-/// Returns the table's CHECK constraints. A constraint that is being altered is stored twice, with the new
-/// version last, and only the old version is returned.
+/// Returns the table's CHECK constraints, without those that an unfinished schema change adds.
 pub(crate) fn checks(table: &TableInfo) -> impl Iterator<Item = &CheckInfo> {
-    let list = &table.checks.list;
-    let is_first = move |at: &usize| {
-        list[..*at]
-            .iter()
-            .all(|other| other.name.lower != list[*at].name.lower)
-    };
-    (0..list.len()).filter(is_first).map(move |at| &list[at])
+    table.checks.list.iter().filter(|check| check.is_defined())
 }
 
 /// Returns the COLUMN_KEY value of a column: PRI, UNI, MUL or empty. If the table has no primary key, its

@@ -23,6 +23,22 @@ pub struct CheckInfo {
     pub state: SchemaState,
 }
 
+impl CheckInfo {
+    /// The state of an existing constraint while `ALTER CHECK … ENFORCED` validates the rows. A constraint
+    /// that is being added is `WriteOnly` instead.
+    pub const BEING_ENFORCED: SchemaState = SchemaState::WriteReorganization;
+
+    /// Returns whether the constraint exists regardless of any unfinished schema change.
+    pub fn is_defined(&self) -> bool {
+        [SchemaState::Public, CheckInfo::BEING_ENFORCED].contains(&self.state)
+    }
+
+    /// Returns whether the constraint is enforced and the existing rows have been validated against it.
+    pub fn is_validated(&self) -> bool {
+        self.enforced && self.state == SchemaState::Public
+    }
+}
+
 /// The CHECK constraints of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
