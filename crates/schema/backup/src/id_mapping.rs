@@ -1,6 +1,6 @@
 //! Maps the table ids in a backup to the new ids of the restored tables.
 
-use ilmenite_catalog::{ForeignKeyTarget, TableId, TableInfo};
+use ilmenite_catalog::{ForeignKey, ForeignKeyTarget, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
 /// The mapping from old to new table and partition ids. It preserves the order of the ids, so sorted keys
@@ -45,9 +45,9 @@ impl TableIdMapping {
         self.first..self.first + self.old.len() as TableId
     }
 
-    /// Assigns new ids to the table, its partitions and its foreign key references. Returns the names of the
-    /// foreign keys that were dropped because their parent table is not part of the restore.
-    pub fn renumber(&self, table: &mut TableInfo) -> Vec<String> {
+    /// Assigns new ids to the table, its partitions and its foreign key references. Returns the foreign
+    /// keys that were dropped because their parent table is not part of the restore.
+    pub fn renumber(&self, table: &mut TableInfo) -> Vec<ForeignKey> {
         table.id = self.of(table.id).unwrap_or(0);
         for one in table.partition.iter_mut().flat_map(|of| &mut of.definitions) {
             one.id = self.of(one.id).unwrap_or(0);
@@ -70,7 +70,7 @@ impl TableIdMapping {
             let Some(parent) = key.parent else { return true };
             key.parent = moved(parent);
             if key.parent.is_none() {
-                gone.push(key.name.original.clone());
+                gone.push(key.clone());
             }
             key.parent.is_some()
         });

@@ -12,7 +12,7 @@ use ilmenite_backup::{
     BackupJobRequest, BackupOperation, BackupScope, BackupSpec, Backups, Error as BackupError, Manifest,
     TableBackup, TableIdMapping, back_up_log, pinned,
 };
-use ilmenite_catalog::{Name, SchemaView, TableId};
+use ilmenite_catalog::{ForeignKey, Name, SchemaView, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{Backup, BackupSelection, PointInTimeSpec, TableName, Transfer};
@@ -452,12 +452,15 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &TableIdMapping) ->
             let late = table.table.foreign_keys.own.extract_if(.., |key| {
                 key.parent.is_none() && view.table(&key.ref_schema.lower, &key.ref_table.lower).is_some()
             });
-            left_out.extend(late.map(|key| key.name.original));
+            left_out.extend(late);
             for key in left_out {
                 let said = format!(
-                    "foreign key {key} of {}.{} was not restored, because its parent table is not part of \
-                     this restore",
-                    database.info.name, table.table.name
+                    "foreign key {} of {}.{} was not restored, because its parent table is not part of this \
+                     restore; add it again as {}",
+                    key.name,
+                    database.info.name,
+                    table.table.name,
+                    key.clause(&database.info.name.original)
                 );
                 ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
             }
@@ -490,7 +493,7 @@ fn renumbered(
     ids: &TableIdMapping,
     names: &[(TableId, Name, Name)],
     schema: &Name,
-) -> (AdoptTable, Vec<String>) {
+) -> (AdoptTable, Vec<ForeignKey>) {
     let mut table = backup.info.clone();
     let left_out = ids.renumber(&mut table);
     for key in &mut table.foreign_keys.own {

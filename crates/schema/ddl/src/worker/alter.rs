@@ -2,9 +2,9 @@
 
 use ilmenite_alter::schema::{
     SubJob, begin_alter, check_tied_values, drop_step, duplicate_indexes, gains_members, goes_through_rows,
-    leaves_clustered_key, publish_alter,
+    leaves_clustered_key, lossy_columns, publish_alter,
 };
-use ilmenite_alter::{AlterAction, Result, TableName};
+use ilmenite_alter::{AlterAction, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
 
 use super::step::Step;
@@ -41,6 +41,16 @@ impl Step<'_> {
         self.job
             .warnings
             .extend(duplicate_indexes(&schema.name, &preview, is_new));
+        let rounded = lossy_columns(&before, &preview).into_iter();
+        for column in rounded.filter(|column| !column.is_generated()) {
+            self.job.warnings.push(JobWarning {
+                code: ilmenite_error::code::data_truncated,
+                message: format!(
+                    "Data truncated for column '{}' in any row with more precision than the new type",
+                    column.name
+                ),
+            });
+        }
         self.plan_numbering(&before, &preview).await?;
         let copy = self.job.locked_copy.as_ref();
         let are_validated_on_copy = copy.is_some_and(|copy| copy.validates_foreign_keys);
@@ -80,7 +90,13 @@ impl Step<'_> {
         // step must not read the table. The row versions that they see may lack the new values, or may be
         // invalid or misread under the new definition.
         let narrows = before.columns.iter().any(|column| column.changing_type.is_some());
-        if narrows || self.job.subjobs.iter().any(writes_rows) {
+        if narrows
+            || self
+                .job
+                .subjobs
+                .iter()
+                .any(|s| writes_rows(s) || s.fills_from_default)
+        {
             table.rows_since = self.txn.start_ts().0;
         }
         if gains_members(&before, &table) {

@@ -4,10 +4,14 @@
 //! data is not scheduled for deletion while that row exists. The transaction that removes the row, on
 //! recovery or on expiry, decides whether the data is restored or deleted.
 
+use std::collections::BTreeMap;
+
 use ilmenite_alter::schema::{check_database_name, check_table_name, rename_constraints};
 use ilmenite_alter::{DdlError, DdlStatement, JobId, JobWarning, NewDatabase, Result, TableName};
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
+use ilmenite_catalog::{
+    ForeignKey, ForeignKeyTarget, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo,
+};
 use ilmenite_error::Error;
 use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange};
@@ -83,7 +87,16 @@ impl Step<'_> {
         }
         check_table_name(&to.table.original)?;
         (self.job.schema_id, self.job.table_id) = (schema.id, dropped.value.table.id);
-        self.bring_back(dropped, &schema, to.table).await?;
+        if dropped.value.name_reused {
+            self.job.warnings.push(JobWarning {
+                code: ilmenite_error::code::unknown,
+                message: format!(
+                    "Table '{}' was recovered from an earlier database named '{}', where job {} dropped it",
+                    dropped.value.table.name, dropped.value.schema, dropped.value.job
+                ),
+            });
+        }
+        self.bring_back(vec![(dropped, to.table)], &schema).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
@@ -118,21 +131,69 @@ impl Step<'_> {
                  database are not"
                 .into(),
         });
-        for dropped in tables {
+        let named = tables.into_iter().map(|dropped| {
             let name = dropped.value.table.name.clone();
-            self.bring_back(dropped, &schema, name).await?;
-        }
+            (dropped, name)
+        });
+        self.bring_back(named.collect(), &schema).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
 
-    /// Restores a dropped table into `schema`. The caller must have checked that `name` is unused.
+    /// Restores tables that one job dropped from one database into `schema`. The caller must have checked
+    /// that the given names are unused.
+    ///
+    /// The foreign keys among these tables are restored too, because none of their rows can have changed. A
+    /// key to any other table is only reported, because its parent rows may have been deleted since the drop.
     async fn bring_back(
+        &mut self,
+        tables: Vec<(StoredMetadataRow<DroppedTable>, Name)>,
+        schema: &SchemaInfo,
+    ) -> Result<()> {
+        let (mut recovered, mut children) = (BTreeMap::new(), Vec::new());
+        for (dropped, name) in tables {
+            let DroppedTable {
+                schema: was, table, ..
+            } = &dropped.value;
+            let id = table.id;
+            recovered.insert((was.lower.clone(), table.name.lower.clone()), (id, name.clone()));
+            let keys = self.restore_definition(dropped, schema, name).await?;
+            children.extend((!keys.is_empty()).then_some((id, keys)));
+        }
+        for (id, keys) in children {
+            let before = self.names.table_by_id(self.txn, schema.id, id).await?;
+            let before = before.ok_or_else(|| DdlError::bug("a recovered table is not in the catalog"))?;
+            let mut table = before.clone();
+            for mut key in keys {
+                let parent = recovered.get(&(key.ref_schema.lower.clone(), key.ref_table.lower.clone()));
+                if let Some((parent, name)) = parent {
+                    (key.ref_schema, key.ref_table) = (schema.name.clone(), name.clone());
+                    key.parent = Some(ForeignKeyTarget {
+                        table: *parent,
+                        ..key.parent_key()
+                    });
+                }
+                if parent.is_some() && !self.names.has_foreign_key(schema.id, id, &key.name) {
+                    table.foreign_keys.own.push(key);
+                } else {
+                    let note =
+                        Error::foreign_key_not_recovered(&table.name, key.clause(&schema.name.original));
+                    self.job.warnings.push(JobWarning::of(&note));
+                }
+            }
+            self.update_ties(schema, &before, &mut table).await?;
+            self.names.update_table(self.txn, schema, &table).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds a dropped table to `schema` without its foreign keys, and returns those keys.
+    async fn restore_definition(
         &mut self,
         dropped: StoredMetadataRow<DroppedTable>,
         schema: &SchemaInfo,
         name: Name,
-    ) -> Result<()> {
+    ) -> Result<Vec<ForeignKey>> {
         let DroppedTable {
             mut table,
             last_auto_id,
@@ -142,13 +203,9 @@ impl Step<'_> {
         self.txn.require(dropped.key.clone(), Some(dropped.raw));
         self.txn.delete(dropped.key, Check::None)?;
         let dropped_as = std::mem::replace(&mut table.name, name);
-        for key in std::mem::take(&mut table.foreign_keys).own {
-            // Foreign keys are not restored, because the parent or child rows may have changed since the
-            // drop.
-            let note = Error::foreign_key_not_recovered(&key.name);
-            self.job.warnings.push(JobWarning::of(&note));
-        }
         rename_constraints(&mut table, &dropped_as);
+        let keys = std::mem::take(&mut table.foreign_keys.own);
+        table.foreign_keys.referred_by.clear();
         table.auto_inc_id = 0;
         table.update_ts = self.txn.start_ts().0;
         self.adopt(schema, &mut table).await?;
@@ -160,7 +217,7 @@ impl Step<'_> {
         for id in table.physical_ids() {
             self.names.follow_rows(self.txn, schema, &table, id).await?;
         }
-        Ok(())
+        Ok(keys)
     }
 
     /// Sets `name_reused` on the retained tables of earlier databases named `name`. It is called when a

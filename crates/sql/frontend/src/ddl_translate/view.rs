@@ -9,7 +9,7 @@ use std::ops::{ControlFlow, Range};
 use ilmenite_alter::{CreateView as NewView, DdlStatement};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_parser::{self as parser, AstVisitor, CreateView, Statement as Parsed, Walk, parse_single};
 use ilmenite_plan::{PlannedStatementKind, Privilege, ResultColumn, WildcardExpansion};
 use ilmenite_planner::{is_updatable, same_name};
@@ -85,6 +85,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
     if view.check != ViewCheck::None && !ctx.is_view_updatable(&database, &view)? {
         return Err(Error::view_check_not_updatable(name));
     }
+    warn_of_text_modes(ctx, &name, &view.select);
     let collation = ctx.vars.collation_connection;
     let table = TableInfo {
         id: 0,
@@ -101,6 +102,25 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
         replace: create.replace || create.alter,
         alter: create.alter,
     })))
+}
+
+/// Warns if the view's query may have another meaning in the default `sql_mode`. A dump contains the query as
+/// it was written, but not the mode.
+fn warn_of_text_modes(ctx: &mut SessionContext, view: &str, query: &str) {
+    let mode = ctx.lex_mode();
+    for (is_set, name, affected) in [
+        (mode.ansi_quotes, "ANSI_QUOTES", "\""),
+        (mode.pipes_as_concat, "PIPES_AS_CONCAT", "||"),
+        (mode.no_backslash_escapes, "NO_BACKSLASH_ESCAPES", "\\"),
+    ] {
+        if is_set && query.contains(affected) {
+            let message = format!(
+                "A dump of view '{view}' must be loaded with {name} in sql_mode, because the view's query \
+                 contains {affected}"
+            );
+            ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
+        }
+    }
 }
 
 /// Returns the view's column names, from the explicit column list or else from the query. A query column
