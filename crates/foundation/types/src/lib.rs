@@ -34,7 +34,10 @@ pub use error::{Error, Result};
 pub use field_type::{FieldFlags, FieldType, TypeCode};
 pub use json::{ArrayIndex, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg};
 pub use text::{format_double, format_double_within, format_float};
-pub use time::{DateFlags, Duration, ParsedDuration, ParsedTime, Time, TimeKind, offset_seconds, time_zone};
+pub use time::{
+    DateFlags, Duration, ParsedDuration, ParsedTime, Time, TimeKind, offset_seconds, portable_zone_name,
+    time_zone,
+};
 
 /// The maximum size of a row in bytes, which also bounds any string in a row.
 pub const MAX_ROW_LEN: usize = 1 << 30;

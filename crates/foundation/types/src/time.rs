@@ -4,8 +4,10 @@ mod arith;
 mod calendar;
 mod duration;
 mod parse;
+mod portable_zone;
 mod zone;
 
+pub use portable_zone::portable_zone_name;
 pub use zone::{offset_seconds, time_zone};
 
 use std::cmp::Ordering;

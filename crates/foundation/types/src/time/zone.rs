@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use jiff::civil;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
+use super::portable_zone::parse_spelled_out;
 use super::{DateFlags, Time, TimeKind};
 use crate::{Error, Result};
 
@@ -24,7 +25,7 @@ pub fn time_zone(text: &str) -> Option<TimeZone> {
     if text.is_empty() || text.starts_with(['+', '-']) {
         return None;
     }
-    TimeZone::get(text).ok()
+    parse_spelled_out(text).or_else(|| TimeZone::get(text).ok())
 }
 
 /// Parses a `+HH:MM` offset between -13:59 and +14:00 into seconds.

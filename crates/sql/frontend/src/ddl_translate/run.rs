@@ -14,10 +14,10 @@ use ilmenite_parser::{AlterAction, CreateTable, Ddl};
 use ilmenite_session::rowset::{RowSet, int_column};
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
-use ilmenite_types::{Collation, DateFlags, Datum, offset_seconds};
+use ilmenite_types::{Collation, DateFlags, Datum, portable_zone_name};
 use ilmenite_vars::Scope;
-use jiff::tz::TimeZone;
 
+use super::collation_note::note_binary_defaults_of_table;
 use super::create::create_table;
 use super::privileges::check_rights;
 use super::progress::{beside, follow, report};
@@ -103,6 +103,7 @@ pub(crate) fn table_with(
     create: &CreateTable,
     selected: Vec<ColumnInfo>,
 ) -> Result<TableInfo> {
+    note_binary_defaults_of_table(create, ctx.vars.utf8mb4_collation, &mut ctx.warnings);
     let statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
     match statement {
         DdlStatement::CreateTable(new) => Ok(build_table(&new)?),
@@ -194,7 +195,9 @@ fn in_context<T>(
         time_zone: &ctx.vars.time_zone,
         clustered_index: &clustered_index,
         require_primary_key: ctx.vars.sql_require_primary_key,
+        generate_primary_key: &*ctx.variable("sql_generate_invisible_primary_key", Scope::Any)? == "ON",
         engine_substitution: !ctx.vars.sql_mode.has(SqlMode::NO_ENGINE_SUBSTITUTION),
+        is_strict: ctx.vars.sql_mode.is_strict(),
     })
 }
 
@@ -230,7 +233,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         by_administrator: ctx.is_administrator(),
         foreign_key_checks: ctx.vars.foreign_key_checks,
         time_zone: match &*ctx.variable("time_zone", Scope::Session)? {
-            "SYSTEM" => name_of_system_zone(&ctx.vars.time_zone),
+            "SYSTEM" => portable_zone_name(&ctx.vars.time_zone),
             named => named.to_owned(),
         },
         postpones: &*ctx.variable("ilmenite_ddl_postpone_publish", Scope::Any)? == "ON",
@@ -242,27 +245,6 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
         online_clause: None,
     })
-}
-
-/// Returns a name for the system time zone that means the same on every node: its IANA name or a fixed
-/// offset.
-///
-/// A zone with daylight saving time has no such name if `TZ` is a POSIX rule or `/etc/localtime` is not a
-/// symlink. The result is then `SYSTEM`, and each node uses its own zone.
-fn name_of_system_zone(zone: &TimeZone) -> String {
-    if let Some(name) = zone.iana_name() {
-        return name.to_owned();
-    }
-    let epoch = jiff::Timestamp::UNIX_EPOCH;
-    let east = zone.to_offset(epoch).seconds();
-    let (sign, minutes) = (if east < 0 { '-' } else { '+' }, east.abs() / 60);
-    let offset = format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60);
-    let is_fixed = zone.following(epoch).next().is_none();
-    if is_fixed && offset_seconds(&offset) == Some(east) {
-        offset
-    } else {
-        "SYSTEM".to_owned()
-    }
 }
 
 /// Submits a schema change job and waits for it to finish.
