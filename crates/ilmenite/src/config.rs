@@ -167,8 +167,8 @@ pub(crate) struct ServerArgs {
     pub sync: Option<Switch>,
 
     /// Memory limit of the process, such as 2GiB, covering caches, index builds, statements and client
-    /// buffers. Near the limit, the statement that uses the most memory fails with error 8175 [default: 80% of
-    /// the machine's or cgroup's memory]
+    /// buffers. Near the limit, the statement that uses the most memory fails with error 8175 [default: 80%
+    /// of the machine's or cgroup's memory]
     #[arg(long, env = "ILMENITE_MEMORY_LIMIT", value_name = "SIZE", value_parser = parse_memory_limit)]
     #[arg(help_heading = "Memory")]
     pub memory_limit: Option<ByteSize>,

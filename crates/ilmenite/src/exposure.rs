@@ -23,9 +23,9 @@ pub(crate) fn warn_about_open_store(address: SocketAddr, tls: Option<&PemFiles>)
     if is_open_store(address.ip(), tls) {
         tracing::warn!(
             %address,
-            "SECURITY: the store listens on a network address without requiring client certificates, so anyone \
-             who can reach it can read and change all data; set --cluster-ssl-ca, --cluster-ssl-cert and \
-             --cluster-ssl-key"
+            "SECURITY: the store listens on a network address without requiring client certificates, so \
+             anyone who can reach it can read and change all data; set --cluster-ssl-ca, --cluster-ssl-cert \
+             and --cluster-ssl-key"
         );
     }
 }

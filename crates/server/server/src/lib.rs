@@ -1,7 +1,8 @@
 //! The network server: the MySQL wire protocol and the HTTP status port.
 //!
-//! - `listeners` binds the ports and the Unix socket. `server` accepts connections and shuts down. `admission`
-//!   enforces connection limits. `disconnect_monitor` detects clients that disconnect during a statement.
+//! - `listeners` binds the ports and the Unix socket. `server` accepts connections and shuts down.
+//!   `admission` enforces connection limits. `disconnect_monitor` detects clients that disconnect during a
+//!   statement.
 //! - `client` takes a connection from its admission to its end. `handshake`, `authentication` and
 //!   `password_key` log it in. `tls` and `certificate` add TLS.
 //! - `stream`, `compress` and `packet` turn the byte stream into protocol packets.
