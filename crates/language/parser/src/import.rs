@@ -23,6 +23,15 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     } else {
         let is_local = c.word("LOCAL");
         load.file = c.string()?;
+        if !is_local && load.file.starts_with('/') {
+            // As in TiDB, an absolute path names a file on the server.
+            let path = load
+                .file
+                .replace('%', "%25")
+                .replace('?', "%3F")
+                .replace('#', "%23");
+            load.file = format!("file://{path}");
+        }
         if is_local {
             ImportSource::Client
         } else {
@@ -44,10 +53,13 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
 
 fn option(import: &mut ImportInto, with: &WithOption) -> Result<(), Error> {
     if csv_option(&mut import.load, with)? {
-        import.csv_option = Some(with.name.clone());
+        import.csv_options.push(with.name.clone());
         return Ok(());
     }
     match with.name.as_str() {
+        "date_format" => import.date_format = Some(with.text(1..)?),
+        "decimal_separator" => import.decimal_separator = Some(with.one_of(&[".", ","])?.into()),
+        "infer_table" => import.infers_table = with.flag()?,
         "thread" => import.threads = Some(with.number(1)? as u64),
         "max_write_speed" => import.max_write_speed = Some(with.value.clone().ok_or_else(|| with.wrong())?),
         "checksum_table" => import.without_checksum = with.one_of(&["required", "optional", "off"])? == "off",
@@ -91,6 +103,7 @@ fn csv_option(load: &mut LoadData, with: &WithOption) -> Result<bool, Error> {
             load.lines_end_anyhow = false;
         }
         "skip_rows" => load.ignore_lines = with.number(0)? as u64,
+        "header" | "rfc4180" => drop(with.flag()?),
         _ => return Ok(false),
     }
     Ok(true)

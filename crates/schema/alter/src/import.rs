@@ -141,6 +141,9 @@ pub struct SourceFile {
     /// The modification time in milliseconds since the Unix epoch, or 0 if unknown.
     #[serde(default)]
     pub modified_ms: u64,
+    /// The version of an object in object storage, such as its ETag, or `None` if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
     /// The byte offsets at which the second and later parts of the file start, in ascending order. Each part
     /// is read independently.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -12,7 +12,8 @@
 //! - Spilling: `spill` writes rows to temporary files, `spill_partitions` hash-partitions them for joins and
 //!   set operations, and `window_partition` gives window functions random access to them.
 //! - Statements: `query` sends rows to the client, `attempt` runs one attempt of a statement that writes or
-//!   locks, and `retry` decides whether to try again.
+//!   locks, and `retry` decides whether to try again. `row_locks` takes the locks of locking reads, and
+//!   `read_tracking` records the reads that a transaction validates at its commit.
 //! - Writes: `insert`, `update` and `write` build and write rows, `cascade` applies foreign key actions,
 //!   `load` implements LOAD DATA, and `table_cache` caches the writers of each table version.
 //! - Support: `statement` (cancellation, time slices and memory), `progress` (SHOW PROCESSLIST), `profile`
@@ -36,9 +37,11 @@ mod load;
 mod profile;
 mod progress;
 mod query;
+mod read_tracking;
 mod recursive_cte;
 mod result;
 mod retry;
+mod row_locks;
 mod runtime;
 mod scan;
 mod set_operations;
@@ -58,7 +61,9 @@ mod write;
 pub use attempt::{AttemptResult, CurrentReadOptions, attempt};
 pub use env::{PinnedTables, Settings, StatementEnv, VirtualFilter, VirtualRows};
 pub use insert::InsertSummary;
-pub use load::{EncodedRowReader, Format, LoadDataSummary, StoredRows, encode_row, load};
+pub use load::{
+    EncodedRowReader, FieldRules, LoadDataSummary, LoadInput, StoredRows, encode_row, load, syntax_of,
+};
 pub use profile::{OperatorStatistics, Profile};
 pub use progress::Progress;
 pub use query::{SentRowCounts, send};

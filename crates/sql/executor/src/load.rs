@@ -1,9 +1,11 @@
 //! Executes `LOAD DATA [LOCAL] INFILE`: splits a text file into fields and writes the rows in batches within
-//! one transaction. `records` parses the text, and `rows` converts records to rows. IMPORT INTO uses both
-//! modules too, and stages a query's rows in the format of `encoded_rows`.
+//! one transaction. `ilmenite_formats` parses the text, `field_rules` checks the fields, and `rows` converts
+//! records to rows. IMPORT INTO uses these modules too, and stages a query's rows in the format of
+//! `encoded_rows`.
 
 mod encoded_rows;
-mod records;
+mod encoding;
+mod field_rules;
 mod rows;
 
 use std::path::Path;
@@ -11,8 +13,9 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::EvalContext;
+use ilmenite_formats::{MAX_RECORD_BYTES, RecordReader};
 use ilmenite_parser::LoadData;
 use ilmenite_plan::LoadPlan;
 use ilmenite_store::{Transaction, TxnMode};
@@ -26,9 +29,9 @@ use crate::table_cache::WritableTable;
 use crate::write::WriteContext;
 
 pub use encoded_rows::{EncodedRowReader, encode_row};
-pub use records::Format;
-pub use rows::StoredRows;
+pub use field_rules::{FieldRules, LoadInput};
 use rows::TextRows;
+pub use rows::{StoredRows, syntax_of};
 
 const READ_BYTES: usize = 256 << 10;
 /// A batch is written when its fields reach this many bytes, even if it has few rows.
@@ -54,7 +57,16 @@ pub fn load<'a>(
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<LoadDataSummary>> {
     Box::pin(async move {
-        let format = Format::for_plan(load, plan)?;
+        let records = LoadInput {
+            reader: RecordReader::new(
+                syntax_of(load, plan)?,
+                plan.items.len(),
+                load.ignore_lines,
+                MAX_RECORD_BYTES,
+            ),
+            rules: FieldRules::LoadData,
+            place: String::new(),
+        };
         let table = env.tables.writable(&plan.table.info)?;
         let mut input = Input::open(load, path, sink).await?;
         let mut loader = Loader {
@@ -67,7 +79,7 @@ pub fn load<'a>(
             bytes: 0,
             loaded: LoadDataSummary::default(),
         };
-        let mut text = TextRows::new(&format, load, plan, table.clone(), eval);
+        let mut text = TextRows::new(records, plan, table.clone(), eval);
         loop {
             let bytes = input.read().await?;
             env.statement.progress.read(bytes.len());
@@ -141,7 +153,7 @@ impl Loader<'_> {
         self.bytes += bytes;
         match made {
             Ok(row) => self.rows.push(row),
-            Err(e) if self.plan.ignore => {
+            Err(e) if self.plan.ignore && e.code != code::invalid_character_string => {
                 self.eval.warn(e);
                 self.loaded.skipped += 1;
             }

@@ -1,9 +1,11 @@
 //! Executes IMPORT INTO: validates the statement and submits its job. `ilmenite_import` reads the files.
 //!
 //! - `source` stages a query's rows or a client's upload as files.
-//! - `explain` implements EXPLAIN IMPORT INTO.
+//! - `options` determines the files' format and the format options.
+//! - `explain` builds the output of EXPLAIN IMPORT INTO.
 
 mod explain;
+mod options;
 mod source;
 
 use std::ops::ControlFlow;
@@ -12,18 +14,20 @@ use ilmenite_alter::{
     DdlError, DdlStatement, ImportInto as Import, JobId, JobRequest, JobSettings, SourceFile, TableName,
     VerifyLevel,
 };
+use ilmenite_auth::quote::identifier;
 use ilmenite_base::ErrorClass;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_ddl::{ImportPreview, ImportRowSample};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_import::{ImportReadSettings, find_files, local_path, split_files};
-use ilmenite_infoschema::show::import_jobs;
-use ilmenite_parser::{
-    DataFormat, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate, walk_expressions,
+use ilmenite_import::{
+    ImportFilePreview, ImportReadSettings, find_files, infer_columns, local_path, split_files,
 };
+use ilmenite_infoschema::show::import_jobs;
+use ilmenite_parser::{ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate, walk_expressions};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_vars::Scope;
 use sqlparser::ast::Expr;
 
@@ -33,6 +37,7 @@ use crate::server_files::check_file;
 use crate::statement::load::plan_for_import;
 
 pub(crate) use explain::explained;
+use options::{format_of, specified_options};
 pub(crate) use source::receive;
 
 /// The privileges that IMPORT INTO requires on the target table.
@@ -58,23 +63,14 @@ pub(crate) async fn import_into(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.check_writable()?;
+    if import.infers_table {
+        return Err(Error::import_option_unsupported(
+            "infer_table",
+            "IMPORT INTO without EXPLAIN",
+        ));
+    }
     ctx.txn.commit().await?;
-    let mut load = import.load.clone();
-    let table = check_target(ctx, &mut load)?;
-    if matches!(import.source, ImportSource::Uri) {
-        check_uri(ctx, &load.file)?;
-    }
-    // `scratch` holds the staged files and must live until the job has finished.
-    let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
-    let name = match import.source {
-        ImportSource::Uri => redact_uri(&uri),
-        ImportSource::Client => format!("LOCAL {}", load.file),
-        ImportSource::Query(_) => "SELECT".into(),
-    };
-    let job = job_of(ctx, import, table, uri, name).await?;
-    if matches!(import.source, ImportSource::Uri) {
-        check_found(ctx, &job)?;
-    }
+    let (load, job, scratch) = open_source(ctx, import, sink).await?;
     let id = submit(ctx, import, load, job, job_settings(ctx)?).await?;
     if !import.detached {
         wait_for_end(ctx, id, scratch.is_some()).await?;
@@ -90,26 +86,61 @@ pub(crate) async fn import_into(
     import_jobs(ctx, Some(id)).await?.send(sink).await
 }
 
+/// Samples the first rows of the files and previews the import. An error in the sampled rows does not fail
+/// the call. It is added to `refusals`, the preview's list of reasons why the import would fail.
+pub(crate) async fn look(
+    ctx: &SessionContext,
+    request: &JobRequest,
+    file: &mut ImportFilePreview,
+) -> Result<ImportPreview> {
+    let (job, cancel) = (request.statement.as_import()?, &ctx.statement.cancel);
+    let (first, wrong) = match ctx.engine.importer.first_rows(job, false, file, cancel).await {
+        Ok(first) => (first, None),
+        Err(error) if error.class() == ErrorClass::User => (ImportRowSample::default(), Some(error)),
+        Err(error) => return Err(error),
+    };
+    ctx.statement.check()?;
+    let mut preview = foresee(ctx, request, &first).await?;
+    preview.refusals.extend(wrong.map(ilmenite_alter::DdlError::from));
+    Ok(preview)
+}
+
 /// Executes EXPLAIN IMPORT INTO. It requires the same privileges as the import, because it reveals the same
 /// facts about files and rows as the import's errors would.
 ///
 /// Fails only for problems that do not depend on the files' contents. Other problems are reported as rows.
-pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) -> Result<Vec<PreviewRow>> {
+pub(crate) async fn explain_import(
+    ctx: &mut SessionContext,
+    import: &ImportInto,
+    sink: &mut dyn ResultSink,
+) -> Result<Vec<PreviewRow>> {
     ctx.check_writable()?;
-    let mut load = import.load.clone();
-    let table = check_target(ctx, &mut load)?;
-    if import.source != ImportSource::Uri {
-        // An estimate would require running the whole query or receiving the whole upload.
-        return Err(Error::not_supported_yet(
-            "EXPLAIN IMPORT INTO from a query or a client-side file",
-        ));
+    if matches!(import.source, ImportSource::Query(_)) {
+        // An estimate would require running the whole query.
+        return Err(Error::not_supported_yet("EXPLAIN IMPORT INTO from a query"));
     }
-    check_uri(ctx, &load.file)?;
-    let job = job_of(ctx, import, table, load.file.clone(), redact_uri(&load.file)).await?;
-    check_found(ctx, &job)?;
-    let request = request_of(ctx, import, load, job, job_settings(ctx)?).await?;
+    let (load, job, _scratch) = open_source(ctx, import, sink).await?;
+    if import.infers_table {
+        let (format, options) = (
+            format_of(import, &job, &ctx.statement.cancel).await?,
+            specified_options(import),
+        );
+        let columns = infer_columns(&job, format, &options, &ctx.statement.cancel).await;
+        ctx.statement.check()?;
+        let (database, table) = (
+            identifier(&job.table.schema.original),
+            identifier(&job.table.table.original),
+        );
+        let create = format!("CREATE TABLE {database}.{table} {}", columns?);
+        return Ok(vec![PreviewRow::new("create table", "inferred", create)]);
+    }
+    let request = match request_of(ctx, import, load, job, job_settings(ctx)?).await {
+        Err(error) if error.code == code::import_cannot_read => return Ok(vec![explain::refusal(error)]),
+        request => request?,
+    };
     ctx.table_locks.check_ddl(&request.statement)?;
-    let preview = look(ctx, &request).await?;
+    let mut file = ImportFilePreview::default();
+    let preview = look(ctx, &request, &mut file).await?;
     let why = match preview.in_place {
         true => {
             "rows are sorted and ingested in place; other sessions can read and write, and see the new \
@@ -129,22 +160,33 @@ pub(crate) async fn explain_import(ctx: &SessionContext, import: &ImportInto) ->
     if !preview.in_place {
         rows.extend(in_the_way(ctx, vec![preview.table]).await?);
     }
+    rows.extend(explain::file_rows(file));
     Ok(rows)
 }
 
-/// Samples the first rows of the files and previews the import. An error in the sampled rows does not fail
-/// the call. It is added to `refusals`, the preview's list of reasons why the import would fail.
-pub(crate) async fn look(ctx: &SessionContext, request: &JobRequest) -> Result<ImportPreview> {
-    let (job, cancel) = (request.statement.as_import()?, &ctx.statement.cancel);
-    let (first, wrong) = match ctx.engine.importer.first_rows(job, false, cancel).await {
-        Ok(first) => (first, None),
-        Err(error) if error.class() == ErrorClass::User => (ImportRowSample::default(), Some(error)),
-        Err(error) => return Err(error),
+/// Checks the privileges, stages the source if necessary, and lists its files. Returns the statement with its
+/// table name qualified, the job, and the directory of the staged files, which must outlive the job.
+async fn open_source(
+    ctx: &mut SessionContext,
+    import: &ImportInto,
+    sink: &mut dyn ResultSink,
+) -> Result<(LoadData, Import, Option<StatementTempDir>)> {
+    let mut load = import.load.clone();
+    let table = check_target(ctx, &mut load, !import.infers_table)?;
+    if matches!(import.source, ImportSource::Uri) {
+        check_uri(ctx, &load.file)?;
+    }
+    let (scratch, uri) = source::fetch(ctx, import, &load, sink).await?;
+    let name = match import.source {
+        ImportSource::Uri => redact_uri(&uri),
+        ImportSource::Client => format!("LOCAL {}", load.file),
+        ImportSource::Query(_) => "SELECT".into(),
     };
-    ctx.statement.check()?;
-    let mut preview = foresee(ctx, request, &first).await?;
-    preview.refusals.extend(wrong.map(ilmenite_alter::DdlError::from));
-    Ok(preview)
+    let job = job_of(ctx, import, table, uri, name).await?;
+    if matches!(import.source, ImportSource::Uri) {
+        check_found(ctx, &job)?;
+    }
+    Ok((load, job, scratch))
 }
 
 /// Lists the files at `uri` and builds the import job for them. `source` is the description of the source
@@ -213,7 +255,10 @@ pub(crate) async fn submit(
 async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
     let job = request.statement.as_import()?;
     let importer = &ctx.engine.importer;
-    let first = importer.first_rows(job, true, &ctx.statement.cancel).await?;
+    let mut file = ImportFilePreview::default();
+    let first = importer
+        .first_rows(job, true, &mut file, &ctx.statement.cancel)
+        .await?;
     // Skip the preview for an import that runs on behalf of LOAD DATA. If that import fails, LOAD DATA falls
     // back to an ordinary transaction, so there is no error to report early.
     if job.load_into.is_some() {
@@ -257,19 +302,31 @@ pub(crate) async fn request_of(
         settings.verify = VerifyLevel::Off;
     }
     load.file.clear();
-    let reading = ImportReadSettings::capture(
+    let cancel = &ctx.statement.cancel;
+    // An import on behalf of LOAD DATA must read its file exactly as that statement does.
+    let detects = job.load_into.is_none() && !matches!(import.source, ImportSource::Query(_));
+    if detects {
+        // The character set is applied to each file after detection, and need not be one of MySQL's.
+        load.charset = None;
+    }
+    let mut reading = ImportReadSettings::capture(
         load,
         &import.source,
-        format_of(import, &job.files)?,
+        format_of(import, &job, cancel).await?,
         |name| ctx.variable(name, Scope::Session),
         ctx.now(),
         &settings.time_zone,
         &ctx.users,
     )?;
+    let plan = plan_for_import(ctx, &job, reading.load()).await?;
+    if detects {
+        reading
+            .detect(specified_options(import), &job, &plan.table.info, cancel)
+            .await?;
+    }
     job.reading = serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?;
     let part_bytes = part_bytes(import, job.bytes());
-    let plan = plan_for_import(ctx, &job, reading.load()).await?;
-    split_files(&mut job, &reading, &plan, part_bytes, &ctx.statement.cancel).await?;
+    split_files(&mut job, &reading, &plan, part_bytes, cancel).await?;
     Ok(JobRequest {
         query: ctx.statement.text.to_string(),
         settings,
@@ -298,8 +355,8 @@ fn check_found(ctx: &SessionContext, job: &Import) -> Result<()> {
 }
 
 /// Checks that the user may import into the target table, and qualifies the table name in `load` with its
-/// database.
-fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> {
+/// database. With `must_exist`, also checks that the table exists.
+fn check_target(ctx: &SessionContext, load: &mut LoadData, must_exist: bool) -> Result<TableName> {
     let database = match &load.table.database {
         Some(database) => database.clone(),
         None => ctx.current_database()?.to_owned(),
@@ -315,52 +372,19 @@ fn check_target(ctx: &SessionContext, load: &mut LoadData) -> Result<TableName> 
         // would block on those locks.
         return Err(Error::lock_or_active_transaction());
     }
-    if ctx
-        .engine
-        .catalog
-        .view()
-        .table(&database, &load.table.name)
-        .is_none()
+    if must_exist
+        && ctx
+            .engine
+            .catalog
+            .view()
+            .table(&database, &load.table.name)
+            .is_none()
     {
         return Err(Error::no_such_table(database, &load.table.name));
     }
     check_variables(load)?;
     load.table.database = Some(database.clone());
     Ok(TableName::new(database, &load.table.name))
-}
-
-/// Determines the source format: from the FORMAT clause, else from the file extensions, else CSV.
-fn format_of(import: &ImportInto, files: &[SourceFile]) -> Result<DataFormat> {
-    let named = |file: &SourceFile| {
-        let ending = file.packing().0.rsplit_once('.').map(|(_, ending)| ending);
-        import
-            .format
-            .or_else(|| DataFormat::by_name(ending?))
-            .unwrap_or_default()
-    };
-    let first = files
-        .first()
-        .ok_or_else(|| Error::import_precheck_failed("no file matches the URI"))?;
-    let format = named(first);
-    if let Some(other) = files.iter().find(|file| named(file) != format) {
-        let said = format!(
-            "files '{}' and '{}' have different formats",
-            first.name, other.name
-        );
-        return Err(Error::import_precheck_failed(said));
-    }
-    let has_frame = |file: &SourceFile| format == DataFormat::Parquet || file.packing().1.is_some();
-    if let Some(cut) = files.iter().find(|file| file.bytes == 0 && has_frame(file)) {
-        let said = format!(
-            "file '{}' is empty, which is not valid for a Parquet or compressed file",
-            cut.name
-        );
-        return Err(Error::import_precheck_failed(said));
-    }
-    match import.csv_option.as_ref().filter(|_| format != DataFormat::Csv) {
-        Some(option) => Err(Error::import_option_unsupported(option, format.as_str())),
-        None => Ok(format),
-    }
 }
 
 /// Returns the size of the parts into which files are split, or `None` if files are not split.

@@ -160,7 +160,7 @@ impl<'a> ConversionContext<'a> {
 
 /// Returns the import's target table, which may be a table that the import has yet to create. No metadata
 /// lock is needed, because schema changes of the table wait for the import job.
-fn resolve_target(catalog: &Catalog, import: &ImportInto) -> Result<ResolvedTable> {
+pub(crate) fn resolve_target(catalog: &Catalog, import: &ImportInto) -> Result<ResolvedTable> {
     let (database, name) = (
         import.table.schema.original.as_str(),
         import.table.table.original.as_str(),

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 const MAX_FILES: usize = 10_000;
 
 /// A parsed import URI: a directory in object storage and a file name pattern.
+#[derive(Clone)]
 pub(crate) struct ImportLocation {
     directory: StorageUri,
     storage: ObjectStorage,
@@ -118,9 +119,11 @@ impl ImportLocation {
                 name,
                 bytes: found.len(),
                 modified_ms: modified.map_or(0, |since| since.as_millis() as u64),
+                version: None,
                 divisions: Vec::new(),
             });
         }
+        let version = self.storage.version(&name, cancel).await?;
         let length = self
             .storage
             .get_tail(&name, 1, |_, bytes| Ok(bytes), cancel)
@@ -129,15 +132,19 @@ impl ImportLocation {
             bytes: length?,
             name,
             modified_ms: 0,
+            version: Some(version),
             divisions: Vec::new(),
         })
     }
 
-    /// Fails with error 8160 if the file's size or modification time has changed since it was listed.
+    /// Fails with error 8160 if the file's size, modification time or version has changed since it was listed.
     pub(crate) async fn check_unchanged(&self, file: &SourceFile, cancel: &CancellationToken) -> Result<()> {
-        match self.look_at(&file.name, cancel).await? {
-            found if (found.bytes, found.modified_ms) == (file.bytes, file.modified_ms) => Ok(()),
-            _ => Err(cannot_read(format!(
+        let found = self.look_at(&file.name, cancel).await?;
+        // A job that an older release submitted has no versions.
+        let has_version = file.version.is_none() || found.version == file.version;
+        match has_version && (found.bytes, found.modified_ms) == (file.bytes, file.modified_ms) {
+            true => Ok(()),
+            false => Err(cannot_read(format!(
                 "{} has changed since the import began",
                 file.name
             ))),

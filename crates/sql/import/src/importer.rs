@@ -9,18 +9,22 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Catalog, TableInfo};
 use ilmenite_ddl::{ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, RowSource};
 use ilmenite_error::{Error, Result, Warning, code};
-use ilmenite_executor::{Format, RowNumbering, StoredRows};
+use ilmenite_executor::{FieldRules, LoadInput, RowNumbering, StoredRows, syntax_of};
 use ilmenite_expr::EvalContext;
-use ilmenite_parser::{LoadData, LoadTarget};
+use ilmenite_formats::{CsvLayout, MAX_RECORD_BYTES, RecordReader, TextDecoder, TextEncoding};
+use ilmenite_parser::{DataFormat, LoadData, LoadTarget};
+use ilmenite_plan::LoadPlan;
 use ilmenite_store::KvBatch;
-use ilmenite_types::FieldFlags;
+use ilmenite_types::{Collation, FieldFlags};
 use ilmenite_vars::{Globals, Scope, SessionVars};
 use tokio_util::sync::CancellationToken;
 
-use crate::context::{ConversionContext, ExpressionServices};
+use crate::context::{ConversionContext, ExpressionServices, resolve_target};
 use crate::file_reader::ImportFileReader;
-use crate::records::{RecordChunk, Records};
+use crate::preview::ImportFilePreview;
+use crate::records::{RecordChunk, Records, record_limit};
 use crate::settings::ImportReadSettings;
+use crate::targets::{apply_mapping, targets_of};
 
 /// The number of chunks of the first file that are checked before a job is created. Two chunks are enough to
 /// reach the end of a small file.
@@ -34,8 +38,35 @@ enum ImportRowRequest<'a> {
     /// only if `may_use_up` allows consuming sequence values.
     First {
         kept: &'a mut ImportRowSample,
+        preview: &'a mut ImportFilePreview,
         may_use_up: bool,
     },
+}
+
+impl ImportRowRequest<'_> {
+    fn preview(&mut self) -> Option<&mut ImportFilePreview> {
+        match self {
+            ImportRowRequest::All(_) => None,
+            ImportRowRequest::First { preview, .. } => Some(preview),
+        }
+    }
+
+    fn may_use_up(&self) -> bool {
+        match self {
+            ImportRowRequest::All(_) => true,
+            ImportRowRequest::First { may_use_up, .. } => *may_use_up,
+        }
+    }
+}
+
+/// A part of a file whose first chunk has been read.
+struct OpenedPart {
+    records: Records,
+    first: RecordChunk,
+    /// The layout of a CSV file, unless it is read exactly as by LOAD DATA.
+    layout: Option<CsvLayout>,
+    /// The assumptions about the whole file, which its first part reports.
+    notices: Vec<String>,
 }
 
 /// A node's converter from import files to rows.
@@ -69,11 +100,13 @@ impl Importer {
     }
 
     /// Converts and returns the first rows of an import that has not been submitted yet, and fails if they
-    /// are invalid. `may_use_up` allows consuming sequence values.
+    /// are invalid. `may_use_up` allows consuming sequence values. `preview` receives a description of the
+    /// file, even if the call fails.
     pub fn first_rows<'a>(
         &'a self,
         import: &'a ImportInto,
         may_use_up: bool,
+        preview: &'a mut ImportFilePreview,
         cancel: &'a CancellationToken,
     ) -> BoxFuture<'a, Result<ImportRowSample>> {
         Box::pin(async move {
@@ -82,6 +115,7 @@ impl Importer {
                 let text = ImportFileReader::open(&import.uri, file, 0..file.bytes, cancel).await?;
                 let wanted = ImportRowRequest::First {
                     kept: &mut first,
+                    preview,
                     may_use_up,
                 };
                 self.convert(import, text, wanted).await?;
@@ -99,34 +133,91 @@ impl Importer {
     ) -> Result<ImportDiagnostics> {
         let settings = ImportReadSettings::of_job(import)?;
         let mut context = ConversionContext::new(&*self.services, settings, SessionVars::new(&self.globals));
-        let place = match text.part().start {
-            0 => format!("file '{}'", text.file().name),
-            start => format!(
-                "the part of file '{}' that starts at byte {start}",
-                text.file().name
-            ),
-        };
+        let place = place_of(&text);
         let made = self.convert_records(&mut context, import, text, wanted).await;
         context.release_locks().await?;
+        let locate = |message: &mut String| {
+            if !message.contains(&place) {
+                *message += &format!(", in {place}");
+            }
+        };
         let mut remarks = made.map_err(|mut error| {
             if error.class() == ErrorClass::User && error.code != code::import_cannot_read {
-                error.message = format!("{}, in {place}", error.message);
+                locate(&mut error.message);
             }
             error
         })?;
-        for warning in &mut remarks.warnings {
-            warning.message = format!("{}, in {place}", warning.message);
-        }
+        remarks
+            .warnings
+            .iter_mut()
+            .for_each(|warning| locate(&mut warning.message));
         Ok(remarks)
     }
 
+    /// Reads the start of a part, and adapts the job's statement to what the file says about itself: its
+    /// encoding, its column names and the settings of a dump.
+    async fn open_part(
+        &self,
+        context: &mut ConversionContext<'_>,
+        import: &ImportInto,
+        mut text: ImportFileReader,
+        preview: Option<&mut ImportFilePreview>,
+    ) -> Result<OpenedPart> {
+        let (settings, starts_file) = (&mut context.settings, text.part().start == 0);
+        let targets = targets_of(&settings.load, &resolve_target(&self.catalog, import)?.info);
+        let unconverted = TextEncoding::Charset(Collation::UTF8MB4_BIN.charset());
+        let (mut encoding, mut layout, mut notices) = (unconverted, None, Vec::new());
+        if let Some(detected) = settings
+            .detected
+            .as_ref()
+            .filter(|_| settings.format != DataFormat::Parquet)
+        {
+            let examined = detected.examine(import, &mut text, &targets).await?;
+            let dialect = detected.csv.as_ref().map(|(dialect, _)| dialect);
+            if let Some(preview) = preview {
+                preview.describe_file(&examined, dialect);
+            }
+            if import
+                .first_file()
+                .is_some_and(|first| first.name == text.file().name)
+            {
+                notices.extend(dialect.into_iter().flat_map(|dialect| dialect.notices.clone()));
+            }
+            (encoding, layout) = (examined.encoding, examined.layout);
+            settings.load.charset = match encoding {
+                TextEncoding::Charset(charset) => Some(charset.name.into()),
+                TextEncoding::Foreign(_) => None,
+            };
+        }
+        let decoder = TextDecoder::new(encoding, starts_file);
+        let mut records = Records::open(settings, text, decoder, &context.vars.time_zone)?;
+        let first = records.next().await?;
+        let mut mapping = layout.as_ref().map(|layout| layout.mapping.clone());
+        if let (Some(names), RecordChunk::Fields(rows)) = (records.column_names(), &first)
+            && settings.detected.is_some()
+            && rows.first().is_some_and(|row| row.len() == names.len())
+            && records.heading().is_none_or(|heading| heading.columns.is_empty())
+        {
+            let matched = targets.match_names(names);
+            mapping = Some(matched.map_err(|error| records.text.cannot_read(error))?);
+        }
+        if let Some(mapping) = mapping {
+            apply_mapping(&mut settings.load, &mapping);
+            notices.extend(mapping.notices);
+        }
+        notices.retain(|_| starts_file);
+        self.apply_header(context, &records)?;
+        Ok(OpenedPart {
+            records,
+            first,
+            layout,
+            notices,
+        })
+    }
+
     /// Applies the column list, time zone and handling of zero values that an SQL dump's header declares.
-    /// Also disables the skipping of leading lines unless this part is the start of the file.
     fn apply_header(&self, context: &mut ConversionContext<'_>, records: &Records) -> Result<()> {
         let (load, vars) = (&mut context.settings.load, &mut context.vars);
-        if records.text.part().start > 0 {
-            load.ignore_lines = 0;
-        }
         let Some(heading) = records.heading() else {
             return Ok(());
         };
@@ -157,32 +248,29 @@ impl Importer {
         text: ImportFileReader,
         mut wanted: ImportRowRequest<'_>,
     ) -> Result<ImportDiagnostics> {
-        let mut records = Records::open(&context.settings, text, &context.vars.time_zone)?;
-        let mut piece = records.next().await?;
-        self.apply_header(context, &records)?;
+        let opened = self.open_part(context, import, text, wanted.preview()).await?;
         let (plan, eval) = context.plan(&self.catalog, import).await?;
-        let load = &context.settings.load;
-        let format = Format::for_plan(load, &plan)?;
+        let input = load_input(&context.settings, &opened, &plan)?;
+        let (mut records, mut piece, load) = (opened.records, opened.first, &context.settings.load);
+        opened
+            .notices
+            .into_iter()
+            .for_each(|notice| eval.warn(Error::import_notice(notice)));
+        if let Some(preview) = wanted.preview() {
+            preview.describe_columns(&plan);
+        }
         let numbering = RowNumbering {
             catalog: &self.catalog,
             increment: context.vars.auto_increment_increment,
             offset: context.vars.auto_increment_offset,
             insert_id: None,
         };
-        let mut stored = StoredRows::new(numbering, &format, load, &plan, &eval, import.tolerated_errors)?;
+        let mut stored = StoredRows::new(numbering, input, &plan, &eval, import.tolerated_errors)?;
         // Detect a file that supplies some AUTO_INCREMENT values and omits others, because the generated
         // values then depend on the order in which its rows are read.
         let numbers = gives_numbers(load, &plan.table.info);
         let (is_numbered, gives_numbers) = (numbers.is_some(), numbers == Some(true));
-        if stored.may_wait()
-            && matches!(
-                wanted,
-                ImportRowRequest::First {
-                    may_use_up: false,
-                    ..
-                }
-            )
-        {
+        if stored.may_wait() && !wanted.may_use_up() {
             return Ok(ImportDiagnostics::default());
         }
         stored.is_trial = matches!(wanted, ImportRowRequest::First { .. });
@@ -199,17 +287,7 @@ impl Importer {
                 RecordChunk::Text(text) => stored.take_text(&text, out).await,
                 RecordChunk::Fields(fields) => stored.take_fields(fields, out).await,
             };
-            let end = records.text.part().end;
-            if ends && end < records.text.file().bytes && !stored.ends_with_line() {
-                let said = format!(
-                    "the file was split at byte {end}, which is inside a record; use WITH thread = 1 to \
-                     import it without splitting"
-                );
-                return Err(records.text.cannot_read(said));
-            }
-            if stored.ends_in_quotes() {
-                return Err(records.text.cannot_read("the file ends inside a quoted field"));
-            }
+            check_end(&records.text, stored.reader(), ends)?;
             taken?;
             let has_remarks =
                 eval.warnings.count() > 0 || (gives_numbers && stored.first_auto_id().is_some());
@@ -226,7 +304,14 @@ impl Importer {
                 }
                 ImportRowRequest::All(_) if batch.is_empty() => {}
                 ImportRowRequest::All(rows) => rows.take(&mut batch, records.share_read()).await?,
-                ImportRowRequest::First { kept, .. } => {
+                ImportRowRequest::First { kept, preview, .. } => {
+                    preview.show_rows(&plan, &stored.shown);
+                    preview.warnings = eval
+                        .warnings
+                        .list()
+                        .into_iter()
+                        .map(|warning| warning.message)
+                        .collect();
                     batch.iter().for_each(|(key, row)| kept.rows.push(key, row));
                     kept.share = if ends { 1.0 } else { records.share_read() };
                     kept.are_ahead = stored.is_ahead;
@@ -241,8 +326,92 @@ impl Importer {
         if records.lost_nanoseconds {
             eval.warn(Error::import_lost_nanoseconds());
         }
+        let lacks_header = opened
+            .layout
+            .is_some_and(|layout| layout.header.is_empty() && layout.skip_lines > 0);
+        if stored.records_read() == 0 && lacks_header && records.text.file().bytes > 0 {
+            eval.warn(Error::import_notice(
+                "No rows follow the skipped lines; check skip_rows and lines_terminated_by",
+            ));
+        }
         Ok(diagnostics(&stored, &eval))
     }
+}
+
+/// Describes a part of a file for messages.
+fn place_of(text: &ImportFileReader) -> String {
+    match text.part().start {
+        0 => format!("file '{}'", text.file().name),
+        start => format!(
+            "the part of file '{}' that starts at byte {start}",
+            text.file().name
+        ),
+    }
+}
+
+/// Returns the reader of a part's text, and the rules for its fields.
+fn load_input(settings: &ImportReadSettings, opened: &OpenedPart, plan: &LoadPlan) -> Result<LoadInput> {
+    let (load, text) = (&settings.load, &opened.records.text);
+    let (starts_file, ends_file) = (text.part().start == 0, text.part().end == text.file().bytes);
+    let csv = settings
+        .detected
+        .as_ref()
+        .and_then(|detected| detected.csv.as_ref());
+    let (reader, rules) = match (csv, &opened.layout) {
+        (Some((dialect, _)), Some(layout)) => {
+            let limit = record_limit(MAX_RECORD_BYTES);
+            let rules = FieldRules::Csv {
+                notation: dialect.notation.clone(),
+                may_start_with_header: starts_file && layout.header.is_empty(),
+            };
+            (
+                RecordReader::lenient(dialect, layout, (starts_file, ends_file), limit),
+                rules,
+            )
+        }
+        _ => {
+            let skip_lines = if starts_file { load.ignore_lines } else { 0 };
+            let rules = match (&settings.detected, opened.records.heading()) {
+                (None, _) => FieldRules::Plain,
+                (Some(_), Some(heading)) => FieldRules::Dump {
+                    is_binary: heading.is_binary,
+                },
+                (Some(detected), None) => FieldRules::Parquet(detected.options.notation()),
+            };
+            (
+                RecordReader::new(
+                    syntax_of(load, plan)?,
+                    plan.items.len(),
+                    skip_lines,
+                    MAX_RECORD_BYTES,
+                ),
+                rules,
+            )
+        }
+    };
+    let place = place_of(text);
+    Ok(LoadInput { reader, rules, place })
+}
+
+/// Fails if the text of a part has ended inside a record. `ends` is whether the whole part has been read.
+fn check_end(text: &ImportFileReader, reader: &RecordReader, ends: bool) -> Result<()> {
+    let end = text.part().end;
+    if ends && end < text.file().bytes && !reader.ends_with_line() {
+        return Err(text.cannot_read(format!(
+            "the file was split at byte {end}, which is inside a record; use WITH thread = 1 to import it \
+             without splitting"
+        )));
+    }
+    if reader.ends_in_quotes() {
+        return Err(Error::import_cannot_read(format!(
+            "{}, line {}: the file ends inside a quoted field, which starts in '{}'; close the quote, or add \
+             WITH fields_enclosed_by = '' if the file does not use quotes",
+            place_of(text),
+            reader.line(),
+            reader.excerpt()
+        )));
+    }
+    Ok(())
 }
 
 fn diagnostics(stored: &StoredRows<'_>, eval: &EvalContext) -> ImportDiagnostics {

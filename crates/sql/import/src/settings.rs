@@ -4,10 +4,16 @@ use std::sync::Arc;
 
 use ilmenite_alter::ImportInto;
 use ilmenite_base::ErrorClass;
+use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserNames;
+use ilmenite_formats::ImportOptions;
 use ilmenite_parser::{DataFormat, ImportSource, LoadData};
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use crate::detection::DetectedInput;
+use crate::targets::targets_of;
 
 /// The session variables that affect how a file's text is converted to values.
 const VARIABLES: &[&str] = &[
@@ -39,6 +45,11 @@ pub struct ImportReadSettings {
     /// The values of USER(), CURRENT_USER() and CURRENT_ROLE().
     #[serde(default)]
     pub(crate) users: [String; 3],
+    /// The results of detection. Without them, the files are read exactly as by the statement in `load`. That
+    /// is the case for a query's rows, for an import on behalf of LOAD DATA, and for a job of a version that had
+    /// no detection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) detected: Option<DetectedInput>,
 }
 
 impl ImportReadSettings {
@@ -66,7 +77,21 @@ impl ImportReadSettings {
             format,
             encoded: matches!(source, ImportSource::Query(_)),
             users: [&users.user, &users.account, &users.roles].map(String::clone),
+            detected: None,
         })
+    }
+
+    /// Detects the dialect of the job's files, and enables the rules of IMPORT INTO that LOAD DATA lacks.
+    pub async fn detect(
+        &mut self,
+        options: ImportOptions,
+        import: &ImportInto,
+        table: &TableInfo,
+        cancel: &CancellationToken,
+    ) -> Result<()> {
+        let targets = targets_of(&self.load, table);
+        self.detected = Some(DetectedInput::of(import, self.format, options, &targets, cancel).await?);
+        Ok(())
     }
 
     /// Returns the LOAD DATA statement that describes how records become rows.

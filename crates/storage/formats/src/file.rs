@@ -6,6 +6,7 @@ use ilmenite_types::{Datum, FieldType};
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
+use crate::empty_member::EmptyMembers;
 use crate::parquet::ParquetWriter;
 use crate::text::{CsvDialect, CsvWriter, SqlWriter};
 use crate::{Error, Result};
@@ -65,6 +66,7 @@ pub struct FileSchema {
 
 pub struct FileWriter {
     writer: Writer,
+    empty_members: EmptyMembers,
     compression: Option<Compression>,
     rows: u64,
 }
@@ -89,12 +91,14 @@ impl FileWriter {
         Ok(FileWriter {
             compression: compression.filter(|_| *format != FileFormat::Parquet),
             writer,
+            empty_members: EmptyMembers::of(&content.columns),
             rows: 0,
         })
     }
 
     /// Appends a row, which must have one value per column.
     pub fn push(&mut self, row: &[Datum]) -> Result<()> {
+        let row = &self.empty_members.disambiguate(row)?[..];
         self.rows += 1;
         match &mut self.writer {
             Writer::Csv(writer) => writer.push(row),

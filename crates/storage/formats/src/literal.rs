@@ -99,7 +99,7 @@ mod tests {
             };
             let mut writer = FileWriter::new(&FileFormat::Sql, None, &schema).unwrap();
             writer.push(&[value]).unwrap();
-            let mut reader = DumpReader::default();
+            let mut reader = DumpReader::new(1 << 20);
             reader.feed(&writer.finish().unwrap());
             reader.feed(&[]);
             let read = reader.next_row().unwrap().unwrap();

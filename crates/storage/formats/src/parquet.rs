@@ -1,8 +1,9 @@
 //! Reads and writes Parquet files, following `LogicalTypes.md` of apache/parquet-format.
 //!
-//! `read` fetches pages on demand, `values` converts Parquet values to SQL values, and `write` encodes rows
-//! as Parquet.
+//! `read` fetches pages on demand, `values` converts Parquet values to SQL values, `nested` assembles
+//! lists, maps and structs as JSON, and `write` encodes rows as Parquet.
 
+mod nested;
 mod read;
 #[cfg(test)]
 mod tests;

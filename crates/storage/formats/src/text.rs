@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use crate::file::FileSchema;
-use crate::{Error, Result};
+use crate::{BYTE_ORDER_MARK, Error, Result};
 
 /// The size at which an INSERT statement is ended. It is small enough for any server's packet limit.
 const STATEMENT_BYTES: usize = 1 << 20;
@@ -17,7 +17,8 @@ pub struct CsvDialect {
     pub field_end: String,
     pub line_end: String,
     pub quote: Option<u8>,
-    /// The escape character. Without one, quotes are doubled as in RFC 4180.
+    /// The escape character. Within quotes it precedes only itself and NUL, because readers other than MySQL
+    /// do not know it.
     pub escape: Option<u8>,
     /// The text written for NULL. `None` selects the LOAD DATA default: `\N`, or `NULL` if there is no escape
     /// character.
@@ -26,6 +27,9 @@ pub struct CsvDialect {
     pub header: bool,
     /// Whether to prefix an apostrophe to strings that a spreadsheet would evaluate as formulas.
     pub escapes_formulas: bool,
+    /// Whether each file starts with a byte order mark, by which Excel recognizes UTF-8.
+    #[serde(default)]
+    pub has_byte_order_mark: bool,
 }
 
 impl Default for CsvDialect {
@@ -38,11 +42,22 @@ impl Default for CsvDialect {
             null: None,
             header: false,
             escapes_formulas: false,
+            has_byte_order_mark: false,
         }
     }
 }
 
 impl CsvDialect {
+    /// Returns the dialect of RFC 4180. NULL is an empty field, and the empty string is a pair of quotes.
+    pub fn rfc4180() -> CsvDialect {
+        CsvDialect {
+            line_end: "\r\n".into(),
+            escape: None,
+            null: Some(String::new()),
+            ..CsvDialect::default()
+        }
+    }
+
     /// Checks that the options produce unambiguous output, in which values, NULL and terminators can always
     /// be distinguished.
     pub fn check(&self) -> Result<()> {
@@ -143,6 +158,9 @@ impl CsvWriter {
             special,
             text: Vec::new(),
         };
+        if csv.has_byte_order_mark {
+            writer.out.extend_from_slice(BYTE_ORDER_MARK);
+        }
         if csv.header {
             let names = content.columns.iter().map(|column| Datum::text(&column.name));
             writer.push(&names.collect::<Vec<_>>());
@@ -164,32 +182,55 @@ impl CsvWriter {
                 _ if is_plain && !is_special() && self.text != self.null => {
                     self.out.extend_from_slice(&self.text)
                 }
-                _ => self.field(!is_plain && self.csv.escapes_formulas),
+                _ => {
+                    if !is_plain && self.csv.escapes_formulas {
+                        self.escape_formulas();
+                    }
+                    self.field();
+                }
             }
         }
         self.out.extend_from_slice(self.csv.line_end.as_bytes());
     }
 
-    /// Writes `self.text` as a quoted and escaped field. If `defuses` is set, text that looks like a
-    /// spreadsheet formula gets a leading apostrophe.
-    fn field(&mut self, defuses: bool) {
+    /// Puts an apostrophe before every formula in `self.text`. A formula can start the text. It can also follow
+    /// a separator or line break, because a spreadsheet that expects another separator does not see the quotes.
+    fn escape_formulas(&mut self) {
+        let is_formula = |rest: &[u8]| {
+            let first = rest.iter().find(|byte| !b" \"".contains(byte));
+            matches!(first, Some(b'=' | b'+' | b'-' | b'@'))
+        };
+        let (field_end, line_end) = (self.csv.field_end.as_bytes(), self.csv.line_end.as_bytes());
+        // A reader that splits at the file's own separator also knows double quotes.
+        let ends_cell = |byte: &u8| match field_end.last() == Some(byte) {
+            true => self.csv.quote != Some(b'"') || field_end.len() > 1,
+            false => b",;\t\r\n".contains(byte) || line_end.last() == Some(byte),
+        };
+        let text = &self.text;
+        let starts = |at: usize| match at {
+            0 => b"\t\r".contains(&text[0]) || is_formula(text),
+            _ => ends_cell(&text[at - 1]) && is_formula(&text[at..]),
+        };
+        if (0..text.len()).any(starts) {
+            let escaped = |(at, byte): (usize, &u8)| starts(at).then_some(b'\'').into_iter().chain([*byte]);
+            self.text = text.iter().enumerate().flat_map(escaped).collect();
+        }
+    }
+
+    /// Writes `self.text` as a quoted and escaped field.
+    fn field(&mut self) {
         let (out, CsvDialect { quote, escape, .. }) = (&mut self.out, &self.csv);
         out.extend(*quote);
-        if defuses && matches!(self.text.first(), Some(b'=' | b'+' | b'-' | b'@' | b'\t' | b'\r')) {
-            self.text.insert(0, b'\'');
-        }
         let mut rest = &self.text[..];
         while let Some(at) = rest.iter().position(|byte| self.special[usize::from(*byte)]) {
             out.extend_from_slice(&rest[..at]);
-            match (rest[at], *escape) {
-                (0, Some(escape)) => out.extend([escape, b'0']),
-                (b'\n', Some(escape)) => out.extend([escape, b'n']),
-                (b'\r', Some(escape)) => out.extend([escape, b'r']),
-                (byte, Some(escape)) if byte == escape || quote.is_none_or(|quote| quote == byte) => {
-                    out.extend([escape, byte]);
-                }
-                (byte, None) if Some(byte) == *quote => out.extend([byte, byte]),
-                (byte, _) => out.push(byte),
+            match (rest[at], *escape, *quote) {
+                (byte, _, Some(quote)) if byte == quote => out.extend([byte, byte]),
+                (0, Some(escape), _) => out.extend([escape, b'0']),
+                (b'\n', Some(escape), None) => out.extend([escape, b'n']),
+                (b'\r', Some(escape), None) => out.extend([escape, b'r']),
+                (byte, Some(escape), _) if byte == escape || quote.is_none() => out.extend([escape, byte]),
+                (byte, ..) => out.push(byte),
             }
             rest = &rest[at + 1..];
         }

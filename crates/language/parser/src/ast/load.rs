@@ -105,9 +105,15 @@ pub struct ImportInto {
     pub source: ImportSource,
     /// The data format, or `None` to infer it from the file names.
     pub format: Option<DataFormat>,
-    /// The name of one of the specified options that apply only to CSV, if there is any. It is reported in
-    /// the error if the data has another format.
-    pub csv_option: Option<String>,
+    /// The names of the specified options that apply only to CSV. Their values are in `load`. The options that
+    /// are not listed are left to detection.
+    pub csv_options: Vec<String>,
+    /// The DATE_FORMAT option, in the notation of STR_TO_DATE.
+    pub date_format: Option<String>,
+    /// The DECIMAL_SEPARATOR option: a point or a comma.
+    pub decimal_separator: Option<String>,
+    /// The INFER_TABLE option, with which EXPLAIN proposes a definition for a table that does not exist yet.
+    pub infers_table: bool,
     /// The SPLIT_FILE option: the size in bytes of the parts that a file is split into.
     pub part_bytes: Option<u64>,
     /// The RECORD_ERRORS option: the number of invalid records to tolerate.
@@ -137,7 +143,10 @@ impl ImportInto {
             load,
             source,
             format,
-            csv_option: None,
+            csv_options: Vec::new(),
+            date_format: None,
+            decimal_separator: None,
+            infers_table: false,
             part_bytes: None,
             tolerated_errors: 0,
             without_precheck: false,

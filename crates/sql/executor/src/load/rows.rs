@@ -4,18 +4,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::encode_record_key;
 use ilmenite_codec::row::RowWriter;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, FastTextConverter, UserVariable, convert_for_column};
+use ilmenite_formats::{CsvSyntax, LoadDataClauses, Record, RecordReader};
 use ilmenite_parser::LoadData;
 use ilmenite_plan::{LoadItem, LoadPlan};
 use ilmenite_store::KvBatch;
 use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 
-use super::records::{Format, Record, RecordReader};
+use super::encoding::{binary_value, text_value, variable_value};
+use super::field_rules::{ColumnRules, LoadInput};
 use crate::insert::{InsertSummary, WRITE_ROWS, waits};
 use crate::result::Row;
 use crate::table_cache::WritableTable;
@@ -23,21 +24,27 @@ use crate::write::{
     RowNumbering, column_value, constant_default, default_value, follow, id_of, number_on_trial, number_rows,
 };
 
-impl Format {
-    /// Builds the format from the statement's options and its column list.
-    pub fn for_plan(load: &LoadData, plan: &LoadPlan) -> Result<Format> {
-        Format::of(load, || field_widths(plan))
-    }
+/// The number of rows that a dry run keeps for display.
+const ROWS_SHOWN: usize = 5;
 
-    /// Returns the offset of a probable record boundary in `window`, a chunk from the middle of a file. The
-    /// caller must confirm the boundary by parsing the text before it and calling
-    /// [`StoredRows::ends_with_line`].
-    pub fn divide(&self, plan: &LoadPlan, window: &Bytes) -> Option<usize> {
-        // Do not split a file whose character set must be converted to UTF-8, because part of a multi-byte
-        // character may look like a separator.
-        let is_kept = plan.charset.is_kept();
-        self.likely_start(window, plan.items.len()).filter(|_| is_kept)
-    }
+/// Returns the syntax that the statement's format clauses and its column list describe.
+pub fn syntax_of(load: &LoadData, plan: &LoadPlan) -> Result<CsvSyntax> {
+    let one = |text: &str| match text.as_bytes() {
+        [] => Ok(None),
+        [byte] => Ok(Some(*byte)),
+        _ => Err(Error::wrong_field_terminators()),
+    };
+    let quote = one(&load.fields_enclosed_by)?;
+    let is_fixed = load.fields_terminated_by.is_empty() && quote.is_none();
+    Ok(CsvSyntax::new(LoadDataClauses {
+        field_end: &load.fields_terminated_by,
+        quote,
+        widths: is_fixed.then(|| field_widths(plan)).transpose()?,
+        escape: one(&load.fields_escaped_by)?,
+        line_start: &load.lines_starting_by,
+        line_end: (!load.lines_end_anyhow).then_some(&load.lines_terminated_by),
+        null: load.null.as_deref(),
+    }))
 }
 
 /// Returns the field widths for the fixed-width format. Each is the size in bytes of the column's widest
@@ -66,30 +73,26 @@ pub(super) struct TextRows<'a> {
     plan: &'a LoadPlan,
     table: Arc<WritableTable>,
     eval: &'a EvalContext,
-    reader: RecordReader<'a>,
-    /// The bytes of an incomplete multi-byte character, held until the rest arrives.
-    part: Vec<u8>,
-    /// Whether the end of the input has been reached.
-    ended: bool,
-    /// The number of leading lines that remain to be skipped (IGNORE n LINES).
-    to_skip: u64,
+    input: LoadInput,
+    /// The rules of each column, or nothing if only the conversion to the column's type applies.
+    rules: Vec<ColumnRules>,
     /// Whether a default or SET expression may have to wait, for example to fetch a sequence value.
     waits: bool,
     /// The SQL type of the raw fields.
     text_type: FieldType,
     /// The columns that get no value from a field or the SET clause.
     unnamed: Vec<usize>,
-    /// Per-column converters for the fast path, in which the fields are exactly the table's columns in order
-    /// and a record is converted in place.
-    plain: Option<Vec<FastTextConverter>>,
+    /// The converter of each column for fields in the canonical notation.
+    fast: Vec<FastTextConverter>,
+    /// Whether the fields are exactly the table's columns in order, so that a record is converted in place.
+    is_plain: bool,
     /// The number of records read so far.
     pub read: u64,
 }
 
 impl<'a> TextRows<'a> {
     pub(super) fn new(
-        format: &'a Format,
-        load: &LoadData,
+        input: LoadInput,
         plan: &'a LoadPlan,
         table: Arc<WritableTable>,
         eval: &'a EvalContext,
@@ -105,22 +108,33 @@ impl<'a> TextRows<'a> {
         for assignment in &plan.assignments {
             named[assignment.column] = true;
         }
+        for column in &plan.late_defaults {
+            named[*column] = true;
+        }
         let is_its_column =
             |(at, item): (usize, &LoadItem)| matches!(item, LoadItem::Column(column) if *column == at);
         let are_all = plan.items.len() == table.public && plan.items.iter().enumerate().all(is_its_column);
         let columns = table.info().columns[..table.public].iter();
-        let plain = columns.map(|column| FastTextConverter::new(&text_type, &column.field_type));
+        let rules: Vec<_> = columns
+            .clone()
+            .filter_map(|column| input.column_rules(&column.field_type))
+            .collect();
+        // No fast conversion exists for the type NULL.
+        let never = FieldType::new(TypeCode::Null);
+        let fast = columns.enumerate().map(|(at, column)| {
+            let is_allowed = rules.get(at).is_none_or(ColumnRules::keeps_canonical);
+            FastTextConverter::new(&text_type, if is_allowed { &column.field_type } else { &never })
+        });
         TextRows {
-            plain: (are_all && plan.assignments.is_empty()).then(|| plain.collect()),
+            fast: fast.collect(),
+            is_plain: are_all && plan.assignments.is_empty(),
             text_type,
             unnamed: (0..table.public).filter(|column| !named[*column]).collect(),
             plan,
             table,
             eval,
-            reader: RecordReader::new(format, plan.items.len()),
-            part: Vec::new(),
-            ended: false,
-            to_skip: load.ignore_lines,
+            input,
+            rules,
             waits: waits(&plan.defaults)
                 || plan
                     .assignments
@@ -132,34 +146,18 @@ impl<'a> TextRows<'a> {
 
     /// Feeds the next chunk of the input. An empty chunk marks the end.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
-        self.ended = bytes.is_empty();
-        let charset = self.plan.charset;
-        if charset.is_kept() {
-            return self.reader.feed(bytes);
-        }
-        // Decode complete characters before parsing, because part of a multi-byte character may look like a
-        // separator.
-        self.part.extend_from_slice(bytes);
-        let whole = match self.ended {
-            true => self.part.len(),
-            false => charset.whole_len(&self.part),
-        };
-        self.reader.feed(&charset.decode(&self.part[..whole]));
-        self.part.drain(..whole);
+        self.input
+            .reader
+            .feed_encoded(bytes, bytes.is_empty(), self.plan.charset);
     }
 
     /// Returns the next row, or `None` if no complete record is buffered.
     pub(super) async fn next(&mut self) -> Result<Option<ConvertedRecord>> {
-        while self.to_skip > 0 {
-            if !self.reader.skip_line(self.ended)? {
-                return Ok(None);
-            }
-            self.to_skip -= 1;
+        match self.input.reader.next_record() {
+            Ok(Some(record)) => Ok(Some(self.make(record).await)),
+            Ok(None) => Ok(None),
+            Err(error) => Err(self.input.unreadable(error)),
         }
-        let Some(record) = self.reader.next(self.ended)? else {
-            return Ok(None);
-        };
-        Ok(Some(self.make(record).await))
     }
 
     async fn make(&mut self, record: Record) -> ConvertedRecord {
@@ -196,6 +194,8 @@ pub struct StoredRows<'a> {
     /// Whether this is a dry run. Its rows consume no AUTO_INCREMENT values or row IDs, and get placeholder
     /// values instead.
     pub is_trial: bool,
+    /// The first rows of a dry run.
+    pub shown: Vec<Row>,
     /// The next value of the table's AUTO_INCREMENT counter, set if the caller must know whether the input
     /// has an explicit value at or above it. Such a value sets `is_ahead`. From then on, only placeholder
     /// values are generated and the counter is not advanced.
@@ -212,21 +212,21 @@ pub struct StoredRows<'a> {
 impl<'a> StoredRows<'a> {
     pub fn new(
         numbering: RowNumbering<'a>,
-        format: &'a Format,
-        load: &LoadData,
+        input: LoadInput,
         plan: &'a LoadPlan,
         eval: &'a EvalContext,
         tolerated: u64,
     ) -> Result<Self> {
         let table = Arc::new(WritableTable::new(&plan.table.info)?);
         Ok(StoredRows {
-            text: TextRows::new(format, load, plan, table, eval),
+            text: TextRows::new(input, plan, table, eval),
             numbering,
             rows: Vec::with_capacity(WRITE_ROWS),
             records: Vec::with_capacity(WRITE_ROWS),
             tolerated,
             skipped: 0,
             is_trial: false,
+            shown: Vec::new(),
             next_auto_id: None,
             is_ahead: false,
             numbered: InsertSummary::default(),
@@ -246,6 +246,11 @@ impl<'a> StoredRows<'a> {
             if self.rows.len() >= WRITE_ROWS {
                 self.encode(out.as_deref_mut()).await?;
             }
+        }
+        let input = &mut self.text.input;
+        for (line, notice) in input.reader.notices.drain(..) {
+            let notice = format!("{notice}, in {}, line {line}", input.place);
+            self.text.eval.warn(Error::import_notice(notice));
         }
         self.encode(out).await
     }
@@ -273,16 +278,14 @@ impl<'a> StoredRows<'a> {
         self.numbered.first_generated
     }
 
-    /// Returns whether the finished input ended with a record's line terminator. If so, the text that follows
-    /// it in the file starts a new record.
-    pub fn ends_with_line(&self) -> bool {
-        !self.text.reader.hit_end
+    /// Returns the reader of the text, which knows how the input has ended.
+    pub fn reader(&self) -> &RecordReader {
+        &self.text.input.reader
     }
 
-    /// Returns whether the input ended inside a quoted field. LOAD DATA treats the rest of the input as that
-    /// field's value.
-    pub fn ends_in_quotes(&self) -> bool {
-        self.text.reader.in_quotes
+    /// Returns the number of records read so far.
+    pub fn records_read(&self) -> u64 {
+        self.text.read
     }
 
     fn keep(&mut self, made: ConvertedRecord) -> Result<()> {
@@ -307,6 +310,10 @@ impl<'a> StoredRows<'a> {
 
     async fn encode(&mut self, out: Option<&mut KvBatch>) -> Result<()> {
         let (mut rows, mut records) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.records));
+        if self.is_trial {
+            let room = ROWS_SHOWN - self.shown.len();
+            self.shown.extend(rows.iter().take(room).cloned());
+        }
         if let Some(next) = self.next_auto_id {
             self.is_ahead |= rows.iter().any(|row| id_of(&self.text.table, row) >= Some(next));
         }
@@ -384,6 +391,29 @@ fn value_without_field(table: &WritableTable, column: usize, eval: &EvalContext)
 
 impl TextRows<'_> {
     fn value_of(&self, column: usize, field: Datum) -> Result<Datum> {
+        let info = &self.table.info().columns[column];
+        if let Some(bytes) = binary_value(self.plan.charset, &info.field_type, &field) {
+            return column_value(&self.table, column, bytes, &info.field_type, self.eval, false);
+        }
+        let field = text_value(self.plan.charset, field)?;
+        let Some(rules) = self.rules.get(column) else {
+            self.input
+                .check_characters(self.plan.charset, &info.field_type, &field)?;
+            return self.converted(column, field);
+        };
+        self.input.convert(rules, (info, &field), self.eval, |value| {
+            self.converted(column, value)
+        })
+    }
+
+    fn wrong_field_count(&self, error: Error) -> Result<()> {
+        self.eval.lossy(
+            self.input
+                .wrong_field_count(error, self.plan.items.len(), self.eval),
+        )
+    }
+
+    fn converted(&self, column: usize, field: Datum) -> Result<Datum> {
         let (table, eval) = (&*self.table, self.eval);
         let info = &table.info().columns[column];
         match field {
@@ -397,16 +427,23 @@ impl TextRows<'_> {
 
     fn make_row(&self, mut record: Record) -> Result<Row> {
         let (plan, table, eval, text) = (self.plan, &*self.table, self.eval, &self.text_type);
-        if let Some(plain) = &self.plain
-            && record.fields.len() == plain.len()
-            && !record.cut
-        {
-            for (column, (field, plain)) in record.fields.iter_mut().zip(plain).enumerate() {
-                if !plain.convert(field) {
+        if self.is_plain && record.fields.len() == self.fast.len() && !record.cut {
+            for (column, (field, fast)) in record.fields.iter_mut().zip(&self.fast).enumerate() {
+                if !fast.convert(field) {
                     *field = self.value_of(column, std::mem::replace(field, Datum::Null))?;
                 }
             }
             return Ok(record.fields);
+        }
+        let is_short = record.fields.len() < plan.items.len();
+        if (is_short || record.cut) && eval.is_strict() && self.input.is_csv() {
+            // Report this before any value, because a wrong separator is the probable cause of both.
+            let is_column = |item: &LoadItem| matches!(item, LoadItem::Column(_));
+            if record.cut {
+                self.wrong_field_count(Error::too_many_records(eval.row_number()))?;
+            } else if plan.items[record.fields.len()..].iter().any(is_column) {
+                self.wrong_field_count(Error::too_few_records(eval.row_number()))?;
+            }
         }
         let mut row = vec![Datum::Null; table.public];
         // A SET expression that references a column not yet assigned sees that column's default.
@@ -424,16 +461,19 @@ impl TextRows<'_> {
             let field = fields.next();
             match item {
                 LoadItem::Column(column) => {
-                    let Some(field) = field else {
-                        eval.lossy(Error::too_few_records(eval.row_number()))?;
+                    let Some(mut field) = field else {
+                        self.wrong_field_count(Error::too_few_records(eval.row_number()))?;
                         row[*column] = value_without_field(table, *column, eval)?;
                         continue;
                     };
-                    row[*column] = self.value_of(*column, field)?;
+                    row[*column] = match self.fast[*column].convert(&mut field) {
+                        true => field,
+                        false => self.value_of(*column, field)?,
+                    };
                 }
                 LoadItem::Variable(name) => {
                     let variable = UserVariable {
-                        value: field.unwrap_or(Datum::Null),
+                        value: variable_value(plan.charset, field.unwrap_or(Datum::Null))?,
                         collation: text.collation,
                     };
                     if let Some(variables) = eval.variables.get() {
@@ -443,7 +483,7 @@ impl TextRows<'_> {
             }
         }
         if record.cut {
-            eval.lossy(Error::too_many_records(eval.row_number()))?;
+            self.wrong_field_count(Error::too_many_records(eval.row_number()))?;
         }
         for &column in &self.unnamed {
             row[column] = default_value(table, column, &plan.defaults[column], &row, eval)?;
@@ -458,6 +498,9 @@ impl TextRows<'_> {
                 eval,
                 false,
             )?;
+        }
+        for &column in &plan.late_defaults {
+            row[column] = default_value(table, column, &plan.defaults[column], &row, eval)?;
         }
         Ok(row)
     }

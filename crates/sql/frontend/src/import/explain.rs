@@ -3,9 +3,32 @@
 use ilmenite_alter::{ImportInto, OnDuplicate};
 use ilmenite_ddl::ImportPreview;
 use ilmenite_error::Error;
+use ilmenite_import::ImportFilePreview;
 use ilmenite_session::SessionContext;
 
 use crate::ddl_translate::{PreviewRow, what_it_takes};
+
+/// The maximum number of warnings of the first rows that are shown.
+const WARNINGS_SHOWN: usize = 10;
+
+/// Returns the row for an error with which the import would fail.
+pub(super) fn refusal(error: Error) -> PreviewRow {
+    PreviewRow::new(format!("error {}", error.code), "fails", error.message)
+}
+
+/// Returns the rows that show how the first file is read: what was detected, the first rows and the warnings.
+pub(super) fn file_rows(file: ImportFilePreview) -> impl Iterator<Item = PreviewRow> {
+    let detected = file
+        .detected
+        .into_iter()
+        .map(|(subject, info)| PreviewRow::new(subject, "detected", info));
+    let rows = file.rows.into_iter().zip(1..);
+    let rows = rows.map(|(row, number)| PreviewRow::new(format!("row {number}"), "read", row));
+    let warnings = file.warnings.into_iter().take(WARNINGS_SHOWN);
+    detected
+        .chain(rows)
+        .chain(warnings.map(|warning| PreviewRow::new("warning", "warns", warning)))
+}
 
 /// Returns the EXPLAIN rows of an import. The first row shows `statement` and `why`, which describes how or
 /// why the statement runs as an import.
@@ -31,10 +54,7 @@ pub(crate) fn explained(
             )
         },
     ];
-    rows.extend(preview.refusals.iter().map(|refusal| {
-        let error = Error::from(refusal.clone());
-        PreviewRow::new(format!("error {}", error.code), "fails", error.message)
-    }));
+    rows.extend(preview.refusals.iter().cloned().map(Error::from).map(refusal));
     if estimate.old_rows > 0 {
         rows.push(PreviewRow {
             rows: Some(estimate.old_rows),

@@ -14,7 +14,8 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LoadDataSummary, ResultSink, StatementOutcome, load};
-use ilmenite_import::{BYTE_ORDER_MARK, gives_numbers};
+use ilmenite_formats::BYTE_ORDER_MARK;
+use ilmenite_import::{ImportFilePreview, gives_numbers};
 use ilmenite_parser::{
     DataFormat, Explain, ExplainTarget, ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate,
 };
@@ -280,14 +281,9 @@ pub(crate) async fn why_no_import(
         (least_bytes(ctx)? == 0, "ilmenite_load_import_min_bytes is 0"),
         (
             !ctx.txn.next_is_plain(&ctx.vars),
-            "the statement does not run in its own autocommit transaction",
+            "the statement does not run in its own autocommit transaction, or is SERIALIZABLE",
         ),
         (ctx.table_locks.hold(), "the session has locked tables"),
-        (
-            table.columns.iter().any(|column| column.field_type.is_time())
-                && job_settings(ctx)?.time_zone == "SYSTEM",
-            "the table has date or time columns, and the system time zone has no IANA name",
-        ),
         (
             !is_plain,
             "the statement uses SET, user variables, PARTITION, insert_id or an expression default",
@@ -489,13 +485,24 @@ pub(crate) async fn explain_load(
 ) -> Result<StatementOutcome> {
     let rows = match &explain.target {
         ExplainTarget::LoadData(statement) => way_of(ctx, statement).await,
-        ExplainTarget::ImportInto(import) => explain_import(ctx, import).await,
+        ExplainTarget::ImportInto(import) => explain_import(ctx, import, sink).await,
         _ => Err(Error::bug(
             "the EXPLAIN target is neither LOAD DATA nor IMPORT INTO",
         )),
     };
     ctx.txn.statement_done();
-    let (columns, rows) = changes_shown(rows?, explain.format)?;
+    let rows = rows?;
+    if matches!(&explain.target, ExplainTarget::ImportInto(import) if import.source == ImportSource::Client) {
+        // After uploading a local file, drivers accept only an OK packet, so the rows become notes.
+        for row in rows {
+            let mut note = format!("{}: {}", row.change, row.info);
+            note.extend(row.rows.map(|rows| format!("; {rows} rows")));
+            note.extend(row.bytes.map(|bytes| format!("; {bytes} bytes")));
+            ctx.warnings.note(&Error::import_notice(note));
+        }
+        return Ok(StatementOutcome::default());
+    }
+    let (columns, rows) = changes_shown(rows, explain.format)?;
     send(columns, rows, sink).await
 }
 
@@ -566,7 +573,7 @@ async fn as_imported(
     let (import, job, settings) =
         as_import(ctx, statement, table, ImportInputFiles::of(statement, uri)).await?;
     let request = request_of(ctx, &import, import.load.clone(), job, settings).await?;
-    let preview = look(ctx, &request).await?;
+    let preview = look(ctx, &request, &mut ImportFilePreview::default()).await?;
     if let Some(refusal) = preview.refusals.first() {
         return Err(refusal.clone().into());
     }

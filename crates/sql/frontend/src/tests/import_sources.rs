@@ -162,7 +162,7 @@ async fn record_errors_limits_the_number_of_skipped_records() {
     let said: Vec<&str> = s.warnings.kept().iter().map(|one| one.message.as_str()).collect();
     assert_eq!(said.len(), 4, "{said:?}");
     assert!(
-        said[0].starts_with("3 records") && said[1].ends_with("at row 2, in file 'a.csv'"),
+        said[0].starts_with("3 records") && said[1].contains("at row 2, in file 'a.csv', line 2"),
         "{said:?}"
     );
     assert_eq!(rows(s, "SELECT id FROM t").await, ["1", "5"]);

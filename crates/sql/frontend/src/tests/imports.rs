@@ -241,16 +241,16 @@ pub(super) fn draw_file(rng: &mut StdRng) -> (String, String, String) {
     (text, load, import)
 }
 
-/// A pseudo error code for a file that ends inside a quoted value. IMPORT INTO rejects such a file, whereas
-/// LOAD DATA reads the rest of the file as the value.
-const ENDS_IN_QUOTES: u16 = 0;
+/// A pseudo error code for a file that IMPORT INTO rejects or reads differently on purpose, such as one with a
+/// stray quote, which LOAD DATA reads as part of a longer value.
+const IRREGULAR: u16 = 0;
 
 async fn outcome(s: &mut SessionContext, statement: &str, table: &str) -> Result<Vec<String>, u16> {
-    let code = |error: ilmenite_error::Error| match error.message.contains("ends inside a quoted field") {
-        true => ENDS_IN_QUOTES,
-        false => error.code,
-    };
-    run(s, statement).await.map_err(code)?;
+    let irregular = |code| if code == 8160 { IRREGULAR } else { code };
+    run(s, statement).await.map_err(|error| irregular(error.code))?;
+    if s.warnings.kept().iter().any(|warning| warning.code == 8160) {
+        return Err(IRREGULAR);
+    }
     ok(s, &format!("ADMIN CHECK TABLE {table}")).await;
     Ok(rows(s, &format!("SELECT * FROM {table} ORDER BY id, a, b, c")).await)
 }
@@ -278,7 +278,8 @@ async fn import_into_and_load_data_agree_on_random_files() {
         ][rng.random_range(0..4)];
         for table in ["loaded", "imported"] {
             ok(s, &format!("DROP TABLE IF EXISTS {table}")).await;
-            let columns = "id INT, a VARCHAR(8) NOT NULL DEFAULT 'd', b DECIMAL(6,2), c VARCHAR(20)";
+            // Only LOAD DATA reads an empty field for a nullable number as 0.
+            let columns = "id INT, a VARCHAR(8) NOT NULL DEFAULT 'd', b DECIMAL(6,2) NOT NULL, c VARCHAR(20)";
             ok(
                 s,
                 &format!("CREATE TABLE {table} ({columns}, {keys}\n)").replace("-- \n)", ""),
@@ -299,7 +300,7 @@ async fn import_into_and_load_data_agree_on_random_files() {
             outcome(s, &load, "loaded").await,
             outcome(s, &import, "imported").await,
         );
-        if imported == Err(ENDS_IN_QUOTES) {
+        if imported == Err(IRREGULAR) {
             continue;
         }
         assert_eq!(loaded, imported, "round {round}, {mode} {keys}\n{load}\n{text:?}");

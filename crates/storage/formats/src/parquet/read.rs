@@ -16,8 +16,9 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, RowGroupMe
 use parquet::file::reader::{ChunkReader, Length};
 use parquet::file::serialized_reader::SerializedPageReader;
 
+use super::nested::{LeafValues, NestedField};
 use super::values::{LogicalValueType, ParquetValueDecoder};
-use crate::{Error, Result};
+use crate::{Error, MAX_FIELDS, Result};
 
 /// The read-ahead size for all columns together. `COLUMN_AHEAD_BYTES` bounds each column's share.
 const AHEAD_BYTES: u64 = 16 << 20;
@@ -97,7 +98,10 @@ impl ChunkReader for ReadAheadWindow {
 pub struct ParquetFile {
     file: Arc<dyn ReadAt>,
     meta: ParquetMetaData,
+    /// The interpretation of each leaf column.
     meanings: Vec<LogicalValueType>,
+    /// For each field of a row, its structure if it is a list, map or struct.
+    nested: Vec<Option<NestedField>>,
 }
 
 impl ParquetFile {
@@ -127,13 +131,41 @@ impl ParquetFile {
                 "the row count in the Parquet footer differs from the sum of its row groups",
             ));
         }
-        Ok(ParquetFile { file, meta, meanings })
+        if meanings.len() > MAX_FIELDS {
+            return Err(Error(format!(
+                "the file exceeds the limit of {MAX_FIELDS} fields"
+            )));
+        }
+        let fields = meta.file_metadata().schema().get_fields().iter();
+        let nested = fields
+            .map(|field| NestedField::of(field))
+            .collect::<Result<_>>()?;
+        Ok(ParquetFile {
+            file,
+            meta,
+            meanings,
+            nested,
+        })
     }
 
     /// Returns the column names.
     pub fn columns(&self) -> Vec<String> {
-        let columns = self.meta.file_metadata().schema_descr().columns().iter();
-        columns.map(|column| column.name().to_owned()).collect()
+        let fields = self.meta.file_metadata().schema().get_fields().iter();
+        fields.map(|field| field.name().to_owned()).collect()
+    }
+
+    /// Returns the SQL types of the columns.
+    pub fn sql_types(&self) -> Vec<String> {
+        let (leaves, mut at) = (self.meta.file_metadata().schema_descr().columns(), 0);
+        let sql_type = |nested: &Option<NestedField>| {
+            let first = at;
+            at += nested.as_ref().map_or(1, NestedField::leaves);
+            match nested {
+                Some(_) => "JSON".into(),
+                None => self.meanings[first].sql_type(&leaves[first]),
+            }
+        };
+        self.nested.iter().map(sql_type).collect()
     }
 
     /// Returns a reader for the row groups that start within the byte range `part`. UTC-adjusted timestamps
@@ -210,47 +242,61 @@ impl ParquetRows {
         let mut rows: Vec<_> = (0..count)
             .map(|_| Vec::with_capacity(self.readers.len()))
             .collect();
-        for (at, (reader, meaning)) in self.readers.iter_mut().zip(&self.file.meanings).enumerate() {
-            let (rows, of) = (&mut rows[..], &self.reading);
-            let read = match reader {
-                ColumnReader::BoolColumnReader(r) => fill(r, rows, |v| Ok(Datum::Int(v.into()))),
-                ColumnReader::Int32ColumnReader(r) => fill(r, rows, |v| of.int32(*meaning, v)),
-                ColumnReader::Int64ColumnReader(r) => fill(r, rows, |v| of.integer(*meaning, v)),
-                ColumnReader::Int96ColumnReader(r) => fill(r, rows, |v| of.int96(v.data())),
-                ColumnReader::FloatColumnReader(r) => fill(r, rows, |v| ParquetValueDecoder::real(v.into())),
-                ColumnReader::DoubleColumnReader(r) => fill(r, rows, ParquetValueDecoder::real),
-                ColumnReader::ByteArrayColumnReader(r) => {
-                    fill(r, rows, |v| ParquetValueDecoder::bytes(*meaning, v.data()))
+        let mut leaves = self.readers.iter_mut().zip(&self.file.meanings);
+        for (at, nested) in self.file.nested.iter().enumerate() {
+            let leaves = leaves
+                .by_ref()
+                .take(nested.as_ref().map_or(1, NestedField::leaves));
+            let leaves = leaves.map(|(reader, meaning)| read_leaf(reader, *meaning, &self.reading, count));
+            let read = leaves.collect::<Result<Vec<_>>>().and_then(|mut leaves| {
+                for row in &mut rows {
+                    row.push(match nested {
+                        Some(nested) => nested.next_value(&mut leaves)?,
+                        None => leaves[0].next_flat()?,
+                    });
                 }
-                ColumnReader::FixedLenByteArrayColumnReader(r) => {
-                    fill(r, rows, |v| ParquetValueDecoder::bytes(*meaning, v.data()))
-                }
-            };
+                Ok(())
+            });
             read.map_err(|error| Error(format!("column '{}': {error}", self.file.columns()[at])))?;
         }
         Ok(rows)
     }
 }
 
-/// Reads one column and appends its values to `rows`, one value per row.
-fn fill<T: DataType>(
+/// Reads the values of one leaf column for the next `rows` rows.
+fn read_leaf(
+    reader: &mut ColumnReader,
+    meaning: LogicalValueType,
+    of: &ParquetValueDecoder,
+    rows: usize,
+) -> Result<LeafValues> {
+    match reader {
+        ColumnReader::BoolColumnReader(r) => decode(r, rows, |v| Ok(Datum::Int(v.into()))),
+        ColumnReader::Int32ColumnReader(r) => decode(r, rows, |v| of.int32(meaning, v)),
+        ColumnReader::Int64ColumnReader(r) => decode(r, rows, |v| of.integer(meaning, v)),
+        ColumnReader::Int96ColumnReader(r) => decode(r, rows, |v| of.int96(v.data())),
+        ColumnReader::FloatColumnReader(r) => decode(r, rows, |v| ParquetValueDecoder::real(v.into())),
+        ColumnReader::DoubleColumnReader(r) => decode(r, rows, ParquetValueDecoder::real),
+        ColumnReader::ByteArrayColumnReader(r) => {
+            decode(r, rows, |v| ParquetValueDecoder::bytes(meaning, v.data()))
+        }
+        ColumnReader::FixedLenByteArrayColumnReader(r) => {
+            decode(r, rows, |v| ParquetValueDecoder::bytes(meaning, v.data()))
+        }
+    }
+}
+
+fn decode<T: DataType>(
     reader: &mut ColumnReaderImpl<T>,
-    rows: &mut [Vec<Datum>],
+    rows: usize,
     datum: impl Fn(T::T) -> Result<Datum>,
-) -> Result<()> {
-    let (mut levels, mut values) = (Vec::new(), Vec::with_capacity(rows.len()));
-    let (records, ..) = reader.read_records(rows.len(), Some(&mut levels), None, &mut values)?;
-    let too_few = || Error::of("the column has fewer values than its row group has rows");
-    if records != rows.len() {
-        return Err(too_few());
+) -> Result<LeafValues> {
+    let (mut definitions, mut repetitions, mut values) = (Vec::new(), Vec::new(), Vec::with_capacity(rows));
+    let (records, ..) =
+        reader.read_records(rows, Some(&mut definitions), Some(&mut repetitions), &mut values)?;
+    if records != rows {
+        return Err(LeafValues::too_few());
     }
-    let mut values = values.into_iter();
-    for (at, row) in rows.iter_mut().enumerate() {
-        // A REQUIRED column has no definition levels. Otherwise level 0 means NULL.
-        row.push(match levels.get(at) {
-            Some(0) => Datum::Null,
-            _ => datum(values.next().ok_or_else(too_few)?)?,
-        });
-    }
-    Ok(())
+    let values = values.into_iter().map(datum).collect::<Result<_>>()?;
+    Ok(LeafValues::new(definitions, repetitions, values))
 }

@@ -148,3 +148,74 @@ fn large_row_group_is_read_incrementally() {
     }
     assert!(rows.next_batch().unwrap().is_empty());
 }
+
+#[test]
+fn decimals_are_read_as_exact_numbers() {
+    let decimal = |text| Datum::Decimal(ilmenite_types::Decimal::parse(text).unwrap());
+    assert_eq!(
+        value::<Int32Type>("INT32 c (DECIMAL(5,2))", -150).0,
+        decimal("-1.50")
+    );
+    let wide = ByteArray::from([&[1][..], &[0; 16]].concat());
+    assert_eq!(
+        value::<ByteArrayType>("BYTE_ARRAY c (DECIMAL(40,1))", wide.clone()).0,
+        decimal("34028236692093846346337460743176821145.6")
+    );
+    let too_fine = value::<ByteArrayType>("BYTE_ARRAY c (DECIMAL(40,38))", wide).0;
+    assert_eq!(too_fine, Datum::text("3.40282366920938463463374607431768211456"));
+}
+
+#[test]
+fn brotli_file_with_lists_maps_and_structs_is_read_as_json() {
+    let schema = "message m {
+        OPTIONAL GROUP tags (LIST) { REPEATED GROUP list { OPTIONAL GROUP element {
+            OPTIONAL INT32 n; REPEATED INT32 more; } } }
+        REQUIRED INT32 id;
+        REQUIRED GROUP counts (MAP) { REPEATED GROUP key_value { REQUIRED INT32 key; OPTIONAL INT32 value (DATE); } }
+    }";
+    // The values, definition levels and repetition levels of each leaf, for three rows.
+    let leaves: [(&[i32], &[i16], &[i16]); 5] = [
+        (&[1], &[4, 2, 3, 0, 1], &[0, 1, 1, 0, 0]),
+        (&[2, 3], &[4, 4, 2, 3, 0, 1], &[0, 2, 1, 1, 0, 0]),
+        (&[7, 8, 9], &[], &[]),
+        (&[1, 2, 3], &[1, 1, 0, 1], &[0, 1, 0, 0]),
+        (&[0, 1], &[2, 1, 0, 2], &[0, 1, 0, 0]),
+    ];
+    let brotli = parquet::basic::Compression::BROTLI(Default::default());
+    let properties = WriterProperties::builder().set_compression(brotli).build();
+    let schema = parse_message_type(schema).unwrap();
+    let mut writer = SerializedFileWriter::new(Vec::new(), schema.into(), properties.into()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    for (values, definitions, repetitions) in leaves {
+        let levels = |levels: &'static [i16]| Some(levels).filter(|levels| !levels.is_empty());
+        let mut column = group.next_column().unwrap().unwrap();
+        column
+            .typed::<Int32Type>()
+            .write_batch(values, levels(definitions), levels(repetitions))
+            .unwrap();
+        column.close().unwrap();
+    }
+    group.close().unwrap();
+    let file = Arc::new(File {
+        bytes: writer.into_inner().unwrap().into(),
+        read_bytes: AtomicU64::new(0),
+    });
+    let opened = ParquetFile::open(file.clone()).unwrap();
+    assert_eq!(opened.columns(), ["tags", "id", "counts"]);
+    assert_eq!(opened.sql_types(), ["JSON", "INT", "JSON"]);
+    let tags = r#"[{"n":1,"more":[2,3]},null,{"n":null,"more":[]}]"#;
+    let expected = [
+        [
+            Datum::text(tags),
+            Datum::Int(7),
+            Datum::text(r#"{"1":"1970-01-01","2":null}"#),
+        ],
+        [Datum::Null, Datum::Int(8), Datum::text("{}")],
+        [
+            Datum::text("[]"),
+            Datum::Int(9),
+            Datum::text(r#"{"3":"1970-01-02"}"#),
+        ],
+    ];
+    assert_eq!(rows(file).next_batch().unwrap(), expected);
+}

@@ -1,14 +1,15 @@
-//! Converts Parquet values to SQL values. Decimals, dates and times are converted to their SQL text form.
+//! Converts Parquet values to SQL values. Dates and times are converted to their SQL text form.
 
 use std::cell::Cell;
 
 use bytes::Bytes;
 use ethnum::I256;
-use ilmenite_types::Datum;
+use ilmenite_types::decimal::{MAX_PRECISION, MAX_SCALE};
+use ilmenite_types::{Datum, Decimal};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};
 use jiff::tz::TimeZone;
-use parquet::basic::{ConvertedType, LogicalType, TimeUnit};
+use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type};
 use parquet::file::metadata::FileMetaData;
 use parquet::schema::types::ColumnDescriptor;
 
@@ -42,9 +43,6 @@ impl LogicalValueType {
                 "column '{name}' is of a type that cannot be imported: {what:?}"
             )))
         };
-        if column.path().parts().len() > 1 || column.max_rep_level() > 0 {
-            return refused(&format_args!("a list, map or struct"));
-        }
         let nanos = |unit: &TimeUnit| match unit {
             TimeUnit::MILLIS => 1_000_000,
             TimeUnit::MICROS => 1000,
@@ -87,6 +85,34 @@ impl LogicalValueType {
             (None, C::TIMESTAMP_MICROS) => instant(1000),
             (None, other) => return refused(&other),
         })
+    }
+
+    /// Returns the SQL type that stores every value of a column with this interpretation.
+    pub(super) fn sql_type(self, column: &ColumnDescriptor) -> String {
+        let precision = column.type_precision();
+        let name = match (self, column.physical_type()) {
+            (LogicalValueType::Decimal { scale }, _) if fits_decimal(precision.max(0) as usize, scale) => {
+                return format!("DECIMAL({precision},{scale})");
+            }
+            (LogicalValueType::Decimal { .. }, _) => "VARCHAR(128)",
+            (LogicalValueType::Date, _) => "DATE",
+            (LogicalValueType::Time { .. }, _) => "TIME(6)",
+            (LogicalValueType::Timestamp { .. }, _) | (_, Type::INT96) => "DATETIME(6)",
+            (LogicalValueType::Uuid, _) => "CHAR(36)",
+            (LogicalValueType::Float16, _) | (_, Type::FLOAT) => "FLOAT",
+            (LogicalValueType::Unsigned, Type::INT32) => "INT UNSIGNED",
+            (LogicalValueType::Unsigned, _) => "BIGINT UNSIGNED",
+            (_, Type::BOOLEAN) => "BOOLEAN",
+            (_, Type::INT32) => "INT",
+            (_, Type::INT64) => "BIGINT",
+            (_, Type::DOUBLE) => "DOUBLE",
+            _ => match column.converted_type() {
+                ConvertedType::JSON => "JSON",
+                ConvertedType::UTF8 | ConvertedType::ENUM => "LONGTEXT",
+                _ => "LONGBLOB",
+            },
+        };
+        name.into()
     }
 }
 
@@ -255,12 +281,27 @@ impl ParquetValueDecoder {
     }
 }
 
+fn fits_decimal(digits: usize, scale: usize) -> bool {
+    digits <= MAX_PRECISION.into() && scale <= MAX_SCALE.into()
+}
+
+/// Returns the number as a decimal. A number that no DECIMAL can hold is returned as text, so that a string
+/// column receives all its digits.
 fn decimal(unscaled: I256, scale: usize) -> Datum {
+    if let Ok(short) = i128::try_from(unscaled)
+        && fits_decimal(0, scale)
+    {
+        return Datum::Decimal(Decimal::of_unscaled(short, scale as u8));
+    }
     let digits = format!("{:0>1$}", unscaled.unsigned_abs().to_string(), scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
     let (sign, point) = (
         if unscaled < 0 { "-" } else { "" },
         if scale > 0 { "." } else { "" },
     );
-    Datum::text([sign, whole, point, fraction].concat())
+    let text = [sign, whole, point, fraction].concat();
+    match Decimal::parse(&text) {
+        Ok(number) if fits_decimal(digits.len(), scale) => Datum::Decimal(number),
+        _ => Datum::text(text),
+    }
 }

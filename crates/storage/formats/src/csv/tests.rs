@@ -1,29 +1,27 @@
+//! Tests that records are split exactly as by MySQL's LOAD DATA.
+
+use ilmenite_types::Datum;
+
 use super::*;
 
-fn format(field_end: &str, quote: &str, line_end: &str) -> Format {
-    let line_ends = super::line_ends(line_end.as_bytes(), field_end.as_bytes());
-    Format {
-        field_end: field_end.into(),
+fn format<'a>(field_end: &'a str, quote: &str, line_end: &'a str) -> LoadDataClauses<'a> {
+    LoadDataClauses {
+        field_end,
         quote: quote.bytes().next(),
         escape: Some(b'\\'),
-        line_start: Vec::new(),
-        line_ends,
-        null: None,
-        widths: None,
-        special: [false; 256],
-        separator: None,
+        line_end: Some(line_end),
+        ..LoadDataClauses::default()
     }
-    .with_special()
 }
 
 /// Parses `text` and formats its records, with `-` for NULL and a trailing `+` for a truncated record. Checks
 /// that the result does not depend on the input's chunk size.
-fn records(format: &Format, fields: usize, text: &str) -> Vec<String> {
+fn records(format: &LoadDataClauses<'_>, fields: usize, text: &str) -> Vec<String> {
     let read = |piece: usize| {
-        let mut reader = RecordReader::new(format, fields);
+        let mut reader = RecordReader::new(CsvSyntax::new(format.clone()), fields, 0, 1 << 20);
         let mut found = Vec::new();
-        let mut take = |reader: &mut RecordReader<'_>, ended: bool| {
-            while let Some(record) = reader.next(ended).unwrap() {
+        let mut take = |reader: &mut RecordReader| {
+            while let Some(record) = reader.next_record().unwrap() {
                 let shown = record.fields.iter().map(|field| match field {
                     Datum::Bytes(text) => String::from_utf8_lossy(text).into_owned(),
                     _ => "-".into(),
@@ -33,10 +31,11 @@ fn records(format: &Format, fields: usize, text: &str) -> Vec<String> {
             }
         };
         for piece in text.as_bytes().chunks(piece) {
-            reader.feed(piece);
-            take(&mut reader, false);
+            reader.feed(piece, false);
+            take(&mut reader);
         }
-        take(&mut reader, true);
+        reader.feed(&[], true);
+        take(&mut reader);
         found
     };
     let whole = read(text.len().max(1));
@@ -55,7 +54,7 @@ fn quoted_fields_escapes_and_nulls_are_parsed() {
         ["1|a, \"b\"|-", "2|x,y|", "3|-|NULL", "4|a\"b,|c"]
     );
     assert_eq!(records(&csv, 3, "5,\"last\",\"z\""), ["5|last|z"]);
-    let doubled = Format {
+    let doubled = LoadDataClauses {
         escape: Some(b'"'),
         ..format(",", "\"", "\n")
     };
@@ -75,19 +74,18 @@ fn separators_that_overlap_or_are_equal() {
 
 #[test]
 fn any_common_line_ending_is_accepted() {
-    let any = Format {
-        line_ends: COMMON_LINE_ENDS.map(<[u8]>::to_vec).into(),
+    let any = LoadDataClauses {
+        line_end: None,
         ..format(",", "\"", "\n")
-    }
-    .with_special();
+    };
     let text = "1,a\r\n2,\"b\r\nc\"\n3,\"d\"\r4,e\r";
     assert_eq!(records(&any, 2, text), ["1|a", "2|b\r\nc", "3|d", "4|e"]);
 }
 
 #[test]
 fn null_marker_is_configurable() {
-    let said = |null: &str| Format {
-        null: Some(null.into()),
+    let said = |null: &'static str| LoadDataClauses {
+        null: Some(null),
         ..format(",", "\"", "\n")
     };
     let text = "NULL,-,\"-\",,\\N\n";
@@ -108,7 +106,7 @@ fn records_with_extra_or_missing_fields() {
 
 #[test]
 fn fields_of_fixed_width() {
-    let fixed = Format {
+    let fixed = LoadDataClauses {
         widths: Some(vec![3, 2]),
         ..format("", "", "\n")
     };
@@ -116,7 +114,7 @@ fn fields_of_fixed_width() {
         records(&fixed, 2, "1  ab\n22\n333cdx\n4  ef"),
         ["1  |ab", "22", "333|cd+", "4  |ef"]
     );
-    let endless = Format {
+    let endless = LoadDataClauses {
         widths: Some(vec![3, 2]),
         ..format("", "", "")
     };
@@ -125,12 +123,25 @@ fn fields_of_fixed_width() {
 
 #[test]
 fn lines_starting_by_skips_text_before_the_prefix() {
-    let begun = Format {
-        line_start: b"xxx".to_vec(),
+    let begun = LoadDataClauses {
+        line_start: "xxx",
         ..format(",", "", "\n")
     };
     assert_eq!(
         records(&begun, 2, "xxxa,1\nsomething xxxb,2\nc,3\n"),
         ["a|1", "b|2"]
     );
+}
+
+#[test]
+fn oversized_record_is_rejected_without_buffering_more_than_the_limit() {
+    for start in ["1,", "1,\"", "1,\"a\"\"", "1,2,"] {
+        let mut reader = RecordReader::new(CsvSyntax::new(format(",", "\"", "\n")), 2, 0, 5000);
+        reader.feed(start.as_bytes(), false);
+        let failed = (0..100).position(|_| {
+            reader.feed(&[b'x'; 100], false);
+            reader.next_record().is_err()
+        });
+        assert_eq!(failed, Some(49), "{start}");
+    }
 }
