@@ -163,6 +163,8 @@ fn export_option(export: &mut Export, with: &WithOption) -> Result<(), Error> {
         "lines_terminated_by" => csv.lines_terminated_by = Some(with.text(1..)?),
         "header" => csv.header = with.flag()?,
         "escape_formulas" => csv.escape_formulas = with.flag()?,
+        "rfc4180" => csv.rfc4180 = with.flag()?,
+        "byte_order_mark" => csv.byte_order_mark = with.flag()?,
         "compression" => export.compression = Some(with.one_of(&["gzip", "zstd"])?),
         "file_size" => export.file_bytes = Some(with.bytes()?),
         "thread" | "snapshot" if matches!(export.of, ExportSelection::Query(_)) => {

@@ -46,6 +46,9 @@ const CLAIM_BYTES: u64 = 4 << 10;
 /// limit.
 const FILE_SHARE: u64 = 16;
 const MAX_FILE_BYTES: u64 = 1 << 30;
+/// The start of a schema file. Its `sql_mode` accepts every default that a table can have, such as a zero date.
+const SCHEMA_SETTINGS: &str = "SET NAMES utf8mb4;\nSET time_zone = '+00:00';\n\
+    SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES';\nSET foreign_key_checks = 0;\n";
 
 pub(crate) async fn run(
     ctx: &mut SessionContext,
@@ -218,16 +221,21 @@ fn max_file_bytes() -> u64 {
 }
 
 fn layout(export: &Export) -> Result<ExportLayout> {
-    let (said, plain) = (export.csv.clone(), CsvDialect::default());
+    let said = export.csv.clone();
+    let plain = match said.rfc4180 {
+        true => CsvDialect::rfc4180(),
+        false => CsvDialect::default(),
+    };
     let byte = |said: Option<String>, plain| said.map_or(plain, |text| text.bytes().next());
     let csv = CsvDialect {
         field_end: said.fields_terminated_by.unwrap_or(plain.field_end),
         line_end: said.lines_terminated_by.unwrap_or(plain.line_end),
         quote: byte(said.fields_enclosed_by, plain.quote),
         escape: byte(said.fields_escaped_by, plain.escape),
-        null: said.fields_defined_null_by,
+        null: said.fields_defined_null_by.or(plain.null),
         header: said.header,
         escapes_formulas: said.escape_formulas,
+        has_byte_order_mark: said.byte_order_mark,
     };
     csv.check().map_err(Error::export_failed)?;
     let most = max_file_bytes();
@@ -336,10 +344,7 @@ async fn definitions(
                 Some(sequence) => reader.sequence_taken(sequence.counter).await?,
                 None => reader.counters(database.id, table.id).await?.0,
             };
-            let text = format!(
-                "SET NAMES utf8mb4;\nSET time_zone = '+00:00';\nSET foreign_key_checks = 0;\n{};\n",
-                create_text(table, name, taken)
-            );
+            let text = format!("{SCHEMA_SETTINGS}{};\n", create_text(table, name, taken));
             files.push((
                 format!("{stem}.{}-schema{kind}.sql", file_stem(&table.name.original)),
                 text,

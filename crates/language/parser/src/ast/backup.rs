@@ -80,6 +80,9 @@ pub struct CsvOptions {
     pub lines_terminated_by: Option<String>,
     pub header: bool,
     pub escape_formulas: bool,
+    /// Whether the options that are not specified follow RFC 4180 instead of LOAD DATA.
+    pub rfc4180: bool,
+    pub byte_order_mark: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
