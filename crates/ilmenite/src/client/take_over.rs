@@ -4,6 +4,12 @@
 //! Each table is read from the source with the binary protocol, which preserves every bit of a FLOAT, and is
 //! streamed to `IMPORT INTO` as a SQL dump. The imported table is then read in the same way, and its row
 //! count and checksum must match the source's.
+//!
+//! `privileges` checks first that the source account sees every object. `collations` carries over and compares
+//! the collations of the columns.
+
+mod collations;
+mod privileges;
 
 use std::io::Write;
 
@@ -18,6 +24,7 @@ use tokio::sync::mpsc;
 use super::grid::cell;
 use super::transfer::{name, quoted};
 use super::{ClientArgs, text};
+use collations::DefaultCollations;
 
 const PIECE_BYTES: usize = 256 << 10;
 /// Session settings for both connections. They are permissive so that all source data is accepted. If the
@@ -37,6 +44,10 @@ pub(crate) struct TakeOverArgs {
     #[arg(value_name = "DATABASE", required = true)]
     databases: Vec<String>,
 
+    /// Copy the objects that the source account can see, even if it lacks the privileges to see all of them
+    #[arg(long)]
+    skip_privilege_check: bool,
+
     #[command(flatten)]
     server: ClientArgs,
 }
@@ -44,6 +55,7 @@ pub(crate) struct TakeOverArgs {
 struct DatabaseMigration {
     there: Conn,
     here: Conn,
+    collations: DefaultCollations,
     /// The number of objects that were not migrated or differ from the source.
     missing: usize,
 }
@@ -51,9 +63,19 @@ struct DatabaseMigration {
 pub(crate) async fn run(args: TakeOverArgs) -> Result<(), String> {
     let from = Opts::from_url(&args.from).map_err(|e| format!("--from: {e}"))?;
     let there = Conn::new(OptsBuilder::from_opts(from).prefer_socket(Some(false))).await;
+    let mut there = there.map_err(|e| format!("--from: {}", text(e)))?;
+    if !args.skip_privilege_check {
+        let grants: Vec<Row> = there.query("SHOW GRANTS").await.map_err(text)?;
+        let grants: Vec<String> = grants.iter().map(|row| exact_cell(row, 0)).collect();
+        args.databases
+            .iter()
+            .try_for_each(|database| privileges::check(&grants, database))?;
+    }
+    let mut here = args.server.connect(None).await?;
     let mut work = DatabaseMigration {
-        there: there.map_err(|e| format!("--from: {}", text(e)))?,
-        here: args.server.connect(None).await?,
+        collations: DefaultCollations::read(&mut there, &mut here).await?,
+        there,
+        here,
         missing: 0,
     };
     let begin =
@@ -79,10 +101,18 @@ pub(crate) async fn run(args: TakeOverArgs) -> Result<(), String> {
     }
 }
 
+/// Returns a column's value as text. Unlike `cell`, it keeps control characters, which a name may contain.
+fn exact_cell(row: &Row, column: usize) -> String {
+    row.get_opt::<String, _>(column)
+        .and_then(Result::ok)
+        .unwrap_or_default()
+}
+
 impl DatabaseMigration {
     fn say(&mut self, database: &str, object: &str, outcome: Result<String, String>) {
         self.missing += usize::from(outcome.is_err());
         let said = outcome.unwrap_or_else(|error| format!("NOT MIGRATED: {error}"));
+        let object = object.replace(char::is_control, " ");
         println!("{database}.{object}: {said}");
     }
 
@@ -102,10 +132,12 @@ impl DatabaseMigration {
             .await
             .map_err(text)?;
         let create = shown.and_then(|row| row.get_opt::<String, _>(1)?.ok());
-        self.here
-            .query_drop(create.ok_or("SHOW CREATE on the source returned no definition")?)
-            .await
-            .map_err(text)
+        let create = create.ok_or("SHOW CREATE on the source returned no definition")?;
+        let create = match what.starts_with("VIEW") {
+            true => create,
+            false => self.collations.spell_out(&create),
+        };
+        self.here.query_drop(create).await.map_err(text)
     }
 
     /// Migrates a database and its tables. Returns the names of its views, which are created later.
@@ -121,7 +153,7 @@ impl DatabaseMigration {
         );
         let mut views = Vec::new();
         for row in self.there.query::<Row, _>(objects).await.map_err(text)? {
-            let (object, kind) = (cell(&row, "name"), cell(&row, "kind"));
+            let (object, kind) = (exact_cell(&row, 0), cell(&row, "kind"));
             let outcome = match kind.as_str() {
                 "BASE TABLE" => self.table(database, &object).await,
                 "VIEW" => {
@@ -160,20 +192,19 @@ impl DatabaseMigration {
 
     async fn table(&mut self, database: &str, table: &str) -> Result<String, String> {
         self.create("TABLE", database, table).await?;
-        let columns = self
-            .there
-            .query::<Row, _>(format!("SHOW COLUMNS FROM {}", name(table)))
-            .await;
+        let show = format!("SHOW FULL COLUMNS FROM {}", name(table));
+        let columns: Vec<Row> = self.there.query(&show).await.map_err(text)?;
+        let created: Vec<Row> = self.here.query(&show).await.map_err(text)?;
+        let same_collations = collations::compare(&columns, &created);
         let is_stored = |row: &&Row| {
             !["VIRTUAL", "STORED"]
                 .iter()
                 .any(|word| cell(row, "Extra").contains(word))
         };
-        let columns = columns.map_err(text)?;
         let columns: Vec<String> = columns
             .iter()
             .filter(is_stored)
-            .map(|row| name(&cell(row, "Field")))
+            .map(|row| name(&exact_cell(row, 0)))
             .collect();
         let select = format!("SELECT {} FROM {}", columns.join(", "), name(table));
         let insert = format!("INSERT INTO {} ({}) VALUES ", name(table), columns.join(", "));
@@ -198,7 +229,7 @@ impl DatabaseMigration {
         let here = read(&mut self.here, &select, None).await?;
         let said = |digest: EntryDigest| format!("{} rows, hash {:032x}", digest.entries, digest.sum);
         match here == there {
-            true => Ok(format!("{}: equal", said(here))),
+            true => same_collations.map(|()| format!("{}: equal", said(here))),
             false => Err(format!(
                 "the data differs: source has {}; target has {}",
                 said(there),

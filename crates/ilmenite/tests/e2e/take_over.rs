@@ -156,6 +156,8 @@ async fn data_round_trips_from_and_back_to_mariadb() {
     assert_eq!(said.matches(": equal").count(), 5, "{said}");
     assert_eq!(rows(conn, "SELECT most FROM films.best").await, [["1667"]]);
     admin_check(conn, "films.film").await;
+    let ignores_case = "SELECT id FROM films.staff WHERE name = 'ZOË'";
+    assert_eq!(rows(conn, ignores_case).await, [["0"]]);
     let (status, said) = output(ours(&["take-over", "--from", &from, "films"]), 300).await;
     assert!(status == Some(1) && said.contains("NOT MIGRATED"), "{said}");
 
@@ -209,4 +211,42 @@ async fn data_round_trips_from_and_back_to_mariadb() {
         succeeds(theirs.client("mariadb", &["films", "-e", &load])).await;
     }
     assert!(succeeds(contents()).await == before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn account_that_cannot_see_every_object_is_refused_before_anything_is_copied() {
+    let (source, target) = tokio::join!(Server::start(), Server::start());
+    let (theirs, ours) = (&mut source.connect().await, &mut target.connect().await);
+    for sql in [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.`seen\tone` (`a\tb` INT)",
+        "CREATE TABLE shop.hidden (a INT)",
+        "CREATE USER reader",
+        "GRANT SELECT ON shop.`seen\tone` TO reader",
+    ] {
+        run(theirs, sql).await;
+    }
+    let take_over = |flags: &[&str]| {
+        let from = format!("mysql://reader@{}", source.address());
+        let mut command = binary();
+        command.args([
+            "take-over",
+            "shop",
+            "--from",
+            &from,
+            "--port",
+            &target.address().port().to_string(),
+        ]);
+        command.args(flags);
+        output(command, 300)
+    };
+    let (status, said) = take_over(&[]).await;
+    assert!(
+        status == Some(1) && said.contains("GRANT SELECT, SHOW VIEW, TRIGGER"),
+        "{said}"
+    );
+    assert!(rows(ours, "SHOW DATABASES LIKE 'shop'").await.is_empty());
+    let (status, said) = take_over(&["--skip-privilege-check"]).await;
+    assert_eq!(status, Some(0), "{said}");
+    assert_eq!(rows(ours, "SHOW TABLES FROM shop").await, [["seen\tone"]]);
 }
