@@ -105,13 +105,22 @@ struct BackupOptionArgs {
 /// Arguments of `ilmenite import`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ImportArgs {
-    /// The table to import into, which must exist
+    /// The table to import into, which must exist unless --create is given
     #[arg(value_name = "DATABASE.TABLE")]
     table: String,
 
     /// A local file to upload, or a URI that the server reads; the URI's file name may contain the wildcard *
     #[arg(value_name = "FILE|URI")]
     from: String,
+
+    /// Infer the columns from the file, print the CREATE TABLE statement, and run it before the import
+    #[arg(long)]
+    create: bool,
+
+    /// Show the detected format and the first rows, or with --create only the CREATE TABLE statement, and
+    /// change nothing
+    #[arg(long)]
+    dry_run: bool,
 
     #[command(flatten)]
     with: FileFormatArgs,
@@ -148,7 +157,7 @@ struct FileFormatArgs {
     #[arg(long, value_parser = ["csv", "sql", "parquet"], help_heading = "File format")]
     format: Option<String>,
 
-    /// Options for the statement's WITH clause, such as "skip_rows = 1, fields_terminated_by = ';'"
+    /// Options for the statement's WITH clause, such as "header, fields_terminated_by = ';'"
     #[arg(long, value_name = "OPTIONS", help_heading = "File format")]
     with: Option<String>,
 }
@@ -276,19 +285,98 @@ pub(crate) async fn export(args: ExportArgs) -> Result<(), String> {
     Ok(())
 }
 
+impl ImportArgs {
+    fn is_local(&self) -> bool {
+        !self.from.contains("://")
+    }
+
+    /// Returns the IMPORT INTO statement, and prepares `conn` to upload the file for it.
+    fn statement(&self, conn: &mut Conn) -> Result<String, String> {
+        if self.is_local() {
+            let file = std::fs::File::open(&self.from).map_err(|e| format!("{}: {e}", self.from))?;
+            conn.set_infile_handler(async move { Ok(pieces(file).boxed()) });
+        }
+        let (table, local) = (path(&self.table), if self.is_local() { "LOCAL " } else { "" });
+        Ok(format!(
+            "IMPORT INTO {table} FROM {local}{}{}",
+            quoted(&self.from),
+            self.with.options()
+        ))
+    }
+
+    /// Runs EXPLAIN for the statement followed by `more`. Returns the subject and the text of each row.
+    async fn explain(&self, conn: &mut Conn, more: &str) -> Result<Vec<(String, String)>, String> {
+        let explain = format!("EXPLAIN {}{more}", self.statement(conn)?);
+        let rows: Vec<Row> = conn.query(explain).await.map_err(text)?;
+        let value = |row: &Row, column: &str| row.get::<String, _>(column).unwrap_or_default();
+        if !self.is_local() {
+            let amount = |row: &Row, column: &str, unit: &str| match cell(row, column).as_str() {
+                "" => String::new(),
+                amount => format!("; {amount} {unit}"),
+            };
+            let info = |row: &Row| {
+                value(row, "info") + &amount(row, "estRows", "rows") + &amount(row, "estBytes", "bytes")
+            };
+            return Ok(rows.iter().map(|row| (value(row, "change"), info(row))).collect());
+        }
+        // For an uploaded file, the server returns the rows as notes.
+        let notes: Vec<Row> = conn.query("SHOW WARNINGS").await.map_err(text)?;
+        let row = |note: &Row| {
+            value(note, "Message")
+                .split_once(": ")
+                .map(|(a, b)| (a.to_owned(), b.to_owned()))
+        };
+        Ok(notes.iter().filter_map(row).collect())
+    }
+
+    /// Prints the definition that the server infers from the file, and creates the table unless this is a dry
+    /// run.
+    async fn create_table(&self, conn: &mut Conn) -> Result<(), String> {
+        if self.is_local() && std::fs::metadata(&self.from).is_ok_and(|found| !found.is_file()) {
+            return Err(format!(
+                "{}: --create reads its input twice, so it needs a regular file",
+                self.from
+            ));
+        }
+        let option = if self.with.with.is_some() {
+            ", infer_table"
+        } else {
+            " WITH infer_table"
+        };
+        let rows = self.explain(conn, option).await?;
+        let create = rows.into_iter().find(|(subject, _)| subject == "create table");
+        let (_, create) = create.ok_or("the server returned no table definition")?;
+        println!("{create};");
+        match self.dry_run {
+            true => Ok(()),
+            false => conn.query_drop(create).await.map_err(text),
+        }
+    }
+
+    /// Prints what the import would do. Fails if its first rows show that it would fail.
+    async fn preview(&self, conn: &mut Conn) -> Result<(), String> {
+        let rows = self.explain(conn, "").await?;
+        let (errors, facts): (Vec<_>, Vec<_>) = rows
+            .iter()
+            .partition(|(subject, _)| subject.starts_with("error "));
+        for (subject, info) in facts {
+            println!("{subject}: {}", info.replace(char::is_control, " "));
+        }
+        errors
+            .first()
+            .map_or(Ok(()), |(error, message)| Err(format!("{error}: {message}")))
+    }
+}
+
 pub(crate) async fn import(args: ImportArgs) -> Result<(), String> {
     let mut conn = args.server.connect(None).await?;
-    let is_local = !args.from.contains("://");
-    if is_local {
-        let file = std::fs::File::open(&args.from).map_err(|e| format!("{}: {e}", args.from))?;
-        conn.set_infile_handler(async move { Ok(pieces(file).boxed()) });
+    match (args.create, args.dry_run) {
+        (true, true) => return args.create_table(&mut conn).await,
+        (false, true) => return args.preview(&mut conn).await,
+        (true, false) => args.create_table(&mut conn).await?,
+        (false, false) => {}
     }
-    let (table, local) = (path(&args.table), if is_local { "LOCAL " } else { "" });
-    let sql = format!(
-        "IMPORT INTO {table} FROM {local}{}{}",
-        quoted(&args.from),
-        args.with.options()
-    );
+    let (table, sql) = (path(&args.table), args.statement(&mut conn)?);
     let rows = match answer(&args.server, conn, &sql, TransferProgressSource::Import(&table)).await? {
         // The import is detached and continues in the background.
         (Some(row), _) if cell(&row, "Status") != "finished" => {
