@@ -1,8 +1,8 @@
 //! Implements collations: string comparison, and the sort keys that order strings in index keys.
 //!
-//! The `_bin` collations compare bytes. Most compare UTF-8, in which all text is stored, but `gbk_bin` and
-//! `gb18030_bin` compare the bytes of their own character sets. All other collations compare MySQL's
-//! character weights:
+//! The `_bin` collations compare bytes. Most compare UTF-8, in which all text is stored, but those of
+//! the other non-Unicode character sets, except `latin1`, compare their own bytes. All other collations
+//! compare MySQL's character weights:
 //!
 //! - `general_ci` has one weight per character: its unaccented upper case according to Unicode 3.0.0.
 //! - `unicode_ci`, `unicode_520_ci` and the `0900` collations use the Unicode Collation Algorithm (UCA) with
@@ -11,13 +11,15 @@
 //!   eight collation elements.
 //! - Language-specific collations tailor `unicode_ci` or `0900_ai_ci` to a language's alphabet
 //!   (`tailored.rs`).
+//! - The collations of code pages, such as `latin2` and `sjis`, have one weight per byte (`byte_weights.rs`).
 //!
 //! These MySQL collations are not supported:
 //!
 //! - languages that need contractions, in which two letters sort as one: Bosnian, Croatian, Czech, Danish,
 //!   Norwegian, Serbian, Slovak, traditional Spanish, pre-`0900` Lithuanian and `0900` Hungarian
 //! - the accent- and case-sensitive language collations (`_0900_as_cs`)
-//! - Persian, Chinese and Japanese
+//! - the Unicode collations for Persian, Chinese and Japanese, and the `chinese_ci` collations of `gbk` and
+//!   `gb18030`
 //!
 //! Under PAD SPACE, trailing spaces are omitted from the sort key. A string therefore sorts before every
 //! longer string that starts with it, as in TiDB. In MySQL, strings that continue with a tab or a newline
@@ -26,8 +28,10 @@
 //! Weights must never change, because sort keys are stored. `legacy_weights.rs` holds the weights of data
 //! format 1, which columns created in that format still use.
 
+mod byte_weights;
 mod chars;
 mod charset;
+mod code_page;
 mod legacy_weights;
 mod list;
 mod tailored;
@@ -150,6 +154,7 @@ impl Collation {
             (CollationOrder::Weights(a), CollationOrder::Weights(b)) => {
                 a.len() == b.len() && a.iter().zip(b).all(|(a, b)| std::ptr::eq(*a, *b))
             }
+            (CollationOrder::WeightedBytes(..), CollationOrder::WeightedBytes(..)) => self == other,
             _ => false,
         };
         same_order && self.0.pad_space == other.0.pad_space
@@ -192,10 +197,11 @@ impl Collation {
     /// Returns whether this is `binary` or a `_bin` collation, in which different characters never compare
     /// equal. Trailing spaces may still be ignored.
     pub fn is_bin(self) -> bool {
-        matches!(
-            self.0.order,
-            CollationOrder::Bytes | CollationOrder::Encoded | CollationOrder::Unknown
-        )
+        match self.0.order {
+            CollationOrder::Bytes | CollationOrder::Encoded | CollationOrder::Unknown => true,
+            CollationOrder::WeightedBytes(_, weights) => std::ptr::eq(weights, &byte_weights::BYTE_ORDER),
+            _ => false,
+        }
     }
 
     /// Returns whether a string's sort key is the string itself, apart from trailing spaces that may be
@@ -217,6 +223,7 @@ impl Collation {
             CollationOrder::Bytes | CollationOrder::Unknown => out.extend_from_slice(text),
             CollationOrder::Encoded => out.extend_from_slice(&self.0.charset.encode(text)),
             CollationOrder::Weights(levels) => weights::sort_key(levels, text, out),
+            CollationOrder::WeightedBytes(page, weights) => out.extend(weights.of(page, text)),
             CollationOrder::FirstGeneral => legacy_weights::general_key(text, out),
             CollationOrder::FirstUnicode => legacy_weights::unicode_key(text, out),
         }
@@ -249,6 +256,7 @@ impl Collation {
         let (a, b) = without_common(a, b);
         match self.0.order {
             CollationOrder::Weights(levels) => weights::compare(levels, a, b),
+            CollationOrder::WeightedBytes(page, weights) => weights.of(page, a).cmp(weights.of(page, b)),
             CollationOrder::Encoded => self.0.charset.encode(a).cmp(&self.0.charset.encode(b)),
             CollationOrder::FirstGeneral => {
                 legacy_weights::general_weights(a).cmp(legacy_weights::general_weights(b))
@@ -284,6 +292,10 @@ impl Collation {
                 u64::from(u32::from(c))
             }
             CollationOrder::Weights(levels) => weights::class(levels, text),
+            CollationOrder::WeightedBytes(page, weights) => {
+                let weights = weights.of_character(page, c);
+                weights.fold(1, |class, weight| class << 8 | u64::from(weight))
+            }
             CollationOrder::FirstGeneral => {
                 legacy_weights::general_weights(text).fold(0, |_, weight| u64::from(weight))
             }

@@ -340,6 +340,15 @@ impl FieldType {
             (true, _) if other.charset().max_len == 1 => {
                 bytes(self) >= bytes(other) * u64::from(self.charset().max_len)
             }
+            // A character can also be longer in one multi-byte character set than in another, as 0xb1 of
+            // `sjis` is in UTF-8. The UTF-8 character sets agree with each other.
+            (true, true) if self.charset() != other.charset() && !other.charset().is_kept() => {
+                bytes(self) >= bytes(other) * u64::from(self.charset().max_len)
+            }
+            (true, false) if !other.charset().is_kept() => {
+                let characters = u64::try_from(other.flen).unwrap_or(1);
+                bytes(self) >= characters * u64::from(self.charset().max_len)
+            }
             (true, _) => bytes(self) >= bytes(other),
             (false, true) => false,
             // BINARY(n) pads values to its length and CHAR(n) strips trailing spaces. Values therefore stay

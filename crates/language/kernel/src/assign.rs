@@ -5,7 +5,9 @@ pub mod fast_path;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{Datum, Decimal, Duration, FieldType, Time, TimeKind, TypeCode, format_double_within};
+use ilmenite_types::{
+    Charset, Datum, Decimal, Duration, FieldType, Time, TimeKind, TypeCode, format_double_within,
+};
 
 use crate::cast;
 use crate::context::EvalContext;
@@ -98,6 +100,18 @@ fn int_limits(ty: &FieldType) -> (i128, i128) {
     } else {
         (-(1i128 << (bits - 1)), (1i128 << (bits - 1)) - 1)
     }
+}
+
+/// Returns the length of the longest prefix of `text` that takes at most `max` bytes in `charset`. A
+/// character of `sjis`, for example, is shorter there than in UTF-8.
+fn encoded_prefix_len(text: &[u8], charset: &Charset, max: usize) -> usize {
+    let encoded = charset.encode(text);
+    if encoded.len() <= max {
+        return text.len();
+    }
+    // The cut may split a character, which then does not decode to its part of `text`.
+    let prefix = charset.decode(&encoded[..max - max % charset.max_len as usize]);
+    prefix.iter().zip(text).take_while(|(a, b)| a == b).count()
 }
 
 /// Returns the column's maximum length, in bytes for binary, BLOB and TEXT types and otherwise in characters.
@@ -523,7 +537,9 @@ impl ColumnConverter<'_> {
         // A TEXT limit counts bytes in the column's character set, not in the internal encoding. For a
         // single-byte character set, that means counting characters.
         let by_bytes = binary || self.ty.is_blob() && self.ty.charset().max_len > 1;
-        let end = if by_bytes || text.len() <= max {
+        let end = if by_bytes && text.len() > max && !self.ty.charset().is_kept() {
+            encoded_prefix_len(&text, self.ty.charset(), max).max(max)
+        } else if by_bytes || text.len() <= max {
             text.len().min(max)
         } else {
             // The limit is in characters, so find the byte offset of the first character that does not fit.

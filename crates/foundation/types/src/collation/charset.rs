@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use encoding_rs::{EncoderResult, Encoding};
 
 use super::Collation;
+use super::code_page::{self, CodePage};
 
 /// A character set.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,7 +30,15 @@ pub(super) enum CharsetEncoding {
     Utf8,
     /// Big-endian UTF-16.
     Utf16,
+    Utf16Le,
+    /// Big-endian UTF-16 without surrogate pairs.
+    Ucs2,
+    /// Big-endian UTF-32.
+    Utf32,
+    /// An encoding of `encoding_rs` whose assigned codes mean the same as in MySQL.
     Table(&'static Encoding),
+    /// An encoding that needs corrections to match MySQL's.
+    CodePage(&'static CodePage),
 }
 
 pub(super) static ASCII: Charset = charset("ascii", "US ASCII", 1, CharsetEncoding::Ascii);
@@ -56,9 +65,22 @@ pub(super) static LATIN1: Charset = charset(
 pub(super) static UTF16: Charset = charset("utf16", "UTF-16 Unicode", 4, CharsetEncoding::Utf16);
 pub(super) static UTF8MB3: Charset = charset("utf8mb3", "UTF-8 Unicode", 3, CharsetEncoding::Utf8);
 pub(super) static UTF8MB4: Charset = charset("utf8mb4", "UTF-8 Unicode", 4, CharsetEncoding::Utf8);
+pub(super) static UCS2: Charset = charset("ucs2", "UCS-2 Unicode", 2, CharsetEncoding::Ucs2);
+pub(super) static UTF16LE: Charset = charset("utf16le", "UTF-16LE Unicode", 4, CharsetEncoding::Utf16Le);
+pub(super) static UTF32: Charset = charset("utf32", "UTF-32 Unicode", 4, CharsetEncoding::Utf32);
+pub(super) static BIG5: Charset = of_page("big5", "Big5 Traditional Chinese", 2, &code_page::BIG5);
+pub(super) static CP1250: Charset = of_page("cp1250", "Windows Central European", 1, &code_page::CP1250);
+pub(super) static CP1251: Charset = of_page("cp1251", "Windows Cyrillic", 1, &code_page::CP1251);
+pub(super) static EUCKR: Charset = of_page("euckr", "EUC-KR Korean", 2, &code_page::EUCKR);
+pub(super) static GREEK: Charset = of_page("greek", "ISO 8859-7 Greek", 1, &code_page::GREEK);
+pub(super) static HEBREW: Charset = of_page("hebrew", "ISO 8859-8 Hebrew", 1, &code_page::HEBREW);
+pub(super) static KOI8R: Charset = of_page("koi8r", "KOI8-R Relcom Russian", 1, &code_page::KOI8R);
+pub(super) static LATIN2: Charset = of_page("latin2", "ISO 8859-2 Central European", 1, &code_page::LATIN2);
+pub(super) static SJIS: Charset = of_page("sjis", "Shift-JIS Japanese", 2, &code_page::SJIS);
 
-static ALL: [&Charset; 8] = [
-    &ASCII, &BINARY, &GB18030, &GBK, &LATIN1, &UTF16, &UTF8MB3, &UTF8MB4,
+static ALL: [&Charset; 20] = [
+    &ASCII, &BIG5, &BINARY, &CP1250, &CP1251, &EUCKR, &GB18030, &GBK, &GREEK, &HEBREW, &KOI8R, &LATIN1,
+    &LATIN2, &SJIS, &UCS2, &UTF16, &UTF16LE, &UTF32, &UTF8MB3, &UTF8MB4,
 ];
 
 /// The highest result of `extent`, for character sets that cover all of Unicode.
@@ -83,6 +105,15 @@ pub(super) const fn charset(
         max_len,
         form,
     }
+}
+
+const fn of_page(
+    name: &'static str,
+    description: &'static str,
+    max_len: u32,
+    page: &'static CodePage,
+) -> Charset {
+    charset(name, description, max_len, CharsetEncoding::CodePage(page))
 }
 
 impl std::hash::Hash for Charset {
@@ -118,6 +149,7 @@ impl Charset {
             "binary" => Some(Collation::BINARY),
             "utf8mb4" => Collation::by_name("utf8mb4_0900_ai_ci"),
             "latin1" => Collation::by_name("latin1_swedish_ci"),
+            "big5" | "euckr" | "sjis" => Some(self.default_collation()),
             name => Collation::by_name(&format!("{name}_general_ci")),
         }
     }
@@ -140,7 +172,9 @@ impl Charset {
             CharsetEncoding::Bytes => false,
             CharsetEncoding::Ascii => c.is_ascii(),
             CharsetEncoding::Utf8 => c.len_utf8() <= self.max_len as usize,
-            CharsetEncoding::Utf16 => true,
+            CharsetEncoding::Utf16 | CharsetEncoding::Utf16Le | CharsetEncoding::Utf32 => true,
+            CharsetEncoding::Ucs2 => c.len_utf16() == 1,
+            CharsetEncoding::CodePage(page) => page.code(c).is_some(),
             CharsetEncoding::Table(_) if c.is_ascii() => true,
             CharsetEncoding::Table(_) if self.lacks(c) => false,
             CharsetEncoding::Table(encoding) => {
@@ -163,8 +197,8 @@ impl Charset {
         match self.form {
             CharsetEncoding::Bytes => 0,
             CharsetEncoding::Ascii => 1,
-            CharsetEncoding::Table(_) if self.max_len < 4 => 2,
-            CharsetEncoding::Utf8 if self.max_len < 4 => 3,
+            CharsetEncoding::Table(_) | CharsetEncoding::CodePage(_) if self.max_len < 4 => 2,
+            CharsetEncoding::Utf8 | CharsetEncoding::Ucs2 if self.max_len < 4 => 3,
             _ => ALL_OF_UNICODE,
         }
     }
@@ -186,7 +220,18 @@ impl Charset {
     /// Returns whether clients may send statements in this character set, which requires an ASCII-compatible
     /// encoding.
     pub fn may_be_clients(&self) -> bool {
-        self.form != CharsetEncoding::Utf16
+        !self.is_wide()
+    }
+
+    /// Returns whether every character takes at least two bytes.
+    fn is_wide(&self) -> bool {
+        use CharsetEncoding::{Ucs2, Utf16, Utf16Le, Utf32};
+        matches!(self.form, Ucs2 | Utf16 | Utf16Le | Utf32)
+    }
+
+    /// Returns whether this is one of Unicode's encodings.
+    pub fn is_unicode(&self) -> bool {
+        self.form == CharsetEncoding::Utf8 || self.is_wide()
     }
 
     /// Returns the length of a prefix of `text` that is certain to end at a character boundary. Use it to
@@ -195,7 +240,7 @@ impl Charset {
         match self.form {
             // In these multi-byte character sets, bytes below 0x30 (the digit `0`) never occur inside a
             // character, so such a byte marks a boundary.
-            CharsetEncoding::Table(_) if self.max_len > 1 => {
+            CharsetEncoding::Table(_) | CharsetEncoding::CodePage(_) if self.max_len > 1 => {
                 text.iter().rposition(|b| *b < b'0').map_or(0, |at| at + 1)
             }
             CharsetEncoding::Utf16 => match text.len() & !1 {
@@ -203,14 +248,25 @@ impl Charset {
                 len @ 2.. if text[len - 2] & 0xfc == 0xd8 => len - 2,
                 len => len,
             },
+            CharsetEncoding::Utf16Le => match text.len() & !1 {
+                len @ 2.. if text[len - 1] & 0xfc == 0xd8 => len - 2,
+                len => len,
+            },
+            CharsetEncoding::Ucs2 => text.len() & !1,
+            CharsetEncoding::Utf32 => text.len() & !3,
             _ => text.len(),
         }
     }
 
-    /// Converts text from this character set to UTF-8. Invalid bytes are passed through unchanged.
+    /// Converts text from this character set to UTF-8. Invalid bytes yield invalid UTF-8.
     pub fn decode<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         match self.form {
-            CharsetEncoding::Utf16 => Cow::Owned(from_utf16(text)),
+            CharsetEncoding::Utf16 => Cow::Owned(from_utf16(text, u16::from_be_bytes)),
+            CharsetEncoding::Utf16Le => Cow::Owned(from_utf16(text, u16::from_le_bytes)),
+            CharsetEncoding::Ucs2 | CharsetEncoding::Utf32 => {
+                Cow::Owned(from_fixed_width(text, self.max_len as usize))
+            }
+            CharsetEncoding::CodePage(page) if !text.is_ascii() => Cow::Owned(from_code_page(page, text)),
             CharsetEncoding::Table(encoding) if !text.is_ascii() => {
                 Cow::Owned(self.decode_by(encoding, text))
             }
@@ -233,7 +289,7 @@ impl Charset {
     /// character. Clients rely on this: they escape any byte that would otherwise form a character with the
     /// backslash that precedes a quote.
     pub fn decode_statement<'t>(&self, sent: &'t [u8], has_escapes: bool) -> Cow<'t, [u8]> {
-        if self.is_kept() || self.max_len == 1 || sent.is_ascii() {
+        if self.is_kept() || self == &LATIN1 || sent.is_ascii() {
             return self.decode(sent);
         }
         let is_divided = has_escapes && sent.windows(2).any(|pair| pair[0] == b'\\' && pair[1] >= 0x80);
@@ -246,10 +302,7 @@ impl Charset {
             let (part, others) = rest.split_at(len.filter(|_| !is_escaped).unwrap_or(1));
             match self.exact_text(part) {
                 Some(character) => out.extend_from_slice(&character),
-                None => out.extend(
-                    part.iter()
-                        .flat_map(|&byte| [STRAY | (byte >> 6), 0x80 | (byte & 0x3f)]),
-                ),
+                None => push_stray(part, &mut out),
             }
             is_escaped = has_escapes && !is_escaped && part[0] == b'\\';
             rest = others;
@@ -275,9 +328,8 @@ impl Charset {
     pub fn encode<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
         let as_it_is = match self.form {
             _ if self.keeps_all() => true,
-            CharsetEncoding::Bytes | CharsetEncoding::Utf16 => false,
             CharsetEncoding::Utf8 => text.iter().all(|byte| *byte < 0xf0),
-            CharsetEncoding::Ascii | CharsetEncoding::Table(_) => text.is_ascii(),
+            _ => !self.is_wide() && text.is_ascii(),
         };
         if as_it_is {
             return Cow::Borrowed(text);
@@ -287,6 +339,25 @@ impl Charset {
             match self.form {
                 CharsetEncoding::Utf16 => {
                     out.extend(part.valid().encode_utf16().flat_map(u16::to_be_bytes));
+                }
+                CharsetEncoding::Utf16Le => {
+                    out.extend(part.valid().encode_utf16().flat_map(u16::to_le_bytes));
+                }
+                CharsetEncoding::Ucs2 => {
+                    let units = part
+                        .valid()
+                        .chars()
+                        .map(|c| u16::try_from(c).unwrap_or(b'?'.into()));
+                    out.extend(units.flat_map(u16::to_be_bytes));
+                }
+                CharsetEncoding::Utf32 => {
+                    out.extend(part.valid().chars().flat_map(|c| u32::from(c).to_be_bytes()));
+                }
+                CharsetEncoding::CodePage(page) => {
+                    for c in part.valid().chars() {
+                        let bytes = page.code(c).unwrap_or(b'?'.into()).to_be_bytes();
+                        out.extend_from_slice(&bytes[usize::from(bytes[0] == 0)..]);
+                    }
                 }
                 CharsetEncoding::Table(encoding) => self.encode_by(encoding, part.valid(), &mut out),
                 _ => out.extend_from_slice(self.known(part.valid()).as_bytes()),
@@ -328,6 +399,9 @@ impl Charset {
         let first = text.first()?;
         if self.max_len == 1 || *first < 0x80 {
             return Some(Some(1));
+        }
+        if let CharsetEncoding::CodePage(page) = self.form {
+            return Some(Some(page.character_len(text)));
         }
         Some(match text {
             [0x81..=0xfe, 0x40..=0x7e | 0x80..=0xfe, ..] => Some(2),
@@ -383,15 +457,55 @@ impl Charset {
     }
 }
 
-/// Converts big-endian UTF-16 to UTF-8. If the length is odd, the first byte is the low half of the first
-/// code unit. An unpaired surrogate becomes `?`.
-fn from_utf16(text: &[u8]) -> Vec<u8> {
-    let (first, rest) = text.split_at(text.len() % 2);
-    let units = first.iter().map(|byte| u16::from(*byte));
-    let units = units.chain(
-        rest.chunks_exact(2)
-            .map(|unit| u16::from_be_bytes([unit[0], unit[1]])),
+/// Appends the escape sequences for bytes that are not part of a valid character.
+fn push_stray(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend(
+        bytes
+            .iter()
+            .flat_map(|&byte| [STRAY | (byte >> 6), 0x80 | (byte & 0x3f)]),
     );
-    let characters = char::decode_utf16(units).map(|c| c.unwrap_or('?'));
-    characters.collect::<String>().into_bytes()
+}
+
+/// Appends the character that `bytes` stand for. If there is none, the bytes are escaped, because they could
+/// otherwise form a valid UTF-8 character by chance.
+fn push_decoded(character: Option<char>, bytes: &[u8], out: &mut Vec<u8>) {
+    match character {
+        Some(c) => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
+        None => push_stray(bytes, out),
+    }
+}
+
+fn from_code_page(page: &CodePage, mut text: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(2 * text.len());
+    while let Some((bytes, rest)) = text.split_at_checked(page.character_len(text)) {
+        push_decoded(page.character(bytes), bytes, &mut out);
+        text = rest;
+    }
+    out
+}
+
+/// Converts big-endian code points of `width` bytes to UTF-8. As in MySQL, the first may lack leading zeros.
+fn from_fixed_width(text: &[u8], width: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(text.len());
+    for bytes in text.rchunks(width).rev() {
+        let code_point = bytes.iter().fold(0, |all, byte| all << 8 | u32::from(*byte));
+        push_decoded(char::from_u32(code_point), bytes, &mut out);
+    }
+    out
+}
+
+/// Converts UTF-16 in the byte order of `unit` to UTF-8. As in MySQL, a zero byte is prepended if the length
+/// is odd. An unpaired surrogate is escaped.
+fn from_utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
+    let (first, rest) = text.split_at(text.len() % 2);
+    let units = first.iter().map(|byte| unit([0, *byte]));
+    let units = units.chain(rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])));
+    let mut out = Vec::with_capacity(text.len());
+    for character in char::decode_utf16(units) {
+        match character {
+            Ok(c) => push_decoded(Some(c), &[], &mut out),
+            Err(error) => push_stray(&error.unpaired_surrogate().to_be_bytes(), &mut out),
+        }
+    }
+    out
 }

@@ -1,6 +1,14 @@
 //! Lists the supported collations.
 
-use super::charset::{ASCII, BINARY, Charset, GB18030, GBK, LATIN1, UTF8MB3, UTF8MB4, UTF16};
+use super::byte_weights::{
+    BIG5_CHINESE, BYTE_ORDER, ByteWeights, CP1250_GENERAL, CP1251_GENERAL, EUCKR_KOREAN, GREEK_GENERAL,
+    HEBREW_GENERAL, KOI8R_GENERAL, LATIN2_GENERAL, SJIS_JAPANESE,
+};
+use super::charset::{
+    ASCII, BIG5, BINARY, CP1250, CP1251, Charset, CharsetEncoding, EUCKR, GB18030, GBK, GREEK, HEBREW, KOI8R,
+    LATIN1, LATIN2, SJIS, UCS2, UTF8MB3, UTF8MB4, UTF16, UTF16LE, UTF32,
+};
+use super::code_page::CodePage;
 use super::tailored::{
     CYRILLIC_9_0_0, ESPERANTO, ESPERANTO_9_0_0, ESTONIAN, ESTONIAN_9_0_0, GERMAN_9_0_0, GERMAN2, HUNGARIAN,
     ICELANDIC, ICELANDIC_9_0_0, LATIN_9_0_0, LATVIAN, LATVIAN_9_0_0, LITHUANIAN_9_0_0, POLISH, POLISH_9_0_0,
@@ -20,6 +28,8 @@ pub(super) enum CollationOrder {
     /// Compares the bytes of the string in the collation's character set.
     Encoded,
     Weights(Levels),
+    /// Compares the weights of the string's bytes in a code page.
+    WeightedBytes(&'static CodePage, &'static ByteWeights),
     /// Compares the legacy `general_ci` weights of data format 1, with one weight per character.
     FirstGeneral,
     /// Compares the legacy Unicode weights of data format 1: base letters, where a letter such as `ß` expands
@@ -61,7 +71,7 @@ pub(super) const fn info(
     }
 }
 
-use CollationOrder::{Bytes, Encoded, FirstGeneral, FirstUnicode, Weights};
+use CollationOrder::{Bytes, Encoded, FirstGeneral, FirstUnicode, WeightedBytes, Weights};
 
 /// Describes a collation based on a version of the Unicode Collation Algorithm before 9.0.0.
 const fn unicode(id: u16, name: &'static str, charset: &'static Charset, levels: Levels) -> CollationInfo {
@@ -73,13 +83,52 @@ const fn of_language(id: u16, name: &'static str, levels: Levels) -> CollationIn
     info(id, name, &UTF8MB4, false, Weights(levels), false, 0)
 }
 
+/// Describes a collation of a character set that has a code page.
+const fn bytewise(
+    id: u16,
+    name: &'static str,
+    charset: &'static Charset,
+    is_default: bool,
+    weights: &'static ByteWeights,
+) -> CollationInfo {
+    let CharsetEncoding::CodePage(page) = charset.form else {
+        panic!("the character set has no code page");
+    };
+    info(
+        id,
+        name,
+        charset,
+        is_default,
+        WeightedBytes(page, weights),
+        true,
+        1,
+    )
+}
+
 /// All supported collations, sorted by name as in SHOW COLLATION.
-pub(super) static ALL: [CollationInfo; 72] = [
+///
+/// The default collations of the character sets that TiDB also has are TiDB's `_bin` collations, as is that
+/// of `utf16`. The others are MySQL's.
+pub(super) static ALL: [CollationInfo; 98] = [
     info(65, "ascii_bin", &ASCII, true, Bytes, true, 1),
     info(11, "ascii_general_ci", &ASCII, false, Weights(GENERAL), true, 1),
+    bytewise(84, "big5_bin", &BIG5, false, &BYTE_ORDER),
+    bytewise(1, "big5_chinese_ci", &BIG5, true, &BIG5_CHINESE),
     info(63, "binary", &BINARY, true, Bytes, false, 1),
+    bytewise(66, "cp1250_bin", &CP1250, false, &BYTE_ORDER),
+    bytewise(26, "cp1250_general_ci", &CP1250, true, &CP1250_GENERAL),
+    bytewise(50, "cp1251_bin", &CP1251, false, &BYTE_ORDER),
+    bytewise(51, "cp1251_general_ci", &CP1251, true, &CP1251_GENERAL),
+    bytewise(85, "euckr_bin", &EUCKR, false, &BYTE_ORDER),
+    bytewise(19, "euckr_korean_ci", &EUCKR, true, &EUCKR_KOREAN),
     info(249, "gb18030_bin", &GB18030, true, Encoded, true, 1),
     info(87, "gbk_bin", &GBK, true, Encoded, true, 1),
+    bytewise(70, "greek_bin", &GREEK, false, &BYTE_ORDER),
+    bytewise(25, "greek_general_ci", &GREEK, true, &GREEK_GENERAL),
+    bytewise(71, "hebrew_bin", &HEBREW, false, &BYTE_ORDER),
+    bytewise(16, "hebrew_general_ci", &HEBREW, true, &HEBREW_GENERAL),
+    bytewise(74, "koi8r_bin", &KOI8R, false, &BYTE_ORDER),
+    bytewise(7, "koi8r_general_ci", &KOI8R, true, &KOI8R_GENERAL),
     info(47, "latin1_bin", &LATIN1, true, Bytes, true, 1),
     info(
         48,
@@ -108,9 +157,29 @@ pub(super) static ALL: [CollationInfo; 72] = [
         true,
         1,
     ),
+    bytewise(77, "latin2_bin", &LATIN2, false, &BYTE_ORDER),
+    bytewise(9, "latin2_general_ci", &LATIN2, true, &LATIN2_GENERAL),
+    bytewise(88, "sjis_bin", &SJIS, false, &BYTE_ORDER),
+    bytewise(13, "sjis_japanese_ci", &SJIS, true, &SJIS_JAPANESE),
+    info(90, "ucs2_bin", &UCS2, false, Bytes, true, 1),
+    info(35, "ucs2_general_ci", &UCS2, true, Weights(GENERAL), true, 1),
+    unicode(128, "ucs2_unicode_ci", &UCS2, UCA_4_0_0),
     info(55, "utf16_bin", &UTF16, true, Bytes, true, 1),
     info(54, "utf16_general_ci", &UTF16, false, Weights(GENERAL), true, 1),
     unicode(101, "utf16_unicode_ci", &UTF16, UCA_4_0_0),
+    info(62, "utf16le_bin", &UTF16LE, false, Bytes, true, 1),
+    info(
+        56,
+        "utf16le_general_ci",
+        &UTF16LE,
+        true,
+        Weights(GENERAL),
+        true,
+        1,
+    ),
+    info(61, "utf32_bin", &UTF32, false, Bytes, true, 1),
+    info(60, "utf32_general_ci", &UTF32, true, Weights(GENERAL), true, 1),
+    unicode(160, "utf32_unicode_ci", &UTF32, UCA_4_0_0),
     info(83, "utf8mb3_bin", &UTF8MB3, true, Bytes, true, 1),
     unicode(209, "utf8mb3_esperanto_ci", &UTF8MB3, ESPERANTO),
     unicode(198, "utf8mb3_estonian_ci", &UTF8MB3, ESTONIAN),

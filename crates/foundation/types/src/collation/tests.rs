@@ -191,13 +191,36 @@ proptest! {
 /// cover the legacy weights of data format 1.
 const FROZEN: &str = "
 ascii_general_ci 7a267d03b432cd2e
+big5_bin 8cc55c9f29e34708
+big5_chinese_ci bb1af086988678d0
+cp1250_bin 89532161e186443d
+cp1250_general_ci 1070ceea32a6b64d
+cp1251_bin 0f61c620defb3b6e
+cp1251_general_ci 42e367822d7f29f0
+euckr_bin 9646e4a2af259a98
+euckr_korean_ci 9575873d1b50e3d8
 gb18030_bin 8bc342e03f8d2306
 gbk_bin de8103720f1fd5b1
+greek_bin bf9728262ddfecc7
+greek_general_ci 2b92b5c62c8d8335
+hebrew_bin 6fe67ca77d13de0c
+hebrew_general_ci 982e9e9eb75b202c
+koi8r_bin 1296e3a35aa63135
+koi8r_general_ci 29ba7ae8a40109ce
 latin1_general_ci 99b57112095bef00
 latin1_general_cs 40086cb9064d45a6
 latin1_swedish_ci d0fcd0d3f5acb7ce
+latin2_bin 023d4fb411597531
+latin2_general_ci bde17e65a57c46b3
+sjis_bin 8eb8507d77f52eee
+sjis_japanese_ci 4caae4f50491896e
+ucs2_general_ci 7a267d03b432cd2e
+ucs2_unicode_ci f92c1165499aff25
 utf16_general_ci 7a267d03b432cd2e
 utf16_unicode_ci f92c1165499aff25
+utf16le_general_ci 7a267d03b432cd2e
+utf32_general_ci 7a267d03b432cd2e
+utf32_unicode_ci f92c1165499aff25
 utf8mb3_esperanto_ci 48f0754d1136d301
 utf8mb3_estonian_ci dde531a68f5ac005
 utf8mb3_general_ci 7a267d03b432cd2e
@@ -327,9 +350,10 @@ fn unsupported_characters_are_replaced_and_invalid_bytes_preserved() {
     assert_eq!(&*text, b"\xe4\xb8\xad\xff\xd8\xff\x80a\x81");
     assert_eq!(&*set("gbk").encode(&text), bytes);
     assert_eq!(
-        &*set("utf16").decode(b"a\xd8\x3d\xde\x00\xd8\x3d"),
-        "a😀?".as_bytes()
+        &*set("utf16").decode(b"a\xd8\x3d\xde\x00"),
+        "a😀".as_bytes()
     );
+    assert!(std::str::from_utf8(&set("utf16").decode(b"\0a\xd8\x3d")).is_err());
     assert!(set("utf8mb4").holds_all_of(set("gbk")) && !set("latin1").holds_all_of(set("gbk")));
     assert!(set("gbk").holds_all_of(set("ascii")) && !set("utf8mb4").holds_all_of(set("binary")));
 }

@@ -111,7 +111,7 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<DerivedCo
                 }
             }
         } else {
-            let unicode = |collation: Collation| collation.charset().name.starts_with("utf");
+            let unicode = |collation: Collation| collation.charset().is_unicode();
             let ascii = |collation: Collation| collation.charset().name == "ascii";
             match (unicode(ours), unicode(theirs)) {
                 (true, false) => false,
@@ -119,7 +119,8 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<DerivedCo
                 // ASCII is a subset of every other character set.
                 (false, false) if ascii(ours) || ascii(theirs) => ascii(ours),
                 // utf8mb4 is a superset of the other Unicode character sets.
-                (true, true) => ours.charset().name != "utf8mb4",
+                (true, true) if theirs.charset().name == "utf8mb4" => true,
+                (true, true) => !ours.charset().holds_all_of(theirs.charset()),
                 _ => return Err(mix()),
             }
         };
