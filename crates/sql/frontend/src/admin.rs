@@ -1,6 +1,7 @@
 //! Executes ADMIN statements and MySQL's table maintenance statements (ANALYZE TABLE, CHECK TABLE and
 //! others).
 
+mod table_checksum;
 #[cfg(test)]
 mod tests;
 
@@ -87,6 +88,10 @@ pub(crate) async fn run(
                 max_write_speed_bytes: setting("tidb_ddl_reorg_max_write_speed", max_write_speed)?,
             };
             ctx.engine.ddl.alter(*id, change).await?;
+            Ok(StatementOutcome::default())
+        }
+        Admin::AlterJobSource { id, uri } => {
+            crate::storage::renew_source_credentials(ctx, *id, uri).await?;
             Ok(StatementOutcome::default())
         }
         Admin::CheckTables(tables) => {
@@ -348,7 +353,7 @@ pub(crate) async fn maintain(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     if *kind == Maintenance::Checksum {
-        return checksum_like_mysql(ctx, tables).await?.send(sink).await;
+        return table_checksum::checksums(ctx, tables).await?.send(sink).await;
     }
     ctx.txn.commit().await?;
     let mut rows = RowSet::new(vec![
@@ -450,30 +455,4 @@ fn shown_name(ctx: &SessionContext, name: &TableName) -> Result<String> {
 
 fn maintenance_row(table: &str, op: &str, kind: &str, text: &str) -> Row {
     [table, op, kind, text].into_iter().map(Datum::text).collect()
-}
-
-async fn checksum_like_mysql(ctx: &mut SessionContext, tables: &[TableName]) -> Result<RowSet> {
-    let mut rows = RowSet::new(vec![text_column("Table", 128), uint_column("Checksum")]);
-    for name in tables {
-        let shown = shown_name(ctx, name)?;
-        let database = ctx.database_of(name)?;
-        let own = ctx.own_tables.find(database, &name.name).cloned();
-        // Check the privilege first, so that a user without access cannot learn whether the table exists.
-        if own.is_none() {
-            ctx.check(Privilege::Select, database, &name.name)?;
-        }
-        let sum = match (own, find_table(ctx, name)) {
-            (Some(table), _) => {
-                ctx.own_tables.check_whole(table.id, &ctx.engine.catalog).await?;
-                Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor)
-            }
-            (None, Ok((_, table))) => Datum::UInt(checksum_now(ctx, &table).await?.checksum_crc64_xor),
-            (None, Err(error)) => {
-                ctx.warnings.warn(&error);
-                Datum::Null
-            }
-        };
-        rows.rows.push(vec![Datum::text(shown), sum]);
-    }
-    Ok(rows)
 }
