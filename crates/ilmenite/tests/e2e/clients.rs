@@ -2,7 +2,9 @@
 //! protocol features.
 
 mod charsets;
+mod legacy_charsets;
 mod plans;
+mod server_dumps;
 
 use bytes::Bytes;
 use futures::StreamExt;

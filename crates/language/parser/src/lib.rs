@@ -131,6 +131,12 @@ fn parse_within(
     held: &mut MemoryReservation,
     heads: Option<&InsertPrefixCache>,
 ) -> Result<Vec<ParsedStatement>> {
+    // A procedure's body contains semicolons, so it must be recognized before the text is split.
+    if let Some(warning) = stored_programs::skipped_system_procedure(text) {
+        let mut skipped = bare(lexer::lossy(text).into(), Statement::Do(Vec::new()));
+        skipped.warnings.push(warning);
+        return Ok(vec![skipped]);
+    }
     let mut full = None;
     let mut more = || {
         let taken = held.grow(lexer::TOKENS_AT_ONCE as u64 * TOKEN_BYTES);
@@ -415,7 +421,9 @@ fn is_diagnostic(statement: &Statement) -> bool {
 fn syntax_error(text: &[u8], offset: usize) -> Error {
     let offset = offset.min(text.len());
     let line = 1 + text[..offset].iter().filter(|b| **b == b'\n').count();
-    let rest = lexer::lossy(&text[offset..]);
+    // The rest can contain a storage URI with credentials. A character has at most four bytes.
+    let end = text.len().min(offset + 4 * MAX_QUOTED_CHARS);
+    let rest = ilmenite_base::redact::redact_text(&lexer::lossy(&text[offset..end]));
     let near: String = rest.chars().take(MAX_QUOTED_CHARS).collect();
     Error::syntax(format!("near '{near}' at line {line}"))
 }

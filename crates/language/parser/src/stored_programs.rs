@@ -19,6 +19,15 @@ fn missing(kind: &str, TableName { database, name }: TableName) -> Error {
     }
 }
 
+/// Returns the warning for skipping `text` if it defines one of MariaDB's own procedures, as its dumps of the
+/// `mysql` database do with `--routines`.
+pub(crate) fn skipped_system_procedure(text: &[u8]) -> Option<Error> {
+    let rest = text.strip_prefix(b"CREATE DEFINER=`mariadb.sys`@`localhost` PROCEDURE `")?;
+    let name = rest.split(|byte| *byte == b'`').next()?;
+    let is_whole = rest.trim_ascii_end().ends_with(b"end");
+    is_whole.then(|| Error::system_object_skipped(String::from_utf8_lossy(name)))
+}
+
 /// Parses the name after CALL, and fails because the procedure does not exist.
 pub(crate) fn call<T>(c: &mut Cursor) -> Parse<T> {
     Err(ParseFailure::Error(missing("PROCEDURE", c.table_name()?)))

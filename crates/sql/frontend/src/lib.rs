@@ -4,16 +4,19 @@
 //! 1. The server starts a node with [`open`] (`startup`), and passes each connection's SQL text to a
 //!    [`Session`] (`session`). `prepared` and `template_plan_cache` hold the session's reusable statements.
 //! 2. `dispatch` runs the statements one at a time, and does the setup and accounting that they share.
-//!    `statement_log` writes the slow query and audit logs.
+//!    `statement_log` writes the slow query and audit logs, and `statement_counters` counts statements for
+//!    SHOW STATUS.
 //! 3. Queries and DML run in `ilmenite_session`, and SHOW runs in `ilmenite_infoschema`. The rest is here:
 //!
 //! - `ddl_translate` turns schema changes into jobs for the DDL worker, and `ddl_keywords` lists their
 //!   leading keywords. `temporary_tables` changes tables that need no job.
 //! - `statement` implements EXPLAIN, LOAD DATA, RECOMMEND INDEX and plan bindings.
 //! - `set`, `accounts` and `lock_tables` implement SET, the account statements and LOCK TABLES.
+//! - `server_control` implements FLUSH, RESET and SHUTDOWN.
 //! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.
 //! - `backup`, `export` and `import` implement BACKUP, RESTORE, EXPORT and IMPORT INTO. `server_files` and
 //!   `storage` restrict the files and object stores that they may access.
+//! - `system_dump` skips the system tables in a dump of a whole server.
 //!
 //! The crate does no network I/O for clients: the server passes text in and receives rows through
 //! `ResultSink`. The end-to-end SQL tests are in `src/tests` and `tests/slt`.
@@ -33,13 +36,16 @@ mod export;
 mod import;
 mod lock_tables;
 mod prepared;
+mod server_control;
 mod server_files;
 mod session;
 mod set;
 mod startup;
 mod statement;
+mod statement_counters;
 mod statement_log;
 mod storage;
+mod system_dump;
 mod template_plan_cache;
 mod temporary_tables;
 #[cfg(test)]
