@@ -14,6 +14,11 @@ pub fn places<'a>(text: &'a [u8], needle: &'a [u8]) -> impl Iterator<Item = usiz
     memmem::find_iter(text, needle)
 }
 
+/// Works like `places`, but searches backwards from the end of `text`.
+pub fn places_from_end<'a>(text: &'a [u8], needle: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
+    memmem::rfind_iter(text, needle)
+}
+
 /// Works like `find`, but compares characters under `collation` and counts positions in characters. As in
 /// MySQL, a match must have the same byte length as the needle, so é matches É but not e.
 pub fn find_chars(text: &str, needle: &str, from: usize, collation: Collation) -> Option<usize> {

@@ -43,13 +43,13 @@ pub(crate) fn parse(parser: &mut Parser, word: Keyword) -> Option<SqlparserResul
     }
 }
 
-/// Parses `UTC_DATE`, `UTC_TIME` or `UTC_TIMESTAMP` without parentheses as a function call. They are column
-/// names only when qualified by a table.
+/// Parses `CURRENT_USER`, `UTC_DATE`, `UTC_TIME` or `UTC_TIMESTAMP` without parentheses as a function call.
+/// They are column names only when qualified by a table.
 fn without_parentheses(parser: &mut Parser) -> Option<SqlparserResult<Expr>> {
     let Token::Word(word) = &parser.peek_token_ref().token else {
         return None;
     };
-    let mut names = ["UTC_DATE", "UTC_TIME", "UTC_TIMESTAMP"].into_iter();
+    let mut names = ["CURRENT_USER", "UTC_DATE", "UTC_TIME", "UTC_TIMESTAMP"].into_iter();
     let name = names.find(|name| word.value.eq_ignore_ascii_case(name))?;
     if parser.get_current_token().token == Token::Period {
         return None;

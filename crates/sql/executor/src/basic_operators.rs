@@ -301,6 +301,10 @@ impl<'p> Project<'p> {
 
 #[async_trait]
 impl Executor for Project<'_> {
+    fn skipped_rows(&self) -> u64 {
+        self.input.skipped_rows()
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.at == self.batch.len() {
@@ -449,6 +453,7 @@ pub(crate) struct LimitExecutor<'p> {
     limit: &'p Limit,
     /// The number of rows that remain to be returned, and the number that remain to be skipped.
     left: Option<(u64, u64)>,
+    skipped: u64,
 }
 
 impl<'p> LimitExecutor<'p> {
@@ -457,12 +462,17 @@ impl<'p> LimitExecutor<'p> {
             input,
             limit,
             left: None,
+            skipped: 0,
         }
     }
 }
 
 #[async_trait]
 impl Executor for LimitExecutor<'_> {
+    fn skipped_rows(&self) -> u64 {
+        self.skipped
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let (mut count, mut skip) = match self.left {
             Some(left) => left,
@@ -478,6 +488,7 @@ impl Executor for LimitExecutor<'_> {
             let passed = skip.min(out.len() as u64);
             out.drain(..passed as usize);
             skip -= passed;
+            self.skipped += passed;
             out.truncate(usize::try_from(count).unwrap_or(usize::MAX));
             count -= out.len() as u64;
         }
@@ -499,6 +510,10 @@ impl<'p> TruncateColumnsExecutor<'p> {
 
 #[async_trait]
 impl Executor for TruncateColumnsExecutor<'_> {
+    fn skipped_rows(&self) -> u64 {
+        self.input.skipped_rows()
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let more = self.input.next(rt, out).await?;
         out.iter_mut().for_each(|row| row.truncate(self.width));

@@ -42,7 +42,7 @@ pub struct StatementOutcome {
     pub info: String,
     /// The number of rows in the result set, or `None` if the statement has no result set.
     pub rows_sent: Option<u64>,
-    /// The value for FOUND_ROWS(), if it differs from the number of rows sent (SQL_CALC_FOUND_ROWS).
+    /// The value for FOUND_ROWS(), if it differs from the number of rows sent.
     pub found_rows: Option<u64>,
 }
 

@@ -212,7 +212,7 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         Statement::UnlockTables => lock_tables::unlock_tables(ctx).await.map(done)?,
         other => panic!("not for this: {other:?}"),
     };
-    if let Some(found) = captured.outcome.found_rows {
+    if let Some(found) = captured.outcome.found_rows.or(captured.outcome.rows_sent) {
         ctx.found_rows = found;
     }
     Ok(captured)

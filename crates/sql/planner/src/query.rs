@@ -152,7 +152,6 @@ impl Binder<'_> {
             }
             Some(LimitClause::OffsetCommaLimit { offset, limit }) => self.limit(Some(limit), Some(offset))?,
         };
-        // The store has no shared locks, so FOR SHARE takes the same locks as FOR UPDATE.
         let lock = match &query.locks[..] {
             [] => None,
             [first, rest @ ..] if rest.iter().any(|lock| lock.nonblock != first.nonblock) => {
@@ -245,7 +244,7 @@ impl Binder<'_> {
             SetExpr::Query(query) => {
                 // In `(SELECT … LIMIT 1) ORDER BY …`, the inner clauses apply before the outer clauses.
                 self.enter()?;
-                let inner = self.query_for(
+                let mut inner = self.whole_query(
                     query,
                     parent,
                     PushdownRequest {
@@ -253,11 +252,17 @@ impl Binder<'_> {
                         ..tail.asked
                     },
                 )?;
+                // SQL_CALC_FOUND_ROWS applies to the whole statement, even if it is in parentheses.
+                let counts = inner.calc_found_rows;
+                if !counts || inner.lock.is_some() {
+                    inner = self.as_part(inner);
+                    inner.calc_found_rows = counts;
+                }
                 self.leave();
                 if tail.lock.is_some() {
-                    let what = "a locking clause after a parenthesized query (the clause is ignored and takes no \
-                         locks)";
-                    self.env.warn(Error::not_supported_yet(what));
+                    return Err(Error::not_supported_yet(
+                        "a locking clause after a parenthesized query; move it inside the parentheses",
+                    ));
                 }
                 self.finish_rows(inner, tail)
             }

@@ -33,7 +33,7 @@ pub(super) fn eval(
                     .first()
                     .cloned()
                     .ok_or_else(|| Error::bug("a scalar subquery returned a row without columns")),
-                _ => Err(Error::subquery_more_than_one_row()),
+                _ => too_many_rows(ctx).map(|()| Datum::Null),
             }
         }
         SubqueryUse::Exists { negated } => {
@@ -76,11 +76,21 @@ pub(super) fn eval(
             let right = match &rows[..] {
                 [] => &nothing,
                 [only] => only,
-                _ => return Err(Error::subquery_more_than_one_row()),
+                _ => too_many_rows(ctx).map(|()| &nothing)?,
             };
             Ok(boolean(order_rows(&left, right, op, comparers, ctx)?))
         }
     }
+}
+
+/// Reports that a scalar or row subquery returned several rows. With IGNORE this is a warning, and the
+/// subquery counts as empty.
+fn too_many_rows(ctx: &EvalContext) -> Result<()> {
+    if !ctx.ignores() {
+        return Err(Error::subquery_more_than_one_row());
+    }
+    ctx.warn(Error::subquery_more_than_one_row());
+    Ok(())
 }
 
 /// Compares two rows lexicographically: the first column that differs decides the order.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use ilmenite_error::Result;
 use ilmenite_kernel::compare::Comparer;
-use ilmenite_kernel::search::{find, find_chars, places};
+use ilmenite_kernel::search::{find, find_chars, places, places_from_end};
 use ilmenite_kernel::{types, value};
 use ilmenite_types::{Collation, Datum, TypeCode};
 
@@ -408,9 +408,13 @@ fn substring_index(a: &Args<'_>) -> Result<Datum> {
         return text(s.slice(..end.unwrap_or(s.len())));
     }
     let from_end = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-    let index = places(&s, &delimiter).count().checked_sub(from_end);
-    let start = index.and_then(nth).map(|at| at + delimiter.len());
-    text(s.slice(start.unwrap_or(0)..))
+    // MySQL searches backwards only in a single-byte character set, and otherwise counts the delimiters from
+    // the start. The results differ if delimiters overlap.
+    let found = match a.expr.ty.charset().max_len {
+        1 => places_from_end(&s, &delimiter).nth(from_end - 1),
+        _ => places(&s, &delimiter).count().checked_sub(from_end).and_then(nth),
+    };
+    text(s.slice(found.map_or(0, |at| at + delimiter.len())..))
 }
 
 fn ascii(a: &Args<'_>) -> Result<Datum> {
