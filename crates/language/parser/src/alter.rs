@@ -306,7 +306,12 @@ fn alter_part(c: &mut Cursor) -> Parse<AlterAction> {
     if c.words(&["DROP", "DEFAULT"]) {
         return Ok(AlterAction::DropDefault { column });
     }
-    c.expect_words(&["SET", "DEFAULT"])?;
+    c.expect_word("SET")?;
+    if let Some(word) = c.any_word(&["VISIBLE", "INVISIBLE"]) {
+        let invisible = word == "INVISIBLE";
+        return Ok(AlterAction::ColumnVisibility { column, invisible });
+    }
+    c.expect_word("DEFAULT")?;
     Ok(AlterAction::SetDefault {
         column,
         default: column::default_value(c)?,

@@ -103,6 +103,9 @@ pub enum Statement {
     Unreadable(Error),
     /// ALTER INSTANCE RELOAD TLS.
     ReloadTls,
+    /// RESET REPLICA or RESET BINARY LOGS AND GTIDS.
+    ResetReplication,
+    Shutdown,
     Maintain {
         kind: Maintenance,
         tables: Vec<TableName>,

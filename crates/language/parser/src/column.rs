@@ -4,9 +4,8 @@ use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::canonical::expression_text;
-use super::cursor::{Cursor, Parse, ParseFailure};
+use super::cursor::{Cursor, Parse};
 use super::foreign_key::references;
-use ilmenite_error::Error;
 
 /// Parses `name type attributes…`.
 pub(crate) fn column_def(c: &mut Cursor) -> Parse<ColumnDef> {
@@ -16,6 +15,9 @@ pub(crate) fn column_def(c: &mut Cursor) -> Parse<ColumnDef> {
 
 /// Parses the type and attributes that follow a column's name.
 pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
+    let is_national = ["NATIONAL", "NCHAR", "NVARCHAR"]
+        .iter()
+        .any(|word| c.peek_word(word));
     let mut column = ColumnDef {
         name,
         data_type: data_type(c)?,
@@ -29,6 +31,7 @@ pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
         global: false,
         comment: String::new(),
         generated: None,
+        invisible: false,
         checks: Vec::new(),
     };
     if column.data_type.name == TypeName::Serial {
@@ -37,6 +40,9 @@ pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
         column.unique = true;
     }
     while attribute(c, &mut column)? {}
+    if is_national && column.data_type.collate.is_none() {
+        column.data_type.charset.get_or_insert_with(|| "utf8mb3".into());
+    }
     Ok(column)
 }
 
@@ -74,10 +80,10 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
             c.identifier()?;
             c.ignore(option);
         }
-    } else if engine_attribute(c)? || c.word("VISIBLE") {
-        // Nothing is stored: ENGINE_ATTRIBUTE only produces a warning, and VISIBLE is the default.
-    } else if c.word("INVISIBLE") {
-        return Err(ParseFailure::Error(Error::not_supported_yet("invisible columns")));
+    } else if engine_attribute(c)? {
+        // Nothing is stored, because ENGINE_ATTRIBUTE only produces a warning.
+    } else if let Some(word) = c.any_word(&["VISIBLE", "INVISIBLE"]) {
+        column.invisible = word == "INVISIBLE";
     } else if c.words(&["GENERATED", "ALWAYS", "AS"]) || c.word("AS") {
         column.generated = Some(GeneratedDef {
             expression: in_parentheses(c)?,
@@ -176,6 +182,7 @@ fn type_name(c: &mut Cursor) -> Parse<TypeName> {
         (&["NATIONAL", "CHARACTER"], Char),
         (&["NATIONAL", "CHAR"], Char),
         (&["NCHAR", "VARYING"], Varchar),
+        (&["NCHAR", "VARCHAR"], Varchar),
         (&["LONG", "VARCHAR"], MediumText),
         (&["LONG", "VARBINARY"], MediumBlob),
         (&["CHAR", "BYTE"], Binary),

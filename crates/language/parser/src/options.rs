@@ -55,6 +55,17 @@ pub(crate) fn table_options(c: &mut Cursor, options: &mut TableOptions) -> Parse
     Ok(any)
 }
 
+/// Consumes the name of a table option if it comes next. MariaDB shows the options of its engines in backticks.
+fn option_name(c: &mut Cursor, name: &str) -> bool {
+    let next = c.parser.peek_token_ref().token.clone();
+    match &next {
+        Token::Word(word) if word.quote_style == Some('`') => {
+            word.value.eq_ignore_ascii_case(name) && c.token(&next)
+        }
+        _ => c.words(&name.split(' ').collect::<Vec<_>>()),
+    }
+}
+
 /// Parses the ENCRYPTION option and accepts only 'N'. Ignoring 'Y' would mislead users into believing that
 /// their data is encrypted.
 fn encryption(c: &mut Cursor) -> Parse<()> {
@@ -115,9 +126,7 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
     } else if c.word("UNION") {
         c.token(&Token::Eq);
         return Err(ParseFailure::Error(Error::not_supported_yet("MERGE tables")));
-    } else if let Some(option) =
-        ignored_table_options().find(|option| c.words(&option.split(' ').collect::<Vec<_>>()))
-    {
+    } else if let Some(option) = ignored_table_options().find(|option| option_name(c, option)) {
         c.token(&Token::Eq);
         // DEFAULT describes the actual behaviour, so it needs no warning.
         let value = match c.word("DEFAULT") {

@@ -78,6 +78,8 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         }
         "GRANT" | "REVOKE" => grant::grant_or_revoke(c),
         "FLUSH" => flush(c),
+        "RESET" => reset(c),
+        "SHUTDOWN" if c.word("SHUTDOWN") => Ok(Statement::Shutdown),
         "LOCK" if c.words(&["LOCK", "STATS"]) => statistics(c, StatisticsChange::Lock),
         "UNLOCK" if c.words(&["UNLOCK", "STATS"]) => statistics(c, StatisticsChange::Unlock),
         "LOCK" => lock_tables(c),
@@ -398,9 +400,6 @@ fn flush(c: &mut Cursor) -> Parse<Statement> {
                 if matches!(word, "BINARY" | "ENGINE" | "ERROR" | "GENERAL" | "SLOW" | "RELAY") {
                     c.expect_word("LOGS")?;
                 }
-                if word == "STATUS" {
-                    c.ignore("FLUSH STATUS");
-                }
                 what.push(word.to_string());
             }
             None => return c.stop(),
@@ -409,6 +408,23 @@ fn flush(c: &mut Cursor) -> Parse<Statement> {
             return Ok(Statement::Flush(what));
         }
     }
+}
+
+/// Parses RESET, which `mysqladmin refresh` sends. MASTER and SLAVE are the older names of its options.
+fn reset(c: &mut Cursor) -> Parse<Statement> {
+    c.word("RESET");
+    c.list(|c| {
+        if c.any_word(&["REPLICA", "SLAVE"]).is_some() {
+            c.word("ALL");
+            c.ignore("RESET REPLICA");
+        } else if c.word("MASTER") || c.words(&["BINARY", "LOGS", "AND", "GTIDS"]) {
+            c.ignore("RESET BINARY LOGS");
+        } else {
+            return c.stop();
+        }
+        Ok(())
+    })?;
+    Ok(Statement::ResetReplication)
 }
 
 fn lock_tables(c: &mut Cursor) -> Parse<Statement> {

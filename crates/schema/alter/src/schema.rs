@@ -7,6 +7,7 @@
 mod alter;
 mod clause_order;
 mod column;
+mod column_defaults;
 mod column_diff;
 mod create_table;
 mod exchange;

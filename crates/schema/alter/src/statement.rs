@@ -387,6 +387,10 @@ pub enum AlterAction {
         default: Option<String>,
         is_expr: bool,
     },
+    ColumnVisibility {
+        column: Name,
+        invisible: bool,
+    },
     DropDefault {
         column: Name,
     },

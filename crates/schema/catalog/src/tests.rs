@@ -84,6 +84,7 @@ fn column(id: ColumnId, name: &str, tp: TypeCode) -> ColumnInfo {
         changing_type: None,
         changing_name: None,
         first_id: None,
+        invisible: false,
         generated: Default::default(),
         unknown: Default::default(),
     }

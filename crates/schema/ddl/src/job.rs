@@ -481,7 +481,8 @@ impl Job {
     /// built, or adds or drops a clustered primary key. Such a job needs an exclusive table lock while it
     /// publishes.
     pub(crate) fn replaces(&self) -> bool {
-        let replaces = |s: &SubJob| s.stands_in_for.is_some() || s.numbered_column().is_some();
+        let replaces =
+            |s: &SubJob| s.stands_in_for.is_some() || s.numbered_column().is_some() || s.fills_from_default;
         self.leaves_key || self.copies_rows || self.subjobs.iter().any(replaces)
     }
 

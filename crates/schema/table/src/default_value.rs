@@ -1,8 +1,8 @@
 //! Evaluates a column's default once, for existing rows that get the default without being rewritten.
 
 use ilmenite_catalog::ColumnInfo;
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_expr::{EvalContext, Expr, StatementFacts, convert_for_column};
 use ilmenite_types::{Datum, Time, TimeKind, TypeCode};
 use jiff::tz::TimeZone;
 
@@ -10,6 +10,7 @@ use crate::generated_columns::{ExprOwner, TableExpr};
 
 /// Evaluates a column's default at the time `now` in the session time zone `zone`. The result has the format
 /// of `ColumnInfo::origin_default`. Fails for a default that differs from row to row, such as UUID().
+/// Returns `None` for a default that reads other columns, which has to be computed for each row.
 pub fn default_value_at(
     column: &ColumnInfo,
     columns: &[ColumnInfo],
@@ -21,7 +22,12 @@ pub fn default_value_at(
     };
     let ty = &column.field_type;
     if !text.starts_with("CURRENT_TIMESTAMP") {
-        return Ok(evaluate(column, columns, text, now, zone)?.to_default(ty));
+        return match TableExpr::define(columns, text, ExprOwner::Default(&column.name.original)) {
+            Ok(made) if made.reads.is_empty() => Ok(evaluate(column, &made.expr, now, zone)?.to_default(ty)),
+            // The statement may add the unknown column. If it does not, the job reports the error.
+            Err(error) if error.code != code::unknown_column => Err(error),
+            _ => Ok(None),
+        };
     }
     let (fsp, utc) = (ty.decimal.clamp(0, 6) as u8, TimeZone::UTC);
     let zone = if ty.tp == TypeCode::Timestamp { &utc } else { zone };
@@ -31,15 +37,8 @@ pub fn default_value_at(
     Ok(Some(String::from_utf8_lossy(&text).into_owned()))
 }
 
-fn evaluate(
-    column: &ColumnInfo,
-    columns: &[ColumnInfo],
-    text: &str,
-    now: jiff::Timestamp,
-    zone: &TimeZone,
-) -> Result<Datum> {
+fn evaluate(column: &ColumnInfo, expr: &Expr, now: jiff::Timestamp, zone: &TimeZone) -> Result<Datum> {
     let (ty, name) = (&column.field_type, &column.name.original);
-    let expr = TableExpr::define(columns, text, ExprOwner::Default(name))?.expr;
     if expr.is_volatile() {
         return Err(Error::unsafe_system_function());
     }

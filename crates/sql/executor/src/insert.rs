@@ -1,5 +1,6 @@
 //! Executes INSERT and REPLACE, including ON DUPLICATE KEY UPDATE.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
@@ -75,6 +76,14 @@ impl InsertSummary {
         }
     }
 
+    /// Returns whether a later row of the statement gets the last row's AUTO_INCREMENT value, and would
+    /// therefore update that row instead of being inserted. `later_ids` are those of the current batch.
+    fn last_id_is_taken(&self, later_ids: &BTreeSet<u64>) -> bool {
+        let is_reserved = |id: &u64| self.to_come > 0 && self.reserved.contains(id);
+        self.last_id
+            .is_some_and(|id| later_ids.contains(&id) || is_reserved(&id))
+    }
+
     /// Records the row's AUTO_INCREMENT value as the last one seen.
     fn met(&mut self, table: &WritableTable, row: &[Datum]) {
         if let Some(at) = table.auto_increment {
@@ -122,7 +131,11 @@ pub(crate) async fn value_rows(
         let mut row = defaults(plan, table, &rt.eval, waits).await?;
         // A VALUES expression may reference a column that has not been assigned yet, and then sees that
         // column's default.
-        if exprs.iter().flatten().any(|expr| expr.const_value().is_none()) {
+        let may_read = |(column, expr): (&usize, &Option<Expr>)| {
+            let expr = expr.as_ref().or(plan.defaults[*column].as_ref());
+            expr.is_some_and(|expr| expr.const_value().is_none())
+        };
+        if plan.columns.iter().zip(exprs).any(may_read) {
             for column in &plan.columns {
                 let ty = &table.info().columns[*column].field_type;
                 let default = plan.defaults[*column].as_ref();
@@ -142,15 +155,11 @@ pub(crate) async fn value_rows(
                         .await?;
                     column_value(table, *column, value, expr.field_type(), &rt.eval, single)?
                 }
-                None => {
-                    let value = || default_value(table, *column, &plan.defaults[*column], &row, &rt.eval);
-                    match waits {
-                        true => Box::pin(rt.eval.waiting(value)).await?,
-                        false => value()?,
-                    }
-                }
+                None if plan.late_defaults.contains(column) => Datum::Null,
+                None => default_in_row(plan, table, *column, &row, &rt.eval, waits).await?,
             };
         }
+        fill_late_defaults(plan, table, &mut row, &rt.eval, waits).await?;
         made.push(row);
     }
     Ok(made)
@@ -179,6 +188,7 @@ pub(crate) async fn literal_rows(
             };
             row[*column] = column_value(table, *column, value.clone(), ty, eval, false)?;
         }
+        fill_late_defaults(plan, table, &mut row, eval, waits).await?;
         made.push(row);
     }
     Ok(made)
@@ -195,7 +205,7 @@ async fn defaults(plan: &InsertPlan, table: &WritableTable, eval: &EvalContext, 
         let mut row = vec![Datum::Null; table.public];
         if plan.columns.len() < table.public {
             for column in 0..table.public {
-                if !plan.columns.contains(&column) {
+                if !plan.columns.contains(&column) && !plan.late_defaults.contains(&column) {
                     row[column] = default_value(table, column, &plan.defaults[column], &row, eval)?;
                 }
             }
@@ -206,6 +216,36 @@ async fn defaults(plan: &InsertPlan, table: &WritableTable, eval: &EvalContext, 
         true => Box::pin(eval.waiting(fill)).await,
         false => fill(),
     }
+}
+
+/// Evaluates a column's default on the row being built.
+async fn default_in_row(
+    plan: &InsertPlan,
+    table: &WritableTable,
+    column: usize,
+    row: &[Datum],
+    eval: &EvalContext,
+    waits: bool,
+) -> Result<Datum> {
+    let value = || default_value(table, column, &plan.defaults[column], row, eval);
+    match waits {
+        true => Box::pin(eval.waiting(value)).await,
+        false => value(),
+    }
+}
+
+/// Fills in the defaults that read other columns, once the row has the statement's values.
+async fn fill_late_defaults(
+    plan: &InsertPlan,
+    table: &WritableTable,
+    row: &mut [Datum],
+    eval: &EvalContext,
+    waits: bool,
+) -> Result<()> {
+    for &column in &plan.late_defaults {
+        row[column] = default_in_row(plan, table, column, row, eval, waits).await?;
+    }
+    Ok(())
 }
 
 /// Converts the result rows of INSERT … SELECT into table rows. Any values after the target columns are moved
@@ -230,6 +270,7 @@ pub(crate) async fn query_rows(
         for ((column, value), ty) in plan.columns.iter().zip(values).zip(types) {
             row[*column] = column_value(table, *column, value, ty, eval, false)?;
         }
+        fill_late_defaults(plan, table, &mut row, eval, waits).await?;
         made.push(row);
     }
     Ok(made)
@@ -298,7 +339,11 @@ pub(crate) async fn write_rows(
                 return follow(table, inserted.greatest_given.take(), write.env.catalog).await;
             }
             txn.rollback_to(before);
+            let mut later_ids: BTreeSet<u64> = numbers.iter().filter_map(|ids| ids.auto_id).collect();
             for (row, numbers) in batch.iter().zip(&numbers) {
+                if let Some(own) = numbers.auto_id {
+                    later_ids.remove(&own);
+                }
                 write.env.statement.turn().await?;
                 let is_new = match collision {
                     DuplicateKeyAction::Update(update) => {
@@ -313,6 +358,8 @@ pub(crate) async fn write_rows(
                 };
                 if is_new {
                     inserted.written(table, row.datums, numbers);
+                } else if inserted.last_id_is_taken(&later_ids) {
+                    return Err(Error::auto_increment_conflict());
                 }
             }
         }

@@ -241,7 +241,7 @@ pub(crate) fn default_value(
             if let Some(value) = constant_default(default, &info.field_type) {
                 return Ok(value.clone());
             }
-            let value = default.eval(row, eval)?;
+            let value = default.eval_exact(row, eval)?;
             column_value(table, column, value, default.field_type(), eval, true)
         }
         // As in MySQL, an ENUM column without a DEFAULT defaults to its first member.

@@ -2,11 +2,13 @@
 //! depend on the table's state.
 
 mod alter;
+mod collation_note;
 mod column;
 mod create;
 mod definitions;
 mod field_type;
 mod foreign_key;
+mod generated_key;
 mod index;
 mod interval;
 mod partition;
@@ -56,9 +58,13 @@ pub(crate) struct TranslateContext<'a> {
     /// The value of `tidb_enable_clustered_index`: ON, OFF or INT_ONLY.
     pub clustered_index: &'a str,
     pub require_primary_key: bool,
+    /// The value of `sql_generate_invisible_primary_key`.
+    pub generate_primary_key: bool,
     /// Whether an unknown storage engine is replaced by the default engine. True unless `sql_mode` has
     /// `NO_ENGINE_SUBSTITUTION`.
     pub engine_substitution: bool,
+    /// Whether `sql_mode` is strict.
+    pub is_strict: bool,
 }
 
 impl TranslateContext<'_> {
@@ -82,6 +88,7 @@ impl TranslateContext<'_> {
         ColumnContext {
             collations: self.collations(collation),
             dates: self.dates,
+            is_strict: self.is_strict,
             zone: self.time_zone.clone(),
             database: self.database.map(str::to_owned),
         }
@@ -140,6 +147,7 @@ pub(crate) fn translate(
     ctx: &TranslateContext<'_>,
     warnings: &mut Warnings,
 ) -> Result<DdlStatement> {
+    collation_note::note_binary_defaults(ddl, ctx.utf8mb4_collation, warnings);
     Ok(match ddl {
         Ddl::CreateDatabase {
             name,

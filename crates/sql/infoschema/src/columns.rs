@@ -90,7 +90,7 @@ fn has_charset(field_type: &FieldType) -> bool {
 
 /// Formats a column's default as SQL without enclosing quotes. A BIT default becomes a bit literal, and a
 /// TIMESTAMP is converted to `zone`.
-pub(crate) fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
+pub fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
     let text = column.default.as_deref()?;
     if column.field_type.tp == TypeCode::Timestamp
         && let Ok(Datum::Time(time)) = Datum::parse_default(text, &column.field_type, DateFlags::ZEROS)
@@ -141,6 +141,9 @@ fn extra(column: &ColumnInfo) -> String {
             _ => "on update CURRENT_TIMESTAMP".into(),
         });
     }
+    if column.invisible {
+        parts.push("INVISIBLE".into());
+    }
     parts.join(" ")
 }
 
@@ -182,7 +185,7 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
         let grants = &ctx.privileges.grants;
         let by_column = grants.has_columns_of(schema, name);
         let sees_all = !by_column || grants.sees_all_of(schema, name);
-        for (at, column) in info.public_columns().enumerate() {
+        for column in info.public_columns() {
             if !filter.admits("COLUMN_NAME", &column.name.original) {
                 continue;
             }
@@ -209,7 +212,7 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
                 Datum::text(table.schema()),
                 Datum::text(table.name()),
                 Datum::text(&column.name.original),
-                Datum::UInt(at as u64 + 1),
+                Datum::UInt(column.offset as u64 + 1),
                 maybe_text(default_text(column, &ctx.vars.time_zone).map(
                     |text| match column.default_is_expr {
                         true => quotes_escaped(&text),

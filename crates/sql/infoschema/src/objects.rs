@@ -10,6 +10,7 @@ use ilmenite_parser::TableName;
 use ilmenite_plan::{VirtualTable, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_types::{Datum, FieldFlags};
+use ilmenite_vars::Scope;
 
 use crate::define::{COLLATION, VirtualRowSource, VirtualTableDefinition};
 use crate::registry::{all_tables, resolve};
@@ -71,11 +72,24 @@ impl TableLike {
     /// the columns are resolved again, which fails with error 1356 if the view is no longer valid.
     pub(crate) fn info(&self, ctx: &SessionContext) -> Result<TableRef> {
         Ok(match self {
-            TableLike::Stored(_, table) => table.clone(),
+            TableLike::Stored(_, table) => as_shown(ctx, table.clone()),
             TableLike::View(schema, table) => ctx.described_view(&schema.name.original, table)?,
             TableLike::Virtual(table) => Arc::new(virtual_info(table.as_ref())),
         })
     }
+}
+
+/// Removes a generated invisible primary key from a definition, if the session does not want to see it.
+fn as_shown(ctx: &SessionContext, table: TableRef) -> TableRef {
+    let is_off = |name| ctx.variable(name, Scope::Any).is_ok_and(|value| &*value == "OFF");
+    if table.generated_key().is_none() || !is_off("show_gipk_in_create_table_and_information_schema") {
+        return table;
+    }
+    let mut shown = TableInfo::clone(&table);
+    shown.columns[0].state = SchemaState::None;
+    shown.pk_is_handle = false;
+    shown.indexes.retain(|index| !index.primary);
+    Arc::new(shown)
 }
 
 fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
@@ -96,6 +110,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
             changing_type: None,
             changing_name: None,
             first_id: None,
+            invisible: false,
             generated: Default::default(),
             unknown: Default::default(),
         }
@@ -220,7 +235,7 @@ pub(crate) fn stored_tables(ctx: &SessionContext, filter: &VirtualFilter) -> Vec
     table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME")
         .into_iter()
         .filter_map(|table| match table {
-            TableLike::Stored(schema, table) => Some((schema, table)),
+            TableLike::Stored(schema, table) => Some((schema, as_shown(ctx, table))),
             TableLike::View(..) | TableLike::Virtual(_) => None,
         })
         .collect()

@@ -90,6 +90,9 @@ pub struct InsertPlan {
     pub replace: bool,
     /// The default of each public column, or `None` for a NOT NULL column that has no default.
     pub defaults: Vec<Option<Expr>>,
+    /// The positions of the columns whose entry in `defaults` is evaluated after the statement's own values,
+    /// in this order, because it reads other columns.
+    pub late_defaults: Vec<usize>,
     pub subqueries: Vec<SubqueryPlan>,
 }
 
@@ -126,6 +129,8 @@ pub struct LoadPlan {
     /// The assignments of the SET clause. They are evaluated on the row being built.
     pub assignments: Vec<AssignmentPlan>,
     pub defaults: Vec<Option<Expr>>,
+    /// See [`InsertPlan::late_defaults`].
+    pub late_defaults: Vec<usize>,
     /// The character set of the input file.
     pub charset: &'static Charset,
     /// The collation of the fields that are read into user variables.

@@ -342,6 +342,18 @@ pub(crate) struct QueryBlock {
 pub(crate) struct VisibleColumn {
     pub source: usize,
     pub column: usize,
+    /// Whether the column is INVISIBLE, so that `*` and NATURAL JOIN omit it.
+    pub is_unlisted: bool,
+}
+
+impl VisibleColumn {
+    pub(crate) fn new(source: usize, column: usize) -> Self {
+        VisibleColumn {
+            source,
+            column,
+            is_unlisted: false,
+        }
+    }
 }
 
 pub(crate) enum SourceKind {
@@ -444,6 +456,16 @@ pub(crate) struct Source {
 impl Source {
     pub(crate) fn column_count(&self) -> usize {
         self.slots.len()
+    }
+
+    /// Returns whether `*` includes the column at position `at`, which it does unless that is INVISIBLE.
+    pub(crate) fn is_listed(&self, at: usize) -> bool {
+        self.table().is_none_or(|table| !table.info.columns[at].invisible)
+    }
+
+    /// Returns the positions of the columns that `*` stands for.
+    pub(crate) fn listed_columns(&self) -> impl Iterator<Item = usize> {
+        (0..self.column_count()).filter(|at| self.is_listed(*at))
     }
 
     /// Returns the name and type of the column at position `at`.

@@ -86,6 +86,7 @@ pub struct PlanEnv<'a> {
     /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
+    pub(crate) correlated_lock: std::cell::Cell<Option<ilmenite_plan::LockMode>>,
 }
 
 impl<'a> PlanEnv<'a> {
@@ -106,6 +107,7 @@ impl<'a> PlanEnv<'a> {
             assigned: RefCell::default(),
             acting: RefCell::default(),
             warnings: RefCell::default(),
+            correlated_lock: Default::default(),
             stars: RefCell::default(),
         }
     }
@@ -178,9 +180,9 @@ impl<'a> PlanEnv<'a> {
         })
     }
 
-    /// Returns error 1142 unless the user has the privilege on every column of the table.
+    /// Returns error 1142 unless the user has the privilege on every column that `*` stands for.
     pub(crate) fn check_all_columns(&self, privilege: Privilege, table: &ResolvedTable) -> Result<()> {
-        let all = 0..table.info.public_columns().count();
+        let all = table.info.listed_columns().map(|column| column.offset);
         self.check_columns(privilege, table, all).map_err(|_| {
             self.rights(|rights| {
                 let (user, host) = rights.user();

@@ -254,6 +254,7 @@ pub struct ColumnDef {
     pub global: bool,
     pub comment: String,
     pub generated: Option<GeneratedDef>,
+    pub invisible: bool,
     pub checks: Vec<CheckDef>,
 }
 
@@ -424,6 +425,11 @@ pub enum AlterAction {
     SetDefault {
         column: String,
         default: sql::Expr,
+    },
+    /// `ALTER COLUMN … SET VISIBLE` or `SET INVISIBLE`.
+    ColumnVisibility {
+        column: String,
+        invisible: bool,
     },
     DropDefault {
         column: String,

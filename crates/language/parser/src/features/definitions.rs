@@ -66,6 +66,9 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(TableOption, "MAX_ROWS", "MAX_ROWS = 100"),
     ignored(TableOption, "MIN_ROWS", "MIN_ROWS = 100"),
     ignored(TableOption, "PACK_KEYS", "PACK_KEYS = 1"),
+    ignored(TableOption, "PAGE_CHECKSUM", "PAGE_CHECKSUM = 1"),
+    ignored(TableOption, "PAGE_COMPRESSED", "PAGE_COMPRESSED = 'ON'"),
+    ignored(TableOption, "PAGE_COMPRESSION_LEVEL", "PAGE_COMPRESSION_LEVEL = 9"),
     ignored(TableOption, "PASSWORD", "PASSWORD = 'x'"),
     ignored(TableOption, "PRE_SPLIT_REGIONS", "PRE_SPLIT_REGIONS = 2"),
     ignored(TableOption, "ROW_FORMAT", "ROW_FORMAT = COMPRESSED"),
@@ -82,6 +85,7 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(TableOption, "STORAGE", "STORAGE DISK"),
     ignored(TableOption, "TABLE_CHECKSUM", "TABLE_CHECKSUM = 1"),
     ignored(TableOption, "TABLESPACE", "TABLESPACE s"),
+    ignored(TableOption, "TRANSACTIONAL", "TRANSACTIONAL = 1"),
     // Column options.
     done(ColumnOption, "COMMENT", "COMMENT 'seven'"),
     done(
@@ -95,7 +99,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "GENERATED ALWAYS AS",
         "CREATE TABLE x (a INT, b INT GENERATED ALWAYS AS (a + 1))",
     ),
-    refused(
+    done(
         ColumnOption,
         "INVISIBLE",
         "CREATE TABLE x (a INT, b INT INVISIBLE)",

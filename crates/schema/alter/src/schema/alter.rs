@@ -17,7 +17,10 @@ use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
 use super::clause_order::in_order;
-use super::column::{check_auto_increment, check_column_count, default_if_required};
+use super::column::{
+    check_auto_increment, check_column_count, check_generated_key, check_visibility, default_if_required,
+};
+use super::column_defaults::{begin_fills, check_defaults};
 use super::expressions::{
     begin_checks, begin_renames, check_names_read, check_readers, drop_unused, end_checks, end_renames,
     hide_expressions, settle,
@@ -68,8 +71,12 @@ pub fn begin_alter(
     if preview.public_columns().next().is_none() {
         return Err(DdlError::CannotDropAllColumns);
     }
+    check_visibility(&preview)?;
+    check_generated_key(table, &preview)?;
     begin_as_they_end(table, &preview, &subjobs);
     check_readers(table, &preview)?;
+    check_defaults(table, &preview)?;
+    begin_fills(table, &preview, &mut subjobs, zone)?;
     if preview.has_clustered_key() && changes_clustered_key(table, &preview)? {
         table.max_idx_id += 1;
         make_key_plain(&mut preview, table.max_idx_id);

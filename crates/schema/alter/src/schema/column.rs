@@ -1,6 +1,7 @@
 //! Validates column definitions and positions columns within a table.
 
-use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
+use ilmenite_catalog::{ColumnInfo, GENERATED_KEY_COLUMN, Name, TableInfo};
+use ilmenite_error::Error;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use super::{MAX_COLUMNS, check_name, reorder_columns};
@@ -66,6 +67,29 @@ pub(super) fn check_auto_increment(table: &TableInfo) -> Result<()> {
     }
 }
 
+/// Checks that `*` stands for at least one column of the table.
+pub(super) fn check_visibility(table: &TableInfo) -> Result<()> {
+    match table.listed_columns().next() {
+        Some(_) => Ok(()),
+        None => Err(Error::no_visible_column().into()),
+    }
+}
+
+/// Checks that an ALTER TABLE either drops a generated invisible primary key together with its column, or
+/// changes no more than the column's visibility and comment.
+pub(super) fn check_generated_key(before: &TableInfo, after: &TableInfo) -> Result<()> {
+    let Some(key) = before.generated_key().and_then(|key| after.column_by_id(key.id)) else {
+        return Ok(());
+    };
+    if !key.is_like_generated_key() {
+        return Err(Error::generated_key_altered(GENERATED_KEY_COLUMN).into());
+    }
+    if !key.field_type.flags.has(FieldFlags::PRI_KEY) {
+        return Err(Error::generated_key_column_remains().into());
+    }
+    Ok(())
+}
+
 pub(super) fn check_column_count(count: usize) -> Result<()> {
     if count == 0 {
         return Err(DdlError::NoColumns);
@@ -95,7 +119,8 @@ pub(super) fn place_column(table: &mut TableInfo, id: i64, position: Option<&Col
         };
         let column = table.columns.remove(at);
         let target = match position {
-            Some(ColumnPosition::First) => 0,
+            // A generated invisible primary key remains the first column.
+            Some(ColumnPosition::First) => usize::from(table.generated_key().is_some()),
             Some(ColumnPosition::After(name)) => table
                 .columns
                 .iter()

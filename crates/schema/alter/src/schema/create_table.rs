@@ -4,7 +4,8 @@ use ilmenite_catalog::{IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_types::FieldFlags;
 
-use super::column::{check_auto_increment, check_column, check_column_count};
+use super::column::{check_auto_increment, check_column, check_column_count, check_visibility};
+use super::column_defaults::check_defaults;
 use super::expressions::{check_readers, define_check, define_column, hide_expressions, put_check};
 use super::foreign_key::{add_foreign_key, with_needed_keys};
 use super::index::GLOBAL_AND_CLUSTERED;
@@ -87,6 +88,8 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     recompute_key_flags(&mut table);
     check_auto_increment(&table)?;
     check_readers(&table, &table)?;
+    check_defaults(&table, &table)?;
+    check_visibility(&table)?;
     let mut made = 0;
     for spec in &create.foreign_keys {
         add_foreign_key(&mut table, spec, SchemaState::Public, &mut made)?;

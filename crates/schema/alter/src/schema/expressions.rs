@@ -27,17 +27,11 @@ const MAX_PART_BYTES: i64 = 65_535;
 pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterAction]) -> Result<AlterAction> {
     let mut action = action.clone();
     match &mut action {
-        AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } => {
-            match column.is_generated() {
-                true => define_column(&final_columns(table, later), column)?,
-                false => define_column(&table.columns, column)?,
-            }
+        AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. }
+            if column.is_generated() =>
+        {
+            define_column(&final_columns(table, later), column)?;
         }
-        AlterAction::SetDefault {
-            column,
-            default: Some(default),
-            is_expr: true,
-        } => define_default(&table.columns, &column.original, default)?,
         AlterAction::AddCheck(check) => define_check(table, check)?,
         AlterAction::DropConstraint { name } => return drop_constraint(table, name),
         _ => {}
@@ -73,17 +67,8 @@ fn final_columns(table: &TableInfo, remaining: &[AlterAction]) -> Vec<ColumnInfo
     columns
 }
 
-fn define_default(columns: &[ColumnInfo], column: &str, default: &str) -> Result<()> {
-    TableExpr::define(columns, default, ExprOwner::Default(column))?;
-    Ok(())
-}
-
-/// Validates a column's default expression and generation expression, and records which columns a generated
-/// column reads.
+/// Validates the expression of a generated column, and records which columns it reads.
 pub(super) fn define_column(columns: &[ColumnInfo], column: &mut ColumnInfo) -> Result<()> {
-    if let Some(default) = column.default.as_ref().filter(|_| column.default_is_expr) {
-        define_default(columns, &column.name.original, default)?;
-    }
     if column.is_generated() {
         let owner = ExprOwner::Column(&column.name.original);
         let made = TableExpr::define(columns, &column.generated.expression, owner)?;
@@ -94,7 +79,7 @@ pub(super) fn define_column(columns: &[ColumnInfo], column: &mut ColumnInfo) -> 
     Ok(())
 }
 
-fn names_read(columns: &[ColumnInfo], made: &TableExpr) -> impl Iterator<Item = String> {
+pub(super) fn names_read(columns: &[ColumnInfo], made: &TableExpr) -> impl Iterator<Item = String> {
     made.reads.iter().map(|at| columns[*at].name.lower.clone())
 }
 
@@ -199,6 +184,7 @@ pub(super) fn hide_expressions(
             changing_type: None,
             changing_name: None,
             first_id: None,
+            invisible: false,
             generated: GeneratedColumnInfo {
                 reads: names_read(&table.columns, &made)
                     .map(|name| (name, GoSetMember {}))
@@ -392,7 +378,7 @@ pub(super) fn begin_checks(table: &mut TableInfo, subjobs: &[SubJob]) {
                 let mut checks = table.checks.list.iter_mut();
                 if let Some(check) = checks.find(|check| check.name.lower == name.lower && !check.enforced) {
                     check.enforced = true;
-                    check.state = SchemaState::WriteOnly;
+                    check.state = CheckInfo::BEING_ENFORCED;
                 }
             }
             _ => {}
@@ -434,7 +420,14 @@ pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<(
              columns in a separate statement"
         )))
     };
-    for column in after.columns.iter().filter(|column| column.is_generated()) {
+    let is_filled = |column: &&ColumnInfo| {
+        column.is_generated()
+            && after
+                .column_by_id(column.id)
+                .is_some_and(|new| new.default_is_expr)
+    };
+    let generated = after.columns.iter().filter(|column| column.is_generated());
+    for column in generated.chain(table.columns.iter().filter(is_filled)) {
         let now = newest_column(&table.columns, &column.name.lower, None);
         let is_new = now.is_some_and(|now| now.state != SchemaState::Public);
         if is_new && !column.generated.reads.keys().all(|name| is_found(name)) {

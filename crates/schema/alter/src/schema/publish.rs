@@ -1,7 +1,9 @@
 //! Implements the publish step of an ALTER TABLE, in which all of the statement's changes become visible in
 //! one schema version.
 
-use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::{
+    CheckInfo, ColumnId, ColumnInfo, GeneratedColumnInfo, IndexId, IndexInfo, SchemaState, TableInfo,
+};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 use super::column::{default_if_required, implicit_default, is_text, place_column};
@@ -65,8 +67,15 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
             (index.name, index.implicit) = (to.clone(), false);
         }
         AlterAction::IndexVisibility { invisible, .. } => index_mut(table, index_id)?.invisible = *invisible,
+        AlterAction::ColumnVisibility { invisible, .. } => {
+            column_mut(table, column_id)?.invisible = *invisible
+        }
         AlterAction::AddColumn { position, .. } => {
-            column_mut(table, column_id)?.state = SchemaState::Public;
+            let column = column_mut(table, column_id)?;
+            column.state = SchemaState::Public;
+            if subjob.fills_from_default {
+                column.generated = GeneratedColumnInfo::default();
+            }
             table.kept_columns.retain(|kept| kept.column.id != column_id);
             place_column(table, column_id, position.as_ref())?;
         }
@@ -235,6 +244,7 @@ fn modify_column(
     column.default = new.default.clone();
     column.default_is_expr = new.default_is_expr;
     column.comment = new.comment.clone();
+    column.invisible = new.invisible;
     column.generated = new.generated.clone();
     // A prefix that covers the whole column is stored as a full-column index part, and stays one if the
     // column is widened.

@@ -97,7 +97,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
             default,
             is_expr,
         } => Ok(set_default(table, column, default.as_deref(), *is_expr)?),
-        AlterAction::DropDefault { column } => {
+        AlterAction::DropDefault { column } | AlterAction::ColumnVisibility { column, .. } => {
             let column = find_public(table, column, &table.name.original)?;
             Ok(ResolvedIds::column(column.id))
         }

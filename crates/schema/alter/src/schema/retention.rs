@@ -43,6 +43,7 @@ fn bears_kept(action: &AlterAction) -> bool {
         | AlterAction::EnforceCheck { .. }
         | AlterAction::SetDefault { .. }
         | AlterAction::DropDefault { .. }
+        | AlterAction::ColumnVisibility { .. }
         | AlterAction::Comment(_)
         | AlterAction::AutoIncrement(_)
         | AlterAction::AutoIdCache(_)

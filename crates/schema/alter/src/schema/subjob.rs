@@ -30,6 +30,10 @@ pub struct SubJob {
     /// Whether the dropped index is retained so that the drop can be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps: bool,
+    /// Whether the added column has a DEFAULT that reads other columns, so that the job computes its value in
+    /// every existing row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fills_from_default: bool,
     /// The note to report if the action is skipped because of IF EXISTS or IF NOT EXISTS.
     #[serde(default)]
     pub skipped: Option<JobWarning>,
@@ -45,6 +49,7 @@ impl SubJob {
             index_ids: about.index_ids,
             stands_in_for: None,
             keeps: false,
+            fills_from_default: false,
             skipped,
         }
     }

@@ -166,6 +166,7 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
         changing_type: None,
         changing_name: None,
         first_id: None,
+        invisible: false,
         unknown: Default::default(),
     };
     table.columns.push(copy.clone());

@@ -157,6 +157,7 @@ impl JobType {
                 ReversibleChange::RenameTable { .. } => JobType::RenameTable,
             },
             AlterAction::IndexVisibility { .. } => JobType::IndexVisibility,
+            AlterAction::ColumnVisibility { .. } => JobType::ModifyColumn,
             AlterAction::AddColumn { .. } => JobType::AddColumn,
             AlterAction::DropColumn { .. } => JobType::DropColumn,
             AlterAction::ModifyColumn { .. } | AlterAction::RenameColumn { .. } => JobType::ModifyColumn,

@@ -223,15 +223,13 @@ impl TableExpr {
         if let Some(function) = made.expr.depends_on_session(allowed) {
             return Err(owner.refuse(function));
         }
-        if matches!(owner, ExprOwner::Default(_)) && !made.reads.is_empty() {
-            return Err(Error::not_supported_yet("a DEFAULT that reads other columns"));
-        }
         let is_automatic = |at: &usize| columns[*at].field_type.flags.has(FieldFlags::AUTO_INCREMENT);
         if made.reads.iter().any(is_automatic) {
             return Err(match owner {
-                ExprOwner::Column(name) | ExprOwner::Index(name) | ExprOwner::Default(name) => {
+                ExprOwner::Column(name) | ExprOwner::Index(name) => {
                     Error::generated_reads_auto_increment(name)
                 }
+                ExprOwner::Default(name) => Error::default_reads_auto_increment(name),
                 ExprOwner::Check(name) => Error::check_reads_auto_increment(name),
                 ExprOwner::Partitions => return Ok(made),
             });

@@ -27,6 +27,7 @@ pub(crate) fn table(columns: &[&str]) -> TableInfo {
             changing_type: None,
             changing_name: None,
             first_id: None,
+            invisible: false,
             generated: GeneratedColumnInfo {
                 expression: expression.to_owned(),
                 stored: name.starts_with('s'),

@@ -12,10 +12,11 @@ use ilmenite_session::Warnings;
 use ilmenite_types::{Collation, FieldFlags, TypeCode};
 use sqlparser::ast as sql;
 
-use super::column::{ColumnContext, ColumnDefault, check_info, column_info, default_of};
+use super::column::{ColumnContext, ColumnDefault, check_info, declared_column, default_of};
 use super::create::auto_id_cache;
 use super::field_type::{collation_said, max_varchar};
 use super::foreign_key::foreign_key;
+use super::generated_key::check_keeps_key;
 use super::index::{check_primary_parts, column_key, index_spec};
 use super::partition::{check_partitions_named, partition_change};
 use super::{TranslateContext, check_engine, check_online};
@@ -95,6 +96,9 @@ pub(super) fn alter_table(
     }
     if let Some(table) = ctx.table(&target) {
         warn_of_ignored_clustering(table, clauses, &actions, warnings);
+        if ctx.generate_primary_key {
+            check_keeps_key(table, &actions)?;
+        }
     }
     if online.algorithm.as_deref() == Some("INSTANT")
         && let Some(table) = ctx.table(&target)
@@ -221,6 +225,10 @@ impl AlterTableTranslator<'_> {
             AlterAction::DropDefault { column } => Action::DropDefault {
                 column: Name::new(column),
             },
+            AlterAction::ColumnVisibility { column, invisible } => Action::ColumnVisibility {
+                column: Name::new(column),
+                invisible: *invisible,
+            },
             AlterAction::AddIndex(index) => {
                 Action::AddIndex(index_spec(index, self.ctx.connection_collation)?)
             }
@@ -277,7 +285,7 @@ impl AlterTableTranslator<'_> {
         place: &Option<ColumnPosition>,
         if_not_exists: bool,
     ) -> Result<()> {
-        let mut info = column_info(column, &self.column_ctx)?;
+        let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let ctx = self.ctx;
         let columns = ctx.table(&self.target).map_or(&[][..], |table| &table.columns);
         info.origin_default = ilmenite_table::default_value_at(&info, columns, ctx.now, ctx.time_zone)?;
@@ -299,7 +307,7 @@ impl AlterTableTranslator<'_> {
         column: &ColumnDef,
         place: &Option<ColumnPosition>,
     ) -> Result<()> {
-        let mut info = column_info(column, &self.column_ctx)?;
+        let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let before = existing_column(self.ctx, &self.target, name);
         let in_primary = before.is_some_and(|c| c.field_type.flags.has(FieldFlags::PRI_KEY));
         if in_primary && !self.drops_primary_key && column.nullable == Some(true) {

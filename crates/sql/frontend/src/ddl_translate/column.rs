@@ -4,9 +4,10 @@ use ilmenite_catalog::{CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaS
 use ilmenite_types::{Charset, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast as sql;
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
-use ilmenite_parser::{CheckDef, ColumnDef, expression_text, walk_expressions_mut};
+use ilmenite_parser::{CheckDef, ColumnDef, expression_text, literal_value, walk_expressions_mut};
+use ilmenite_session::Warnings;
 
 use super::field_type::{CollationDefaults, field_type};
 
@@ -15,9 +16,31 @@ pub(super) struct ColumnContext {
     /// The defaults for string columns that specify no collation.
     pub collations: CollationDefaults,
     pub dates: DateFlags,
+    pub is_strict: bool,
     pub zone: jiff::tz::TimeZone,
     /// The current database, used to qualify sequence names.
     pub database: Option<String>,
+}
+
+/// Works like `column_info`. Without strict mode, an empty default of a BLOB, TEXT or JSON column is dropped with
+/// a warning, as in MySQL.
+pub(super) fn declared_column(
+    def: &ColumnDef,
+    ctx: &ColumnContext,
+    warnings: &mut Warnings,
+) -> Result<ColumnInfo> {
+    let is_empty = || def.default.as_ref().and_then(literal_value) == Some(Datum::text(""));
+    match column_info(def, ctx) {
+        Err(error) if error.code == code::blob_cant_have_default && !ctx.is_strict && is_empty() => {
+            warnings.warn(&error);
+            let without_default = ColumnDef {
+                default: None,
+                ..def.clone()
+            };
+            column_info(&without_default, ctx)
+        }
+        other => other,
+    }
 }
 
 /// Builds the catalog's representation of a column. Key flags are not set here, because they are derived from
@@ -76,6 +99,7 @@ pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<Column
         changing_type: None,
         changing_name: None,
         first_id: None,
+        invisible: def.invisible,
         generated,
         unknown: Default::default(),
     })
@@ -192,7 +216,11 @@ pub(super) fn default_of(
         return Ok(ColumnDefault::Expression(default_text(inner, ctx)));
     }
     let Some(literal) = literal(expr) else {
-        return Err(invalid());
+        return match expr {
+            // MariaDB shows a function call without the parentheses that MySQL requires around it.
+            sql::Expr::Function(_) => Ok(ColumnDefault::Expression(default_text(expr, ctx))),
+            _ => Err(invalid()),
+        };
     };
     let Some(bytes) = literal else {
         return Ok(ColumnDefault::Null);
@@ -301,7 +329,7 @@ pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<
         return Ok(default.to_owned());
     }
     let mut expr = ilmenite_parser::parse_expression(default)?;
-    // Defaults cannot refer to columns, so every two-part name is a sequence.
+    // The stored text has no qualified column names, so every two-part name is a sequence.
     walk_expressions_mut(&mut expr, &mut |expr| {
         if let sql::Expr::CompoundIdentifier(parts) = expr
             && let [database, _] = &mut parts[..]

@@ -6,9 +6,10 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CreateTable, TableOptions};
 use ilmenite_session::Warnings;
 
-use super::column::{check_info, column_info};
+use super::column::{check_info, declared_column};
 use super::field_type::collation_said;
 use super::foreign_key::foreign_key;
+use super::generated_key::add_generated_key;
 use super::index::{check_primary_parts, column_key, index_spec};
 use super::partition::partition_info;
 use super::{TranslateContext, check_engine};
@@ -40,7 +41,7 @@ pub(super) fn create_table(
     let mut indexes = Vec::new();
     let mut clustered = None;
     for (offset, def) in create.columns.iter().enumerate() {
-        let mut column = column_info(def, &column_ctx)?;
+        let mut column = declared_column(def, &column_ctx, warnings)?;
         column.offset = offset;
         columns.push(column);
         if let Some((index, said)) = column_key(def) {
@@ -48,7 +49,7 @@ pub(super) fn create_table(
             indexes.push(index);
         }
     }
-    let columns = with_selected(columns, selected);
+    let mut columns = with_selected(columns, selected);
     if columns.is_empty() {
         return Err(Error::table_must_have_columns());
     }
@@ -56,6 +57,9 @@ pub(super) fn create_table(
     for index in &create.indexes {
         clustered = clustered.or(index.clustered);
         indexes.push(index_spec(index, ctx.connection_collation)?);
+    }
+    if ctx.generate_primary_key && !indexes.iter().any(|index| index.primary) {
+        add_generated_key(create, &mut columns, &mut indexes, &column_ctx)?;
     }
     let primary: Vec<&IndexSpec> = indexes.iter().filter(|i| i.primary).collect();
     if primary.len() > 1 {

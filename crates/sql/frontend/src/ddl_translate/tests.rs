@@ -20,7 +20,9 @@ fn run(text: &str) -> Result<(DdlStatement, Warnings)> {
         time_zone: &TimeZone::UTC,
         clustered_index: "ON",
         require_primary_key: false,
+        generate_primary_key: false,
         engine_substitution: false,
+        is_strict: true,
     };
     let mut warnings = Warnings::default();
     let statement = translate(&ddl, &ctx, &mut warnings)?;

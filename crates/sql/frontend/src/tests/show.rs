@@ -36,7 +36,9 @@ fn table(text: &str) -> TableInfo {
         time_zone: &TimeZone::UTC,
         clustered_index: "ON",
         require_primary_key: false,
+        generate_primary_key: false,
         engine_substitution: false,
+        is_strict: true,
     };
     match translate(&ddl, &ctx, &mut Warnings::default()).unwrap() {
         DdlStatement::CreateTable(create) => build_table(&create).unwrap(),

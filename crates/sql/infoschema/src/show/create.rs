@@ -46,7 +46,9 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
                     create_text(info, found.schema(), taken),
                 ));
             }
-            (info.clone(), auto_increment(ctx, info).await?)
+            let shown = found.info(ctx)?;
+            let hides_key = shown.generated_key().is_none() && info.generated_key().is_some();
+            (shown, auto_increment(ctx, info).await?.filter(|_| !hides_key))
         }
         TableLike::Virtual(_) => (found.info(ctx)?, None),
     };
@@ -288,7 +290,7 @@ fn column_line(table: &TableInfo, column: &ColumnInfo, zone: &TimeZone) -> Strin
         if !as_table {
             let _ = write!(line, " CHARACTER SET {}", ty.charset().name);
         }
-        if !is_mysqls_default(ty.collation) || !(as_table || goes_without_saying(ty.collation)) {
+        if !is_mysqls_default(ty.collation) || !as_table {
             let _ = write!(line, " COLLATE {}", ty.collation);
         }
     }
@@ -340,6 +342,9 @@ fn column_line(table: &TableInfo, column: &ColumnInfo, zone: &TimeZone) -> Strin
     if auto_increment {
         line.push_str(" AUTO_INCREMENT");
     }
+    if column.invisible {
+        line.push_str(" /*!80023 INVISIBLE */");
+    }
     if !column.comment.is_empty() {
         let _ = write!(line, " COMMENT {}", quoted(&column.comment));
     }
@@ -357,7 +362,7 @@ fn is_now(text: &str) -> bool {
 }
 
 fn check_line(check: &CheckInfo) -> String {
-    let enforced = if check.enforced {
+    let enforced = if check.is_validated() {
         ""
     } else {
         " /*!80016 NOT ENFORCED */"

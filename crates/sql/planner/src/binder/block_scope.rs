@@ -6,6 +6,7 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use sqlparser::ast::{Expr as Ast, LimitClause, Query, Value, WindowSpec, WindowType};
 
 use super::ast_clone::copied;
+use super::defaults::{RowScope, default_expr};
 use super::named_windows::whole_window;
 use super::{Binder, Clause, SourceKind, same_name};
 use crate::physical::node_builders::project;
@@ -172,7 +173,11 @@ impl Scope for BlockScope<'_, '_> {
             SourceKind::NewRow { table, .. } => table.clone(),
             _ => return Err(Error::no_default_for_field(name.column)),
         };
-        super::defaults::default_expr(self.binder.env, &info.columns[column])
+        let row = &mut RowScope {
+            table: &info,
+            read: &mut |_| Err(Error::default_function_of_expression()),
+        };
+        default_expr(self.binder.env, row, column)
     }
 
     fn subquery(&mut self, query: &Query, usage: SubqueryUse) -> Result<BoundSubquery> {

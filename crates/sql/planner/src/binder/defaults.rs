@@ -1,21 +1,42 @@
 //! Builds expressions for column default values and for the statement's current timestamp.
 
-use ilmenite_catalog::{ColumnInfo, TableRef};
+use ilmenite_catalog::{ColumnInfo, TableInfo};
+use ilmenite_plan::expr_analysis::walk;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
 
 use crate::context::PlanEnv;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, ExprBuilder, NoColumns, convert_for_column};
+use ilmenite_expr::{ColumnName, Expr, ExprBuilder, NoColumns, Op, Scope, convert_for_column};
 
-/// Returns the default value of a column as an expression, or error 1364 if the column has no default.
-pub(crate) fn default_expr(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Expr> {
-    match column_default(env, column)?.filter(|_| !column.is_generated()) {
+/// The scope of an expression in a table definition, whose names refer to the other columns of the row.
+pub(crate) struct RowScope<'a> {
+    pub table: &'a TableInfo,
+    /// Returns the expression that reads the column at a position.
+    pub read: &'a mut dyn FnMut(usize) -> Result<Expr>,
+}
+
+impl Scope for RowScope<'_> {
+    fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
+        let column = self.table.column(name.column);
+        (self.read)(
+            column
+                .ok_or_else(|| Error::unknown_column(name, "default value expression"))?
+                .offset,
+        )
+    }
+}
+
+/// Returns the default value of the column at position `at` as an expression, or error 1364 if the column has
+/// no default.
+pub(crate) fn default_expr(env: &PlanEnv<'_>, row: &mut RowScope<'_>, at: usize) -> Result<Expr> {
+    let column = &row.table.columns[at];
+    match column_default(env, row, column)?.filter(|_| !column.is_generated()) {
         Some(expr) => Ok(expr),
         None => Err(Error::no_default_for_field(&column.name)),
     }
 }
 
-fn column_default(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Option<Expr>> {
+fn column_default(env: &PlanEnv<'_>, row: &mut RowScope<'_>, column: &ColumnInfo) -> Result<Option<Expr>> {
     let ty = &column.field_type;
     if column.is_generated() {
         // Use NULL as a placeholder for a generated column, which is computed after the other columns have
@@ -31,14 +52,14 @@ fn column_default(env: &PlanEnv<'_>, column: &ColumnInfo) -> Result<Option<Expr>
     if column.default_is_expr {
         // The expression may have any type. Its result is converted to the column's type when a row uses the
         // default.
-        return expression(env, text).map(Some);
+        return Ok(Some(expression(env, row, text)?.into_assignment(ty)));
     }
     let value = match ty.tp {
         // The catalog stores a BIT default as the bytes of the number.
         TypeCode::Bit => Datum::parse_default(text, ty, DateFlags::ZEROS)?,
         // The catalog stores a TIMESTAMP default in UTC.
         TypeCode::Timestamp if !text.starts_with("0000-") => {
-            return expression(env, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
+            return expression(env, &mut NoColumns, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
         }
         _ => convert_for_column(
             Datum::Bytes(default_bytes(text).into()),
@@ -58,19 +79,58 @@ fn text_type() -> FieldType {
 /// Returns a `NOW()` expression with the fractional-second precision of type `ty`.
 pub(crate) fn now(env: &PlanEnv<'_>, ty: &FieldType) -> Result<Expr> {
     let fsp = ty.decimal.clamp(0, 6);
-    expression(env, &format!("now({fsp})"))
+    expression(env, &mut NoColumns, &format!("now({fsp})"))
 }
 
 /// Parses and binds an expression that the planner generated or that is stored in the catalog.
-fn expression(env: &PlanEnv<'_>, text: &str) -> Result<Expr> {
+fn expression(env: &PlanEnv<'_>, scope: &mut dyn Scope, text: &str) -> Result<Expr> {
     let ast = ilmenite_parser::parse_expression(text)?;
-    ExprBuilder::new(&mut NoColumns, &env.options).build(&ast)
+    ExprBuilder::new(scope, &env.options).build(&ast)
 }
 
-/// Returns the default expression of each public column, or `None` for a column that has no default.
-pub(crate) fn all_defaults(env: &PlanEnv<'_>, table: &TableRef) -> Result<Vec<Option<Expr>>> {
-    table
+/// The expressions that complete a new row, as `InsertPlan::defaults` and `InsertPlan::late_defaults`.
+pub(crate) struct RowDefaults {
+    pub defaults: Vec<Option<Expr>>,
+    pub late: Vec<usize>,
+}
+
+/// Binds the defaults of a table for a statement that assigns the columns for which `is_given` holds.
+pub(crate) fn row_defaults(
+    env: &PlanEnv<'_>,
+    table: &TableInfo,
+    is_given: impl Fn(usize) -> bool,
+) -> Result<RowDefaults> {
+    let read = &mut |at: usize| {
+        let column = &table.columns[at];
+        Ok(Expr::column(at, column.field_type.clone(), &column.name.original))
+    };
+    let row = &mut RowScope { table, read };
+    let defaults = table
         .public_columns()
-        .map(|column| column_default(env, column))
-        .collect()
+        .map(|column| column_default(env, row, column));
+    let mut defaults = defaults.collect::<Result<Vec<_>>>()?;
+    let (mut late, mut needed) = (Vec::new(), Vec::new());
+    // An expression reads only those computed columns that precede it, so one backward pass finds them all.
+    for (at, default) in defaults.iter_mut().enumerate().rev() {
+        let column = &table.columns[at];
+        // Generated columns are otherwise computed only when the row is written, which is too late for a
+        // default that reads them.
+        let is_input = column.is_generated() && needed.contains(&at);
+        if is_input {
+            *default =
+                Some(expression(env, row, &column.generated.expression)?.into_assignment(&column.field_type));
+        }
+        let Some(default) = default else { continue };
+        let known = needed.len();
+        walk(default, &mut |node| {
+            if let Op::Column { slot, .. } = node.op {
+                needed.push(slot);
+            }
+        });
+        if is_input || (needed.len() > known && !is_given(at)) {
+            late.push(at);
+        }
+    }
+    late.reverse();
+    Ok(RowDefaults { defaults, late })
 }

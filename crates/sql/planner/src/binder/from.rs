@@ -159,17 +159,25 @@ impl Binder<'_> {
                 names
             }
             JoinConstraint::Natural => {
-                let names = first.iter().map(name);
+                let is_listed = |column: &&VisibleColumn| !column.is_unlisted;
+                let names = first.iter().filter(is_listed).map(name);
                 names
-                    .filter(|l| second.iter().any(|column| same_name(&name(column), l)))
+                    .filter(|l| {
+                        second
+                            .iter()
+                            .filter(is_listed)
+                            .any(|column| same_name(&name(column), l))
+                    })
                     .collect()
             }
         };
+        let is_natural = matches!(constraint, JoinConstraint::Natural);
         let find = |binder: &Self, columns: &[VisibleColumn], name: &str| -> Result<usize> {
             let block = &binder.blocks[level];
             let mut found = columns
                 .iter()
                 .enumerate()
+                .filter(|(_, column)| !(is_natural && column.is_unlisted))
                 .filter(|(_, column)| same_name(block.sources[column.source].column(column.column).0, name));
             match (found.next(), found.next()) {
                 (Some((at, _)), None) => Ok(at),
@@ -186,7 +194,9 @@ impl Binder<'_> {
             let l_expr = block.column_expr(left[l].source, left[l].column);
             let r_expr = block.column_expr(right[r].source, right[r].column);
             on.push(ilmenite_expr::comparison(CmpOp::Eq, l_expr, r_expr)?);
-            common.push(if swap { right[r].clone() } else { left[l].clone() });
+            // As in MySQL, `*` includes a column that USING names even if it is invisible.
+            let shown = if swap { &right[r] } else { &left[l] };
+            common.push(VisibleColumn::new(shown.source, shown.column));
             gone_left.push(l);
             gone_right.push(r);
         }
@@ -296,7 +306,11 @@ impl Binder<'_> {
         }
         let at = sources.len();
         let visible = (0..source.column_count())
-            .map(|column| VisibleColumn { source: at, column })
+            .map(|column| VisibleColumn {
+                source: at,
+                column,
+                is_unlisted: !source.is_listed(column),
+            })
             .collect();
         sources.push(source);
         Ok((FromTree::Source(at), visible))

@@ -1,10 +1,11 @@
 //! Shared helpers for DML statements: resolves target columns by name and binds the values assigned to them.
 
+use ilmenite_catalog::TableInfo;
 use ilmenite_plan::{AssignmentPlan, Privilege, PrivilegeExtent, ResolvedTable, Slot, virtual_schema};
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{AssignmentTarget, Expr as Ast, ObjectName};
 
-use crate::binder::defaults::{default_expr, now};
+use crate::binder::defaults::{RowScope, default_expr, now};
 use crate::binder::{Binder, Clause, IndexHints, Source, SourceKind, same_name};
 use crate::context::PlanEnv;
 use ilmenite_error::{Error, Result};
@@ -125,10 +126,13 @@ pub(super) fn refuse_generated(table: &ResolvedTable, column: usize) -> Result<(
     }
 }
 
-/// Binds the value assigned to a column, replacing DEFAULT with the column's default expression.
+/// Binds the value assigned to a column, replacing DEFAULT with the column's default expression. `base`
+/// is the table's definition with its own column names, which a view may have replaced in `table`. A default
+/// reads other columns from `source`.
 pub(super) fn value_or_default(
     binder: &mut Binder<'_>,
     level: usize,
+    (source, base): (usize, &TableInfo),
     table: &ResolvedTable,
     column: usize,
     ast: &Ast,
@@ -137,7 +141,11 @@ pub(super) fn value_or_default(
         Some(value) => Ok(value),
         // A generated column is recomputed anyway, so NULL serves as a placeholder.
         None if table.info.columns[column].is_generated() => Ok(Expr::null()),
-        None => default_expr(binder.env, &table.info.columns[column]),
+        None => {
+            let (env, block) = (binder.env, &mut binder.blocks[level]);
+            let read = &mut |at: usize| Ok(block.column_expr(source, at));
+            default_expr(env, &mut RowScope { table: base, read }, column)
+        }
     }
 }
 

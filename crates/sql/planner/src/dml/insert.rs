@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_catalog::TableId;
+use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_plan::{
     AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, Privilege, PrivilegeExtent,
     ResolvedTable, RowCheck, ids_of, named_partitions,
@@ -18,7 +18,7 @@ use super::assignment::{
 };
 use super::source_columns::SourceColumns;
 use super::updatable_view::{InsertDestination, check_given};
-use crate::binder::defaults::all_defaults;
+use crate::binder::defaults::{RowDefaults, row_defaults};
 use crate::binder::from::split_name;
 use crate::binder::{Binder, SourceKind, VisibleColumn};
 use crate::context::PlanEnv;
@@ -99,12 +99,13 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
         None => return Err(Error::syntax("''")),
     };
     let checks: Arc<[RowCheck]> = destination.checks.into();
-    let defaults = all_defaults(env, &table.info)?;
+    let base = &*destination.table.info;
+    let RowDefaults { defaults, late } = row_defaults(env, base, |at| columns.contains(&at))?;
     let on_duplicate = match updates {
         None => None,
         Some(assignments) => Some(on_duplicate(
             &mut binder,
-            table,
+            (table, base),
             alias,
             new_row,
             &read,
@@ -122,6 +123,7 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
         ignore,
         replace,
         defaults,
+        late_defaults: late,
         subqueries: binder.finish()?,
     })
 }
@@ -306,7 +308,7 @@ fn new_row_names(insert: &Insert, row: &InsertColumns<'_>) -> Result<(String, Op
 
 fn on_duplicate(
     binder: &mut Binder<'_>,
-    table: &ResolvedTable,
+    (table, base): (&ResolvedTable, &TableInfo),
     alias: &str,
     (row_alias, names): (String, Option<Vec<String>>),
     read: &SourceColumns,
@@ -315,13 +317,11 @@ fn on_duplicate(
 ) -> Result<OnDuplicatePlan> {
     let level = row_block(binder, table, alias)?;
     let public = table.info.public_columns().count();
-    let mut visible: Vec<VisibleColumn> = (0..public)
-        .map(|column| VisibleColumn { source: 0, column })
-        .collect();
+    let mut visible: Vec<VisibleColumn> = (0..public).map(|column| VisibleColumn::new(0, column)).collect();
     if !row_alias.is_empty() {
         let is_named = |column: &usize| names.as_ref().is_none_or(|names| !names[*column].is_empty());
         let named = (0..public).filter(is_named);
-        visible.extend(named.map(|column| VisibleColumn { source: 1, column }));
+        visible.extend(named.map(|column| VisibleColumn::new(1, column)));
     }
     let kind = SourceKind::NewRow {
         table: table.info.clone(),
@@ -338,7 +338,7 @@ fn on_duplicate(
     let mut plan = Vec::with_capacity(assignments.len());
     for assignment in assignments {
         let column = own_column(table, alias, assignment_column(&assignment.target)?)?;
-        let value = value_or_default(binder, level, table, column, &assignment.value)?;
+        let value = value_or_default(binder, level, (0, base), table, column, &assignment.value)?;
         plan.push(AssignmentPlan {
             target: 0,
             column,

@@ -2,14 +2,14 @@
 
 use super::assignment::{find_column, row_block, target, value_or_default};
 use crate::binder::Binder;
-use crate::binder::defaults::all_defaults;
+use crate::binder::defaults::{RowDefaults, row_defaults};
 use crate::context::PlanEnv;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{LoadData, LoadTarget, OnDuplicate};
 use ilmenite_plan::{
     AssignmentPlan, LoadItem, LoadPlan, Privilege, PrivilegeExtent, ids_of, named_partitions,
 };
-use ilmenite_types::{Charset, Collation};
+use ilmenite_types::{Charset, Collation, FieldType, TypeCode};
 
 pub(crate) fn bind_load(env: &PlanEnv<'_>, load: &LoadData) -> Result<LoadPlan> {
     let database = match &load.table.database {
@@ -33,16 +33,27 @@ pub(crate) fn bind_load(env: &PlanEnv<'_>, load: &LoadData) -> Result<LoadPlan> 
         });
     }
     if items.is_empty() {
-        items = (0..table.info.public_columns().count())
-            .map(LoadItem::Column)
-            .collect();
+        items.extend(
+            table
+                .info
+                .listed_columns()
+                .map(|column| LoadItem::Column(column.offset)),
+        );
+    }
+    // The variables hold text in the file's character set, whatever they held before the statement.
+    let mut text = FieldType::new(TypeCode::LongBlob);
+    text.collation = charset.collation_beside(env.options.utf8mb4_collation);
+    for item in items.iter().filter(|_| !charset.is_kept()) {
+        if let LoadItem::Variable(name) = item {
+            env.assigned.borrow_mut().push((name.clone(), Some(text.clone())));
+        }
     }
     let mut binder = Binder::new(env);
     let level = row_block(&mut binder, table, &load.table.name)?;
     let mut assignments = Vec::with_capacity(load.assignments.len());
     for (name, ast) in &load.assignments {
         let column = find_column(table, name)?;
-        let value = value_or_default(&mut binder, level, table, column, ast)?;
+        let value = value_or_default(&mut binder, level, (0, &table.info), table, column, ast)?;
         assignments.push(AssignmentPlan {
             target: 0,
             column,
@@ -73,12 +84,18 @@ pub(crate) fn bind_load(env: &PlanEnv<'_>, load: &LoadData) -> Result<LoadPlan> 
             load.partitions.iter().map(String::as_str),
         )?),
     };
+    let is_given = |at: usize| {
+        let is_field = |item: &LoadItem| matches!(item, LoadItem::Column(column) if *column == at);
+        items.iter().any(is_field) || assignments.iter().any(|assignment| assignment.column == at)
+    };
+    let RowDefaults { defaults, late } = row_defaults(env, &table.info, is_given)?;
     Ok(LoadPlan {
         table: table.clone(),
         partitions: ids_of(&table.info, &named),
         items,
         assignments,
-        defaults: all_defaults(env, &table.info)?,
+        defaults,
+        late_defaults: late,
         charset,
         collation: charset.collation_beside(env.options.utf8mb4_collation),
         replace,

@@ -104,10 +104,7 @@ impl SourceColumns {
             binder.blocks[level].sources.push(source);
             binder.blocks[level].slot(at, 0);
             if alias.is_none() {
-                visible.push(VisibleColumn {
-                    source: at,
-                    column: 0,
-                });
+                visible.push(VisibleColumn::new(at, 0));
             }
         }
         Ok(())

@@ -59,13 +59,14 @@ impl Binder<'_> {
                     let columns: Vec<(usize, usize)> = match &self.blocks[level].visible {
                         Some(visible) => visible
                             .iter()
+                            .filter(|column| !column.is_unlisted)
                             .map(|column| (column.source, column.column))
                             .collect(),
                         None => {
                             let sources = self.blocks[level].sources.iter().enumerate();
                             sources
                                 .filter(|(_, s)| s.read_for.is_none())
-                                .flat_map(|(at, s)| (0..s.column_count()).map(move |column| (at, column)))
+                                .flat_map(|(at, s)| s.listed_columns().map(move |column| (at, column)))
                                 .collect()
                         }
                     };
@@ -83,8 +84,8 @@ impl Binder<'_> {
                     let found = sources.position(|source| source.is_named(database, table));
                     let source = found.ok_or_else(|| Error::unknown_table(table, "field list"))?;
                     self.check_all_read(level, source)?;
-                    let columns = 0..self.blocks[level].sources[source].column_count();
-                    let all = columns.clone().map(|column| (source, column));
+                    let columns: Vec<usize> = self.blocks[level].sources[source].listed_columns().collect();
+                    let all = columns.iter().map(|column| (source, *column));
                     self.star(level, &options.wildcard_token, Some(name), all);
                     for column in columns {
                         items.push(self.column_item(level, source, column));

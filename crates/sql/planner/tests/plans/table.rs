@@ -197,6 +197,7 @@ fn column(def: &ColumnDef, offset: usize, default: Collation) -> ColumnInfo {
         changing_type: None,
         changing_name: None,
         first_id: None,
+        invisible: false,
         generated: Default::default(),
         unknown: Default::default(),
     }

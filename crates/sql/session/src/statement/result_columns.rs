@@ -60,6 +60,7 @@ pub fn column_definitions(planned: &PlannedStatement, tables: &StatementTables) 
             changing_type: None,
             changing_name: None,
             first_id: None,
+            invisible: false,
             generated: Default::default(),
             unknown: Default::default(),
         }

@@ -1,0 +1,129 @@
+//! Validates DEFAULT expressions, and fills a new column whose DEFAULT reads other columns.
+//!
+//! While such a column is added, it is a stored generated column, so the job backfills and verifies it like
+//! one. It becomes an ordinary column when it is published. That step locks the table, because a writer with
+//! the older definition would recompute a value that another writer has assigned.
+
+use ilmenite_catalog::{ColumnInfo, GeneratedColumnInfo, GoSetMember, TableInfo};
+use ilmenite_error::Error;
+use ilmenite_table::{ExprOwner, TableExpr};
+use ilmenite_types::{TypeCode, time_zone};
+use jiff::Timestamp;
+use jiff::tz::Offset;
+
+use super::expressions::names_read;
+use super::subjob::SubJob;
+use crate::error::{DdlError, Result};
+
+/// Returns the text of the column's DEFAULT if it is an expression other than CURRENT_TIMESTAMP.
+fn default_text(column: &ColumnInfo) -> Option<&str> {
+    let text = column.default.as_deref().filter(|_| column.default_is_expr);
+    text.filter(|text| !text.starts_with("CURRENT_TIMESTAMP"))
+}
+
+fn compile(table: &TableInfo, column: &ColumnInfo) -> Result<Option<TableExpr>> {
+    let owner = ExprOwner::Default(&column.name.original);
+    let compiled = default_text(column).map(|text| TableExpr::define(&table.columns, text, owner));
+    Ok(compiled.transpose()?)
+}
+
+/// Checks that the DEFAULT expressions of the table `after` can be evaluated in column order, and that those
+/// it had `before` still read the same columns.
+pub(super) fn check_defaults(before: &TableInfo, after: &TableInfo) -> Result<()> {
+    for column in after
+        .public_columns()
+        .filter(|column| default_text(column).is_some())
+    {
+        if let Some(old) = before
+            .column_by_id(column.id)
+            .filter(|old| old.is_shown() && old.default == column.default)
+        {
+            for at in compile(before, old)?.into_iter().flat_map(|made| made.reads) {
+                let read = &before.columns[at];
+                if after.column(&read.name.lower).is_none_or(|now| now.id != read.id) {
+                    return Err(Error::column_has_default_dependency(&read.name, &after.name).into());
+                }
+            }
+        }
+        let reads = compile(after, column)?.map(|made| made.reads).unwrap_or_default();
+        let is_computed = |read: &ColumnInfo| read.is_generated() || default_text(read).is_some();
+        if reads
+            .iter()
+            .any(|at| *at >= column.offset && is_computed(&after.columns[*at]))
+        {
+            return Err(Error::default_reads_later_column(&column.name).into());
+        }
+        let mut earlier = after.columns[..column.offset].iter();
+        if !reads.is_empty() && earlier.any(|other| other.generated.reads.contains_key(&column.name.lower)) {
+            return Err(Error::generated_column_not_prior().into());
+        }
+    }
+    Ok(())
+}
+
+/// Makes each new column whose DEFAULT reads other columns a stored generated column of `table`. `after` is
+/// the final definition, and `zone` is the session's time zone.
+pub(super) fn begin_fills(
+    table: &mut TableInfo,
+    after: &TableInfo,
+    subjobs: &mut [SubJob],
+    zone: &str,
+) -> Result<()> {
+    for subjob in subjobs {
+        // A column that is restored by an undo gets its retained values instead.
+        let added = subjob
+            .added_column()
+            .filter(|id| table.kept_column(*id).is_none());
+        let Some(new) = added.and_then(|id| after.column_by_id(id)) else {
+            continue;
+        };
+        let Some(made) = compile(after, new)?.filter(|made| !made.reads.is_empty()) else {
+            continue;
+        };
+        check_fill(after, new, &made, zone)?;
+        for column in table.columns.iter_mut().filter(|column| column.id == new.id) {
+            column.generated = GeneratedColumnInfo {
+                expression: new.default.clone().unwrap_or_default(),
+                stored: true,
+                reads: names_read(&after.columns, &made)
+                    .map(|name| (name, GoSetMember {}))
+                    .collect(),
+                hidden: false,
+            };
+        }
+        subjob.fills_from_default = true;
+    }
+    Ok(())
+}
+
+/// Rejects a DEFAULT whose value for an existing row would depend on the session. Generated columns are
+/// computed without a session, in UTC.
+fn check_fill(table: &TableInfo, column: &ColumnInfo, made: &TableExpr, zone: &str) -> Result<()> {
+    if made.expr.is_volatile() {
+        return Err(Error::unsafe_system_function().into());
+    }
+    let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
+    let (reads_timestamp, writes_timestamp) =
+        (made.reads.iter().any(is_timestamp), is_timestamp(&column.offset));
+    let is_copy = made.is_column() && reads_timestamp == writes_timestamp;
+    let problem = match made.expr.depends_on_session(&[]) {
+        Some(function) => {
+            format!("calls {function}: add the column, update the rows, and then set the DEFAULT")
+        }
+        None if (reads_timestamp || writes_timestamp) && !is_copy && !is_utc(zone) => {
+            "depends on the time zone: set time_zone to '+00:00' first".to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(DdlError::unsupported(format!(
+        "add column '{}' with a DEFAULT that reads other columns and {problem}",
+        column.name
+    )))
+}
+
+fn is_utc(zone: &str) -> bool {
+    time_zone(zone).is_some_and(|zone| {
+        zone.to_offset(Timestamp::UNIX_EPOCH) == Offset::UTC
+            && zone.following(Timestamp::UNIX_EPOCH).next().is_none()
+    })
+}
