@@ -1,122 +1,148 @@
-//! Throttles fjall's compactions, so that they do not delay statements or ingests.
+//! Schedules compactions, which the store runs on its own threads (`worker`).
 //!
-//! **Yielding.** A compaction runs for seconds without a pause, at the same priority as statements. A thread
-//! that wakes up on the same CPU, above all the committer, would wait until the next scheduler tick. fjall
-//! calls a compaction filter for each entry that it writes, so this module installs a filter that keeps every
-//! entry and yields the CPU periodically.
+//! **Failures stay local.** A compaction fails if it reads a corrupt file or runs out of disk space. On one
+//! of fjall's workers that would make the whole store read-only (see `fjall_internals::merges`). Here it only
+//! leaves its keyspace uncompacted. The keyspace accepts writes until it has `STALL_RUNS` sorted runs, and
+//! then rejects them with the compaction's error, because fjall would soon block all commits.
 //!
-//! **Priority for ingests.** While an ingest is running, new compactions wait for a limited time. All
-//! ingested SSTs can then be compacted in one pass, and compactions do not starve an index build, which runs
-//! at a lower priority. The SSTs of an ingest do not overlap, so they do not pile up as separate runs in the
-//! meantime.
+//! **Priority for ingests.** While an ingest is running, compactions wait for a limited time. All ingested
+//! SSTs can then be compacted in one pass, and compactions do not starve an index build, which runs at a
+//! lower priority. The SSTs of an ingest do not overlap, so they do not pile up as separate runs meanwhile.
 //!
-//! **Concurrency limit.** fjall's first worker thread only flushes memtables. When all other workers are
-//! compacting, that thread requeues the next compaction request in a busy loop and uses a whole CPU. The
-//! store therefore starts more workers than may compact concurrently. The extra workers either wait here for
-//! a permit or find no work.
+//! **Reclaiming space.** Leveled compaction removes deleted data only when later writes push the tombstones
+//! down to it. So when a large share of a keyspace has been removed, all its SSTs are merged.
 
-use std::panic::AssertUnwindSafe;
+pub(crate) mod filter;
+pub(crate) mod worker;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use fjall::compaction::filter::{
-    CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict,
-};
-use parking_lot::{Condvar, Mutex};
+use fjall::Keyspace;
+use parking_lot::{Condvar, Mutex, RwLock};
 
-use ilmenite_base::background;
-
-/// The number of fjall worker threads.
-pub(crate) const THREADS: usize = 16;
-const MAX_MERGING: usize = 3;
+use crate::damage::DamageTracker;
+use crate::fjall_internals::hidden_api;
+use filter::LiveSlots;
+use ilmenite_store::Error;
 
 /// The maximum time that a compaction waits for running ingests.
 const INGESTS_FIRST: Duration = Duration::from_secs(10);
+/// The number of sorted runs in level 0 at which a keyspace whose compaction fails rejects writes. fjall
+/// slows all commits down at 20 runs, and blocks them at 30.
+pub(crate) const STALL_RUNS: usize = 16;
 
-/// Returns the factory for the throttling compaction filter. All keyspaces share the factory.
-pub(crate) fn filter_factory(turns: &Arc<CompactionScheduler>) -> Arc<dyn Factory> {
-    Arc::new(ThrottlingFilterFactory(AssertUnwindSafe(turns.clone())))
-}
-
-struct ThrottlingFilterFactory(AssertUnwindSafe<Arc<CompactionScheduler>>);
-
-impl Factory for ThrottlingFilterFactory {
-    fn name(&self) -> &str {
-        "let-others-run"
-    }
-
-    /// Creates the filter for one compaction. This must not wait for a permit, because fjall holds locks
-    /// during the call.
-    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        background::enter_engine();
-        Box::new(ThrottlingFilter {
-            seen: 0,
-            turns: self.0.clone(),
-            turn: None,
-        })
-    }
-}
-
-/// The throttling filter of one compaction. It waits for a permit at the first entry and keeps all entries.
-struct ThrottlingFilter {
-    seen: usize,
-    turns: Arc<CompactionScheduler>,
-    turn: Option<CompactionPermit>,
-}
-
-impl CompactionFilter for ThrottlingFilter {
-    fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
-        if self.turn.is_none() {
-            self.turn = Some(self.turns.wait());
-        }
-        background::at(self.seen);
-        self.seen = self.seen.wrapping_add(1);
-        Ok(Verdict::Keep)
-    }
-}
-
-/// The scheduler that decides when compactions may run.
+#[derive(Default)]
 pub(crate) struct CompactionScheduler {
+    pub damage: Arc<DamageTracker>,
+    pub live_slots: Arc<LiveSlots>,
+    /// The keyspaces to compact, by fjall's keyspace id.
+    trees: RwLock<BTreeMap<u64, Arc<Tree>>>,
+    /// Whether any compaction has ever failed. Until then, commits need not look for a stalled keyspace.
+    has_failed: AtomicBool,
     state: Mutex<State>,
     wake: Condvar,
 }
 
+#[derive(Default)]
 struct State {
-    /// The number of additional compactions that may run concurrently.
-    left: usize,
     /// The number of running ingests.
     ingests: usize,
     /// The number of running ingests that are themselves waiting for compactions.
     waiting: usize,
+    is_stopped: bool,
+}
+
+/// A fjall keyspace with the state of its compactions.
+struct Tree {
+    keyspace: Keyspace,
+    state: Mutex<TreeState>,
+}
+
+#[derive(Default)]
+struct TreeState {
+    /// The version of the keyspace in which the last compaction found nothing to do, or failed.
+    settled: Option<u64>,
+    /// The error of the last compaction, and the time at which to try again.
+    failure: Option<(Error, Instant)>,
+    /// The number of compactions and ingests that are writing SSTs.
+    writers: usize,
+    /// Whether all SSTs are being merged, which excludes other compactions.
+    is_merging_all: bool,
+    /// The approximate bytes of the entries that were removed since all SSTs were last merged.
+    reclaimable_bytes: u64,
+    /// The earliest time for the next attempt to reclaim those bytes.
+    reclaim_at: Option<Instant>,
+    /// The lowest id of an SST that a failed writer may have left behind.
+    first_orphan: Option<u64>,
+    is_dropped: bool,
 }
 
 impl CompactionScheduler {
     pub(crate) fn new() -> Arc<Self> {
-        let others = ilmenite_base::cpu::count() - 1;
-        CompactionScheduler::at_once(others.clamp(1, MAX_MERGING))
+        Arc::default()
     }
 
-    fn at_once(left: usize) -> Arc<Self> {
-        Arc::new(CompactionScheduler {
-            state: Mutex::new(State {
-                left,
-                ingests: 0,
-                waiting: 0,
-            }),
-            wake: Condvar::new(),
-        })
+    fn tree(&self, keyspace: &Keyspace) -> Option<Arc<Tree>> {
+        self.trees.read().get(&hidden_api::keyspace_id(keyspace)).cloned()
     }
 
-    fn wait(self: &Arc<Self>) -> CompactionPermit {
+    /// Starts to compact a keyspace.
+    pub(crate) fn register(&self, keyspace: &Keyspace) {
+        let tree = || {
+            let (keyspace, state) = (keyspace.clone(), Mutex::default());
+            Arc::new(Tree { keyspace, state })
+        };
+        let id = hidden_api::keyspace_id(keyspace);
+        self.trees.write().entry(id).or_insert_with(tree);
+    }
+
+    /// Stops compacting a dropped keyspace. Returns `false` if a compaction is still running, in which case
+    /// the caller must call again.
+    pub(crate) fn unregister(&self, keyspace: &Keyspace) -> bool {
+        if let Some(tree) = self.tree(keyspace) {
+            let mut state = tree.state.lock();
+            state.is_dropped = true;
+            if state.writers > 0 {
+                return false;
+            }
+        }
+        self.trees.write().remove(&hidden_api::keyspace_id(keyspace));
+        true
+    }
+
+    /// Returns the error of the keyspace's last compaction, if the keyspace must reject writes because of it.
+    pub(crate) fn stall(&self, keyspace: &Keyspace) -> Option<Error> {
+        if !self.has_failed.load(Ordering::Relaxed) || hidden_api::level0_runs(keyspace) < STALL_RUNS {
+            return None;
+        }
+        let failure = self.tree(keyspace)?.state.lock().failure.clone();
+        failure.map(|(error, _)| error)
+    }
+
+    /// Records that entries of this size were removed from the keyspace, but still use disk space.
+    pub(crate) fn add_reclaimable(&self, keyspace: &Keyspace, bytes: u64) {
+        if let Some(tree) = self.tree(keyspace) {
+            tree.state.lock().reclaimable_bytes += bytes;
+        }
+    }
+
+    /// Registers an ingest that is about to write SSTs to the keyspace. Returns `None` if the keyspace was
+    /// dropped.
+    pub(crate) fn sst_writer(&self, keyspace: &Keyspace) -> Option<SstWriterGuard> {
+        let tree = self.tree(keyspace)?;
+        let guard = SstWriterGuard::new(&tree, &mut tree.state.lock());
+        Some(guard)
+    }
+
+    /// Waits until no ingest has priority. Returns `false` if the scheduler was stopped.
+    fn wait_for_ingests(&self) -> bool {
         let mut state = self.state.lock();
-        self.wake.wait_while_for(
-            &mut state,
-            |state| state.ingests > 0 && state.waiting == 0,
-            INGESTS_FIRST,
-        );
-        self.wake.wait_while(&mut state, |state| state.left == 0);
-        state.left -= 1;
-        CompactionPermit(self.clone())
+        let has_priority = |state: &mut State| state.ingests > 0 && state.waiting == 0 && !state.is_stopped;
+        self.wake.wait_while_for(&mut state, has_priority, INGESTS_FIRST);
+        !state.is_stopped
     }
 
     /// Registers a running ingest, which delays new compactions until the returned guard is dropped.
@@ -133,13 +159,32 @@ impl CompactionScheduler {
     }
 }
 
-/// The permit that a running compaction holds.
-struct CompactionPermit(Arc<CompactionScheduler>);
+/// The registration of a compaction or ingest that writes SSTs. If it is dropped without `finish`, the SSTs
+/// that were written in the meantime but belong to no version of the keyspace are deleted.
+pub(crate) struct SstWriterGuard {
+    tree: Arc<Tree>,
+    first_sst: Option<u64>,
+}
 
-impl Drop for CompactionPermit {
+impl SstWriterGuard {
+    fn new(tree: &Arc<Tree>, state: &mut TreeState) -> Self {
+        state.writers += 1;
+        SstWriterGuard {
+            first_sst: Some(hidden_api::next_sst_id(&tree.keyspace)),
+            tree: tree.clone(),
+        }
+    }
+
+    pub(crate) fn finish(mut self) {
+        self.first_sst = None;
+    }
+}
+
+impl Drop for SstWriterGuard {
     fn drop(&mut self) {
-        self.0.state.lock().left += 1;
-        self.0.wake.notify_all();
+        let mut state = self.tree.state.lock();
+        state.writers -= 1;
+        state.first_orphan = state.first_orphan.into_iter().chain(self.first_sst).min();
     }
 }
 
@@ -161,61 +206,16 @@ impl Drop for IngestPriorityGuard {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::thread::JoinHandle;
-
-    use super::*;
-    use crate::fjall_internals::test_support;
-
-    #[test]
-    fn compaction_filter_keeps_all_entries_and_enables_throttling() {
-        let dir = tempfile::tempdir().unwrap();
-        let db = fjall::Database::builder(dir.path())
-            .with_compaction_filter_factories(Arc::new(|_| Some(filter_factory(&CompactionScheduler::new()))))
-            .open()
-            .unwrap();
-        let keyspace = db.keyspace("a", fjall::KeyspaceCreateOptions::default).unwrap();
-        for round in 0..3u32 {
-            for number in (0..3_000u32).filter(|number| number % 3 <= round) {
-                keyspace
-                    .insert(number.to_be_bytes(), round.to_be_bytes())
-                    .unwrap();
-            }
-            test_support::flush_and_wait(&keyspace);
-        }
-        assert!(!background::entered());
-        test_support::compact(&keyspace);
-        assert!(background::entered(), "a compaction on this thread");
-        assert_eq!(keyspace.len().unwrap(), 3_000);
-        for number in 0..3_000u32 {
-            let value = keyspace.get(number.to_be_bytes()).unwrap().unwrap();
-            assert_eq!(&*value, &2u32.to_be_bytes());
-        }
-    }
-
-    #[test]
-    fn compactions_wait_for_ingests_and_respect_the_concurrency_limit() {
-        let turns = CompactionScheduler::at_once(2);
-        let ingest = turns.ingest();
-        let start = || {
-            let turns = turns.clone();
-            std::thread::spawn(move || turns.wait())
-        };
-        let waits = |compaction: &JoinHandle<CompactionPermit>| {
-            std::thread::sleep(Duration::from_millis(20));
-            !compaction.is_finished()
-        };
-        let first = start();
-        assert!(waits(&first));
-        let (began, hurry) = (std::time::Instant::now(), turns.hurry());
-        let _first = first.join().unwrap();
+#[test]
+fn compactions_wait_for_ingests_unless_an_ingest_waits_for_them() {
+    let scheduler = CompactionScheduler::new();
+    let _ingest = scheduler.ingest();
+    std::thread::scope(|scope| {
+        let compaction = scope.spawn(|| scheduler.wait_for_ingests());
+        std::thread::sleep(Duration::from_millis(20));
+        assert!(!compaction.is_finished());
+        let (began, _hurry) = (Instant::now(), scheduler.hurry());
+        assert!(compaction.join().unwrap());
         assert!(began.elapsed() < INGESTS_FIRST / 2);
-        drop((hurry, ingest));
-        let second = turns.wait();
-        let third = start();
-        assert!(waits(&third));
-        drop(second);
-        drop(third.join().unwrap());
-        assert_eq!(turns.state.lock().left, 1);
-    }
+    });
 }

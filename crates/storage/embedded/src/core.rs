@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::commit::queue::Queue;
+use crate::compaction::worker::CompactionThreads;
 use crate::disk_space::{self, WritePurpose};
 use crate::error;
 use crate::fjall_internals::preallocate::Preallocation;
@@ -34,6 +35,8 @@ pub(crate) struct Core {
     pub log: Option<Arc<Log>>,
     pub failure: WriteFailureMonitor,
     pub shutdown: Shutdown,
+    /// The compaction threads. They outlive `close`, because a blocked commit may be waiting for them.
+    pub _compactions: CompactionThreads,
     /// The directory lock. It is the last field, so that it is released only after fjall has closed its
     /// files.
     pub _lock: File,

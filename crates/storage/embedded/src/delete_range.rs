@@ -6,13 +6,13 @@
 
 use std::ops::Bound;
 
-use fjall::{Readable, UserKey};
+use fjall::UserKey;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
 use crate::format;
-use crate::keyspaces::Keyspaces;
+use crate::keyspaces::{DataSize, Keyspaces};
 use crate::log::{LogRecordBuilder, Record};
 use crate::meta;
 use crate::segment::{Segment, segments};
@@ -22,7 +22,7 @@ use ilmenite_store::{Error, KeyRange, Result, prefix_end};
 const DELETE_BATCH_ENTRIES: usize = 4096;
 const DELETE_BATCH_BYTES: usize = 1 << 20;
 
-/// Implements `Store::delete_range`. Drops the keyspace of each partition that the range covers completely,
+/// Implements `Store::delete_range`. Drops each partition that the range covers completely,
 /// and removes all other entries in batches. Each step is either durable or repeated when the call is
 /// retried.
 pub(crate) fn delete_range(core: &Core, range: &KeyRange) -> Result<()> {
@@ -83,15 +83,17 @@ fn sync(core: &Core) -> Result<()> {
 
 fn remove(core: &Core, range: &KeyRange) -> Result<()> {
     let keyspaces = &core.keyspaces;
-    for keyspace in keyspaces.overlapping(range) {
-        let end = prefix_end(&keyspace.prefix);
+    // Keep only the prefixes, because the files of a dropped keyspace remain while it has a handle.
+    let partitions = keyspaces.overlapping(range).into_iter();
+    for prefix in partitions.map(|of| of.prefix.clone()).collect::<Vec<_>>() {
+        let end = prefix_end(&prefix);
         let reaches_end = range.end.is_empty() || (!end.is_empty() && end <= range.end);
-        if range.start <= keyspace.prefix && reaches_end {
+        if range.start <= prefix && reaches_end {
             fail::fail_point!("embedded::delete_range::before", |kind| Err(Error::injected(
                 kind,
                 Error::Io("injected before a keyspace was dropped".into())
             )));
-            keyspaces.drop_keyspace(&keyspace.prefix)?;
+            keyspaces.drop_keyspace(&prefix)?;
             fail::fail_point!("embedded::delete_range::after", |kind| Err(Error::injected(
                 kind,
                 Error::Io("injected after a keyspace was dropped".into())
@@ -99,7 +101,8 @@ fn remove(core: &Core, range: &KeyRange) -> Result<()> {
         }
     }
     let mut removed = false;
-    for segment in segments(keyspaces, range) {
+    let segments = segments(keyspaces, &keyspaces.db.snapshot(), range);
+    for segment in segments {
         removed |= delete_segment(keyspaces, &segment)?;
     }
     if removed {
@@ -109,18 +112,25 @@ fn remove(core: &Core, range: &KeyRange) -> Result<()> {
 }
 
 fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
-    let mut removed = false;
+    let mut removed = DataSize::default();
     // Each batch resumes after the entries already removed, to avoid scanning their tombstones again.
     let mut start = Bound::Included(UserKey::from(&segment.start[..]));
     loop {
+        // The pin keeps a promotion from copying entries that this batch removes.
+        let pin = keyspaces.pin();
+        let Some(keyspace) = keyspaces.current(&segment.keyspace, &pin) else {
+            return Ok(removed.entries > 0);
+        };
+        keyspaces.check_writable(&keyspace.inner, &keyspace.prefix)?;
         let mut batch = keyspaces.db.batch();
         let mut bytes = 0;
         let mut ended = true;
         let snapshot = keyspaces.db.snapshot();
-        for entry in snapshot.range(&segment.keyspace.inner, (start.clone(), Bound::Unbounded)) {
-            let entry = entry.key().map_err(|e| keyspaces.map_error(e))?;
+        let entries = keyspace.range(&snapshot, (start.as_ref().map(|key| &key[..]), Bound::Unbounded));
+        for entry in entries {
+            let (entry, raw) = entry.map_err(|e| keyspace.read_error(e))?;
             let Some((key, _)) = format::split(&entry) else {
-                return Err(segment.keyspace.damaged("an entry is not a valid MVCC version"));
+                return Err(keyspace.damaged("an entry is not a valid MVCC version"));
             };
             // Compare the range bounds with the key alone, because an entry's timestamp suffix can make it
             // sort on the wrong side of a bound. See `scan::cursor::Cursor`.
@@ -131,20 +141,22 @@ fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
                 break;
             }
             bytes += entry.len();
-            batch.remove(&segment.keyspace.inner, entry.clone());
+            removed.add(entry.len() + raw.len());
+            keyspace.remove(&mut batch, entry.clone());
             if batch.len() >= DELETE_BATCH_ENTRIES || bytes >= DELETE_BATCH_BYTES {
                 (start, ended) = (Bound::Excluded(entry), false);
                 break;
             }
         }
         drop(snapshot);
-        removed |= !batch.is_empty();
         let committed = batch.commit().map_err(|e| keyspaces.map_error(e));
-        segment.keyspace.cache.clear();
+        keyspace.cache.clear();
         committed?;
         if ended {
-            return Ok(removed);
+            keyspaces.note_removed(&keyspace, removed);
+            return Ok(removed.entries > 0);
         }
+        drop(pin);
         std::thread::yield_now();
     }
 }

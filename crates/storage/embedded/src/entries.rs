@@ -1,15 +1,16 @@
 //! The forward iterator that reads use to visit a keyspace's entries in a snapshot.
 //!
 //! The iterator normally reads SSTs and the memtable directly (see `sst`). It falls back to fjall's
-//! iterator while a memtable is being flushed, or if the set of SSTs has changed since the snapshot.
+//! iterator while a memtable is being flushed, or if the set of SSTs has changed since the snapshot. It
+//! also uses fjall's iterator for a partition in the shared keyspace, which is small.
 
 use std::ops::Bound;
 
-use fjall::{Keyspace, Readable, Snapshot, UserKey, UserValue};
+use fjall::{Snapshot, UserKey, UserValue};
 
 use crate::fjall_internals::sst::{ReadBounds, RowCopyOptions, SstIter};
 use crate::format::SUFFIX_LEN;
-use crate::keyspaces::{Keyspaces, VersionedKeyspace};
+use crate::keyspaces::{Entries, EntryLocation, Keyspaces, VersionedKeyspace};
 use ilmenite_store::{KvBatch, Timestamp};
 
 pub(crate) enum EntryIter {
@@ -19,9 +20,9 @@ pub(crate) enum EntryIter {
 
 pub(crate) struct FjallEntryIter {
     snapshot: Snapshot,
-    keyspace: Keyspace,
+    location: EntryLocation,
     last: Bound<Vec<u8>>,
-    iter: fjall::Iter,
+    iter: Entries,
     /// The current entry, and whether `advance` has already returned it.
     at: Option<(UserKey, UserValue)>,
     given: bool,
@@ -29,7 +30,7 @@ pub(crate) struct FjallEntryIter {
 
 impl FjallEntryIter {
     fn step(&mut self) -> fjall::Result<()> {
-        self.at = self.iter.next().map(fjall::Guard::into_inner).transpose()?;
+        self.at = self.iter.next().transpose()?;
         Ok(())
     }
 }
@@ -76,15 +77,18 @@ impl EntryIter {
         reach: ReadBounds<'_>,
         last: impl FnOnce() -> Bound<Vec<u8>>,
     ) -> fjall::Result<EntryIter> {
-        if let Some(iter) = SstIter::open(&keyspaces.db, &keyspace.inner, &keyspace.seen, snapshot, reach)? {
+        if !keyspace.is_shared()
+            && let Some(iter) =
+                SstIter::open(&keyspaces.db, &keyspace.inner, &keyspace.seen, snapshot, reach)?
+        {
             return Ok(EntryIter::Tables(iter));
         }
-        let last = last();
-        let range = (Bound::Included(reach.from.to_vec()), last.clone());
+        let (last, location) = (last(), keyspace.location());
+        let range = (Bound::Included(reach.from), last.as_ref().map(Vec::as_slice));
         let mut engine = FjallEntryIter {
-            iter: snapshot.range(&keyspace.inner, range),
+            iter: location.range(snapshot, range),
             snapshot: snapshot.clone(),
-            keyspace: keyspace.inner.clone(),
+            location,
             last,
             at: None,
             given: false,
@@ -119,8 +123,8 @@ impl EntryIter {
                 if engine.at.as_ref().is_none_or(|(entry, _)| **entry >= *to) {
                     return Ok(());
                 }
-                let range = (Bound::Included(to.to_vec()), engine.last.clone());
-                engine.iter = engine.snapshot.range(&engine.keyspace, range);
+                let range = (Bound::Included(to), engine.last.as_ref().map(Vec::as_slice));
+                engine.iter = engine.location.range(&engine.snapshot, range);
                 engine.step()
             }
         }

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::fjall_internals::hidden_api;
+use crate::fjall_internals::{hidden_api, sst_files};
 use ilmenite_store::Error;
 
 pub(crate) fn closed() -> Error {
@@ -19,7 +19,7 @@ pub(crate) fn map_error(path: &Path, error: fjall::Error) -> Error {
         fjall::Error::Io(e) => map_io(path, &e),
         fjall::Error::Storage(e) => match hidden_api::io_cause(&e) {
             Some(cause) => map_io(path, cause),
-            None => damaged(format!("{e:?}")),
+            None => damaged(sst_files::describe(&e)),
         },
         fjall::Error::JournalRecovery(e) => damaged(format!("the journal cannot be replayed: {e:?}")),
         fjall::Error::InvalidVersion(v) => damaged(format!("unknown format version {v:?}")),

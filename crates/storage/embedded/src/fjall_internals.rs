@@ -16,7 +16,13 @@
 //!   journal once 64,000,000 bytes are written. See fjall's `journal/writer.rs` and `worker_pool.rs`.
 //! - `keyspace_list`: the list of keyspaces is an uncompressed LSM tree, whose old versions fjall never reads
 //!   or deletes while it runs. The file `current` starts with the number of the manifest, whose `tables`
-//!   section lists the SSTs. See fjall's `meta_keyspace.rs` and lsm-tree's `version/`.
+//!   section lists the SSTs. The list holds each keyspace's compaction settings. See fjall's
+//!   `meta_keyspace.rs` and `keyspace/options.rs`, and lsm-tree's `version/`.
+//! - `merges`: the conditions under which leveled compaction merges or moves SSTs, and that a failed
+//!   compaction leaves the tree unchanged. See lsm-tree's `compaction/`.
+//! - `sst_files`: the manifest holds the XXH3 checksum of each whole SST, a flush holds the flush lock until
+//!   its SSTs are registered, and the keys of the descriptor cache. See lsm-tree's `table/writer/`,
+//!   `abstract_tree.rs` and `descriptor_table.rs`.
 //! - `startup_backlog`: fjall fills a queue of 1,000 tasks before it starts its workers, and a keyspace can
 //!   be compacted as a plain LSM tree. See fjall's `db.rs` and `worker_pool.rs`.
 //! - `sst`: the encoding of data and index blocks, the keys of the block cache, and the order of entries in a
@@ -29,8 +35,7 @@
 //!   counts. See fjall's `db.rs` and `keyspace/mod.rs`.
 //!
 //! Three other modules use no internals directly, but are tuned to fjall's scheduling:
-//! `compaction` to the roles of its workers, `memtables` to its retention of journals, and `ingest` to its
-//! write stalls.
+//! `memtables` to its retention of journals, and `compaction` and `ingest` to its write stalls.
 //!
 //! # Upgrading fjall
 //!
@@ -46,10 +51,15 @@ pub(crate) mod hidden_api;
 pub(crate) mod journal;
 pub(crate) mod keyspace_list;
 pub(crate) mod layout;
+pub(crate) mod merges;
 pub(crate) mod obsolete_ssts;
 pub(crate) mod preallocate;
 pub(crate) mod sst;
+pub(crate) mod sst_files;
 pub(crate) mod startup_backlog;
+
+/// The names of fjall and its libraries, which are the targets of their log messages.
+pub(crate) const ENGINE_CRATES: [&str; 3] = ["fjall", "lsm_tree", "sfa"];
 
 #[cfg(test)]
 pub(crate) mod test_support;

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ilmenite_store::Timestamp;
 
-/// Garbage collection sweeps a keyspace when at least `1 / GARBAGE_RATIO` of its entries, and at least
-/// `GARBAGE_ENTRIES` entries, are obsolete versions.
+/// Garbage collection sweeps a keyspace when at least `1 / GARBAGE_RATIO` of its entries are obsolete
+/// versions, and these reach `GARBAGE_ENTRIES` or `GARBAGE_BYTES`.
 const GARBAGE_RATIO: u64 = 16;
-/// The minimum number of obsolete entries that triggers a sweep. A keyspace with less garbage is swept after
-/// `STALE_ROUNDS` garbage collection rounds.
 const GARBAGE_ENTRIES: u64 = 10_000;
+/// A commit does not know the size of the versions that it supersedes, so they are assumed to be average.
+const GARBAGE_BYTES: u64 = 4 << 20;
+/// The number of garbage collection rounds after which a keyspace with less garbage is swept.
 const STALE_ROUNDS: u64 = 60;
 
 /// An estimate of how many versions in a keyspace are superseded by newer versions or are delete markers.
@@ -40,6 +41,14 @@ impl GarbageCounter {
         }
     }
 
+    /// Creates the counter for a copy of this counter's keyspace. It counts at least one entry, because a
+    /// running sweep has reset this counter and cannot finish on the copy.
+    pub(crate) fn inherited(&self) -> Self {
+        let copy = GarbageCounter::unknown();
+        copy.add(self.entries.load(Ordering::Relaxed), Timestamp::ZERO);
+        copy
+    }
+
     /// Records `entries` obsolete versions that were created by commits at or after `since`.
     pub(crate) fn add(&self, entries: u64, since: Timestamp) {
         if entries > 0 {
@@ -48,15 +57,17 @@ impl GarbageCounter {
         }
     }
 
-    /// Returns whether a keyspace with `in_all` entries is worth sweeping at `safe_point`. If `any` is set,
-    /// any amount of garbage is enough.
-    pub(crate) fn due(&self, safe_point: Timestamp, in_all: u64, any: bool) -> bool {
+    /// Returns whether a keyspace with `in_all` entries and `all_bytes` bytes is worth sweeping at
+    /// `safe_point`. If `any` is set, any amount of garbage is enough.
+    pub(crate) fn due(&self, safe_point: Timestamp, (in_all, all_bytes): (u64, u64), any: bool) -> bool {
         let entries = self.entries.load(Ordering::Relaxed);
         if entries == 0 || self.since.load(Ordering::Relaxed) > safe_point.0 {
             return false;
         }
         let rounds = self.rounds.fetch_add(1, Ordering::Relaxed);
-        any || rounds >= STALE_ROUNDS || (entries >= GARBAGE_ENTRIES && entries >= in_all / GARBAGE_RATIO)
+        let bytes = entries.saturating_mul(all_bytes / in_all.max(1));
+        let is_much = entries >= GARBAGE_ENTRIES || bytes >= GARBAGE_BYTES;
+        any || rounds >= STALE_ROUNDS || (is_much && entries >= in_all / GARBAGE_RATIO)
     }
 
     /// Resets the counter at the start of a sweep. Garbage from later commits is counted, even though the

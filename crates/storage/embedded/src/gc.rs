@@ -223,11 +223,20 @@ impl Gc {
         shutdown: &Shutdown,
     ) -> Result<u64> {
         let mut removed = 0;
-        for keyspace in keyspaces.all() {
-            let in_all = keyspace.inner.approximate_len() as u64;
+        // Keep only the prefixes, because the files of a dropped keyspace remain while it has a handle.
+        let prefixes: Vec<_> = keyspaces.all().iter().map(|of| of.prefix.clone()).collect();
+        for keyspace in prefixes.iter().filter_map(|prefix| keyspaces.lookup(prefix)) {
+            let size = keyspace.known_size();
             let rolled_back = keyspaces.staged.garbage(&keyspace.prefix);
-            if keyspace.garbage.due(safe_point, in_all, any) || !rolled_back.is_empty() {
-                removed += sweep(keyspaces, &keyspace, safe_point, &rolled_back, shutdown)?;
+            if keyspace.garbage.due(safe_point, (size.entries, size.bytes), any) || !rolled_back.is_empty() {
+                match sweep(keyspaces, &keyspace, safe_point, &rolled_back, shutdown) {
+                    Ok(count) => removed += count,
+                    // One corrupt table must not stop the collection of the others.
+                    Err(error @ Error::Damaged { .. }) => {
+                        tracing::warn!(%error, "garbage collection skips a corrupt table or index");
+                    }
+                    Err(error) => return Err(error),
+                }
             }
             if shutdown.has_begun() {
                 break;

@@ -31,7 +31,7 @@ pub(crate) fn load(core: &Core) -> Result<()> {
         for (_, value) in batch.iter() {
             let hold: GcHoldRow = serde_json::from_slice(value).map_err(|e| {
                 let detail = format!("cannot decode a garbage collection hold: {e}");
-                core.keyspaces.default.damaged(detail)
+                core.keyspaces.default.damaged(&detail)
             })?;
             let id = hold.id.clone();
             core.gc.restore_hold(&id, Some(hold));
@@ -73,7 +73,7 @@ async fn write(core: &Core, id: &str, value: Option<Bytes>) -> Result<()> {
         durability: Durability::Sync,
         ..CommitRequest::default()
     };
-    let outcome = commit::commit(core, request).await;
+    let outcome = commit::commit(core, request, None).await;
     if outcome.is_err() {
         core.transactions.end(start_ts);
     }

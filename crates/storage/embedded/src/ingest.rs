@@ -3,6 +3,9 @@
 //! fjall's SST writer borrows its keyspace, so each ingest has a thread that owns both. The caller's side
 //! validates key order and range, because fjall only asserts them. It then sends copies of the batches to the
 //! thread through a small bounded channel.
+//!
+//! The shared keyspace gets no SSTs. A small ingest into one of its partitions is written as an ordinary batch,
+//! and a large ingest first promotes the partition.
 
 mod incremental_sync;
 
@@ -21,7 +24,8 @@ use crate::disk_space::WritePurpose;
 use crate::error::map_io;
 use crate::fjall_internals::hidden_api;
 use crate::format;
-use crate::keyspaces::VersionedKeyspace;
+use crate::keyspaces::{DataSize, VersionedKeyspace};
+use crate::log::LoggedIngest;
 use crate::metrics::METRICS;
 use crate::staged::pending;
 use ilmenite_base::background;
@@ -30,7 +34,7 @@ use incremental_sync::{IncrementalSstSync, MANY_RUNS};
 
 /// The maximum number of batches queued for the writer thread, excluding the batch being written.
 const QUEUED_BATCHES: usize = 2;
-/// The polling interval and the maximum number of polls while waiting for fjall to compact small SSTs.
+/// The polling interval and the maximum number of polls while waiting for small SSTs to be compacted.
 pub(crate) const MERGE_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) const MERGE_PAUSES: usize = 500;
 
@@ -143,7 +147,7 @@ impl EmbeddedIngest {
         let keyspaces = &self.core.keyspaces;
         let is_behind = || {
             let keyspace = keyspaces.lookup(prefix);
-            keyspace.is_some_and(|keyspace| hidden_api::level0_runs(&keyspace.inner) >= MANY_RUNS)
+            keyspace.is_some_and(|of| !of.is_shared() && hidden_api::level0_runs(&of.inner) >= MANY_RUNS)
         };
         let mut hurry = None;
         for _ in (0..MERGE_PAUSES).take_while(|_| is_behind()) {
@@ -209,7 +213,8 @@ impl EmbeddedIngest {
                 if in_background {
                     background::enter();
                 }
-                if let Err(e) = write_all(&core, &keyspace, ts, encoded, receiver, &pool) {
+                let encoder = EntryEncoder::new(ts, encoded);
+                if let Err(e) = write_all(&core, keyspace, encoder, receiver, &pool) {
                     *failed.lock() = Some(e);
                 }
                 drop(keeps);
@@ -314,57 +319,160 @@ impl Ingest for EmbeddedIngest {
     }
 }
 
+/// Converts the pairs of an ingest to entries.
+struct EntryEncoder {
+    suffix: [u8; format::SUFFIX_LEN],
+    /// Whether the values already have a kind byte.
+    encoded: bool,
+    entry: Vec<u8>,
+    raw: Vec<u8>,
+}
+
+impl EntryEncoder {
+    fn new(ts: Timestamp, encoded: bool) -> Self {
+        EntryEncoder {
+            suffix: format::suffix(ts),
+            encoded,
+            entry: Vec::new(),
+            raw: Vec::new(),
+        }
+    }
+
+    /// Passes the entries of the batch to `write`, and appends them to the replication log if it is enabled.
+    fn write(
+        &mut self,
+        keyspace: &VersionedKeyspace,
+        batch: &KvBatch,
+        logged: Option<&LoggedIngest<'_>>,
+        mut write: impl FnMut(UserKey, UserValue) -> Result<()>,
+    ) -> Result<()> {
+        let mut record = logged.map(|logged| logged.record(&keyspace.name));
+        for (index, (key, value)) in batch.iter().enumerate() {
+            background::at(index);
+            self.entry.clear();
+            keyspace.encode_key(key, &mut self.entry);
+            self.entry.extend_from_slice(&self.suffix);
+            self.raw.clear();
+            if !self.encoded {
+                self.raw.push(format::KIND_PUT);
+            }
+            self.raw.extend_from_slice(value);
+            if let Some(record) = &mut record {
+                record.entry(&self.entry, &self.raw);
+            }
+            write(UserKey::from(&self.entry[..]), UserValue::from(&self.raw[..]))?;
+        }
+        if let Some((logged, record)) = logged.zip(record) {
+            logged.append(record, !self.encoded);
+        }
+        Ok(())
+    }
+}
+
+fn range_deleted() -> Error {
+    Error::Aborted("the range was deleted during the ingest, so the ingested keys were discarded".into())
+}
+
 /// Runs the writer thread. If the sender is dropped without sending `Finish`, no written data becomes
-/// visible. Completed SSTs then stay on disk as orphans until the keyspace is dropped or the store is
-/// reopened.
+/// visible.
 fn write_all(
     core: &Core,
-    keyspace: &Arc<VersionedKeyspace>,
-    ts: Timestamp,
-    encoded: bool,
+    mut keyspace: Arc<VersionedKeyspace>,
+    mut encoder: EntryEncoder,
     mut messages: mpsc::Receiver<Message>,
     pool: &Mutex<Vec<KvBatch>>,
 ) -> Result<()> {
-    let map_err = |e| core.keyspaces.map_error(e);
-    let suffix = format::suffix(ts);
-    let not_written = |e: std::io::Error| map_io(&core.keyspaces.path, &e);
+    let keyspaces = &core.keyspaces;
+    let (mut buffered, mut size) = (Vec::new(), DataSize::default());
+    while keyspace.is_shared() {
+        match messages.blocking_recv() {
+            None => return Ok(()),
+            Some(Message::Finish(done)) => {
+                background::has_waited();
+                // The caller may have stopped waiting, which does not change the outcome.
+                let _ = done.send(write_batch(core, &keyspace, &mut encoder, &buffered, size));
+                return Ok(());
+            }
+            Some(Message::Batch(batch)) => {
+                size.entries += batch.len() as u64;
+                size.bytes += batch.bytes() as u64;
+                buffered.push(batch);
+            }
+        }
+        if keyspaces.exceeds_slot(size) {
+            keyspaces.promote(&keyspace)?;
+            let promoted = keyspaces.current(&keyspace, &keyspaces.pin());
+            keyspace = promoted.ok_or_else(range_deleted)?;
+        }
+    }
+    let received = std::iter::from_fn(|| messages.blocking_recv());
+    let messages = buffered.into_iter().map(Message::Batch).chain(received);
+    write_ssts(core, &keyspace, &mut encoder, messages, pool)
+}
+
+/// Writes a small ingest through the journal.
+fn write_batch(
+    core: &Core,
+    keyspace: &Arc<VersionedKeyspace>,
+    encoder: &mut EntryEncoder,
+    batches: &[KvBatch],
+    size: DataSize,
+) -> Result<()> {
+    let keyspaces = &core.keyspaces;
+    let logged = core.log.as_ref().map(|log| log.ingest());
+    let mut entries = Vec::with_capacity(size.entries as usize);
+    for batch in batches {
+        encoder.write(keyspace, batch, logged.as_ref(), |entry, raw| {
+            entries.push((entry, raw));
+            Ok(())
+        })?;
+    }
+    keyspaces.prepare_write(&keyspace.prefix, size)?;
+    finish(core, keyspace, |current| {
+        let mut batch = keyspaces.db.batch().durability(Some(PersistMode::SyncData));
+        for (entry, raw) in entries {
+            current.insert(&mut batch, entry, raw);
+        }
+        batch.commit()
+    })
+}
+
+fn write_ssts(
+    core: &Core,
+    keyspace: &Arc<VersionedKeyspace>,
+    encoder: &mut EntryEncoder,
+    messages: impl Iterator<Item = Message>,
+    pool: &Mutex<Vec<KvBatch>>,
+) -> Result<()> {
+    let keyspaces = &core.keyspaces;
+    let map_err = |e| keyspaces.map_error(e);
+    let not_written = |e: std::io::Error| map_io(&keyspaces.path, &e);
+    let writer = keyspaces.compactions.sst_writer(&keyspace.inner);
+    let writer = writer.ok_or_else(range_deleted)?;
     let mut out = IncrementalSstSync::new(&keyspace.inner);
     let mut ingestion = keyspace.inner.start_ingestion().map_err(map_err)?;
-    let mut entry = Vec::new();
-    let mut raw = Vec::new();
     let logged = core.log.as_ref().map(|log| log.ingest());
-    while let Some(message) = messages.blocking_recv() {
+    for message in messages {
         background::has_waited();
         match message {
             Message::Batch(batch) => {
-                let mut record = logged.as_ref().map(|logged| logged.record(&keyspace.inner));
-                for (index, (key, value)) in batch.iter().enumerate() {
-                    background::at(index);
-                    entry.clear();
-                    keyspace.encode_key(key, &mut entry);
-                    entry.extend_from_slice(&suffix);
-                    raw.clear();
-                    if !encoded {
-                        raw.push(format::KIND_PUT);
-                    }
-                    raw.extend_from_slice(value);
-                    if let Some(record) = &mut record {
-                        record.entry(&entry, &raw);
-                    }
-                    ingestion
-                        .write(UserKey::from(&entry[..]), UserValue::from(&raw[..]))
-                        .map_err(map_err)?;
-                }
+                let write = |entry, raw| ingestion.write(entry, raw).map_err(map_err);
+                encoder.write(keyspace, &batch, logged.as_ref(), write)?;
                 out.wrote(batch.bytes()).map_err(not_written)?;
                 pool.lock().push(batch);
-                if let Some((logged, record)) = logged.as_ref().zip(record) {
-                    logged.append(record, !encoded);
-                }
             }
             Message::Finish(done) => {
                 out.rest().map_err(not_written)?;
                 out.memtable().map_err(map_err)?;
-                let outcome = finish(core, keyspace, || ingestion.finish());
+                // The SSTs become durable immediately, without the journal. Sync the journal first, so that
+                // the metadata of their keyspace is durable too.
+                let outcome = finish(core, keyspace, |_| {
+                    keyspaces.db.persist(PersistMode::SyncData)?;
+                    ingestion.finish()
+                });
+                if outcome.is_ok() {
+                    writer.finish();
+                }
                 // The caller may have stopped waiting, which does not change the outcome.
                 let _ = done.send(outcome);
                 return Ok(());
@@ -374,31 +482,22 @@ fn write_all(
     Ok(())
 }
 
-/// Makes the ingested SSTs visible. `attach` calls `finish` on fjall's ingestion, and is a closure because
-/// that type has no public name.
+/// Makes the ingested entries visible by calling `attach` with the partition's current keyspace.
 fn finish(
     core: &Core,
     keyspace: &Arc<VersionedKeyspace>,
-    attach: impl FnOnce() -> fjall::Result<()>,
+    attach: impl FnOnce(&VersionedKeyspace) -> fjall::Result<()>,
 ) -> Result<()> {
     fail::fail_point!("embedded::ingest::before", |kind| Err(Error::injected(
         kind,
         Error::Io("injected before the ingest was finished".into())
     )));
-    let pin = core.keyspaces.pin();
-    if !core.keyspaces.is_current(keyspace, &pin) {
-        return Err(Error::Aborted(
-            "the range was deleted during the ingest, so the ingested keys were discarded".into(),
-        ));
-    }
-    // The SSTs become durable immediately, without the journal. Sync the journal first, so that the metadata
-    // of their keyspace is durable too.
-    core.keyspaces
-        .db
-        .persist(PersistMode::SyncData)
-        .and_then(|()| attach())
-        .map_err(|e| core.keyspaces.map_error(e))?;
-    keyspace.cache.clear();
+    let keyspaces = &core.keyspaces;
+    let pin = keyspaces.pin();
+    let current = keyspaces.current(keyspace, &pin).ok_or_else(range_deleted)?;
+    keyspaces.check_writable(&current.inner, &current.prefix)?;
+    attach(&current).map_err(|e| keyspaces.map_error(e))?;
+    current.cache.clear();
     fail::fail_point!("embedded::ingest::after", |kind| Err(Error::injected(
         kind,
         Error::Io("injected after the ingest was finished".into())

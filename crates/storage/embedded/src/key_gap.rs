@@ -66,7 +66,7 @@ impl KeyGapCache {
         }
         self.wait = self.patience;
         self.patience *= 2;
-        let Some(keyspace) = keyspaces.lookup(partition) else {
+        let Some(keyspace) = keyspaces.lookup_in(view, partition) else {
             return Ok(false);
         };
         let next = EntryIter::open(keyspaces, view, &keyspace, ReadBounds::onward(stored))
@@ -74,7 +74,7 @@ impl KeyGapCache {
         let known = self.known.insert(KeyGapBounds {
             partition: partition.to_vec(),
             from: stored.to_vec(),
-            to: next.map_err(|e| keyspaces.map_error(e))?,
+            to: next.map_err(|e| keyspace.read_error(e))?,
         });
         Ok(known.is_before_end(stored))
     }

@@ -1,22 +1,25 @@
-//! Manages fjall keyspaces. Each partition (a table's rows or an index) gets its own keyspace at its first
-//! write, and all other keys share the default keyspace.
+//! Manages fjall keyspaces. At its first write, each partition (a table's rows or an index) gets either a
+//! dedicated keyspace or a slot in the `shared` keyspace. All other keys are in the default keyspace.
 //!
 //! Three locks are always taken in the following order. Readers never hold any of them across I/O.
 //! - `structure` is held in shared mode by a writer, from finding a keyspace until the write is applied. It
-//!   is held exclusively to drop a keyspace.
-//! - `creating` serializes the creation of keyspaces.
+//!   is held exclusively to drop or promote a partition.
+//! - `creating` serializes the creation of keyspaces and slots.
 //! - `map` is held briefly, to look up or change the keyspace map.
+
+mod shared;
+mod versioned;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, FilterPolicy};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Snapshot};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
@@ -24,8 +27,7 @@ use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 use crate::compaction::CompactionScheduler;
 use crate::error::map_error;
 use crate::fjall_internals::sst::SstVersionTracker;
-use crate::fjall_internals::{hidden_api, keyspace_list, layout};
-use crate::format;
+use crate::fjall_internals::{hidden_api, keyspace_list, layout, merges, sst_files};
 use crate::garbage_counter::GarbageCounter;
 use crate::meta;
 use crate::metrics::METRICS;
@@ -33,9 +35,14 @@ use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
 use crate::shutdown::Shutdown;
 use crate::staged::{PieceRegistry, View};
+use versioned::Slot;
+pub(crate) use versioned::{ALL_ENTRIES, DataSize, Entries, EntryLocation, VersionedKeyspace};
 
 const DEFAULT_NAME: &str = "default";
-const META_NAME: &str = "meta";
+pub(crate) const META_NAME: &str = "meta";
+/// The name of the shared keyspace. Older programs take it for a partition's name, so that they get as far as
+/// reporting the newer format.
+pub(crate) const SHARED_NAME: &str = "p";
 /// The keyspaces for two-phase commit. One holds locks by key, and the other holds transaction statuses by
 /// start timestamp.
 const LOCKS_NAME: &str = "locks";
@@ -45,52 +52,29 @@ pub(crate) const MAX_PREFIX_BYTES: usize = 100;
 /// fjall's bounded task queue, to which each flush adds one task per worker thread.
 pub(crate) const MAX_FLUSHES: usize = 16;
 const FLUSH_PAUSE: Duration = Duration::from_millis(10);
+/// This many dropped keyspaces count as one towards `EmbeddedOptions::dedicated_keyspaces`, because they stay
+/// in fjall's list of keyspaces until the next startup.
+const DROPPED_PER_KEYSPACE: usize = 4;
 
-pub(crate) struct VersionedKeyspace {
-    /// The partition's key prefix. It is empty for the default keyspace.
-    pub prefix: Bytes,
-    /// The underlying fjall keyspace.
-    pub inner: Keyspace,
-    pub garbage: GarbageCounter,
-    pub cache: RangeCache,
-    pub seen: SstVersionTracker,
+/// The partitions by key prefix.
+#[derive(Default)]
+struct PartitionMap {
+    all: BTreeMap<Bytes, Arc<VersionedKeyspace>>,
+    /// The partitions that have dedicated keyspaces. Frequent background work visits only these.
+    dedicated: BTreeMap<Bytes, Arc<VersionedKeyspace>>,
 }
 
-impl VersionedKeyspace {
-    fn new(
-        prefix: Bytes,
-        inner: Keyspace,
-        garbage: GarbageCounter,
-        range_cache: &Arc<RangeCaches>,
-    ) -> Arc<Self> {
-        Arc::new(VersionedKeyspace {
-            prefix,
-            inner,
-            garbage,
-            cache: RangeCache::new(range_cache.clone()),
-            seen: SstVersionTracker::default(),
-        })
-    }
-
-    pub(crate) fn is_default(&self) -> bool {
-        self.prefix.is_empty()
-    }
-
-    pub(crate) fn damaged(&self, detail: impl Into<String>) -> Error {
-        Error::Damaged {
-            path: self.inner.path().display().to_string(),
-            detail: detail.into(),
+impl PartitionMap {
+    fn insert(&mut self, keyspace: Arc<VersionedKeyspace>) {
+        if !keyspace.is_shared() {
+            self.dedicated.insert(keyspace.prefix.clone(), keyspace.clone());
         }
+        self.all.insert(keyspace.prefix.clone(), keyspace);
     }
 
-    /// Appends `key` as it is encoded in this keyspace, without a timestamp suffix. The key must belong to
-    /// this keyspace.
-    pub(crate) fn encode_key(&self, key: &[u8], out: &mut Vec<u8>) {
-        if self.is_default() {
-            format::encode_default(key, out);
-        } else {
-            out.extend_from_slice(&key[self.prefix.len()..]);
-        }
+    fn remove(&mut self, prefix: &[u8]) {
+        self.all.remove(prefix);
+        self.dedicated.remove(prefix);
     }
 }
 
@@ -107,15 +91,19 @@ pub(crate) struct Keyspaces {
     pub path: Arc<Path>,
     partition: PartitionFn,
     pub memtable_bytes: u64,
+    dedicated_keyspaces: usize,
+    shared_partition_bytes: u64,
     /// The tuning thresholds for all reads of these keyspaces.
     pub thresholds: ReadThresholds,
     pub default: Arc<VersionedKeyspace>,
+    /// The shared keyspace, which is created when the first partition needs a slot.
+    shared: OnceLock<Keyspace>,
     /// The keyspace for the store's unversioned metadata. See `meta`.
     pub meta: Keyspace,
     /// The keyspaces for two-phase commit. They exist if the store has ever been opened with
     /// `EmbeddedOptions::two_phase`.
     pub two_phase: Option<TwoPhaseKeyspaces>,
-    /// The scheduler that decides when fjall's compactions may run.
+    /// The scheduler that decides when compactions may run.
     pub compactions: Arc<CompactionScheduler>,
     /// The memory budget and read history that the range caches of all keyspaces share.
     pub range_cache: Arc<RangeCaches>,
@@ -126,13 +114,17 @@ pub(crate) struct Keyspaces {
     creating: Mutex<()>,
     /// Whether a keyspace was dropped since `free_dropped` last flushed the memtables.
     any_dropped: AtomicBool,
-    map: RwLock<BTreeMap<Bytes, Arc<VersionedKeyspace>>>,
+    /// The number of dedicated keyspaces that were dropped since the store was opened.
+    dropped_count: AtomicUsize,
+    /// The dropped keyspaces whose files have not been deleted yet.
+    dropped: Mutex<Vec<Arc<VersionedKeyspace>>>,
+    map: RwLock<PartitionMap>,
 }
 
 fn row_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     // Bloom filters are disabled, because every MVCC read is a seek to a key and timestamp, not an exact-key
     // lookup.
-    KeyspaceCreateOptions::default()
+    merges::keyspace_options()
         .max_memtable_size(memtable_bytes)
         .filter_policy(FilterPolicy::disabled())
         .data_block_size_policy(BlockSizePolicy::all(8 << 10))
@@ -142,8 +134,14 @@ fn keyspace_name(prefix: &[u8]) -> String {
     format!("p{}", hex::encode(prefix))
 }
 
-fn prefix_of(name: &[u8]) -> Option<Vec<u8>> {
-    hex::decode(name.strip_prefix(b"p")?).ok()
+/// Returns the key prefix that belongs to the name of a versioned keyspace. It is empty for the default
+/// keyspace.
+pub(crate) fn prefix_of(name: &[u8]) -> Option<Vec<u8>> {
+    if name == DEFAULT_NAME.as_bytes() {
+        return Some(Vec::new());
+    }
+    let prefix = hex::decode(name.strip_prefix(b"p")?).ok()?;
+    (!prefix.is_empty()).then_some(prefix)
 }
 
 fn registered_key(name: &str) -> Vec<u8> {
@@ -157,15 +155,14 @@ fn damaged(path: &Path, detail: String) -> Error {
     }
 }
 
-/// Opens the keyspaces of all partitions and completes interrupted drops. Returns `Damaged` if a registered
-/// keyspace is missing.
+/// Opens the dedicated keyspaces and the shared keyspace, whose prefix is empty, and completes interrupted
+/// drops. Returns `Damaged` if a registered keyspace is missing.
 fn open_partitions(
     db: &Database,
     path: &Path,
     meta: &Keyspace,
-    range_cache: &Arc<RangeCaches>,
     memtable_bytes: u64,
-) -> Result<BTreeMap<Bytes, Arc<VersionedKeyspace>>> {
+) -> Result<BTreeMap<Bytes, Keyspace>> {
     let map_err = |e| map_error(path, e);
     let mut registered = BTreeSet::new();
     for row in meta.prefix(meta::REGISTERED) {
@@ -182,7 +179,8 @@ fn open_partitions(
             registered.remove(name);
             continue;
         }
-        let Some(prefix) = prefix_of(name.as_bytes()).map(Bytes::from) else {
+        let prefix = prefix_of(name.as_bytes()).or((name == SHARED_NAME).then(Vec::new));
+        let Some(prefix) = prefix.map(Bytes::from) else {
             return Err(damaged(
                 path,
                 format!("found a keyspace with the unrecognized name {name:?}"),
@@ -196,8 +194,7 @@ fn open_partitions(
             db.delete_keyspace(inner).map_err(map_err)?;
             continue;
         }
-        let keyspace = VersionedKeyspace::new(prefix.clone(), inner, GarbageCounter::unknown(), range_cache);
-        map.insert(prefix, keyspace);
+        map.insert(prefix, inner);
     }
     match registered.first() {
         None => Ok(map),
@@ -219,7 +216,7 @@ fn open_two_phase(db: &Database, meta: &Keyspace, wanted: bool) -> fjall::Result
         return Ok(None);
     }
     let open = |name| -> fjall::Result<Keyspace> {
-        let keyspace = db.keyspace(name, KeyspaceCreateOptions::default)?;
+        let keyspace = db.keyspace(name, merges::keyspace_options)?;
         let row = registered_key(name);
         if !meta.contains_key(&row)? {
             meta.insert(row, [])?;
@@ -230,6 +227,29 @@ fn open_two_phase(db: &Database, meta: &Keyspace, wanted: bool) -> fjall::Result
         locks: open(LOCKS_NAME)?,
         status: open(STATUS_NAME)?,
     }))
+}
+
+fn new_handle(
+    (prefix, inner, slot): (Bytes, Keyspace, Option<Slot>),
+    garbage: GarbageCounter,
+    range_cache: &Arc<RangeCaches>,
+    compactions: &CompactionScheduler,
+) -> VersionedKeyspace {
+    let name = match prefix.is_empty() {
+        true => DEFAULT_NAME.into(),
+        false => keyspace_name(&prefix).into(),
+    };
+    VersionedKeyspace {
+        prefix,
+        name,
+        inner,
+        slot,
+        promoted_from: None,
+        garbage,
+        cache: RangeCache::new(range_cache.clone()),
+        seen: SstVersionTracker::default(),
+        damage: compactions.damage.clone(),
+    }
 }
 
 impl Keyspaces {
@@ -253,7 +273,7 @@ impl Keyspaces {
         let map_err = |e| map_error(&path, e);
         let existed = db.keyspace_exists(META_NAME);
         let meta = db
-            .keyspace(META_NAME, KeyspaceCreateOptions::default)
+            .keyspace(META_NAME, merges::keyspace_options)
             .map_err(map_err)?;
         let had_default = db.keyspace_exists(DEFAULT_NAME);
         if existed && !had_default && !meta.is_empty().map_err(map_err)? {
@@ -262,15 +282,21 @@ impl Keyspaces {
         let default = db
             .keyspace(DEFAULT_NAME, || row_options(memtable_bytes))
             .map_err(map_err)?;
-        let map = open_partitions(&db, &path, &meta, &range_cache, memtable_bytes)?;
+        let mut dedicated = open_partitions(&db, &path, &meta, memtable_bytes)?;
+        let shared = dedicated.remove(&b""[..]);
         let two_phase = open_two_phase(&db, &meta, options.two_phase).map_err(map_err)?;
-        Ok(Keyspaces {
+        let default = (Bytes::new(), default, None);
+        let default = new_handle(default, GarbageCounter::unknown(), &range_cache, &compactions);
+        let keyspaces = Keyspaces {
             db,
             path: path.clone(),
             partition: options.partition,
             memtable_bytes,
             thresholds,
-            default: VersionedKeyspace::new(Bytes::new(), default, GarbageCounter::unknown(), &range_cache),
+            dedicated_keyspaces: options.dedicated_keyspaces,
+            shared_partition_bytes: options.shared_partition_bytes,
+            default: Arc::new(default),
+            shared: shared.map_or_else(OnceLock::new, OnceLock::from),
             range_cache,
             meta,
             two_phase,
@@ -279,8 +305,34 @@ impl Keyspaces {
             structure: RwLock::new(()),
             creating: Mutex::new(()),
             any_dropped: AtomicBool::new(false),
-            map: RwLock::new(map),
-        })
+            dropped_count: AtomicUsize::new(0),
+            dropped: Mutex::default(),
+            map: RwLock::default(),
+        };
+        for (prefix, inner) in dedicated {
+            let keyspace = keyspaces.handle(prefix, inner, None, GarbageCounter::unknown());
+            keyspaces.map.write().insert(Arc::new(keyspace));
+        }
+        for keyspace in keyspaces.of_engine() {
+            keyspaces.compactions.register(&keyspace);
+        }
+        keyspaces.load_slots()?;
+        Ok(keyspaces)
+    }
+
+    fn handle(
+        &self,
+        prefix: Bytes,
+        inner: Keyspace,
+        slot: Option<Slot>,
+        garbage: GarbageCounter,
+    ) -> VersionedKeyspace {
+        new_handle(
+            (prefix, inner, slot),
+            garbage,
+            &self.range_cache,
+            &self.compactions,
+        )
     }
 
     pub(crate) fn map_error(&self, error: fjall::Error) -> Error {
@@ -328,15 +380,20 @@ impl Keyspaces {
         }
     }
 
-    /// Returns the partition's keyspace, if it exists.
+    /// Returns the partition's current keyspace, if it exists. To read a snapshot, use `lookup_in`.
     pub(crate) fn lookup(&self, prefix: &[u8]) -> Option<Arc<VersionedKeyspace>> {
         if prefix.is_empty() {
             return Some(self.default.clone());
         }
-        self.map.read().get(prefix).cloned()
+        self.map.read().all.get(prefix).cloned()
     }
 
-    /// Prevents any keyspace from being dropped while the returned guard is held.
+    /// Returns the keyspace in which the snapshot contains the partition, if the partition exists.
+    pub(crate) fn lookup_in(&self, snapshot: &Snapshot, prefix: &[u8]) -> Option<Arc<VersionedKeyspace>> {
+        self.lookup(prefix).map(|keyspace| keyspace.as_of(snapshot))
+    }
+
+    /// Prevents any partition from being dropped or promoted while the returned guard is held.
     pub(crate) fn pin(&self) -> RwLockReadGuard<'_, ()> {
         self.structure.read()
     }
@@ -355,72 +412,119 @@ impl Keyspaces {
         if let Some(keyspace) = self.lookup(prefix) {
             return Ok(keyspace);
         }
-        let name = keyspace_name(prefix);
-        let inner = self
-            .db
-            .keyspace(&name, || row_options(self.memtable_bytes))
-            .map_err(|e| self.map_error(e))?;
-        self.meta
-            .insert(registered_key(&name), [])
-            .map_err(|e| self.map_error(e))?;
-        keyspace_list::sweep(&self.path);
-        METRICS.keyspaces_created.inc();
-        let prefix = Bytes::copy_from_slice(prefix);
-        let keyspace =
-            VersionedKeyspace::new(prefix.clone(), inner, GarbageCounter::none(), &self.range_cache);
-        self.map.write().insert(prefix, keyspace.clone());
+        let dropped = self.dropped_count.load(Ordering::Relaxed) / DROPPED_PER_KEYSPACE;
+        let has_many = self.map.read().dedicated.len() + dropped >= self.dedicated_keyspaces;
+        let keyspace = if has_many && self.can_share() {
+            self.create_slot(prefix)?
+        } else {
+            let inner = self.create_registered(&keyspace_name(prefix))?;
+            self.handle(
+                Bytes::copy_from_slice(prefix),
+                inner,
+                None,
+                GarbageCounter::none(),
+            )
+        };
+        let keyspace = Arc::new(keyspace);
+        self.map.write().insert(keyspace.clone());
         Ok(keyspace)
     }
 
-    /// Returns or creates the keyspace with the given fjall name. Returns `None` if the name does not denote
-    /// a versioned keyspace.
-    pub(crate) fn obtain_by_name(&self, name: &[u8]) -> Result<Option<Arc<VersionedKeyspace>>> {
-        if name == DEFAULT_NAME.as_bytes() {
-            return Ok(Some(self.default.clone()));
-        }
-        let obtain = |prefix: Vec<u8>| self.obtain(&prefix, &self.pin());
-        prefix_of(name).map(obtain).transpose()
+    /// Creates a fjall keyspace for versions. The next startup drops it, unless the caller registers it.
+    fn create(&self, name: &str) -> Result<Keyspace> {
+        let created = self.db.keyspace(name, || row_options(self.memtable_bytes));
+        let keyspace = created.map_err(|e| self.map_error(e))?;
+        self.compactions.register(&keyspace);
+        keyspace_list::sweep(&self.path);
+        METRICS.keyspaces_created.inc();
+        Ok(keyspace)
     }
 
-    /// Returns whether `keyspace` is still its partition's keyspace, which means that it was not dropped. The
-    /// caller must hold the guard from `pin`.
-    pub(crate) fn is_current(
+    fn create_registered(&self, name: &str) -> Result<Keyspace> {
+        let keyspace = self.create(name)?;
+        let registered = self.meta.insert(registered_key(name), []);
+        registered.map_err(|e| self.map_error(e))?;
+        Ok(keyspace)
+    }
+
+    /// Returns the current keyspace of the partition that `keyspace` held, or `None` if that partition was
+    /// dropped. The caller must hold the guard from `pin`.
+    pub(crate) fn current(
         &self,
         keyspace: &Arc<VersionedKeyspace>,
         _pin: &RwLockReadGuard<'_, ()>,
-    ) -> bool {
-        self.lookup(&keyspace.prefix)
-            .is_some_and(|current| Arc::ptr_eq(&current, keyspace))
+    ) -> Option<Arc<VersionedKeyspace>> {
+        self.lookup(&keyspace.prefix).filter(|current| {
+            let former = current.promoted_from.as_ref();
+            Arc::ptr_eq(current, keyspace) || former.is_some_and(|(slot, _)| Arc::ptr_eq(slot, keyspace))
+        })
     }
 
-    /// Drops the partition's keyspace and all its data. Open scans can still read their snapshots.
+    /// Returns an error if the keyspace rejects writes because it cannot be compacted (see `compaction`).
+    /// `prefix` is the partition to write, and is empty for any other data.
+    pub(crate) fn check_writable(&self, keyspace: &Keyspace, prefix: &[u8]) -> Result<()> {
+        match self.compactions.stall(keyspace) {
+            None => Ok(()),
+            Some(Error::Damaged { detail, .. }) => {
+                let cause = format!("{detail}, so writes are rejected");
+                Err(self.compactions.damage.error(keyspace, prefix, None, &cause))
+            }
+            Some(error) => Err(error),
+        }
+    }
+
+    /// Records that entries were removed from the keyspace, so that their disk space is reclaimed.
+    pub(crate) fn note_removed(&self, keyspace: &VersionedKeyspace, removed: DataSize) {
+        keyspace.shrink(removed);
+        self.compactions.add_reclaimable(&keyspace.inner, removed.bytes);
+    }
+
+    /// Drops the partition and all its data. Open scans can still read their snapshots.
     pub(crate) fn drop_keyspace(&self, prefix: &[u8]) -> Result<()> {
-        let _structure = self.structure.write();
-        let Some(keyspace) = self.map.write().remove(prefix) else {
+        let structure = self.structure.write();
+        let Some(keyspace) = self.map.read().all.get(prefix).cloned() else {
             return Ok(());
         };
-        let name = keyspace_name(prefix);
-        let dropped = self
-            .meta
-            .remove(registered_key(&name))
-            .and_then(|()| self.db.persist(PersistMode::SyncData))
-            .and_then(|()| self.db.delete_keyspace(keyspace.inner.clone()));
-        if let Err(e) = dropped {
-            self.map.write().insert(keyspace.prefix.clone(), keyspace.clone());
-            return Err(self.map_error(e));
+        if keyspace.is_shared() {
+            return self.drop_slot(&keyspace);
         }
+        self.meta
+            .remove(registered_key(&keyspace.name))
+            .and_then(|()| self.db.persist(PersistMode::SyncData))
+            .and_then(|()| self.db.delete_keyspace(keyspace.inner.clone()))
+            .map_err(|e| self.map_error(e))?;
+        self.map.write().remove(prefix);
         keyspace_list::sweep(&self.path);
+        drop(structure);
         METRICS.keyspaces_dropped.inc();
         self.any_dropped.store(true, Ordering::Relaxed);
+        self.dropped_count.fetch_add(1, Ordering::Relaxed);
+        self.dropped.lock().push(keyspace);
+        self.delete_dropped_files();
         Ok(())
     }
 
-    /// Reclaims the disk space of dropped keyspaces when the disk is nearly full.
+    /// Deletes and closes the files of the dropped keyspaces that are no longer read or compacted.
+    pub(crate) fn delete_dropped_files(&self) {
+        let mut dropped = std::mem::take(&mut *self.dropped.lock());
+        dropped.retain(|keyspace| {
+            if !self.compactions.unregister(&keyspace.inner) || Arc::strong_count(keyspace) > 1 {
+                return true;
+            }
+            let deleted = sst_files::delete_dropped(&self.db, &keyspace.inner);
+            if let Err(error) = &deleted {
+                tracing::warn!(%error, "cannot delete the files of a dropped table or index");
+            }
+            matches!(deleted, Ok(false))
+        });
+        self.dropped.lock().append(&mut dropped);
+    }
+
+    /// Reclaims the journal space of dropped keyspaces when the disk is nearly full.
     ///
-    /// The files of a dropped keyspace remain while a journal has entries for that keyspace. A journal is
-    /// deleted only when all its entries are in SSTs, which may never happen in an idle store. So if a
-    /// keyspace was dropped since the last call, this flushes all memtables, provided that they total at most
-    /// `room_bytes`.
+    /// A journal is deleted only when all its entries are in SSTs, which may never happen in an idle store.
+    /// So if a keyspace was dropped since the last call, this flushes all memtables, provided that they total
+    /// at most `room_bytes`.
     pub(crate) fn free_dropped(&self, room_bytes: u64, shutdown: &Shutdown) -> Result<()> {
         let all = self.of_engine();
         let in_memory: u64 = all.iter().map(hidden_api::memtable_bytes).sum();
@@ -430,9 +534,19 @@ impl Keyspaces {
         self.seal(&all, shutdown)
     }
 
+    /// Returns the fjall keyspaces that hold versions: the default, dedicated and shared keyspaces.
+    pub(crate) fn with_versions(&self) -> Vec<Keyspace> {
+        let dedicated = self
+            .dedicated()
+            .into_iter()
+            .map(|keyspace| keyspace.inner.clone());
+        let others = self.shared.get().into_iter().chain([&self.default.inner]);
+        dedicated.chain(others.cloned()).collect()
+    }
+
     /// Returns all fjall keyspaces, both versioned and internal.
     pub(crate) fn of_engine(&self) -> Vec<Keyspace> {
-        let of_rows = self.all().into_iter().map(|keyspace| keyspace.inner.clone());
+        let of_rows = self.with_versions().into_iter();
         let own = self.two_phase.iter().flat_map(|own| [&own.locks, &own.status]);
         of_rows.chain(own.chain([&self.meta]).cloned()).collect()
     }
@@ -464,7 +578,7 @@ impl Keyspaces {
 
     /// Returns the partition keyspaces that can contain keys of `range`, in key order.
     pub(crate) fn overlapping(&self, range: &KeyRange) -> Vec<Arc<VersionedKeyspace>> {
-        let map = self.map.read();
+        let map = &self.map.read().all;
         let start: &[u8] = &range.start;
         // The last partition that begins before `start` may extend into the range. No earlier partition can,
         // because partitions do not overlap.
@@ -486,7 +600,12 @@ impl Keyspaces {
     /// Returns all versioned keyspaces, with the default keyspace first.
     pub(crate) fn all(&self) -> Vec<Arc<VersionedKeyspace>> {
         let mut all = vec![self.default.clone()];
-        all.extend(self.map.read().values().cloned());
+        all.extend(self.map.read().all.values().cloned());
         all
+    }
+
+    /// Returns the partitions that have dedicated keyspaces.
+    pub(crate) fn dedicated(&self) -> Vec<Arc<VersionedKeyspace>> {
+        self.map.read().dedicated.values().cloned().collect()
     }
 }

@@ -6,8 +6,9 @@
 //! two-phase commit for serving the store over the network.
 //!
 //! **Terms.** A *partition* is the set of keys with one prefix: the rows of one table, or the entries of one
-//! index. Each partition has its own fjall *keyspace* (an LSM tree), and all other keys share the default
-//! keyspace. An *entry* is one key-value pair in fjall, usually one version of a key. The *journal* is
+//! index. A partition has a dedicated fjall *keyspace* (an LSM tree) or, in a store with many partitions, a
+//! slot in the shared keyspace (`keyspaces::shared`). All other keys are in the default keyspace.
+//! An *entry* is one key-value pair in fjall, usually one version of a key. The *journal* is
 //! fjall's write-ahead log. An *SST* is a sorted file of an LSM tree, which fjall calls a table. A *delete
 //! marker* is an MVCC version that records a deletion, whereas a *tombstone* removes an entry from fjall.
 //!
@@ -50,7 +51,7 @@
 //!
 //! **Opening and closing.** `open` locks and validates the directory before fjall opens it (`watermark`,
 //! `journal`). It then loads the keyspaces, the oracle and the GC holds, and starts the background threads,
-//! which `shutdown` stops. `options` holds the configuration.
+//! which `shutdown` stops. `directory_format` upgrades older directories. `options` holds the configuration.
 //!
 //! **Network server.** `twophase` implements Percolator transactions with persistent locks. `server` provides
 //! the other functions that a TiKV-compatible server needs.
@@ -59,9 +60,10 @@
 //! directories.
 //!
 //! **Full or failing disks.** `disk_space` decides which writes may use the reserved disk space.
-//! `write_failure` handles the state after a failed write.
+//! `write_failure` handles the state after a failed write. `compaction` runs compactions so that a failure
+//! affects only one keyspace, and `damage` names the files and tables that are corrupt.
 //!
-//! **Other modules.** `error` converts fjall's errors, `compaction` throttles compactions, and `metrics`
+//! **Other modules.** `error` converts fjall's errors, `engine_log` forwards its log messages, and `metrics`
 //! defines the Prometheus metrics.
 
 pub mod twophase;
@@ -69,8 +71,11 @@ pub mod twophase;
 mod commit;
 mod compaction;
 mod core;
+mod damage;
 mod delete_range;
+mod directory_format;
 mod disk_space;
+mod engine_log;
 mod entries;
 mod error;
 mod fjall_internals;
@@ -93,6 +98,7 @@ mod options;
 mod oracle;
 mod range_cache;
 mod read;
+mod read_watch;
 mod regions;
 mod scan;
 mod segment;
@@ -105,7 +111,8 @@ mod transactions;
 mod watermark;
 mod write_failure;
 
-pub use log::{BaseBackupReader, LogPosition, LogRecords, Replica, StoreLog, log_directory};
+pub use self::log::{BaseBackupReader, LogPosition, LogRecords, Replica, StoreLog, log_directory};
+pub use damage::PartitionNamer;
 pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};
 pub use server::ServiceSafePoint;
 pub use store::EmbeddedStore;

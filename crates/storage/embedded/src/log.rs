@@ -1,7 +1,7 @@
 //! The replication log: an ordered sequence of all changes to the store, used for backups and standbys.
 //!
-//! The log is physical: its records contain the writes given to fjall (`record`), and it knows nothing about
-//! transactions, jobs or tables. A base backup (`base_backup`) and the following records, applied up to any
+//! The log is physical: its records contain the entries written to each partition (`record`), and it knows
+//! nothing about transactions, jobs or where a partition is stored. A base backup (`base_backup`) and the following records, applied up to any
 //! record (`replica`), produce **the state that a crash at that moment would have left**. Normal recovery
 //! does the rest when that directory is opened. Garbage collection logs only its safe point, not the versions
 //! that it removes.
@@ -313,7 +313,7 @@ pub(crate) struct LoggedIngest<'a> {
 }
 
 impl LoggedIngest<'_> {
-    pub(crate) fn record(&self, keyspace: &fjall::Keyspace) -> LogRecordBuilder {
+    pub(crate) fn record(&self, keyspace: &str) -> LogRecordBuilder {
         LogRecordBuilder::entries(self.stream, keyspace)
     }
 

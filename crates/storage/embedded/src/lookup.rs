@@ -41,10 +41,10 @@ impl Lookup {
     pub(crate) fn open(core: &Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Lookup>> {
         let keyspaces = &core.keyspaces;
         let prefix = keyspaces.partition_of(first);
-        let Some(keyspace) = keyspaces.lookup(prefix).filter(|keyspace| !keyspace.is_default()) else {
+        let view = keyspaces.view();
+        let Some(keyspace) = keyspaces.lookup_in(&view, prefix).filter(|of| !of.is_default()) else {
             return Ok(None);
         };
-        let view = keyspaces.view();
         // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
         // from an open snapshot.
         core.gc.check_readable(ts)?;
@@ -52,7 +52,7 @@ impl Lookup {
             is_long,
             ..ReadBounds::onward(&first[prefix.len()..])
         };
-        let iter = EntryIter::open(keyspaces, &view, &keyspace, reach).map_err(|e| keyspaces.map_error(e))?;
+        let iter = EntryIter::open(keyspaces, &view, &keyspace, reach).map_err(|e| keyspace.read_error(e))?;
         Ok(Some(Lookup {
             keyspace,
             view,
@@ -65,21 +65,21 @@ impl Lookup {
     }
 
     /// Seeks to the newest version of the encoded key `stored` whose timestamp is at most `newest`.
-    fn go_to(&mut self, core: &Core, stored: &[u8], newest: Timestamp) -> Result<()> {
+    fn go_to(&mut self, stored: &[u8], newest: Timestamp) -> Result<()> {
         self.place.clear();
         self.place.extend_from_slice(stored);
         self.place.extend_from_slice(&format::suffix(newest));
         self.iter
             .seek(&self.place)
-            .map_err(|e| core.keyspaces.map_error(e))
+            .map_err(|e| self.keyspace.read_error(e))
     }
 
     /// Returns the value of `key`. The key must be in the partition and greater than all previously requested
     /// keys.
-    pub(crate) fn get(&mut self, core: &Core, key: &[u8]) -> Result<Option<&[u8]>> {
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<&[u8]>> {
         let stored = &key[self.keyspace.prefix.len()..];
-        self.go_to(core, stored, self.view.times.newest_place(self.ts))?;
-        while let Some((entry, raw)) = self.iter.next().map_err(|e| core.keyspaces.map_error(e))? {
+        self.go_to(stored, self.view.times.newest_place(self.ts))?;
+        while let Some((entry, raw)) = self.iter.next().map_err(|e| self.keyspace.read_error(e))? {
             match format::split(entry) {
                 Some((key, _)) if key != stored => return Ok(None),
                 Some((_, ts)) if !self.view.times.sees(ts, self.ts) || format::is_lock_record(raw) => {}
@@ -98,16 +98,14 @@ impl Lookup {
     /// and `None` means the end of the table or index.
     fn read(
         &mut self,
-        core: &Core,
         (start, end): (&[u8], Option<&[u8]>),
         batch: &mut KvBatch,
         batch_bytes: usize,
         first_only: bool,
     ) -> Result<RangeReadEnd> {
-        let map_error = |e| core.keyspaces.map_error(e);
-        self.iter.seek(start).map_err(map_error)?;
+        self.iter.seek(start).map_err(|e| self.keyspace.read_error(e))?;
         let (mut decided, mut passed) = (false, 0);
-        while let Some((entry, raw)) = self.iter.next().map_err(map_error)? {
+        while let Some((entry, raw)) = self.iter.next().map_err(|e| self.keyspace.read_error(e))? {
             let Some((key, ts)) = format::split(entry) else {
                 return Err(self.keyspace.damaged("an entry is not a valid MVCC version"));
             };
@@ -127,7 +125,7 @@ impl Lookup {
                         self.ts.min(ts.prev())
                     };
                     let key = key.to_vec();
-                    self.go_to(core, &key, next)?;
+                    self.go_to(&key, next)?;
                 }
                 continue;
             }
@@ -202,12 +200,12 @@ pub(crate) fn read_ranges(
         && let Some(range) = ranges.front_mut()
     {
         if range.is_point() {
-            if let Some(value) = lookup.get(core, &range.start)? {
+            if let Some(value) = lookup.get(&range.start)? {
                 batch.push(&range.start, value);
             }
         } else {
             let bounds = (&range.start[prefix.len()..], range.end.strip_prefix(&prefix[..]));
-            if lookup.read(core, bounds, batch, batch_bytes, first_only)? == RangeReadEnd::OfBatch {
+            if lookup.read(bounds, batch, batch_bytes, first_only)? == RangeReadEnd::OfBatch {
                 range.start = Bytes::from([&prefix[..], &lookup.last, &[0]].concat());
                 return Ok(true);
             }
@@ -240,7 +238,7 @@ pub(crate) fn batch_get(core: &Core, keys: &[Bytes], ts: Timestamp) -> Result<Op
         let at = at as usize;
         values[at] = match before.filter(|before| keys[*before] == keys[at]) {
             Some(before) => values[before].clone(),
-            None => lookup.get(core, &keys[at])?.map(Bytes::copy_from_slice),
+            None => lookup.get(&keys[at])?.map(Bytes::copy_from_slice),
         };
         before = Some(at);
     }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::core::Core;
+use crate::damage;
 use crate::disk_space::{self, WritePurpose};
 use crate::log::LogRecordBuilder;
 use crate::staged;
@@ -14,8 +15,8 @@ use ilmenite_store::{Result, Timestamp};
 const WATERMARK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs the maintenance thread. Every few seconds, it saves the number of the newest synced commit batch,
-/// evicts idle ranges from the range caches and checks for write failures. It runs garbage collection every
-/// `gc_interval`.
+/// evicts idle ranges from the range caches, checks for write failures and reports corrupt files. It runs
+/// garbage collection every `gc_interval`.
 pub(crate) fn run(core: &Core) {
     let mut last_gc = Instant::now();
     let pause = WATERMARK_INTERVAL.min(core.options.gc_interval);
@@ -23,7 +24,7 @@ pub(crate) fn run(core: &Core) {
         if let Err(e) = core.batches.save(&core.path) {
             tracing::warn!(error = %e, "cannot update the watermark file that records synced commits");
         }
-        for keyspace in core.keyspaces.all() {
+        for keyspace in core.keyspaces.dedicated() {
             keyspace.cache.tick();
         }
         let room = || core.check_space(WritePurpose::System);
@@ -33,6 +34,7 @@ pub(crate) fn run(core: &Core) {
         {
             tracing::warn!(error = %e, "cannot reclaim the disk space of dropped tables and indexes");
         }
+        damage::search::run(&core.keyspaces, &core.shutdown);
         let due = last_gc.elapsed() >= core.options.gc_interval;
         if due && core.check_space(WritePurpose::Upkeep).is_ok() {
             match collect_garbage(core, false) {
@@ -45,7 +47,7 @@ pub(crate) fn run(core: &Core) {
     }
 }
 
-/// Reclaims the disk space of dropped keyspaces. The required memtable flushes may use up to half of the free
+/// Reclaims the journal space of dropped keyspaces. The required memtable flushes may use up to half of the free
 /// space.
 fn free_dropped(core: &Core) -> Result<()> {
     core.keyspaces

@@ -81,6 +81,7 @@ pub(crate) async fn make_room(
 pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
     let mut watch = MemtableMonitor::new(Instant::now(), shutdown);
     while !shutdown.sleep(BUSY_PAUSE) {
+        keyspaces.delete_dropped_files();
         if let Err(error) = watch.look(keyspaces, Instant::now()) {
             tracing::warn!(%error, "cannot flush or free memtables");
         }
@@ -198,8 +199,7 @@ fn keep_largest(all: &mut Vec<Keyspace>, mut bytes: u64) {
 /// permanently. This function therefore writes and flushes a tombstone for a nonexistent entry in each
 /// keyspace that has had no writes since it was compacted.
 fn release_journals(keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<()> {
-    let all = keyspaces.all();
-    let mut compacted: Vec<Keyspace> = all.iter().map(|keyspace| keyspace.inner.clone()).collect();
+    let mut compacted = keyspaces.with_versions();
     compacted
         .retain(|keyspace| hidden_api::level0_runs(keyspace) == 0 && hidden_api::memtable_is_empty(keyspace));
     let mut batch = keyspaces.db.batch();
@@ -337,7 +337,7 @@ mod tests {
         let keyspaces = open(dir.path(), 0);
         let write_sealed = || {
             for keyspace in keyspaces.of_engine() {
-                test_support::flush_sealed(&keyspace);
+                hidden_api::flush_sealed(&keyspace).unwrap();
             }
         };
         let journals = || {

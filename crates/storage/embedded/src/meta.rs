@@ -15,6 +15,11 @@ pub(crate) const SERVER: &[u8] = b"server/";
 pub(crate) const BATCH: &[u8] = b"batch";
 /// The prefix of the rows that register existing keyspaces. See `Keyspaces::open`.
 pub(crate) const REGISTERED: &[u8] = b"keyspace/";
+/// The prefix of the rows that map a partition's key prefix to its slot in the shared keyspace (8 bytes,
+/// big-endian). See `keyspaces::shared`.
+pub(crate) const SLOT: &[u8] = b"slot/";
+/// The number of the next slot (8 bytes, big-endian).
+pub(crate) const NEXT_SLOT: &[u8] = b"next_slot";
 /// The prefix of the rows that describe pieces, which are sets of writes that a large transaction stores
 /// before it commits. Each key ends with the piece's timestamp. See `staged`.
 pub(crate) const STAGED: &[u8] = b"staged/piece/";

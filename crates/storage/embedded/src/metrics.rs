@@ -94,6 +94,7 @@ pub(crate) fn count_conflict(error: &Error) {
         Error::KeyExists { .. } => "key_exists",
         Error::PreconditionFailed { .. } => "precondition",
         Error::CommitTooLate { .. } => "too_late",
+        Error::SerializationFailure { .. } => "serialization",
         _ => return,
     };
     METRICS.conflicts.with_label_values(&[kind]).inc();

@@ -3,20 +3,24 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fjall::PersistMode;
+use fjall::{Database, DatabaseBuilder, Keyspace, PersistMode};
 
 use crate::commit::committer;
 use crate::commit::queue::Queue;
-use crate::compaction::{self, CompactionScheduler};
+use crate::compaction::worker::CompactionThreads;
+use crate::compaction::{CompactionScheduler, filter};
 use crate::core::Core;
 use crate::delete_range;
+use crate::directory_format;
 use crate::disk_space::{self, WritePurpose};
+use crate::engine_log;
+use crate::error::map_error;
 use crate::fjall_internals::journal::BatchMark;
 use crate::fjall_internals::preallocate::Preallocation;
-use crate::fjall_internals::{keyspace_list, startup_backlog};
+use crate::fjall_internals::{hidden_api, keyspace_list, merges, startup_backlog};
 use crate::gc::Gc;
 use crate::gc_holds;
-use crate::keyspaces::Keyspaces;
+use crate::keyspaces::{Keyspaces, META_NAME, SHARED_NAME};
 use crate::locks::LockTable;
 use crate::log;
 use crate::maintenance;
@@ -30,16 +34,21 @@ use crate::transactions::Transactions;
 use crate::twophase;
 use crate::watermark::{self, BatchCounters, LockedDirectory};
 use crate::write_failure::WriteFailureMonitor;
-use ilmenite_store::format::Format;
 use ilmenite_store::{Result, Timestamp};
 
 /// The range cache gets `1 / RANGE_CACHE_SHARE` of the cache memory. The block cache gets the rest.
 const RANGE_CACHE_SHARE: u64 = 8;
+/// The number of fjall's worker threads, which flush memtables. The first of them passes some tasks on to the
+/// others, in a busy loop if none is free, so there are more workers than usually have work.
+const FJALL_WORKERS: usize = 16;
 
 /// Implements `EmbeddedStore::open`.
 pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Arc<Core>> {
     let mut core = load(path, options, clock)?;
     core.log = log::open(&core.keyspaces, core.options.log)?.map(Arc::new);
+    if core.options.two_phase {
+        staged::pending::abandon_all(&core)?;
+    }
     start(core)
 }
 
@@ -50,17 +59,17 @@ pub(crate) fn open_replica(path: PathBuf, options: EmbeddedOptions) -> Result<Ar
 
 fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     let path: Arc<Path> = path.into();
+    engine_log::install();
     let opened = watermark::before_open(&path)?;
+    upgrade(&path, &opened)?;
     let keyspaces = open_engine(&path, &options)?;
-    let has_format = check_format(&path, &keyspaces)?;
+    let is_outdated = directory_format::is_outdated(&path, &keyspaces.meta)?;
     let batches = check_batches(&path, &keyspaces, &opened)?;
-    if !has_format {
-        // The directory is new, or was created by a release that stored no format row. The row is not synced,
-        // because it is written again if a crash loses it.
-        let format = Format::of_this_program(FORMAT).encode();
-        let written = keyspaces.meta.insert(meta::FORMAT, &format[..]);
-        written.map_err(|e| keyspaces.map_error(e))?;
+    if is_outdated {
+        write_format(&path, &keyspaces.db, &keyspaces.meta)?;
     }
+    let reserve_bytes = options.reserve_disk_bytes;
+    let compactions = CompactionThreads::start(&keyspaces.compactions, &keyspaces.db, &path, reserve_bytes)?;
 
     let bound = Timestamp(keyspaces.meta_u64(meta::TIMESTAMP_BOUND)?.unwrap_or(0));
     // Network clients keep running when this machine crashes. The upper bound on allocated timestamps must
@@ -89,6 +98,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
         log: None,
         failure: WriteFailureMonitor::new(),
         shutdown: Shutdown::default(),
+        _compactions: compactions,
         _lock: opened.lock,
         options,
         path,
@@ -113,46 +123,67 @@ fn start(core: Core) -> Result<Arc<Core>> {
     Ok(core)
 }
 
+/// Returns fjall's settings, after preparing the directory so that fjall can open it.
+fn builder(path: &Path) -> fjall::Result<DatabaseBuilder<Database>> {
+    startup_backlog::reduce(path, startup_backlog::MAX_TASKS)?;
+    // Disable fjall's journal size limit, because `memtables` bounds the journals. To enforce its limit, fjall
+    // makes its workers seal memtables. Those workers then wait for space in a queue that only they drain,
+    // which deadlocks when there are many keyspaces.
+    Ok(Database::builder(path).max_journaling_size(u64::MAX))
+}
+
 fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspaces>> {
     let range_cache_bytes = options.cache_bytes / RANGE_CACHE_SHARE;
-    let turns = CompactionScheduler::new();
-    let filters = compaction::filter_factory(&turns);
+    let compactions = CompactionScheduler::new();
+    let slots = compactions.live_slots.clone();
+    let filters = move |name: &str| Some(filter::factory((name == SHARED_NAME).then(|| slots.clone())));
     let db = watermark::guarded(path, || {
-        keyspace_list::compact(path)?;
-        startup_backlog::reduce(path, startup_backlog::MAX_TASKS)?;
-        fjall::Database::builder(path)
-            .worker_threads(compaction::THREADS)
+        builder(path)?
+            .worker_threads(FJALL_WORKERS)
             .cache_size(options.cache_bytes - range_cache_bytes)
-            // Disable fjall's journal size limit, because `memtables` bounds the journals. To enforce its
-            // limit, fjall makes its workers seal memtables. Those workers then wait for space in a queue
-            // that only they drain, which deadlocks when there are many keyspaces.
-            .max_journaling_size(u64::MAX)
-            .with_compaction_filter_factories(Arc::new(move |_| Some(filters.clone())))
+            .with_compaction_filter_factories(Arc::new(filters))
             .open()
     })?;
-    let keyspaces = Keyspaces::open(db, path.clone(), options, turns, range_cache_bytes as usize)?;
+    let keyspaces = Keyspaces::open(db, path.clone(), options, compactions, range_cache_bytes as usize)?;
     Ok(Arc::new(keyspaces))
 }
 
-/// The format version of a new directory, which is format 1. The first large transaction upgrades the
-/// directory to `FORMAT_WITH_PIECES`, which is the newest format.
-const FORMAT: u32 = 1;
-
-/// Checks the directory's format version, and returns whether the format row exists. Returns `NewerFormat` if
-/// this release cannot read the directory.
-///
-/// It must run before any format-dependent data is read. It writes nothing, because the directory may still
-/// turn out to be corrupt.
-fn check_format(path: &Path, keyspaces: &Keyspaces) -> Result<bool> {
-    let row = keyspaces
-        .meta
-        .get(meta::FORMAT)
-        .map_err(|e| keyspaces.map_error(e))?;
-    if let Some(row) = &row {
-        Format::decode(&path.display().to_string(), row)?
-            .check("the data directory", staged::FORMAT_WITH_PIECES)?;
+/// Upgrades a directory that fjall's workers would compact (see `directory_format`). fjall is opened without
+/// workers for that, because the compaction of a corrupt file would prevent the upgrade.
+fn upgrade(path: &Path, opened: &LockedDirectory) -> Result<()> {
+    let is_needed = watermark::guarded(path, || {
+        keyspace_list::compact(path)?;
+        Ok(keyspace_list::has_worker_merges(path)?)
+    })?;
+    if !is_needed {
+        return Ok(());
     }
-    Ok(row.is_some())
+    let db = watermark::guarded(path, || hidden_api::open_without_workers(builder(path)?))?;
+    let meta = db.keyspace(META_NAME, merges::keyspace_options);
+    let meta = meta.map_err(|e| map_error(path, e))?;
+    if directory_format::is_outdated(path, &meta)? {
+        watermark::after_open(path, opened, newest_batch(path, &meta)?)?;
+        tracing::info!("upgrading the format of the data directory");
+        // A write would wait for ever if the journals have left many sealed memtables.
+        hidden_api::flush_sealed(&meta).map_err(|e| map_error(path, e))?;
+        write_format(path, &db, &meta)?;
+    }
+    drop((meta, db));
+    watermark::guarded(path, || Ok(keyspace_list::disable_worker_merges(path)?))
+}
+
+fn write_format(path: &Path, db: &Database, meta: &Keyspace) -> Result<()> {
+    meta.insert(meta::FORMAT, directory_format::current_row())
+        .and_then(|()| db.persist(PersistMode::SyncAll))
+        .map_err(|e| map_error(path, e))
+}
+
+/// Returns the number of the newest commit batch that fjall has recovered.
+fn newest_batch(path: &Path, meta: &Keyspace) -> Result<Option<u64>> {
+    let row = meta.get(meta::BATCH).map_err(|e| map_error(path, e))?;
+    Ok(row
+        .and_then(|row| BatchMark::decode(&row))
+        .map(|mark| mark.number))
 }
 
 /// Verifies that all commit batches that are known to be synced were recovered, and returns the batch
@@ -166,10 +197,7 @@ fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &LockedDirectory) -
             .and_then(|()| keyspaces.db.persist(PersistMode::SyncAll))
             .map_err(|e| keyspaces.map_error(e))?;
     }
-    let mark = keyspaces.meta.get(meta::BATCH);
-    let mark = mark.map_err(|e| keyspaces.map_error(e))?;
-    let mark = mark.and_then(|row| BatchMark::decode(&row));
-    let batches = watermark::after_open(path, opened, mark.map(|m| m.number))?;
+    let batches = watermark::after_open(path, opened, newest_batch(path, &keyspaces.meta)?)?;
     if opened.is_new() {
         batches.synced_all();
         batches.save(path)?;

@@ -20,9 +20,14 @@ pub struct EmbeddedOptions {
     /// The size in bytes at which a keyspace's memtable is flushed to an SST. All memtables together are
     /// limited to four times this size.
     pub memtable_bytes: u64,
-    /// The function that assigns keys to partitions, such as a table's rows or an index. Each partition has
-    /// its own keyspace.
+    /// The function that assigns keys to partitions, such as a table's rows or an index.
     pub partition: PartitionFn,
+    /// The number of keyspaces up to which each new partition gets a dedicated keyspace. Further partitions
+    /// share one keyspace while they are small, so that creating them has a constant cost.
+    pub dedicated_keyspaces: usize,
+    /// The size in bytes at which a partition moves from the shared keyspace to a dedicated keyspace. All
+    /// commits wait while it is copied.
+    pub shared_partition_bytes: u64,
     /// The time for which old versions remain readable.
     pub gc_life_time: Duration,
     /// The interval between garbage collection rounds.
@@ -55,6 +60,8 @@ impl Default for EmbeddedOptions {
             cache_bytes: 256 << 20,
             memtable_bytes: 64 << 20,
             partition: |_| None,
+            dedicated_keyspaces: 256,
+            shared_partition_bytes: 8 << 20,
             gc_life_time: Duration::from_secs(600),
             gc_interval: Duration::from_secs(60),
             max_transaction_age: Duration::from_secs(3600),

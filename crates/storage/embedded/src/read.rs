@@ -1,9 +1,9 @@
 //! Point reads: finds the versions of a single key at a timestamp.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fjall::Readable;
 
 use crate::entries::EntryIter;
 use crate::format::{self, SUFFIX_LEN};
@@ -30,10 +30,10 @@ fn versions_between(
     (since, at): (Timestamp, Timestamp),
     mut goes_on: impl FnMut(Version) -> bool,
 ) -> Result<()> {
-    let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(key)) else {
+    let Some(keyspace) = keyspaces.lookup_in(view, keyspaces.partition_of(key)) else {
         return Ok(());
     };
-    let map_error = |e| keyspaces.map_error(e);
+    let map_error = |e| keyspace.read_error(e);
     let mut bound = Vec::with_capacity(key.len() + SUFFIX_LEN);
     keyspace.encode_key(key, &mut bound);
     let key_len = bound.len();
@@ -134,15 +134,15 @@ fn partition<'k>(keyspaces: &Keyspaces, key: &'k [u8]) -> Option<(Arc<VersionedK
 /// Returns the start timestamp of the active transaction that has stored an uncommitted (staged) write of
 /// `key`, unless it is the transaction that reads through `view`.
 pub(crate) fn staged_by(keyspaces: &Keyspaces, view: &View, key: &[u8]) -> Result<Option<Timestamp>> {
-    let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(key)) else {
+    let Some(keyspace) = keyspaces.lookup_in(view, keyspaces.partition_of(key)) else {
         return Ok(None);
     };
     let mut stored = Vec::with_capacity(key.len() + SUFFIX_LEN);
     keyspace.encode_key(key, &mut stored);
     let entry_len = stored.len() + SUFFIX_LEN;
     let oldest = [&stored[..], &format::suffix(Timestamp::ZERO)].concat();
-    for entry in view.range(&keyspace.inner, stored..=oldest) {
-        let entry = entry.key().map_err(|e| keyspaces.map_error(e))?;
+    for entry in keyspace.range(view, (Bound::Included(&stored[..]), Bound::Included(&oldest[..]))) {
+        let (entry, _) = entry.map_err(|e| keyspace.read_error(e))?;
         let Some((_, place)) = format::split(&entry).filter(|_| entry.len() == entry_len) else {
             continue;
         };

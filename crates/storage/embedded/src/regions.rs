@@ -3,13 +3,13 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use fjall::{Readable, Snapshot};
+use fjall::{Snapshot, UserKey, UserValue};
 
 use crate::fjall_internals::hidden_api;
 use crate::format;
-use crate::keyspaces::Keyspaces;
+use crate::keyspaces::{ALL_ENTRIES, DataSize, Keyspaces};
 use crate::segment::{Segment, segments};
-use ilmenite_store::{KeyRange, Region, Result};
+use ilmenite_store::{Error, KeyRange, Region, Result};
 
 /// The target maximum size of a region, in bytes on disk and in entries.
 const REGION_BYTES: u64 = 64 << 20;
@@ -33,11 +33,10 @@ pub(crate) fn pieces(
 ) -> Result<Vec<Region>> {
     let snapshot = keyspaces.db.snapshot();
     let mut out: Vec<Region> = Vec::new();
-    for segment in segments(keyspaces, range) {
-        let Some(extent) = SegmentEstimate::of(keyspaces, &snapshot, &segment)? else {
+    for segment in segments(keyspaces, &snapshot, range) {
+        let Some((size, cuts)) = split(&snapshot, &segment, max_bytes, max_entries)? else {
             continue;
         };
-        let cuts = extent.cuts(keyspaces, &snapshot, &segment, max_bytes, max_entries)?;
         let parts = cuts.len() as u64 + 1;
         let starts = std::iter::once(Bytes::from(segment.first_key())).chain(cuts);
         for start in starts {
@@ -54,8 +53,8 @@ pub(crate) fn pieces(
             out.push(Region {
                 id: 0,
                 range: KeyRange::new(start, range.end.clone()),
-                approximate_bytes: extent.bytes as u64 / parts,
-                approximate_keys: extent.entries as u64 / parts,
+                approximate_bytes: size.bytes / parts,
+                approximate_keys: size.entries / parts,
             });
         }
     }
@@ -75,6 +74,34 @@ pub(crate) fn pieces(
         region.id = region_id(&region.range.start);
     }
     Ok(out)
+}
+
+/// Returns the estimated size of the segment and the keys at which its second and later regions begin, or
+/// `None` if it is empty.
+fn split(
+    snapshot: &Snapshot,
+    segment: &Segment,
+    max_bytes: u64,
+    max_entries: u64,
+) -> Result<Option<(DataSize, Vec<Bytes>)>> {
+    let estimate = || {
+        let Some(extent) = SegmentEstimate::of(snapshot, segment)? else {
+            return Ok(None);
+        };
+        let size = DataSize {
+            entries: extent.entries as u64,
+            bytes: extent.bytes as u64,
+        };
+        Ok(Some((
+            size,
+            extent.cuts(snapshot, segment, max_bytes, max_entries)?,
+        )))
+    };
+    match estimate() {
+        // Statements that avoid a corrupt block or repair its table need estimates too.
+        Err(Error::Damaged { .. }) => Ok(Some((segment.keyspace.known_size(), Vec::new()))),
+        other => other,
+    }
 }
 
 /// Returns the FNV-1a hash of a region's start key. The id is stable, so that a region can be recognized
@@ -109,8 +136,12 @@ fn position(common: usize, key: &[u8]) -> u128 {
 impl SegmentEstimate {
     /// Estimates the size and key distribution of `segment`, which is the part of a key range in one
     /// keyspace. Returns `None` if it is empty.
-    fn of(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Result<Option<SegmentEstimate>> {
-        let keyspace = &segment.keyspace.inner;
+    fn of(snapshot: &Snapshot, segment: &Segment) -> Result<Option<SegmentEstimate>> {
+        let keyspace = &segment.keyspace;
+        let key_of = |entry: fjall::Result<(UserKey, UserValue)>| match entry {
+            Ok((key, _)) => Ok(key),
+            Err(error) => Err(keyspace.read_error(error)),
+        };
         let end = match &segment.end {
             Some(end) => Bound::Excluded(&end[..]),
             None => Bound::Unbounded,
@@ -119,13 +150,13 @@ impl SegmentEstimate {
         if segment.end.as_ref().is_some_and(|end| segment.start >= *end) {
             return Ok(None);
         }
-        let mut entries = snapshot.range::<&[u8], _>(keyspace, (start, end));
+        let mut entries = keyspace.range(snapshot, (start, end));
         let Some(first) = entries.next() else {
             return Ok(None);
         };
-        let first = first.key().map_err(|e| keyspaces.map_error(e))?;
+        let first = key_of(first)?;
         let last = match entries.next_back() {
-            Some(last) => last.key().map_err(|e| keyspaces.map_error(e))?,
+            Some(last) => key_of(last)?,
             None => first.clone(),
         };
         drop(entries);
@@ -137,10 +168,15 @@ impl SegmentEstimate {
             entries: 0.0,
             bytes: 0.0,
         };
-        let mut in_tables = 0.0;
-        hidden_api::for_each_sst(keyspace, |sst| {
+        let (mut in_tables, mut table_bytes) = (0.0, 0);
+        hidden_api::for_each_sst(&keyspace.inner, |sst| {
+            // The SSTs of the shared keyspace say nothing about one partition.
+            if keyspace.is_shared() {
+                return;
+            }
             let (min, max) = (sst.first_key, sst.last_key);
             in_tables += sst.entries as f64;
+            table_bytes += sst.file_bytes;
             if max[..] < first[..] || min[..] > last[..] {
                 return;
             }
@@ -162,23 +198,24 @@ impl SegmentEstimate {
             extent.entries += count;
             extent.bytes += sst.file_bytes as f64 * share;
         });
-        // Entries that are not in SSTs are in memtables. Assume that they are distributed uniformly over the
-        // keyspace, and count the share that falls in the range being estimated.
-        let in_memory = (keyspace.approximate_len() as f64 - in_tables).max(0.0);
+        // The other entries are in memtables or in the shared keyspace. Assume that they are distributed
+        // uniformly over the keyspace, and count the share that falls in the range being estimated.
+        let size = keyspace.size(|| snapshot.clone())?;
+        let in_memory = (size.entries as f64 - in_tables).max(0.0);
         if in_memory > 0.0 {
-            let mut all = snapshot.iter(keyspace);
+            let mut all = keyspace.range(snapshot, ALL_ENTRIES);
             let bounds = (all.next(), all.next_back());
             let share = match bounds {
                 (Some(min), Some(max)) => {
-                    let min = min.key().map_err(|e| keyspaces.map_error(e))?;
-                    let max = max.key().map_err(|e| keyspaces.map_error(e))?;
+                    let min = key_of(min)?;
+                    let max = key_of(max)?;
                     share_within(&min, &max, &first, &last)
                 }
                 _ => 1.0,
             };
             extent.pieces.push((low, high, in_memory * share));
             extent.entries += in_memory * share;
-            extent.bytes += hidden_api::memtable_bytes(keyspace) as f64 * share;
+            extent.bytes += size.bytes.saturating_sub(table_bytes) as f64 * share;
         }
         Ok(Some(extent))
     }
@@ -186,7 +223,6 @@ impl SegmentEstimate {
     /// Returns the user keys at which the second and later regions begin.
     fn cuts(
         &self,
-        keyspaces: &Keyspaces,
         snapshot: &Snapshot,
         segment: &Segment,
         max_bytes: u64,
@@ -200,10 +236,11 @@ impl SegmentEstimate {
         for position in self.quantiles(parts) {
             let mut target = self.common.clone();
             target.extend_from_slice(&position.to_be_bytes());
-            let Some(entry) = snapshot.range(&segment.keyspace.inner, target..).next() else {
+            let onward = (Bound::Included(&target[..]), Bound::Unbounded);
+            let Some(entry) = segment.keyspace.range(snapshot, onward).next() else {
                 break;
             };
-            let entry = entry.key().map_err(|e| keyspaces.map_error(e))?;
+            let (entry, _) = entry.map_err(|e| segment.keyspace.read_error(e))?;
             let Some((stored, _)) = format::split(&entry) else {
                 continue;
             };

@@ -70,7 +70,7 @@ impl EmbeddedScan {
         options: ScanOptions,
     ) -> Self {
         EmbeddedScan {
-            segments: segments(&keyspaces, range),
+            segments: segments(&keyspaces, &view, range),
             thresholds: keyspaces.thresholds,
             keyspaces,
             view,
@@ -111,7 +111,10 @@ impl EmbeddedScan {
         let view = self.keyspaces.view();
         // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
         // from an open snapshot.
-        if !is_readable(self.ts) {
+        // The new snapshot may also lack the entries of a slot that has been dropped or promoted.
+        let current = self.cursor.iter().map(|cursor| &cursor.segment);
+        let mut left = current.chain(&self.segments);
+        if !is_readable(self.ts) || left.any(|segment| segment.keyspace.is_retired_slot()) {
             return Ok(());
         }
         self.view = view;
@@ -217,7 +220,7 @@ impl EmbeddedScan {
             background::at(walked);
             walked += 1;
             let next = cursor.iter.as_mut().map_or(Ok(None), EntryIter::next);
-            let Some((entry, raw)) = next.map_err(|e| self.keyspaces.map_error(e))? else {
+            let Some((entry, raw)) = next.map_err(|e| cursor.segment.keyspace.read_error(e))? else {
                 self.cursor = None;
                 continue;
             };
@@ -356,7 +359,7 @@ impl EmbeddedScan {
             };
             let to = [key, &suffix].concat();
             let moved = cursor.iter.as_mut().map_or(Ok(()), |iter| iter.seek(&to));
-            moved.map_err(|e| self.keyspaces.map_error(e))?;
+            moved.map_err(|e| cursor.segment.keyspace.read_error(e))?;
         }
         Ok(())
     }
@@ -371,7 +374,7 @@ impl EmbeddedScan {
                 }
                 return Ok(());
             };
-            let Some((entry, raw)) = cursor.previous().map_err(|e| self.keyspaces.map_error(e))? else {
+            let Some((entry, raw)) = cursor.previous()? else {
                 self.emit(batch)?;
                 self.cursor = None;
                 continue;

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use fjall::Snapshot;
+
 use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use ilmenite_store::{KeyRange, Result, prefix_end};
@@ -66,9 +68,9 @@ impl Segment {
     }
 }
 
-/// Splits `range` by keyspace, in key order.
-pub(crate) fn segments(keyspaces: &Keyspaces, range: &KeyRange) -> VecDeque<Segment> {
-    let segments = split(keyspaces, range);
+/// Splits `range` by the keyspaces in which `snapshot` contains it, in key order.
+pub(crate) fn segments(keyspaces: &Keyspaces, snapshot: &Snapshot, range: &KeyRange) -> VecDeque<Segment> {
+    let segments = split(keyspaces, snapshot, range);
     debug_assert!(
         segments.iter().is_sorted_by(|a, b| a.first_key() < b.first_key()),
         "a scan of {range:?} goes from one keyspace to the next"
@@ -76,7 +78,7 @@ pub(crate) fn segments(keyspaces: &Keyspaces, range: &KeyRange) -> VecDeque<Segm
     segments
 }
 
-fn split(keyspaces: &Keyspaces, range: &KeyRange) -> VecDeque<Segment> {
+fn split(keyspaces: &Keyspaces, snapshot: &Snapshot, range: &KeyRange) -> VecDeque<Segment> {
     let mut out = VecDeque::new();
     if range.is_empty() {
         return out;
@@ -86,7 +88,7 @@ fn split(keyspaces: &Keyspaces, range: &KeyRange) -> VecDeque<Segment> {
         let prefix_end = prefix_end(prefix);
         let within = !range.end.is_empty() && (prefix_end.is_empty() || range.end <= prefix_end);
         if within {
-            if let Some(keyspace) = keyspaces.lookup(prefix) {
+            if let Some(keyspace) = keyspaces.lookup_in(snapshot, prefix) {
                 out.push_back(Segment::of(keyspace, &range.start, &range.end));
             }
             return out;
@@ -101,7 +103,7 @@ fn split(keyspaces: &Keyspaces, range: &KeyRange) -> VecDeque<Segment> {
         at = prefix_end(&keyspace.prefix);
         let beyond = at.is_empty() || (!range.end.is_empty() && at >= range.end);
         let end = if beyond { &range.end } else { &at };
-        out.push_back(Segment::of(keyspace, &start, end));
+        out.push_back(Segment::of(keyspace.as_of(snapshot), &start, end));
         if beyond {
             return out;
         }

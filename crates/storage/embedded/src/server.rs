@@ -56,7 +56,7 @@ impl EmbeddedStore {
         for (key, value) in rows {
             let key = [meta::SERVER, key].concat();
             if let Some(record) = &mut record {
-                record.write(&keyspaces.meta, &key, value.as_deref());
+                record.write(keyspaces.meta.name(), &key, value.as_deref());
             }
             match value {
                 Some(value) => batch.insert(&keyspaces.meta, key, &value[..]),

@@ -38,7 +38,7 @@ use parking_lot::Mutex;
 use ilmenite_store::Timestamp;
 
 pub(crate) use pending_state::PendingIngestTable;
-pub(crate) use rows::{FORMAT_WITH_PIECES, StagedCommit, forget, load};
+pub(crate) use rows::{StagedCommit, forget, load};
 pub(crate) use wait::lock;
 pub(crate) use write::EmbeddedStage;
 

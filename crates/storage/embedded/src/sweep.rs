@@ -4,11 +4,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fjall::{OwnedWriteBatch, Readable, UserKey, UserValue};
+use fjall::{OwnedWriteBatch, UserKey, UserValue};
 
 use crate::fjall_internals::hidden_api;
 use crate::format;
-use crate::keyspaces::{Keyspaces, VersionedKeyspace};
+use crate::keyspaces::{DataSize, Keyspaces, VersionedKeyspace};
 use crate::metrics::METRICS;
 use crate::shutdown::Shutdown;
 use crate::staged::CommitTimes;
@@ -32,6 +32,7 @@ pub(crate) fn sweep(
     rolled_back: &[Timestamp],
     shutdown: &Shutdown,
 ) -> Result<u64> {
+    keyspaces.check_writable(&keyspace.inner, &keyspace.prefix)?;
     keyspace.garbage.reset();
     let mut sweep = Sweep {
         keyspace,
@@ -41,10 +42,10 @@ pub(crate) fn sweep(
         covered: false,
         markers: Vec::new(),
         marker: None,
+        removed: DataSize::default(),
         left: 0,
         left_since: Timestamp::MAX,
     };
-    let mut removed = 0;
     let mut resume: Option<UserKey> = None;
     loop {
         let mut batch = keyspaces.db.batch();
@@ -54,27 +55,28 @@ pub(crate) fn sweep(
         // that deletes it.
         let mut markers = keyspaces.db.batch();
         for marker in sweep.markers.drain(..) {
-            markers.remove(&keyspace.inner, marker);
+            sweep.removed.add(marker.len());
+            keyspace.remove(&mut markers, marker);
         }
         let count = (batch.len() + markers.len()) as u64;
+        // If the partition was dropped or promoted, stop without reporting the rolled-back writes as removed,
+        // because they may be in the partition's new keyspace. The pin excludes a concurrent promotion.
+        let pin = keyspaces.pin();
+        let current = keyspaces.current(keyspace, &pin);
+        if current.is_none_or(|current| !Arc::ptr_eq(&current, keyspace)) {
+            return Ok(0);
+        }
         batch
             .commit()
             .and_then(|()| markers.commit())
             .map_err(|e| keyspaces.map_error(e))?;
-        removed += count;
         METRICS.gc_versions_removed.inc_by(count);
-        let dropped = keyspaces
-            .lookup(&keyspace.prefix)
-            .is_none_or(|current| !Arc::ptr_eq(&current, keyspace));
-        // If the keyspace was dropped, stop without reporting the rolled-back writes as removed. They may be
-        // in a new keyspace that was created for the same table or index.
-        if dropped {
-            break;
-        }
         if ended {
             keyspaces.staged.removed(&keyspace.prefix, rolled_back);
             break;
         }
+        drop(pin);
+        keyspaces.check_writable(&keyspace.inner, &keyspace.prefix)?;
         if shutdown.has_begun() {
             sweep.leave(Timestamp::ZERO);
             break;
@@ -87,7 +89,8 @@ pub(crate) fn sweep(
         }
     }
     keyspace.garbage.add(sweep.left, sweep.left_since);
-    Ok(removed)
+    keyspaces.note_removed(keyspace, sweep.removed);
+    Ok(sweep.removed.entries)
 }
 
 /// The state of a sweep, including its progress through the versions of the current key.
@@ -104,6 +107,7 @@ struct Sweep<'k> {
     marker: Option<UserKey>,
     /// The delete markers to remove for the keys that were finished in this chunk.
     markers: Vec<UserKey>,
+    removed: DataSize,
     /// The number of obsolete versions that cannot be removed yet, and the oldest commit timestamp that
     /// created such garbage.
     left: u64,
@@ -114,6 +118,11 @@ impl Sweep<'_> {
     fn leave(&mut self, ts: Timestamp) {
         self.left += 1;
         self.left_since = self.left_since.min(ts);
+    }
+
+    fn remove(&mut self, batch: &mut OwnedWriteBatch, entry: &UserKey, raw: &UserValue) {
+        self.removed.add(entry.len() + raw.len());
+        self.keyspace.remove(batch, entry.clone());
     }
 
     /// Scans one chunk of entries after `resume` and adds the removals to the batch. Returns whether the end
@@ -131,8 +140,8 @@ impl Sweep<'_> {
             Some(key) => Bound::Excluded(&key[..]),
             None => Bound::Unbounded,
         };
-        for entry in snapshot.range::<&[u8], _>(&self.keyspace.inner, (start, Bound::Unbounded)) {
-            let (entry, raw) = entry.into_inner().map_err(|e| keyspaces.map_error(e))?;
+        for entry in self.keyspace.range(&snapshot, (start, Bound::Unbounded)) {
+            let (entry, raw) = entry.map_err(|e| self.keyspace.read_error(e))?;
             bytes += self.entry(&entry, &raw, &snapshot.times, batch)?;
             *resume = Some(entry);
             read += 1;
@@ -172,7 +181,7 @@ impl Sweep<'_> {
             return Err(self.keyspace.damaged("an entry is not a valid MVCC version"));
         };
         if self.rolled_back.binary_search(&ts).is_ok() {
-            batch.remove(&self.keyspace.inner, entry.clone());
+            self.remove(batch, entry, raw);
             return Ok(entry.len());
         }
         let mut bytes = 0;
@@ -194,7 +203,7 @@ impl Sweep<'_> {
             // without writing it). A lock record at or below the safe point is garbage, because only
             // transactions older than the safe point could conflict with it.
             bytes += entry.len();
-            batch.remove(&self.keyspace.inner, entry.clone());
+            self.remove(batch, entry, raw);
         } else {
             self.covered = true;
             if value.is_none() {

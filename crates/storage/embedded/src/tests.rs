@@ -14,10 +14,13 @@ use ilmenite_testkit::{by_tier, rounds};
 
 mod basic;
 mod concurrent;
+mod corruption;
+mod disk_space;
 mod faults;
 mod gc;
 mod model;
 mod pending;
+mod shared;
 mod staged;
 mod transactions;
 
@@ -46,6 +49,52 @@ pub(crate) fn test_options() -> EmbeddedOptions {
     }
 }
 
+/// Returns the test options with the given limits for dedicated keyspaces and for the size of a slot.
+fn sharing_options(dedicated_keyspaces: usize, shared_partition_bytes: u64) -> EmbeddedOptions {
+    EmbeddedOptions {
+        dedicated_keyspaces,
+        shared_partition_bytes,
+        ..test_options()
+    }
+}
+
+fn open_with(dir: &tempfile::TempDir, options: EmbeddedOptions) -> EmbeddedStore {
+    EmbeddedStore::open(dir.path().join("db"), options).unwrap()
+}
+
+/// Waits until a background thread makes the condition true.
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let began = std::time::Instant::now();
+    while !condition() {
+        assert!(began.elapsed().as_secs() < 120, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Returns the paths of all files under `folder`.
+fn files_in(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let below = |path: std::path::PathBuf| {
+        if path.is_dir() {
+            files_in(&path)
+        } else {
+            vec![path]
+        }
+    };
+    entries.flat_map(|entry| below(entry.path())).collect()
+}
+
+/// Returns text that does not compress.
+fn noise(bytes: usize) -> String {
+    use rand::{Rng, SeedableRng};
+    let letters = rand::rngs::StdRng::seed_from_u64(1).sample_iter(rand::distr::Alphanumeric);
+    letters.take(bytes).map(char::from).collect()
+}
+
+async fn get_now(store: &EmbeddedStore, key: &str) -> ilmenite_store::Result<Option<Bytes>> {
+    store.get(key.as_bytes(), store.timestamp().await?).await
+}
+
 /// Returns the test options with the default read thresholds.
 pub(crate) fn production_options() -> EmbeddedOptions {
     EmbeddedOptions {
@@ -69,6 +118,19 @@ mod rules {
     async fn fixture() -> (tempfile::TempDir, StoreRef) {
         let dir = tempfile::tempdir().unwrap();
         let store = open(&dir);
+        (dir, store)
+    }
+
+    ilmenite_store::conformance_tests!(fixture());
+}
+
+/// The conformance tests again, with all partitions in the shared keyspace until they have a few entries.
+mod rules_in_slots {
+    use super::*;
+
+    async fn fixture() -> (tempfile::TempDir, StoreRef) {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(open_with(&dir, sharing_options(0, 2 << 10)));
         (dir, store)
     }
 

@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 
 use crate::error::{map_error, map_io};
 use crate::fjall_internals::journal::{self, BatchMark};
-use crate::fjall_internals::layout;
+use crate::fjall_internals::{layout, sst_files};
 use ilmenite_store::{Error, Result};
 
 const FILE: &str = "WATERMARK";
@@ -274,13 +274,10 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
 
 /// Opens fjall through `open`, and converts its panics on corrupt files into errors. The error names the
 /// corrupt file if one can be identified.
-pub(crate) fn guarded(
-    path: &Path,
-    open: impl FnOnce() -> fjall::Result<fjall::Database>,
-) -> Result<fjall::Database> {
+pub(crate) fn guarded<T>(path: &Path, open: impl FnOnce() -> fjall::Result<T>) -> Result<T> {
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(open));
     let error = match outcome {
-        Ok(Ok(db)) => return Ok(db),
+        Ok(Ok(opened)) => return Ok(opened),
         Ok(Err(e)) => map_error(path, e),
         Err(panic) => {
             let detail = panic
@@ -296,7 +293,9 @@ pub(crate) fn guarded(
     };
     match error {
         Error::Damaged { detail, path: whole } => Err(Error::Damaged {
-            path: layout::find_damaged(path).unwrap_or(whole),
+            path: layout::find_damaged(path)
+                .or_else(|| Some(sst_files::find_corrupt_in_closed(path)?.display().to_string()))
+                .unwrap_or(whole),
             detail,
         }),
         // "Not found" here means that a file listed in a manifest is missing.

@@ -164,3 +164,35 @@ async fn interrupted_delete_range_is_replicated() {
     }
     scenario.teardown();
 }
+
+#[tokio::test]
+async fn interrupted_promotion_leaves_the_partition_in_its_slot() {
+    let scenario = FailScenario::setup();
+    let options = EmbeddedOptions {
+        partition,
+        dedicated_keyspaces: 0,
+        shared_partition_bytes: 100,
+        ..EmbeddedOptions::default()
+    };
+    // After the first failure the store is reopened, as after a crash. After the second it continues.
+    for reopens in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || -> StoreRef { Arc::new(EmbeddedStore::open(dir.path(), options.clone()).unwrap()) };
+        let mut store = open();
+        put(&store, "pA1", "1").await.unwrap();
+        fail::cfg("embedded::promote::before", "1*return").unwrap();
+        assert!(matches!(put(&store, "pA2", "2").await, Err(Error::Io(_))));
+        if reopens {
+            drop(store);
+            store = open();
+        }
+        assert_eq!(get(&store, "pA1").await.unwrap(), "1");
+        put(&store, "pA3", "3").await.unwrap();
+        drop(store);
+        let store = open();
+        assert_eq!(get(&store, "pA1").await.unwrap(), "1");
+        assert_eq!(get(&store, "pA2").await, None);
+        assert_eq!(get(&store, "pA3").await.unwrap(), "3");
+    }
+    scenario.teardown();
+}

@@ -12,15 +12,16 @@ use fjall::{OwnedWriteBatch, PersistMode, UserKey, UserValue};
 use parking_lot::RwLockReadGuard;
 
 use super::queue::QueuedRequest;
-use super::write::{CommitAt, WriteRequest};
+use super::write::{CommitAt, VersionWrite, WriteRequest};
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
 use crate::format;
-use crate::keyspaces::VersionedKeyspace;
+use crate::keyspaces::{DataSize, Keyspaces, VersionedKeyspace};
 use crate::log::LogRecordBuilder;
 use crate::meta;
 use crate::metrics::{METRICS, count_conflict};
 use crate::read;
+use crate::read_watch::ReadWatch;
 use ilmenite_store::{Error, Result, Timestamp};
 
 /// The approximate number of bytes that a commit batch adds to the journal in addition to the writes of its
@@ -46,7 +47,7 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| process(core, requests)));
     if outcome.is_err() {
         tracing::error!("panic while writing a commit batch; the outcome of its transactions is unknown");
-        for keyspace in core.keyspaces.all() {
+        for keyspace in core.keyspaces.dedicated() {
             keyspace.cache.clear();
         }
         core.oracle.end_flight(None);
@@ -55,7 +56,14 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
 }
 
 fn process(core: &Core, requests: Vec<QueuedRequest>) {
-    let requests = refuse_without_space(core, requests);
+    let mut requests = refuse_without_space(core, requests);
+    let mut at = 0;
+    while let Some(queued) = requests.get(at) {
+        match prepare(&core.keyspaces, &queued.request) {
+            Ok(()) => at += 1,
+            Err(e) => requests.remove(at).reject(e),
+        }
+    }
     let mut group = match GroupCommitBatch::begin(core, &requests) {
         Ok(group) => group,
         Err(e) => return reject_all(requests, &e),
@@ -64,6 +72,19 @@ fn process(core: &Core, requests: Vec<QueuedRequest>) {
         group.add(request);
     }
     group.write();
+}
+
+/// Promotes the partitions that the request would make too large for the shared keyspace. This must precede
+/// the batch, which pins the keyspaces.
+fn prepare(keyspaces: &Keyspaces, request: &WriteRequest) -> Result<()> {
+    let of_one =
+        |a: &VersionWrite, b: &VersionWrite| keyspaces.partition_of(&a.key) == keyspaces.partition_of(&b.key);
+    for writes in request.versions.chunk_by(of_one) {
+        let mut size = DataSize::default();
+        writes.iter().for_each(|write| size.add(write.entry_bytes()));
+        keyspaces.prepare_write(keyspaces.partition_of(&writes[0].key), size)?;
+    }
+    Ok(())
 }
 
 /// Rejects the requests for which there is too little free disk space (see `disk_space`), and returns the
@@ -85,7 +106,7 @@ fn refuse_without_space(core: &Core, requests: Vec<QueuedRequest>) -> Vec<Queued
 /// A group commit batch under construction, with its accepted and deferred requests.
 struct GroupCommitBatch<'c> {
     core: &'c Core,
-    /// A guard that prevents keyspaces from being dropped until the batch is applied.
+    /// A guard that prevents partitions from being dropped or promoted until the batch is applied.
     pin: RwLockReadGuard<'c, ()>,
     /// The next commit timestamp to assign and, if this batch must persist one, the new upper bound on the
     /// timestamps that the oracle may allocate.
@@ -154,7 +175,14 @@ impl<'c> GroupCommitBatch<'c> {
             let mut preconditions = queued.request.preconditions.iter();
             preconditions.any(|p| written.contains(&p.key))
         };
-        if self.written.as_ref().is_some_and(depends) {
+        // The same applies to the keys that the request's transaction has read.
+        let is_touched = |watch: &ReadWatch| {
+            let mut earlier = self.accepted.iter().map(|accepted| &accepted.queued.request);
+            earlier.any(|other| other.staged.is_some() || other.versions.iter().any(|w| watch.covers(&w.key)))
+        };
+        if self.written.as_ref().is_some_and(depends)
+            || queued.request.watch.as_deref().is_some_and(is_touched)
+        {
             self.put_off.push(queued);
             return;
         }
@@ -178,15 +206,26 @@ impl<'c> GroupCommitBatch<'c> {
     }
 
     /// Returns the keyspace of each version in the request, creating missing keyspaces. Consecutive versions
-    /// usually share a keyspace.
+    /// usually share a keyspace. Fails if a keyspace of the request rejects writes.
     fn targets(&self, request: &WriteRequest) -> Result<Vec<Arc<VersionedKeyspace>>> {
         let keyspaces = &self.core.keyspaces;
+        keyspaces.check_writable(&keyspaces.meta, &[])?;
+        for row in &request.rows {
+            keyspaces.check_writable(&row.keyspace, &[])?;
+        }
+        if let Some(two_phase) = request.status_of.and(keyspaces.two_phase.as_ref()) {
+            keyspaces.check_writable(&two_phase.status, &[])?;
+        }
         let mut targets: Vec<Arc<VersionedKeyspace>> = Vec::with_capacity(request.versions.len());
         for w in &request.versions {
             let partition = keyspaces.partition_of(&w.key);
             targets.push(match targets.last() {
                 Some(last) if last.prefix == partition => last.clone(),
-                _ => keyspaces.obtain(partition, &self.pin)?,
+                _ => {
+                    let keyspace = keyspaces.obtain(partition, &self.pin)?;
+                    keyspaces.check_writable(&keyspace.inner, partition)?;
+                    keyspace
+                }
             });
         }
         Ok(targets)
@@ -202,7 +241,10 @@ impl<'c> GroupCommitBatch<'c> {
         let mut entries = Vec::with_capacity(targets.len());
         for (w, keyspace) in request.versions.iter_mut().zip(targets) {
             let (stored, raw) = w.take(commit_ts);
-            self.put(&keyspace.inner, stored.clone(), Some(raw.clone()));
+            if let Some(record) = &mut self.record {
+                record.write(&keyspace.name, &stored, Some(&raw[..]));
+            }
+            keyspace.insert(&mut self.batch, stored.clone(), raw.clone());
             entries.push((stored, raw));
             if let Some(written) = &mut self.written {
                 written.insert(w.key.clone());
@@ -226,10 +268,10 @@ impl<'c> GroupCommitBatch<'c> {
         entries
     }
 
-    /// Adds a write to the batch and to its log record. A `None` value removes the key.
+    /// Adds an unversioned write to the batch and to its log record. A `None` value removes the key.
     fn put(&mut self, keyspace: &fjall::Keyspace, key: UserKey, value: Option<UserValue>) {
         if let Some(record) = &mut self.record {
-            record.write(keyspace, &key, value.as_deref());
+            record.write(keyspace.name(), &key, value.as_deref());
         }
         match value {
             Some(value) => self.batch.insert(keyspace, key, value),
@@ -274,8 +316,10 @@ impl<'c> GroupCommitBatch<'c> {
         }
         // Mark the writes that large transactions staged earlier as committed, and update the range caches,
         // before readers can use the commit timestamps.
+        let mut has_staged = false;
         for accepted in &mut self.accepted {
             if let Some(staged) = accepted.queued.request.staged.take() {
+                has_staged = true;
                 staged.applied(accepted.commit_ts);
             }
         }
@@ -283,6 +327,9 @@ impl<'c> GroupCommitBatch<'c> {
         drop(self.pin);
         core.batches.applied(mark.number, self.sync);
         core.oracle.end_flight(self.new_bound);
+        let versions = self.accepted.iter().flat_map(|a| &a.queued.request.versions);
+        let keys = versions.map(|w| &w.key);
+        core.transactions.watches.applied(keys, has_staged);
         METRICS.commits.inc_by(self.accepted.len() as u64);
         let mut bytes = 0;
         for accepted in self.accepted {
@@ -352,7 +399,7 @@ fn apply(core: &Core, batch: OwnedWriteBatch) -> Result<()> {
 }
 
 /// Checks that the commit timestamp does not exceed the request's `max_commit_ts` (the end of the node's
-/// lease), and validates the request's preconditions against the latest committed values.
+/// lease), and validates the request's preconditions and reads against the latest committed values.
 fn check(core: &Core, request: &WriteRequest, commit_ts: Timestamp) -> Result<()> {
     if let CommitAt::Next(Some(max_commit_ts)) = request.at
         && commit_ts > max_commit_ts
@@ -362,10 +409,16 @@ fn check(core: &Core, request: &WriteRequest, commit_ts: Timestamp) -> Result<()
             max_commit_ts,
         });
     }
-    if request.preconditions.is_empty() {
+    if request.preconditions.is_empty() && request.watch.is_none() {
         return Ok(());
     }
     let view = core.keyspaces.view();
+    if let Some(watch) = &request.watch {
+        watch.check(|key, ts| {
+            core.gc.check_readable(ts)?;
+            Ok(read::newest(&core.keyspaces, &view, key, ts)?.and_then(|version| version.value))
+        })?;
+    }
     for p in &request.preconditions {
         let newest = read::newest(&core.keyspaces, &view, &p.key, Timestamp::MAX)?;
         if newest.as_ref().and_then(|v| v.value.as_deref()) != p.value.as_deref() {

@@ -67,6 +67,10 @@ struct State {
 }
 
 /// The result of pushing a request: it is either queued or handed back for the caller to write.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "boxing would allocate for every uncontended commit"
+)]
 pub(crate) enum PushOutcome {
     /// The committer will write the request, even if the receiver is dropped. The receiver delivers the
     /// commit timestamp.

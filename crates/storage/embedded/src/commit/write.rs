@@ -1,11 +1,14 @@
 //! The write requests that the committer processes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use fjall::{UserKey, UserValue};
 
 use crate::disk_space::WritePurpose;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::Keyspaces;
+use crate::read_watch::ReadWatch;
 use crate::staged::StagedCommit;
 use crate::transactions::Transactions;
 use crate::twophase::{LockKind, LockRecord};
@@ -55,12 +58,17 @@ impl VersionWrite {
         (stored.into(), std::mem::take(&mut self.raw).into())
     }
 
+    /// Returns the bytes of the entry's key and value.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.stored.len() + self.raw.len()
+    }
+
     fn has_value(&self) -> bool {
         matches!(format::decode_value(&self.raw), Some(Some(_)))
     }
 
     fn bytes(&self) -> usize {
-        self.stored.len() + self.raw.len() + WRITE_OVERHEAD_BYTES
+        self.entry_bytes() + WRITE_OVERHEAD_BYTES
     }
 }
 
@@ -102,6 +110,8 @@ pub(crate) struct WriteRequest {
     pub versions: Vec<VersionWrite>,
     pub rows: Vec<PlainWrite>,
     pub preconditions: Vec<Precondition>,
+    /// The watch on the reads that must still be valid at the commit timestamp.
+    pub watch: Option<Arc<ReadWatch>>,
     pub at: CommitAt,
     /// The writes that a large transaction stored (staged) before its commit. They are committed together
     /// with this request.
@@ -122,6 +132,7 @@ impl WriteRequest {
             versions: Vec::new(),
             rows,
             preconditions: Vec::new(),
+            watch: None,
             at: CommitAt::Given(Timestamp::ZERO),
             staged: None,
             status_of: None,

@@ -2,7 +2,34 @@
 
 use std::io;
 
-use fjall::{AbstractTree, Database, Keyspace, LsmError, UserKey};
+use fjall::{AbstractTree, Database, Keyspace, LsmError, SeqNo, Snapshot, UserKey};
+
+/// Returns the number that identifies the keyspace while the store is open.
+pub(crate) fn keyspace_id(keyspace: &Keyspace) -> u64 {
+    keyspace.id()
+}
+
+/// Returns the sequence number below which the snapshot sees all writes.
+#[inline]
+pub(crate) fn snapshot_seqno(snapshot: &Snapshot) -> SeqNo {
+    snapshot.seqno()
+}
+
+/// Returns the sequence number that a new snapshot would get.
+pub(crate) fn next_snapshot_seqno(db: &Database) -> SeqNo {
+    db.visible_seqno()
+}
+
+/// Opens a database without worker threads, so that nothing is flushed or compacted in the background.
+pub(crate) fn open_without_workers(builder: fjall::DatabaseBuilder<Database>) -> fjall::Result<Database> {
+    builder.worker_threads_unchecked(0).open()
+}
+
+/// Flushes the sealed memtables on the calling thread.
+pub(crate) fn flush_sealed(keyspace: &Keyspace) -> fjall::Result<()> {
+    keyspace.tree.flush(&keyspace.tree.get_flush_lock(), 0)?;
+    Ok(())
+}
 
 /// Seals the active memtable and queues its flush, unless the memtable is empty. It blocks while fjall's task
 /// queue is full.

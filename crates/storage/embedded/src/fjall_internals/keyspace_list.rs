@@ -1,4 +1,4 @@
-//! Limits the disk usage of fjall's internal list of keyspaces, which is an LSM tree in `keyspaces/0`.
+//! Maintains fjall's internal list of keyspaces and their settings, which is an LSM tree in `keyspaces/0`.
 //!
 //! fjall rewrites the whole list for every second keyspace that is created or dropped. It never deletes the
 //! old copies while it runs, and it never purges dropped keyspaces, so creating and dropping a thousand
@@ -6,39 +6,84 @@
 //! reading the tree's manifest (the format is in `lsm-tree`'s `version/recovery.rs`), and compacts the tree
 //! before fjall opens it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use lsm_tree::config::CompressionPolicy;
-use lsm_tree::{AbstractTree, SeqNo, SequenceNumberCounter};
+use lsm_tree::{AbstractTree, AnyTree, Guard, SeqNo, SequenceNumberCounter, UserKey};
 
 use super::layout;
+use super::merges::WORKER_THRESHOLD;
 
 /// The number of tombstones above which the keyspace list is compacted. Each dropped keyspace leaves about
 /// twenty tombstones.
 const MAX_TOMBSTONES: u64 = 1000;
 
-/// Purges dropped keyspaces from fjall's keyspace list. The caller must have locked the directory, and fjall
-/// must not be open.
-pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
+/// The end of the key under which fjall stores a keyspace's threshold for merging level 0.
+const THRESHOLD_SETTING: &[u8] = b"leveled_l0_threshold";
+
+/// Opens the list. Returns `None` if the store is new or corrupt, which fjall reports itself. The caller must
+/// have locked the directory, and fjall must not be open.
+fn open(store: &Path) -> lsm_tree::Result<Option<AnyTree>> {
     let folder = layout::keyspace_list(store);
-    // The store is either new or corrupt. fjall reports corruption itself.
     if !folder.join(layout::CURRENT).exists() {
+        return Ok(None);
+    }
+    let next_seqno = SequenceNumberCounter::default();
+    let tree = lsm_tree::Config::new(folder, next_seqno.clone(), SequenceNumberCounter::default())
+        .data_block_compression_policy(CompressionPolicy::disabled())
+        .open()?;
+    next_seqno.set(tree.get_highest_seqno().map_or(0, |seqno| seqno + 1));
+    Ok(Some(tree))
+}
+
+/// Purges dropped keyspaces from the list. fjall must not be open.
+pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
+    match open(store)? {
+        Some(tree) if tree.tombstone_count() > MAX_TOMBSTONES => tree.major_compact(u64::MAX, SeqNo::MAX),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the keys of the settings whose threshold for merging level 0 is not `threshold`, in ascending
+/// order.
+fn other_thresholds(tree: &AnyTree, threshold: u8) -> lsm_tree::Result<Vec<UserKey>> {
+    let mut keys = Vec::new();
+    for row in tree.prefix(b"c", SeqNo::MAX, None) {
+        let (key, value) = row.into_inner()?;
+        if key.ends_with(THRESHOLD_SETTING) && value[..] != [threshold] {
+            keys.push(key);
+        }
+    }
+    Ok(keys)
+}
+
+/// Returns whether fjall's workers would compact any keyspace (see `merges`). fjall must not be open.
+pub(crate) fn has_worker_merges(store: &Path) -> lsm_tree::Result<bool> {
+    match open(store)? {
+        Some(tree) => Ok(!other_thresholds(&tree, WORKER_THRESHOLD)?.is_empty()),
+        None => Ok(false),
+    }
+}
+
+/// Atomically changes the settings of all keyspaces, so that fjall's workers do not compact them. fjall must
+/// not be open.
+pub(crate) fn disable_worker_merges(store: &Path) -> lsm_tree::Result<()> {
+    set_merge_threshold(store, WORKER_THRESHOLD)
+}
+
+pub(super) fn set_merge_threshold(store: &Path, threshold: u8) -> lsm_tree::Result<()> {
+    let Some(tree) = open(store)? else {
         return Ok(());
+    };
+    let keys = other_thresholds(&tree, threshold)?;
+    let mut ingestion = tree.ingestion()?;
+    for key in keys {
+        ingestion.write(key, [threshold])?;
     }
-    let tree = lsm_tree::Config::new(
-        folder,
-        SequenceNumberCounter::default(),
-        SequenceNumberCounter::default(),
-    )
-    .data_block_compression_policy(CompressionPolicy::disabled())
-    .open()?;
-    if tree.tombstone_count() > MAX_TOMBSTONES {
-        tree.major_compact(u64::MAX, SeqNo::MAX)?;
-    }
-    Ok(())
+    ingestion.finish()
 }
 
 /// Deletes all but the newest copy of fjall's keyspace list. The caller must ensure that no keyspace is
@@ -91,6 +136,11 @@ fn remove_numbered(folder: &Path, prefix: &str, is_former: impl Fn(u64) -> bool)
 
 /// Returns the ids of the SSTs that a manifest lists.
 pub(super) fn tables_of(manifest: &Path) -> io::Result<BTreeSet<u64>> {
+    Ok(checksums_of(manifest)?.into_keys().collect())
+}
+
+/// Returns the checksums of the SSTs that a manifest lists, by id.
+pub(super) fn checksums_of(manifest: &Path) -> io::Result<BTreeMap<u64, u128>> {
     let other_format = || io::Error::other("the manifest has an unexpected format");
     let archive = sfa::Reader::new(manifest).map_err(io::Error::other)?;
     let mut section = archive
@@ -98,15 +148,16 @@ pub(super) fn tables_of(manifest: &Path) -> io::Result<BTreeSet<u64>> {
         .section(b"tables")
         .ok_or_else(other_format)?
         .buf_reader(manifest)?;
-    let mut tables = BTreeSet::new();
+    let mut tables = BTreeMap::new();
     let [levels] = bytes(&mut section)?;
     for _ in 0..levels {
         let [runs] = bytes(&mut section)?;
         for _ in 0..runs {
             for _ in 0..u32::from_le_bytes(bytes(&mut section)?) {
-                tables.insert(u64::from_le_bytes(bytes(&mut section)?));
-                // Skip the checksum type, the checksum and a sequence number.
-                bytes::<{ 1 + 16 + 8 }>(&mut section)?;
+                let id = u64::from_le_bytes(bytes(&mut section)?);
+                let [_checksum_type] = bytes(&mut section)?;
+                tables.insert(id, u128::from_le_bytes(bytes(&mut section)?));
+                let _sequence_number: [u8; 8] = bytes(&mut section)?;
             }
         }
     }

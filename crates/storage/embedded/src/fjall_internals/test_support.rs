@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fjall::{AbstractTree, Database, Keyspace, SeqNo};
 
-use super::layout;
+use super::{keyspace_list, layout};
 
 /// Opens a database with the given number of workers. With no workers, nothing is flushed or compacted in the
 /// background.
@@ -26,11 +26,6 @@ pub(crate) fn flush_and_wait(keyspace: &Keyspace) {
 /// Seals and flushes the active memtable on the calling thread.
 pub(crate) fn flush_active(keyspace: &Keyspace) {
     keyspace.tree.flush_active_memtable(0).unwrap();
-}
-
-/// Flushes the sealed memtables on the calling thread.
-pub(crate) fn flush_sealed(keyspace: &Keyspace) {
-    keyspace.tree.flush(&keyspace.tree.get_flush_lock(), 0).unwrap();
 }
 
 /// Compacts all SSTs into one sorted run.
@@ -60,4 +55,9 @@ pub(crate) fn watch_memtable(keyspace: &Keyspace) -> impl Fn() -> bool + use<> {
 /// Makes the next batch visible to snapshots before it is written.
 pub(crate) fn publish_next_batch(db: &Database) {
     db.supervisor.snapshot_tracker.set(db.seqno() + 1);
+}
+
+/// Gives all keyspaces of a closed store fjall's default threshold for compactions, as in formats 1 and 2.
+pub(crate) fn enable_worker_merges(store: &Path) {
+    keyspace_list::set_merge_threshold(store, 4).unwrap();
 }

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use fjall::{Keyspace, Readable, Snapshot};
+use fjall::{Keyspace, Snapshot};
 
 use super::LogPosition;
 use super::record::LogRecordBuilder;
 use crate::core::Core;
-use crate::keyspaces::Keyspaces;
+use crate::keyspaces::{ALL_ENTRIES, Entries, Keyspaces, VersionedKeyspace};
 use crate::meta;
 use ilmenite_base::background;
 use ilmenite_store::{Result, Timestamp};
@@ -24,6 +24,11 @@ const COPIED: [&[u8]; 6] = [
     meta::STAGED_COMMIT,
 ];
 
+enum Source {
+    Versioned(Arc<VersionedKeyspace>),
+    Plain(Keyspace),
+}
+
 pub struct BaseBackupReader {
     pub position: LogPosition,
     /// An upper bound on the commit timestamps in the base backup.
@@ -31,8 +36,8 @@ pub struct BaseBackupReader {
     keyspaces: Arc<Keyspaces>,
     snapshot: Snapshot,
     /// The keyspaces that are not yet completely read, and the iterator over the first of them.
-    left: VecDeque<Keyspace>,
-    entries: Option<fjall::Iter>,
+    left: VecDeque<Source>,
+    entries: Option<Entries>,
 }
 
 impl BaseBackupReader {
@@ -41,11 +46,14 @@ impl BaseBackupReader {
         let keyspaces = core.keyspaces.clone();
         let own = keyspaces.two_phase.iter();
         let own = own.flat_map(|own| [own.locks.clone(), own.status.clone()]);
-        let of_rows = keyspaces.all().into_iter().map(|of| of.inner.clone());
+        let plain = own.chain([keyspaces.meta.clone()]).map(Source::Plain);
+        let snapshot = keyspaces.db.snapshot();
+        let versioned = keyspaces.all().into_iter();
+        let versioned = versioned.map(|of| Source::Versioned(of.as_of(&snapshot)));
         BaseBackupReader {
             position,
-            left: of_rows.chain(own).chain([keyspaces.meta.clone()]).collect(),
-            snapshot: keyspaces.db.snapshot(),
+            left: versioned.chain(plain).collect(),
+            snapshot,
             ts: core.oracle.last(),
             entries: None,
             keyspaces,
@@ -56,15 +64,25 @@ impl BaseBackupReader {
     pub fn read(&mut self, wanted_bytes: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         while bytes.len() < wanted_bytes
-            && let Some(keyspace) = self.left.front()
+            && let Some(source) = self.left.front()
         {
-            let is_meta = keyspace.name() == self.keyspaces.meta.name();
-            let mut record = LogRecordBuilder::entries(self.left.len() as u64, keyspace);
-            let entries = self.entries.get_or_insert_with(|| self.snapshot.iter(keyspace));
+            let name: &str = match source {
+                Source::Versioned(keyspace) => &keyspace.name,
+                Source::Plain(keyspace) => keyspace.name(),
+            };
+            let is_meta = name == &**self.keyspaces.meta.name();
+            let mut record = LogRecordBuilder::entries(self.left.len() as u64, name);
+            let entries = self.entries.get_or_insert_with(|| match source {
+                Source::Versioned(keyspace) => keyspace.range(&self.snapshot, ALL_ENTRIES),
+                Source::Plain(keyspace) => Entries::of_plain(&self.snapshot, keyspace),
+            });
             let mut ended = true;
             for (at, entry) in entries.enumerate() {
                 background::at(at);
-                let (key, value) = entry.into_inner().map_err(|e| self.keyspaces.map_error(e))?;
+                let (key, value) = entry.map_err(|e| match source {
+                    Source::Versioned(keyspace) => keyspace.read_error(e),
+                    Source::Plain(_) => self.keyspaces.map_error(e),
+                })?;
                 if !is_meta || COPIED.iter().any(|prefix| key.starts_with(prefix)) {
                     record.entry(&key, &value);
                 }

@@ -39,9 +39,9 @@ impl LogRecordBuilder {
     }
 
     /// Starts a record of sorted entries. Keys must ascend across all records with the same `stream` id.
-    pub(crate) fn entries(stream: u64, keyspace: &fjall::Keyspace) -> Self {
+    pub(crate) fn entries(stream: u64, keyspace: &str) -> Self {
         let mut record = LogRecordBuilder::of(ENTRIES, Some(stream));
-        record.put(keyspace.name().as_bytes());
+        record.put(keyspace.as_bytes());
         record
     }
 
@@ -58,8 +58,8 @@ impl LogRecordBuilder {
     }
 
     /// Adds a write to a batch record. A `None` value removes the key.
-    pub(crate) fn write(&mut self, keyspace: &fjall::Keyspace, key: &[u8], value: Option<&[u8]>) {
-        self.entry(keyspace.name().as_bytes(), key);
+    pub(crate) fn write(&mut self, keyspace: &str, key: &[u8], value: Option<&[u8]>) {
+        self.entry(keyspace.as_bytes(), key);
         self.0.push(u8::from(value.is_some()));
         if let Some(value) = value {
             self.put(value);
@@ -152,13 +152,10 @@ type Write<'a> = (&'a [u8], &'a [u8], Option<&'a [u8]>);
 
 /// A reader over the remaining bytes of a record's body. Its methods return `None` if the bytes are
 /// malformed.
+#[derive(Clone)]
 pub(crate) struct RecordFields<'a>(&'a [u8]);
 
 impl<'a> RecordFields<'a> {
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -6,20 +6,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fjall::{Keyspace, PersistMode};
+use fjall::{Keyspace, OwnedWriteBatch, PersistMode};
 
 use super::record::{Record, RecordFields};
 use super::{LogPosition, is_replica};
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::disk_space::WritePurpose;
+use crate::keyspaces::{DataSize, VersionedKeyspace, prefix_of};
 use crate::options::EmbeddedOptions;
-use crate::{meta, open, staged, twophase};
+use crate::{directory_format, meta, open, staged, twophase};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 /// The minimum size, in bytes, at which the replica writes the entries of an ingest or base backup directly
 /// as an SST. Smaller amounts are written as a normal batch.
-const TABLE_BYTES: usize = 1 << 20;
+const TABLE_BYTES: u64 = 1 << 20;
 
 /// A directory that applies a primary store's replication log. Dropping the replica closes the directory.
 pub struct Replica {
@@ -32,6 +33,30 @@ pub struct Replica {
 
 /// The keyspace name and the buffered entries of each ingest or base backup stream, by stream id.
 type Streams<'a> = BTreeMap<u64, (&'a [u8], Vec<RecordFields<'a>>)>;
+
+/// The keyspace that a record names.
+enum Target {
+    Versioned(Arc<VersionedKeyspace>),
+    Plain(Keyspace),
+}
+
+impl Target {
+    /// Adds a write with timestamp `ts` to the batch. A `None` value removes the key.
+    fn write(&self, batch: &mut OwnedWriteBatch, key: &[u8], value: Option<&[u8]>, ts: Timestamp) {
+        match (self, value) {
+            (Target::Versioned(keyspace), Some(value)) => {
+                // The replica cannot tell whether a committed write supersedes an older version, so count it
+                // as garbage.
+                keyspace.garbage.add(u64::from(ts != Timestamp::ZERO), ts);
+                keyspace.insert(batch, key.into(), value.into());
+            }
+            (Target::Versioned(keyspace), None) => keyspace.remove(batch, key.into()),
+            (Target::Plain(_), Some(value)) if directory_format::is_downgrade(key, value) => {}
+            (Target::Plain(keyspace), Some(value)) => batch.insert(keyspace, key, value),
+            (Target::Plain(keyspace), None) => batch.remove(keyspace, key),
+        }
+    }
+}
 
 impl Replica {
     /// Opens a replica, or creates one if the directory is missing or empty. Returns `Invalid` if the
@@ -162,14 +187,20 @@ impl Replica {
 
     fn write(&self, ts: Timestamp, mut writes: RecordFields<'_>) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
+        let mut sizes: BTreeMap<&[u8], DataSize> = BTreeMap::new();
+        let mut ahead = writes.clone();
+        while !ahead.is_empty() {
+            let (name, key, value) = ahead.write().ok_or_else(|| self.damaged())?;
+            let size = sizes.entry(name).or_default();
+            size.add(key.len() + value.map_or(0, <[u8]>::len));
+        }
+        let targets = sizes
+            .into_iter()
+            .map(|(name, size)| Ok((name, self.target(name, size)?)));
+        let targets = targets.collect::<Result<BTreeMap<_, _>>>()?;
         let mut batch = keyspaces.db.batch();
-        while !writes.is_empty() {
-            let (name, key, value) = writes.write().ok_or_else(|| self.damaged())?;
-            let keyspace = self.keyspace(name, ts)?;
-            match value {
-                Some(value) => batch.insert(&keyspace, key, value),
-                None => batch.remove(&keyspace, key),
-            }
+        while let Some((name, key, value)) = writes.write() {
+            targets[name].write(&mut batch, key, value, ts);
         }
         batch.commit().map_err(|e| keyspaces.map_error(e))?;
         self.core.oracle.pass(ts)
@@ -179,45 +210,65 @@ impl Replica {
         let keyspaces = &self.core.keyspaces;
         let map_err = |e| keyspaces.map_error(e);
         for (name, records) in streams.into_values() {
-            let keyspace = self.keyspace(name, Timestamp::ZERO)?;
-            let mut ingestion = match records.iter().map(RecordFields::len).sum::<usize>() < TABLE_BYTES {
-                true => None,
-                false => Some(keyspace.start_ingestion().map_err(map_err)?),
-            };
-            let mut batch = keyspaces.db.batch();
-            for mut entries in records {
-                while !entries.is_empty() {
-                    let (key, value) = entries.entry().ok_or_else(|| self.damaged())?;
-                    match &mut ingestion {
-                        Some(ingestion) => ingestion.write(key, value).map_err(map_err)?,
-                        None => batch.insert(&keyspace, key, value),
-                    }
+            let (mut entries, mut size) = (Vec::new(), DataSize::default());
+            for mut record in records {
+                while !record.is_empty() {
+                    let (key, value) = record.entry().ok_or_else(|| self.damaged())?;
+                    size.add(key.len() + value.len());
+                    entries.push((key, value));
                 }
             }
-            batch.commit().map_err(map_err)?;
-            if let Some(ingestion) = ingestion {
-                // Ingested SSTs become durable immediately. Sync the journal first, so that the metadata of
-                // their keyspace is durable too.
-                keyspaces.db.persist(PersistMode::SyncData).map_err(map_err)?;
-                ingestion.finish().map_err(map_err)?;
+            let target = self.target(name, size)?;
+            if let Target::Versioned(keyspace) = &target {
+                // The entries may supersede older versions.
+                keyspace.garbage.add(1, Timestamp::ZERO);
+                if size.bytes >= TABLE_BYTES && !keyspace.is_shared() {
+                    self.write_ssts(&keyspace.inner, entries).map_err(map_err)?;
+                    continue;
+                }
             }
+            let mut batch = keyspaces.db.batch();
+            for (key, value) in entries {
+                target.write(&mut batch, key, Some(value), Timestamp::ZERO);
+            }
+            batch.commit().map_err(map_err)?;
         }
         Ok(())
     }
 
-    /// Returns or creates the named keyspace, for a write with timestamp `ts`.
-    fn keyspace(&self, name: &[u8], ts: Timestamp) -> Result<Keyspace> {
+    fn write_ssts(&self, keyspace: &Keyspace, entries: Vec<(&[u8], &[u8])>) -> fjall::Result<()> {
+        let keyspaces = &self.core.keyspaces;
+        let writer = keyspaces.compactions.sst_writer(keyspace);
+        let mut ingestion = keyspace.start_ingestion()?;
+        for (key, value) in entries {
+            ingestion.write(key, value)?;
+        }
+        // Ingested SSTs become durable immediately. Sync the journal first, so that the metadata of their
+        // keyspace is durable too.
+        keyspaces.db.persist(PersistMode::SyncData)?;
+        ingestion.finish()?;
+        if let Some(writer) = writer {
+            writer.finish();
+        }
+        Ok(())
+    }
+
+    /// Returns or creates the named keyspace, for a write of the given size. The result stays valid, because
+    /// only the thread that applies the log drops or promotes a replica's partitions.
+    fn target(&self, name: &[u8], size: DataSize) -> Result<Target> {
         let keyspaces = &self.core.keyspaces;
         let own = keyspaces.two_phase.iter();
         let own = own.flat_map(|own| [&own.locks, &own.status]);
         let mut plain = own.chain([&keyspaces.meta]);
         if let Some(keyspace) = plain.find(|keyspace| keyspace.name().as_bytes() == name) {
-            return Ok(keyspace.clone());
+            keyspaces.check_writable(keyspace, &[])?;
+            return Ok(Target::Plain(keyspace.clone()));
         }
-        let keyspace = keyspaces.obtain_by_name(name)?.ok_or_else(|| self.damaged())?;
-        // The replica cannot tell whether the write supersedes an older version, so count it as garbage.
-        keyspace.garbage.add(1, ts);
-        Ok(keyspace.inner.clone())
+        let prefix = prefix_of(name).ok_or_else(|| self.damaged())?;
+        keyspaces.prepare_write(&prefix, size)?;
+        let keyspace = keyspaces.obtain(&prefix, &keyspaces.pin())?;
+        keyspaces.check_writable(&keyspace.inner, &prefix)?;
+        Ok(Target::Versioned(keyspace))
     }
 
     fn damaged(&self) -> Error {

@@ -22,7 +22,8 @@ const FILL_ENTRIES: usize = 4096;
 /// read reports the error.
 pub(crate) fn fill(keyspaces: &Keyspaces, keyspace: &VersionedKeyspace, stored_key: &[u8]) {
     let cache = &keyspace.cache;
-    if !cache.caches.has_room() {
+    // A slot is not cached, because its cache would miss the writes after a promotion.
+    if keyspace.is_shared() || !cache.caches.has_room() {
         return;
     }
     let Some((range, limit)) = cache.announce(stored_key) else {
@@ -56,7 +57,7 @@ pub(super) fn read(
     let mut end: Option<Arc<[u8]>> = limit.map(Arc::from);
     let mut decided: Option<Vec<u8>> = None;
     let mut passed = 0;
-    let map_error = |e| keyspaces.map_error(e);
+    let map_error = |e| keyspace.read_error(e);
     let mut iter =
         EntryIter::open(keyspaces, view, keyspace, ReadBounds::onward(start)).map_err(map_error)?;
     for walked in 0.. {

@@ -4,12 +4,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use fjall::{Readable, Snapshot, UserKey, UserValue};
+use fjall::{Snapshot, UserKey, UserValue};
 
 use crate::entries::EntryIter;
 use crate::fjall_internals::sst::ReadBounds;
 use crate::format::{self, SUFFIX_LEN};
-use crate::keyspaces::{Keyspaces, VersionedKeyspace};
+use crate::keyspaces::{Entries, Keyspaces, VersionedKeyspace};
 use crate::range_cache::CachedRows;
 use crate::segment::Segment;
 use ilmenite_store::{Result, ScanOptions, Timestamp};
@@ -26,7 +26,7 @@ pub(super) struct Cursor {
     /// The iterator of a forward scan. It is `None` while rows are read from `cached`.
     pub(super) iter: Option<EntryIter>,
     /// The iterator of a reverse scan. It is `None` if the segment is empty.
-    backward: Option<fjall::Iter>,
+    backward: Option<Entries>,
     pub(super) started: bool,
     /// In a forward scan, the cached rows being read and the index of the next row.
     pub(super) cached: Option<(Arc<CachedRows>, usize)>,
@@ -50,7 +50,7 @@ impl Cursor {
         };
         let segment = &cursor.segment;
         if options.reverse {
-            cursor.backward = backward(keyspaces, snapshot, segment)?;
+            cursor.backward = backward(snapshot, segment)?;
             return Ok(cursor);
         }
         if !options.bypass_cache {
@@ -76,7 +76,7 @@ impl Cursor {
             is_long: self.is_long,
         };
         EntryIter::open(keyspaces, snapshot, &self.segment.keyspace, reach)
-            .map_err(|e| keyspaces.map_error(e))
+            .map_err(|e| self.segment.keyspace.read_error(e))
     }
 
     /// Returns the cached rows that are visible at `ts` in the range containing `stored`, and the index of
@@ -110,17 +110,19 @@ impl Cursor {
     }
 
     /// Returns the next entry of a reverse scan.
-    pub(super) fn previous(&mut self) -> fjall::Result<Option<(UserKey, UserValue)>> {
-        let previous = self.backward.as_mut().and_then(fjall::Iter::next_back);
-        previous.map(fjall::Guard::into_inner).transpose()
+    pub(super) fn previous(&mut self) -> Result<Option<(UserKey, UserValue)>> {
+        let previous = self.backward.as_mut().and_then(Entries::next_back);
+        previous
+            .transpose()
+            .map_err(|e| self.segment.keyspace.read_error(e))
     }
 }
 
-fn backward(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Result<Option<fjall::Iter>> {
+fn backward(snapshot: &Snapshot, segment: &Segment) -> Result<Option<Entries>> {
     let end = match &segment.end {
         None => Bound::Unbounded,
         Some(end) if segment.keyspace.is_default() => Bound::Excluded(end.clone()),
-        Some(end) => match key_below(keyspaces, snapshot, &segment.keyspace, end)? {
+        Some(end) => match key_below(snapshot, &segment.keyspace, end)? {
             Some(last) => Bound::Included(last),
             None => Bound::Excluded(end.clone()),
         },
@@ -130,23 +132,24 @@ fn backward(keyspaces: &Keyspaces, snapshot: &Snapshot, segment: &Segment) -> Re
         Bound::Excluded(end) => segment.start >= *end,
         Bound::Unbounded => false,
     };
-    let range = (Bound::Included(segment.start.clone()), end);
-    Ok((!is_empty).then(|| snapshot.range(&segment.keyspace.inner, range)))
+    let range = (
+        Bound::Included(&segment.start[..]),
+        end.as_ref().map(Vec::as_slice),
+    );
+    Ok((!is_empty).then(|| segment.keyspace.range(snapshot, range)))
 }
 
 /// Finds an existing key that is a proper prefix of the bound `end`, and returns that key with the greatest
 /// possible timestamp suffix. Such a key is below `end`, but its versions can sort after `end`. No key is a
 /// prefix of another key, so only the first entry at or after `end` needs checking.
-fn key_below(
-    keyspaces: &Keyspaces,
-    snapshot: &Snapshot,
-    keyspace: &VersionedKeyspace,
-    end: &[u8],
-) -> Result<Option<Vec<u8>>> {
-    let Some(first) = snapshot.range(&keyspace.inner, end..).next() else {
+fn key_below(snapshot: &Snapshot, keyspace: &VersionedKeyspace, end: &[u8]) -> Result<Option<Vec<u8>>> {
+    let Some(first) = keyspace
+        .range(snapshot, (Bound::Included(end), Bound::Unbounded))
+        .next()
+    else {
         return Ok(None);
     };
-    let entry = first.key().map_err(|e| keyspaces.map_error(e))?;
+    let (entry, _) = first.map_err(|e| keyspace.read_error(e))?;
     let Some((key, _)) = format::split(&entry) else {
         return Err(keyspace.damaged("an entry is not a valid MVCC version"));
     };

@@ -48,6 +48,33 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
     Ok(())
 }
 
+/// Abandons all pending ingests while the store is opened for serving over the network. The TiKV protocol
+/// can neither publish nor abandon them, so they would block their keys and garbage collection for ever.
+pub(crate) fn abandon_all(core: &Core) -> Result<()> {
+    let open = std::mem::take(&mut *core.pending.open.lock());
+    for ts in open.into_keys() {
+        tracing::warn!(%ts, "discarding the rows of an unfinished in-place import, which cannot continue through the \
+             network; run the import again");
+        rows::write_at_open(core, ts, no_owner(ts), &open_piece(core, ts)?.partitions)?;
+        core.keyspaces.staged.roll_back(ts);
+        core.transactions.end(ts);
+        disown(core, ts);
+    }
+    Ok(())
+}
+
+/// Returns the start timestamp to which the data of an abandoned ingest is assigned. No transaction has that
+/// timestamp (see `Oracle::piece_timestamp`), so the data can never be committed.
+fn no_owner(ts: Timestamp) -> Timestamp {
+    ts.next()
+}
+
+fn disown(core: &Core, ts: Timestamp) {
+    core.keyspaces.staged.change(|pieces| {
+        pieces.entry(ts).and_modify(|piece| piece.txn = no_owner(ts));
+    });
+}
+
 /// Returns the registry entry of the pending ingest at `ts`, or `Aborted` if the ingest has been published or
 /// abandoned.
 fn open_piece(core: &Core, ts: Timestamp) -> Result<StagedPiece> {
@@ -130,13 +157,8 @@ impl PendingIngests for Core {
         // tables and indexes from the in-memory list, but the row must keep the full list, because a replica
         // uses it for its own cleanup.
         if let Some(piece) = piece.filter(|piece| piece.txn == ts && piece.fate == PieceStatus::RolledBack) {
-            // Reassign the ingested data to a start timestamp that no transaction has (see
-            // `Oracle::piece_timestamp`), so that it can never be committed.
-            let nobody = ts.next();
-            rows::write(self, ts, nobody, &piece.partitions).await?;
-            self.keyspaces.staged.change(|pieces| {
-                pieces.entry(ts).and_modify(|piece| piece.txn = nobody);
-            });
+            rows::write(self, ts, no_owner(ts), &piece.partitions).await?;
+            disown(self, ts);
         }
         self.pending.open.lock().remove(&ts);
         Ok(())

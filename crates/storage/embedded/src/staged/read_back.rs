@@ -84,12 +84,13 @@ impl KeyVersionState {
 impl EmbeddedReadBack {
     pub(super) async fn open(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<Self> {
         let held = wait_for_locks(core, range, ts).await?;
-        let mut segments = segments(&core.keyspaces, range);
+        let view = core.keyspaces.view();
+        let mut segments = segments(&core.keyspaces, &view, range);
         segments.retain(|segment| !segment.keyspace.is_default());
         Ok(EmbeddedReadBack {
             keyspaces: core.keyspaces.clone(),
             ts,
-            view: core.keyspaces.view(),
+            view,
             segments,
             entries: None,
             held,
@@ -101,7 +102,7 @@ impl EmbeddedReadBack {
     /// in that keyspace.
     fn read(&mut self, batch: &mut KvBatch, clashes: &mut Vec<IngestConflict>) -> Result<bool> {
         let (keyspaces, segment, times) = (&self.keyspaces, &self.segments[0], &self.view.times);
-        let map_error = |e| keyspaces.map_error(e);
+        let map_error = |e| segment.keyspace.read_error(e);
         let entries = match &mut self.entries {
             Some(entries) => entries,
             None => {

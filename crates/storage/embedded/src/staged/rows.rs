@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use fjall::PersistMode;
 
 use super::pending_state::ended;
 use super::{PieceStatus, Pieces, StagedPiece};
@@ -13,14 +14,8 @@ use crate::commit;
 use crate::commit::write::{PlainWrite, WriteRequest};
 use crate::core::Core;
 use crate::keyspaces::{Keyspaces, MAX_PREFIX_BYTES};
-use crate::meta;
-use ilmenite_store::format::Format;
+use crate::{directory_format, meta};
 use ilmenite_store::{Error, Result, Timestamp};
-
-/// The format version of a directory in which a transaction has ever stored writes before committing.
-/// Programs that support only format 1 must not open such a directory, because they would treat uncommitted
-/// versions as committed.
-pub(crate) const FORMAT_WITH_PIECES: u32 = 2;
 
 /// Encodes the metadata row of a piece (a set of staged writes): the transaction's start timestamp `txn`,
 /// followed by each table or index prefix with a one-byte length before it.
@@ -81,11 +76,11 @@ pub(super) async fn add(
     write(core, ts, txn, partitions).await
 }
 
-/// Durably writes the metadata row of the piece (set of staged writes) at `ts`, and upgrades the directory's
-/// format version.
+/// Durably writes the metadata row of the piece (set of staged writes) at `ts`. It also writes the format
+/// row, so that a replica that runs a program without staged writes refuses to open its directory.
 pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions: &[Bytes]) -> Result<()> {
     let row = piece_row(txn, partitions);
-    let format = Format::of_this_program(FORMAT_WITH_PIECES).encode().to_vec();
+    let format = directory_format::current_row();
     let rows = [(meta::FORMAT.to_vec(), format), (piece_key(ts), row)];
     let rows = rows.map(|(key, value)| PlainWrite {
         keyspace: core.keyspaces.meta.clone(),
@@ -97,6 +92,21 @@ pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions
     let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_, _| ()));
     commit::submit(core, request).await?;
     Ok(())
+}
+
+/// Writes the metadata row of a piece like `write`, while the store is being opened and has no committer.
+pub(super) fn write_at_open(core: &Core, ts: Timestamp, txn: Timestamp, partitions: &[Bytes]) -> Result<()> {
+    let keyspaces = &core.keyspaces;
+    let (key, row) = (piece_key(ts), piece_row(txn, partitions));
+    let mut record = core.batch_record();
+    if let Some(record) = &mut record {
+        record.write(keyspaces.meta.name(), &key, Some(&row[..]));
+    }
+    let mut batch = keyspaces.db.batch().durability(Some(PersistMode::SyncData));
+    batch.insert(&keyspaces.meta, key, row);
+    core.commit_batch(record, batch, |batch| {
+        batch.commit().map_err(|e| keyspaces.map_error(e))
+    })
 }
 
 /// A guard for the in-progress commit of a transaction that stored some of its writes in advance.

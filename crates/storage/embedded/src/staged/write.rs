@@ -107,7 +107,7 @@ impl EmbeddedStage {
 }
 
 fn is_behind(keyspace: &VersionedKeyspace) -> bool {
-    hidden_api::level0_ssts(&keyspace.inner) >= MAX_SMALL_TABLES
+    !keyspace.is_shared() && hidden_api::level0_ssts(&keyspace.inner) >= MAX_SMALL_TABLES
 }
 
 #[async_trait]

@@ -30,7 +30,8 @@ fn child_commits_until_killed() {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let s = Arc::new(EmbeddedStore::open(path, test_options()).unwrap());
+        // The partitions cover a dedicated keyspace, and slots that are promoted in some round.
+        let s = Arc::new(EmbeddedStore::open(path, sharing_options(1, 4 << 10)).unwrap());
         let round = s.begin_timestamp().await.unwrap();
         let mut tasks = Vec::new();
         for writer in 0..4 {
@@ -392,7 +393,7 @@ async fn full_disk_is_reported_before_anything_is_written() {
 /// The journal has entries of both the dropped keyspace and unflushed live keyspaces, so the dropped files
 /// remain until `free_dropped` flushes the memtables.
 #[tokio::test]
-async fn disk_space_of_a_dropped_keyspace_is_reclaimed() {
+async fn journal_of_a_dropped_keyspace_is_reclaimed() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     write(&s, &[("a", Some("1")), ("pB1", Some("1"))]).await;
@@ -437,7 +438,7 @@ async fn newer_format_is_rejected_and_the_error_names_the_required_release() {
         let meta = &store.core.keyspaces.meta;
         meta.insert(crate::meta::FORMAT, format.as_bytes()).unwrap();
     };
-    of_newer("3 9.8.7");
+    of_newer("4 9.8.7");
     store.close().await.unwrap();
     drop(store);
     for _ in 0..2 {
@@ -446,7 +447,7 @@ async fn newer_format_is_rejected_and_the_error_names_the_required_release() {
         };
         assert_eq!(error.class(), ErrorClass::Permanent);
         let text = error.to_string();
-        assert!(text.starts_with("the data directory has format 3"), "{text}");
+        assert!(text.starts_with("the data directory has format 4"), "{text}");
         assert!(text.ends_with("use ilmenite 9.8.7 or newer"), "{text}");
     }
 }

@@ -105,12 +105,13 @@ impl Model {
     }
 }
 
+/// Returns options with which partitions start in both kinds of keyspace, and are promoted after some writes.
 fn options() -> EmbeddedOptions {
     EmbeddedOptions {
         sync: false,
         gc_life_time: Duration::ZERO,
         gc_interval: Duration::from_secs(3600),
-        ..test_options()
+        ..sharing_options(1, 1 << 10)
     }
 }
 

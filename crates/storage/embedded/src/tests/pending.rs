@@ -290,3 +290,32 @@ async fn read_back_detects_all_concurrent_inserts() {
         pending(&s).abandon(ts).await.unwrap();
     }
 }
+
+/// The TiKV protocol cannot end a pending ingest, so an import that is cancelled through it would leave the
+/// ingest open.
+#[tokio::test]
+async fn pending_ingest_is_abandoned_when_the_store_is_opened_for_the_network() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    write(&s, &[("pA2", Some("old"))]).await;
+    let ts = begin(&s).await;
+    add(&s, ts, &["pA1", "pA3"]).await;
+    assert!(!is_free(&s, "pA1").await);
+    drop(s);
+    let served = EmbeddedOptions {
+        two_phase: true,
+        gc_life_time: Duration::ZERO,
+        ..test_options()
+    };
+    let s = open_with(&dir, served);
+    assert!(is_free(&s, "pA1").await);
+    drop(s);
+
+    let s = super::gc::open_gc(&dir);
+    assert!(is_free(&s, "pA3").await);
+    assert!(matches!(publish(&s, ts, "absent").await, Err(Error::Aborted(_))));
+    super::gc::settle().await;
+    assert_eq!(s.run_gc().unwrap(), 2);
+    assert!(s.gc_safe_point().await.unwrap() > ts);
+    assert_eq!(keys_now(&s).await, ["pA2"]);
+}

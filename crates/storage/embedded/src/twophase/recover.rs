@@ -76,7 +76,7 @@ fn settle(core: &Core) -> Result<()> {
                     let mut write = version_of(&core.keyspaces, &key)?;
                     let keyspace = core.keyspaces.obtain(core.keyspaces.partition_of(&key), &pin)?;
                     let (stored, raw) = write.take(ts);
-                    batch.insert(&keyspace.inner, stored, raw);
+                    keyspace.insert(&mut batch, stored, raw);
                     committed += 1;
                 }
                 _ => {

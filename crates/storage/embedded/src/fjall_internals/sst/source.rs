@@ -15,6 +15,7 @@ use lsm_tree::{
 
 use super::block::{BlockEntryIter, IndexBlockIter, Item};
 use super::{ReadBounds, Run, is_beyond};
+use crate::fjall_internals::sst_files::with_file;
 
 /// An iterator over one sorted run or memtable. It returns, in key order, the newest entry of each key below
 /// a sequence number.
@@ -468,7 +469,8 @@ impl TableFile {
             BlockType::Data => metadata.data_block_compression,
             _ => metadata.index_block_compression,
         };
-        let block = Block::from_file(&*self.open()?, at, compression)?;
+        let block = Block::from_file(&*self.open()?, at, compression);
+        let block = block.map_err(|error| with_file(error, &self.table.path))?;
         if block.header.block_type != of {
             return Err(lsm_tree::Error::InvalidTag((
                 "BlockType",

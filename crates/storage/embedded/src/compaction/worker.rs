@@ -1,0 +1,285 @@
+//! The threads that run compactions. Up to `MAX_MERGING` threads run leveled compaction. One more thread
+//! reclaims disk space, which can take long on a large keyspace and must not delay the others.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use fjall::{Database, Keyspace};
+
+use super::filter::interruptible;
+use super::{CompactionScheduler, SstWriterGuard, Tree};
+use crate::disk_space::{self, WritePurpose};
+use crate::error::map_error;
+use crate::fjall_internals::{hidden_api, merges, sst_files};
+use ilmenite_store::{Error, Result};
+
+const MAX_MERGING: usize = 3;
+/// The interval at which idle threads look for work, because fjall does not report its flushes.
+const POLL: Duration = Duration::from_millis(100);
+/// The time after which a failed compaction is retried if its keyspace has not changed.
+const RETRY: Duration = Duration::from_secs(30);
+const RETRY_CORRUPT: Duration = Duration::from_secs(3600);
+/// A keyspace is rewritten when at least `RECLAIM_BYTES`, and at least `1 / RECLAIM_RATIO` of its size, have
+/// been removed. The ratio bounds the write amplification.
+const RECLAIM_BYTES: u64 = 4 << 20;
+const RECLAIM_RATIO: u64 = 4;
+/// The number of sorted runs in level 0 at which such a rewrite gives way to leveled compaction.
+const RECLAIM_YIELD_RUNS: usize = 12;
+
+/// The running threads. Dropping this interrupts their compactions and waits for them.
+pub(crate) struct CompactionThreads {
+    scheduler: Arc<CompactionScheduler>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+#[derive(Clone)]
+struct Worker {
+    scheduler: Arc<CompactionScheduler>,
+    db: Database,
+    path: Arc<Path>,
+    reserve_bytes: u64,
+}
+
+impl CompactionThreads {
+    pub(crate) fn start(
+        scheduler: &Arc<CompactionScheduler>,
+        db: &Database,
+        path: &Arc<Path>,
+        reserve_bytes: u64,
+    ) -> Result<Self> {
+        let worker = Worker {
+            scheduler: scheduler.clone(),
+            db: db.clone(),
+            path: path.clone(),
+            reserve_bytes,
+        };
+        let mut started = CompactionThreads {
+            scheduler: scheduler.clone(),
+            threads: Vec::new(),
+        };
+        let merging = (ilmenite_base::cpu::count() - 1).clamp(1, MAX_MERGING);
+        for number in 0..=merging {
+            let (name, round): (&str, fn(&Worker) -> bool) = match number {
+                0 => ("store-reclaim", Worker::reclaim_round),
+                _ => ("store-compact", Worker::leveled_round),
+            };
+            let worker = worker.clone();
+            let thread = std::thread::Builder::new().name(name.into());
+            let thread = thread.spawn(move || worker.run(round));
+            let failed = |e| Error::Unavailable(format!("cannot start the thread {name}: {e}"));
+            started.threads.push(thread.map_err(failed)?);
+        }
+        Ok(started)
+    }
+}
+
+impl Drop for CompactionThreads {
+    fn drop(&mut self) {
+        self.scheduler.state.lock().is_stopped = true;
+        self.scheduler.wake.notify_all();
+        for thread in self.threads.drain(..) {
+            if thread.join().is_err() {
+                tracing::error!("a compaction thread of the store panicked");
+            }
+        }
+    }
+}
+
+impl Worker {
+    /// Repeats `round` until the scheduler is stopped. It pauses after a round that returns `false`.
+    fn run(&self, round: fn(&Worker) -> bool) {
+        loop {
+            let is_busy = round(self);
+            let mut state = self.scheduler.state.lock();
+            if !is_busy && !state.is_stopped {
+                self.scheduler.wake.wait_for(&mut state, POLL);
+            }
+            if state.is_stopped {
+                return;
+            }
+        }
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.scheduler.state.lock().is_stopped
+    }
+
+    fn trees(&self) -> Vec<Arc<Tree>> {
+        self.scheduler.trees.read().values().cloned().collect()
+    }
+
+    /// Runs one step of leveled compaction in each keyspace that has changed. Returns whether there was any.
+    fn leveled_round(&self) -> bool {
+        let mut due = self.trees();
+        due.retain(|tree| {
+            self.delete_orphans(tree);
+            let (version, state) = (merges::version(&tree.keyspace), tree.state.lock());
+            let retries = state
+                .failure
+                .as_ref()
+                .is_some_and(|(_, at)| *at <= Instant::now());
+            !state.is_dropped && !state.is_merging_all && (retries || state.settled != Some(version))
+        });
+        if due.is_empty() || !self.scheduler.wait_for_ingests() {
+            return false;
+        }
+        for tree in due.into_iter().take_while(|_| !self.is_stopped()) {
+            self.leveled_step(&tree);
+        }
+        true
+    }
+
+    fn leveled_step(&self, tree: &Arc<Tree>) {
+        let version = merges::version(&tree.keyspace);
+        let mut state = tree.state.lock();
+        if state.is_dropped || state.is_merging_all {
+            return;
+        }
+        let had_failed = state.failure.is_some();
+        let writer = SstWriterGuard::new(tree, &mut state);
+        drop(state);
+        let outcome = self.compact(tree, writer, merges::step);
+        let mut state = tree.state.lock();
+        state.settled = Some(version);
+        match outcome {
+            // Keep a failure that another thread has recorded in the meantime.
+            Ok(()) if had_failed => state.failure = None,
+            Ok(()) | Err(Error::Cancelled) => {}
+            Err(error) => {
+                self.scheduler.has_failed.store(true, Ordering::Relaxed);
+                let retry_at = retry_time(&error);
+                state.failure = Some((error, retry_at));
+            }
+        }
+    }
+
+    /// Runs a compaction until it ends, fails, or is no longer wanted, in which case it returns `Cancelled`.
+    fn compact(
+        &self,
+        tree: &Arc<Tree>,
+        writer: SstWriterGuard,
+        merge: fn(&Database, &Keyspace) -> fjall::Result<()>,
+    ) -> Result<()> {
+        let (worker, checked) = (self.clone(), tree.clone());
+        let check = Box::new(move || worker.check(&checked));
+        let merge = AssertUnwindSafe(|| merge(&self.db, &tree.keyspace));
+        let outcome = interruptible(check, || catch_unwind(merge)).and_then(|outcome| match outcome {
+            Ok(outcome) => outcome.map_err(|e| map_error(tree.keyspace.path(), e)),
+            Err(_) => Err(Error::Bug("a compaction panicked".into())),
+        });
+        match &outcome {
+            Ok(()) => writer.finish(),
+            Err(Error::Cancelled) => {}
+            Err(error) => {
+                tracing::error!(%error, "a compaction failed; other keyspaces are not affected");
+                if matches!(error, Error::Damaged { .. } | Error::Io(_)) {
+                    self.scheduler.damage.suspect(&tree.keyspace);
+                }
+            }
+        }
+        outcome
+    }
+
+    /// Returns an error if the running compaction must stop. It stops before the disk is full, because a
+    /// failed flush or journal write would make the store read-only.
+    fn check(&self, tree: &Tree) -> Result<()> {
+        let is_behind = hidden_api::level0_runs(&tree.keyspace) >= RECLAIM_YIELD_RUNS;
+        let is_stopped = self.is_stopped();
+        let state = tree.state.lock();
+        if is_stopped || state.is_dropped || (state.is_merging_all && is_behind) {
+            return Err(Error::Cancelled);
+        }
+        drop(state);
+        disk_space::check(&self.path, self.reserve_bytes, WritePurpose::System)
+    }
+
+    fn delete_orphans(&self, tree: &Tree) {
+        let mut state = tree.state.lock();
+        let is_idle = state.writers == 0 && !state.is_dropped;
+        let Some(first) = state.first_orphan.take_if(|_| is_idle) else {
+            return;
+        };
+        // A writer that starts after the lock is released gets higher ids.
+        let ids = first..hidden_api::next_sst_id(&tree.keyspace);
+        drop(state);
+        let deleted = sst_files::delete_orphans(&self.db, &tree.keyspace, ids);
+        if let Err(error) = &deleted {
+            tracing::warn!(%error, "cannot delete the partial output of a compaction or ingest; it remains until \
+                 the next restart");
+        }
+        if matches!(deleted, Ok(false)) {
+            let mut state = tree.state.lock();
+            state.first_orphan = Some(state.first_orphan.map_or(first, |other| other.min(first)));
+        }
+    }
+
+    /// Rewrites each keyspace from which enough data has been removed. Returns `false`, because no keyspace
+    /// needs that twice in a row.
+    fn reclaim_round(&self) -> bool {
+        for tree in self.trees() {
+            let (bytes, at) = {
+                let state = tree.state.lock();
+                (state.reclaimable_bytes, state.reclaim_at)
+            };
+            if bytes < RECLAIM_BYTES || at.is_some_and(|at| at > Instant::now()) {
+                continue;
+            }
+            let size = tree.keyspace.disk_space() + hidden_api::memtable_bytes(&tree.keyspace);
+            if bytes < size / RECLAIM_RATIO {
+                continue;
+            }
+            let outcome = self.reclaim(&tree, size.saturating_sub(bytes));
+            let mut state = tree.state.lock();
+            state.is_merging_all = false;
+            match outcome {
+                Ok(false) => {}
+                // If the rewrite gave way, the writes that it gave way to cause enough compactions.
+                Ok(true) | Err(Error::Cancelled) => state.reclaimable_bytes -= bytes,
+                Err(error) => state.reclaim_at = Some(retry_time(&error)),
+            }
+        }
+        false
+    }
+
+    /// Flushes the keyspace's tombstones and merges all its SSTs, which leaves about `live_bytes`. Returns
+    /// `false` if that must wait for a compaction, an ingest or free disk space.
+    fn reclaim(&self, tree: &Arc<Tree>, live_bytes: u64) -> Result<bool> {
+        let keyspace = &tree.keyspace;
+        let needed_bytes = live_bytes + hidden_api::memtable_bytes(keyspace);
+        if disk_space::free_bytes(&self.path)? < needed_bytes {
+            return Ok(false);
+        }
+        let mut state = tree.state.lock();
+        if state.writers > 0 || state.is_dropped || state.failure.is_some() {
+            return Ok(false);
+        }
+        state.is_merging_all = true;
+        let writer = SstWriterGuard::new(tree, &mut state);
+        drop(state);
+        let map_err = |e| map_error(&self.path, e);
+        // `persist` is called only because it fails after a failed write, when memtables are not flushed.
+        let check_flushes = || self.db.persist(fjall::PersistMode::Buffer).map_err(map_err);
+        check_flushes()?;
+        hidden_api::seal_memtable(keyspace).map_err(map_err)?;
+        let deadline = Instant::now() + RETRY;
+        while hidden_api::sealed_memtables(keyspace) > 0 {
+            check_flushes()?;
+            if self.is_stopped() || Instant::now() > deadline {
+                return Err(Error::Cancelled);
+            }
+            std::thread::sleep(POLL / 10);
+        }
+        self.compact(tree, writer, merges::merge_all).map(|()| true)
+    }
+}
+
+fn retry_time(error: &Error) -> Instant {
+    match error {
+        Error::Damaged { .. } => Instant::now() + RETRY_CORRUPT,
+        _ => Instant::now() + RETRY,
+    }
+}
