@@ -22,6 +22,9 @@ const CLUSTER_ROW: &[u8] = b"cluster_id";
 const VERSION: &str = "8.5.8";
 /// A region is split when its size reaches this percentage of the target size.
 const SPLIT_AT_PERCENT: u64 = 150;
+/// The target number of tables and indexes in a region, however small they are. Estimating a region's size
+/// visits each of them.
+const PARTITIONS_PER_REGION: u64 = 256;
 
 /// The configuration of a server.
 #[derive(Debug, Clone)]
@@ -150,7 +153,10 @@ impl Cluster {
         let before = self.regions.count();
         let target = self.options.region_bytes;
         for region in self.regions.scan(&KeyRange::default(), usize::MAX) {
-            let pieces = self.store.pieces(&region.range, target, u64::MAX)?;
+            let mut pieces = self.store.pieces(&region.range, target, u64::MAX)?;
+            for piece in &mut pieces {
+                piece.approximate_bytes = piece.approximate_bytes.max(target / PARTITIONS_PER_REGION);
+            }
             let total: u64 = pieces.iter().map(|p| p.approximate_bytes).sum();
             if total < target / 100 * SPLIT_AT_PERCENT {
                 continue;

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use crate::support::*;
+use ilmenite_codec::key::{HandleRef, record_key};
 use ilmenite_proto::ilmenitepb::{self, chaos_request::Action as Chaos};
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_proto::pdpb;
+use ilmenite_store::{Check, CommitOptions, StoreRef, Transaction, TxnMode};
 use ilmenite_tikv_server::ServerOptions;
 
 fn chaos(action: Chaos) -> ilmenitepb::ChaosRequest {
@@ -450,4 +452,28 @@ async fn memtable_rows_do_not_cause_endless_splits() {
     let later = c.all_regions().await.len();
     assert!((4..=64).contains(&settled), "{settled} regions of 8 MB");
     assert_eq!(settled, later, "nothing was written meanwhile");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn region_with_many_small_tables_is_split() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let options = ServerOptions {
+        split_interval: Duration::from_millis(20),
+        ..server_options()
+    };
+    let served = TestStoreServer::open(&temp.path().join("db"), options).await;
+    let c = served.client().await;
+    let before = c.all_regions().await.len();
+    let store: StoreRef = served.store.clone();
+    let mut txn = Transaction::begin(&store, TxnMode::Optimistic).await.unwrap();
+    for table in 1..=1000 {
+        let key = record_key(table, HandleRef::Int(1));
+        txn.put(key, "v", Check::None).unwrap();
+    }
+    txn.commit(CommitOptions::default()).await.unwrap();
+    let began = std::time::Instant::now();
+    while c.all_regions().await.len() < before + 3 {
+        assert!(began.elapsed().as_secs() < 60, "the region was not split");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }

@@ -41,6 +41,7 @@ pub(crate) fn options() -> EmbeddedOptions {
     EmbeddedOptions {
         cache_bytes: 8 << 20,
         partition,
+        dedicated_keyspaces: 8,
         two_phase: true,
         ..Default::default()
     }
