@@ -438,12 +438,18 @@ impl AutoIdTable {
         ids.entry((table_id, counter)).or_insert_with(new).clone()
     }
 
-    /// Drops the allocators of tables that no longer exist, and of the tables in `rebased`.
-    pub(crate) fn retain(&self, view: &SchemaView, rebased: &[TableId]) {
-        self.ids.lock().retain(|(id, counter), ids| {
-            let is_there = view.table_by_id(*id).is_some_and(|table| counter.is_of(table));
-            ids.private || (is_there && !rebased.contains(id))
-        });
+    /// Drops the allocators of the tables in `rebased`, and of the `changed` tables that are missing from the
+    /// old or the new schema version. It visits no other table, because it runs for every version.
+    pub(crate) fn retain(&self, views: [&SchemaView; 2], changed: &[TableId], rebased: &[TableId]) {
+        let mut ids = self.ids.lock();
+        for id in changed.iter().chain(rebased) {
+            let of_table = (*id, Counter::AutoIncrement)..=(*id, Counter::Sequence(i64::MAX));
+            let is_stale = |(_, counter): &(TableId, Counter), ids: &mut Arc<AutoId>| {
+                let is_in = |view: &SchemaView| view.table_by_id(*id).is_some_and(|of| counter.is_of(of));
+                !ids.private && (rebased.contains(id) || !views.into_iter().all(is_in))
+            };
+            ids.extract_if(of_table, is_stale).for_each(drop);
+        }
     }
 
     pub(crate) fn clear(&self) {
@@ -544,4 +550,18 @@ impl Catalog {
     pub async fn rebase_auto_id(&self, table: TableId, at_least: u64) -> Result<()> {
         self.auto_id(table, Counter::AutoIncrement).rebase(at_least).await
     }
+}
+
+#[cfg(test)]
+#[test]
+fn new_schema_version_visits_only_the_allocators_of_changed_tables() {
+    let (table, empty) = (AutoIdTable::default(), SchemaView::empty());
+    for id in 1..=4 {
+        for counter in [Counter::AutoIncrement, Counter::RowId, Counter::Sequence(9)] {
+            table.get(id, counter);
+        }
+    }
+    table.retain([&empty, &empty], &[2], &[3]);
+    let left: Vec<TableId> = table.ids.lock().keys().map(|(id, _)| *id).collect();
+    assert_eq!(left, [1, 1, 1, 4, 4, 4]);
 }

@@ -490,8 +490,8 @@ impl Catalog {
         }
         let began = Instant::now();
         let advanced = held.advance(&self.store, ts, version).await?;
-        let (next, rebased) = match advanced {
-            Some(advanced) => (advanced.view, Some(advanced.rebased)),
+        let (next, changes) = match advanced {
+            Some(advanced) => (advanced.view, Some((advanced.changed, advanced.rebased))),
             None => {
                 METRICS.full_loads.inc();
                 (SchemaView::load(&self.store, ts).await?, None)
@@ -501,8 +501,8 @@ impl Catalog {
         // Discard stale cached batches of auto-increment and row ids before making the new schema version
         // visible. A writer on the new version must not get cached ids that the schema change has assigned to
         // other rows.
-        match rebased {
-            Some(rebased) => self.auto_ids.retain(&next, &rebased),
+        match changes {
+            Some((changed, rebased)) => self.auto_ids.retain([&held, &next], &changed, &rebased),
             None => self.auto_ids.clear(),
         }
         // Make the new schema version visible to transactions before checking for metadata locks on older

@@ -1,51 +1,54 @@
 //! Holds all schemas of one version in memory. The snapshot is immutable and shared, and the next version is
-//! cheap to derive from it.
+//! cheap to derive from it. The maps are persistent, so a new version copies only the paths to what it changes,
+//! however many tables exist.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ahash::AHashMap;
 use ilmenite_store::{StoreRef, Timestamp};
+use rpds::{RedBlackTreeMapSync as PersistentMap, RedBlackTreeSetSync as PersistentSet};
 
 use crate::error::{Error, Result};
 use crate::meta::MetaReader;
 use crate::{
-    ForeignKey, ReadOnly, SchemaId, SchemaInfo, SchemaRef, SchemaState, SchemaVersion, TableId, TableInfo,
-    TableLock, TableRef,
+    ForeignKey, Name, ReadOnly, SchemaId, SchemaInfo, SchemaRef, SchemaState, SchemaVersion, TableId,
+    TableInfo, TableLock, TableRef,
 };
 
-/// The number of buckets in the map of tables by id. A new version copies only the buckets that it changes.
-const BUCKETS: usize = 64;
 /// The maximum number of diffs applied incrementally. A node that is further behind does a full reload.
 const MAX_DIFFS: SchemaVersion = 256;
 
 /// TiDB's job type number for ALTER TABLE … AUTO_INCREMENT = n.
 const REBASE_AUTO_ID: u8 = 13;
 
-type Bucket = AHashMap<TableId, (SchemaId, TableRef)>;
-
 /// The result of applying schema diffs to an older snapshot.
 pub(crate) struct AdvancedView {
     pub view: SchemaView,
     /// The tables whose id counters were reset, so that the node's cached id batches are stale.
     pub rebased: Vec<TableId>,
+    /// The tables that may have been created, changed or dropped.
+    pub changed: Vec<TableId>,
 }
 
 #[derive(Debug, Clone)]
 struct SchemaEntry {
     info: SchemaRef,
     /// The database's tables by lower-case name, including non-public tables.
-    tables: BTreeMap<Arc<str>, TableRef>,
+    tables: PersistentMap<Arc<str>, TableRef>,
 }
 
 /// An immutable snapshot of all schemas at one version. Name lookups are case-insensitive.
 #[derive(Debug, Clone)]
 pub struct SchemaView {
     version: SchemaVersion,
-    schemas: BTreeMap<SchemaId, Arc<SchemaEntry>>,
-    names: BTreeMap<Arc<str>, SchemaId>,
-    tables: Vec<Arc<Bucket>>,
+    schemas: PersistentMap<SchemaId, SchemaEntry>,
+    names: PersistentMap<Arc<str>, SchemaId>,
+    tables: PersistentMap<TableId, (SchemaId, TableRef)>,
+    /// The lower-case database and table name that each foreign key references, and the key's table.
+    references: PersistentSet<(String, String, TableId)>,
+    /// The database, lower-case name and table of each foreign key.
+    foreign_key_names: PersistentSet<(SchemaId, String, TableId)>,
     /// The table locks by table id. The map is almost always empty.
     locks: BTreeMap<TableId, TableLock>,
     read_only: ReadOnly,
@@ -62,8 +65,8 @@ fn lower(name: &str) -> Cow<'_, str> {
     }
 }
 
-fn bucket_of(id: TableId) -> usize {
-    id.rem_euclid(BUCKETS as i64) as usize
+fn reference(key: &ForeignKey, table: TableId) -> (String, String, TableId) {
+    (key.ref_schema.lower.clone(), key.ref_table.lower.clone(), table)
 }
 
 impl SchemaView {
@@ -71,9 +74,11 @@ impl SchemaView {
     pub fn empty() -> Self {
         SchemaView {
             version: 0,
-            schemas: BTreeMap::new(),
-            names: BTreeMap::new(),
-            tables: vec![Arc::default(); BUCKETS],
+            schemas: PersistentMap::new_sync(),
+            names: PersistentMap::new_sync(),
+            tables: PersistentMap::new_sync(),
+            references: PersistentSet::new_sync(),
+            foreign_key_names: PersistentSet::new_sync(),
             locks: BTreeMap::new(),
             read_only: ReadOnly::Off,
             obstructed: BTreeMap::new(),
@@ -86,7 +91,7 @@ impl SchemaView {
 
     fn entry(&self, name: &str) -> Option<&SchemaEntry> {
         let id = self.names.get(&*lower(name))?;
-        self.schemas.get(id).map(|e| &**e)
+        self.schemas.get(id)
     }
 
     /// Returns the database with this name, if it is public.
@@ -117,7 +122,7 @@ impl SchemaView {
 
     /// Returns the table with this id, in any schema state.
     pub fn table_by_id(&self, id: TableId) -> Option<&TableRef> {
-        self.tables[bucket_of(id)].get(&id).map(|(_, table)| table)
+        self.tables.get(&id).map(|(_, table)| table)
     }
 
     /// Checks that statements may use `table`. Otherwise fails with `Unusable` and the reason.
@@ -199,13 +204,13 @@ impl SchemaView {
 
     /// Returns the database that contains `table`.
     pub fn schema_of(&self, table: TableId) -> Option<&SchemaRef> {
-        let (schema, _) = self.tables[bucket_of(table)].get(&table)?;
+        let (schema, _) = self.tables.get(&table)?;
         self.schema_by_id(*schema)
     }
 
     /// Returns the table's name as `schema.table`, or `None` if the table does not exist.
     pub fn qualified_name(&self, table: TableId) -> Option<String> {
-        let (schema, info) = self.tables[bucket_of(table)].get(&table)?;
+        let (schema, info) = self.tables.get(&table)?;
         Some(format!("{}.{}", self.schema_by_id(*schema)?.name, info.name))
     }
 
@@ -225,38 +230,55 @@ impl SchemaView {
             .flat_map(|e| e.tables.values())
     }
 
-    /// Returns the tables of all databases, in any schema state and in no particular order.
+    /// Returns the tables of all databases, in any schema state, ordered by id.
     pub fn all_tables(&self) -> impl Iterator<Item = &TableRef> {
-        let tables = self.tables.iter().flat_map(|bucket| bucket.values());
-        tables.map(|(_, table)| table)
+        self.tables.values().map(|(_, table)| table)
     }
 
     pub fn table_count(&self) -> usize {
-        self.tables.iter().map(|bucket| bucket.len()).sum()
+        self.tables.size()
+    }
+
+    /// Returns the ids of the tables that have a foreign key which references `schema.table`, whether or not
+    /// that table exists. The ids ascend.
+    pub fn tables_referencing(&self, schema: &Name, table: &Name) -> impl Iterator<Item = TableId> {
+        let bound = |id| (schema.lower.clone(), table.lower.clone(), id);
+        let found = self.references.range(bound(TableId::MIN)..=bound(TableId::MAX));
+        found.map(|(_, _, id)| *id)
+    }
+
+    /// Returns the ids of the tables in `schema` that have a foreign key with this name.
+    pub fn tables_with_foreign_key(&self, schema: SchemaId, name: &Name) -> impl Iterator<Item = TableId> {
+        let bound = |id| (schema, name.lower.clone(), id);
+        let found = self
+            .foreign_key_names
+            .range(bound(TableId::MIN)..=bound(TableId::MAX));
+        found.map(|(_, _, id)| *id)
     }
 
     fn put_schema(&mut self, info: SchemaInfo) {
         let name: Arc<str> = info.name.lower.as_str().into();
-        self.names.insert(name, info.id);
+        self.names.insert_mut(name, info.id);
         let id = info.id;
         let info = Arc::new(info);
         match self.schemas.get_mut(&id) {
-            Some(entry) => Arc::make_mut(entry).info = info,
+            Some(entry) => entry.info = info,
             None => {
-                let tables = BTreeMap::new();
-                self.schemas.insert(id, Arc::new(SchemaEntry { info, tables }));
+                let tables = PersistentMap::new_sync();
+                self.schemas.insert_mut(id, SchemaEntry { info, tables });
             }
         }
     }
 
     fn remove_schema(&mut self, id: SchemaId) {
-        let Some(entry) = self.schemas.remove(&id) else {
+        let Some(entry) = self.schemas.get(&id).cloned() else {
             return;
         };
+        self.schemas.remove_mut(&id);
         // Remove the name only if it still refers to this database, because a newer database may have taken
         // it.
         if self.names.get(&*entry.info.name.lower) == Some(&id) {
-            self.names.remove(&*entry.info.name.lower);
+            self.names.remove_mut(&*entry.info.name.lower);
         }
         for table in entry.tables.values() {
             self.forget_id(id, table.id);
@@ -266,31 +288,48 @@ impl SchemaView {
     /// Removes `table` from the map by id, unless the table has already been loaded into a database other
     /// than `schema`.
     fn forget_id(&mut self, schema: SchemaId, table: TableId) {
-        let bucket = &mut self.tables[bucket_of(table)];
-        if bucket.get(&table).is_some_and(|(at, _)| *at == schema) {
-            Arc::make_mut(bucket).remove(&table);
-            self.obstructed.remove(&table);
+        if self.tables.get(&table).is_some_and(|(at, _)| *at == schema) {
+            self.remove_by_id(table);
+        }
+    }
+
+    /// Removes a table from all maps except its database's map by name.
+    fn remove_by_id(&mut self, id: TableId) {
+        let Some((schema, table)) = self.tables.get(&id).cloned() else {
+            return;
+        };
+        self.tables.remove_mut(&id);
+        self.obstructed.remove(&id);
+        for key in &table.foreign_keys.own {
+            self.references.remove_mut(&reference(key, id));
+            self.foreign_key_names
+                .remove_mut(&(schema, key.name.lower.clone(), id));
         }
     }
 
     fn put_table(&mut self, schema: SchemaId, info: TableInfo) {
-        let Some(entry) = self.schemas.get_mut(&schema) else {
+        if !self.schemas.contains_key(&schema) {
             return;
-        };
-        match &info.obstacle {
-            Some(obstacle) => {
-                if info.is_unreadable() {
-                    let (table, why) = (&info.name.original, &obstacle.why);
-                    tracing::error!(%table, %why, "cannot read a table's definition, so the table is unusable; retrying");
-                }
-                self.obstructed.insert(info.id, schema);
+        }
+        self.remove_by_id(info.id);
+        for key in &info.foreign_keys.own {
+            self.references.insert_mut(reference(key, info.id));
+            self.foreign_key_names
+                .insert_mut((schema, key.name.lower.clone(), info.id));
+        }
+        if let Some(obstacle) = &info.obstacle {
+            if info.is_unreadable() {
+                let (table, why) = (&info.name.original, &obstacle.why);
+                tracing::error!(%table, %why, "cannot read a table's definition, so the table is unusable; retrying");
             }
-            None => drop(self.obstructed.remove(&info.id)),
+            self.obstructed.insert(info.id, schema);
         }
         let table = Arc::new(info);
         let name: Arc<str> = table.name.lower.as_str().into();
-        Arc::make_mut(entry).tables.insert(name, table.clone());
-        Arc::make_mut(&mut self.tables[bucket_of(table.id)]).insert(table.id, (schema, table));
+        if let Some(entry) = self.schemas.get_mut(&schema) {
+            entry.tables.insert_mut(name, table.clone());
+        }
+        self.tables.insert_mut(table.id, (schema, table));
     }
 
     fn remove_table(&mut self, schema: SchemaId, id: TableId) {
@@ -300,7 +339,7 @@ impl SchemaView {
         if let Some(entry) = self.schemas.get_mut(&schema)
             && entry.tables.get(&*table.name.lower).is_some_and(|t| t.id == id)
         {
-            Arc::make_mut(entry).tables.remove(&*table.name.lower);
+            entry.tables.remove_mut(&*table.name.lower);
         }
         self.forget_id(schema, id);
     }
@@ -353,13 +392,15 @@ impl SchemaView {
         // irrelevant. However, all old entries must be removed before any are added, because a name may have
         // passed from one object to another.
         let mut next = self.clone();
-        let (mut schemas, mut tables) = (Vec::new(), Vec::new());
+        let (mut schemas, mut tables, mut changed) = (Vec::new(), Vec::new(), Vec::new());
         for (schema, table) in touched {
             if table == 0 {
                 schemas.push((schema, meta.schema(schema).await?));
+                changed.extend(self.tables_of(schema).map(|table| table.id));
                 next.remove_schema(schema);
             } else {
                 tables.push((schema, meta.table(schema, table).await?));
+                changed.push(table);
                 next.remove_table(schema, table);
             }
         }
@@ -367,6 +408,7 @@ impl SchemaView {
             let Some(info) = info else { continue };
             next.put_schema(info);
             for table in meta.tables(id).await? {
+                changed.push(table.id);
                 next.put_table(id, table);
             }
         }
@@ -384,7 +426,11 @@ impl SchemaView {
             next.load_locks(&meta).await?;
         }
         next.version = version;
-        Ok(Some(AdvancedView { view: next, rebased }))
+        Ok(Some(AdvancedView {
+            view: next,
+            rebased,
+            changed,
+        }))
     }
 }
 
@@ -400,13 +446,87 @@ impl PartialEq for SchemaView {
         self.version == other.version
             && self.names == other.names
             && self.tables == other.tables
+            && self.references == other.references
+            && self.foreign_key_names == other.foreign_key_names
             && self.locks == other.locks
             && self.read_only == other.read_only
-            && self.schemas.len() == other.schemas.len()
+            && self.schemas.size() == other.schemas.size()
             && self
                 .schemas
                 .iter()
                 .zip(&other.schemas)
                 .all(|((a, x), (b, y))| a == b && x.info == y.info && x.tables == y.tables)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_schema() -> SchemaView {
+        let mut view = SchemaView::empty();
+        view.put_schema(SchemaInfo {
+            id: 1,
+            name: Name::new("db"),
+            charset: String::new(),
+            collate: String::new(),
+            state: SchemaState::Public,
+            unknown: Default::default(),
+        });
+        view
+    }
+
+    fn table(id: TableId) -> TableInfo {
+        TableInfo {
+            id,
+            name: Name::new(format!("t{id}")),
+            ..TableInfo::default()
+        }
+    }
+
+    #[test]
+    fn new_version_copies_none_of_the_other_tables() {
+        let mut view = with_schema();
+        (0..2000).for_each(|id| view.put_table(1, table(id)));
+        let references = || view.all_tables().map(Arc::strong_count).sum::<usize>();
+        let before = references();
+        let mut next = view.clone();
+        next.put_table(1, table(2000));
+        next.remove_table(1, 7);
+        assert_eq!(references(), before);
+        assert!(view.table_by_id(7).is_some() && next.table_by_id(7).is_none());
+        assert!(view.table_by_id(2000).is_none() && next.table_by_id(2000).is_some());
+    }
+
+    #[test]
+    fn foreign_keys_are_found_by_name_and_by_referenced_table() {
+        let child = |id, name: &str, parent: &str| {
+            let mut child = table(id);
+            let key = serde_json::json!({
+                "id": 1,
+                "fk_name": Name::new(name),
+                "ref_schema": Name::new("DB"),
+                "ref_table": Name::new(parent),
+                "state": SchemaState::Public,
+            });
+            child.foreign_keys.own.push(serde_json::from_value(key).unwrap());
+            child
+        };
+        let found = |view: &SchemaView| -> [Vec<TableId>; 2] {
+            let (schema, parent, name) = (Name::new("db"), Name::new("p"), Name::new("fk"));
+            [
+                view.tables_referencing(&schema, &parent).collect(),
+                view.tables_with_foreign_key(1, &name).collect(),
+            ]
+        };
+        let mut view = with_schema();
+        view.put_table(1, child(3, "FK", "P"));
+        view.put_table(1, child(2, "other", "p"));
+        view.put_table(1, child(4, "fk2", "p2"));
+        assert_eq!(found(&view), [vec![2, 3], vec![3]]);
+        view.put_table(1, table(3));
+        assert_eq!(found(&view), [vec![2], vec![]]);
+        view.remove_schema(1);
+        assert!(view.references.is_empty() && view.foreign_key_names.is_empty());
     }
 }

@@ -2,7 +2,7 @@
 //! time, either on a low-priority thread or as a distributed task.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
@@ -18,6 +18,10 @@ use crate::node_services::NodeServices;
 /// The interval at which modified row counts are flushed to the store and tables are checked for stale
 /// statistics.
 const POLL: Duration = Duration::from_secs(5);
+/// A search for stale statistics reads the counters of all tables. After a search that finds none, the next
+/// waits this many times as long as the search took, which bounds its share of the CPU.
+const SEARCH_REST: u32 = 200;
+const MAX_SEARCH_REST: Duration = Duration::from_secs(60);
 /// The minimum number of modified rows that triggers auto-analyze. Statistics matter little for fewer rows,
 /// because reading them is fast with any plan.
 const LEAST_ROWS: u64 = 1_000;
@@ -26,6 +30,7 @@ const LEAST_MEMORY_BYTES: u64 = 2 << 20;
 const DAY_MINUTES: i64 = 24 * 60;
 
 pub(crate) async fn run(engine: Weak<NodeServices>, stop: CancellationToken) {
+    let mut search_at = Instant::now();
     loop {
         tokio::select! {
             _ = stop.cancelled() => return,
@@ -35,14 +40,15 @@ pub(crate) async fn run(engine: Weak<NodeServices>, stop: CancellationToken) {
         if let Err(error) = engine.tell_written_rows().await {
             tracing::warn!(%error, "cannot flush the modified row counts to the store; will retry");
         }
-        if engine.catalog.owner_term().is_none() || !is_time(&engine) {
+        let began = Instant::now();
+        if began < search_at || engine.catalog.owner_term().is_none() || !is_time(&engine) {
             continue;
         }
         match analyze_next(&engine, &stop).await {
             Ok(Some(table)) => {
                 tracing::info!(table = %table.name, "auto-analyze updated the statistics of a table with many modified rows")
             }
-            Ok(None) => {}
+            Ok(None) => search_at = began + (began.elapsed() * SEARCH_REST).min(MAX_SEARCH_REST),
             Err(error) => {
                 tracing::warn!(%error, "auto-analyze failed; will retry after more rows of the table are modified")
             }

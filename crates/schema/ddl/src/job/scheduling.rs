@@ -22,13 +22,11 @@ impl Job {
         }
         let mut relatives = Vec::new();
         for involved in &self.involving {
-            let named = |table: &&TableRef| {
-                involved
-                    .table
-                    .as_ref()
-                    .is_none_or(|name| *name == table.name.lower)
+            let tables: Vec<&TableRef> = match &involved.table {
+                Some(name) => view.table(&involved.schema, name).into_iter().collect(),
+                None => view.tables(&involved.schema).collect(),
             };
-            for table in view.tables(&involved.schema).filter(named) {
+            for table in tables {
                 relatives.extend(table.foreign_keys.relatives());
             }
         }
@@ -136,7 +134,9 @@ impl Job {
                     connection_id: session.connection_id,
                     user: String::new(),
                     statement: "(holds a table lock)".into(),
+                    // A table lock does not record when it was taken, so the age is that of the job.
                     age_ms: 0,
+                    measured_ms: self.start_ts.millis(),
                     table_id: lock.table_id,
                     table: table.unwrap_or_else(|| "all tables".into()),
                 });

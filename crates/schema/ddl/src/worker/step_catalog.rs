@@ -148,8 +148,8 @@ impl StepCatalog {
             let mut keys = other.foreign_keys.own.iter();
             other.id != table && keys.any(|key| key.name.lower == name.lower)
         };
-        let mut known = self.view.tables_of(schema);
-        known.any(|other| !self.tables.contains_key(&other.id) && has_it(other))
+        let mut known = self.view.tables_with_foreign_key(schema, name);
+        known.any(|other| other != table && !self.tables.contains_key(&other))
             || self.written(schema).any(has_it)
     }
 
@@ -162,20 +162,7 @@ impl StepCatalog {
     /// Returns the tables that have a foreign key referencing the given table name. It is called when a table
     /// is created or renamed, to link the foreign keys that had no parent table until then.
     pub(super) fn waiting_for(&self, schema: &Name, table: &Name) -> Vec<TableId> {
-        let mut waiting: Vec<TableId> = self
-            .view
-            .all_tables()
-            .filter(|other| {
-                other
-                    .foreign_keys
-                    .own
-                    .iter()
-                    .any(|key| key.ref_schema.lower == schema.lower && key.ref_table.lower == table.lower)
-            })
-            .map(|other| other.id)
-            .collect();
-        waiting.sort_unstable();
-        waiting
+        self.view.tables_referencing(schema, table).collect()
     }
 
     pub(super) async fn tables(&self, txn: &mut Transaction, schema: SchemaId) -> Result<Vec<TableInfo>> {
