@@ -370,8 +370,19 @@ impl CsvSyntax {
                 return Some(None);
             }
         }
-        let cut = !ended && self.skip_line(text)?;
+        let cut = !ended && self.skip_extra_fields(text)?;
         Some(Some(Record { fields, cut }))
+    }
+
+    /// Skips the rest of a record's line, and returns whether it had data. Except by MySQL's rules, the empty
+    /// columns that a spreadsheet appends are not data.
+    fn skip_extra_fields(&self, text: &mut RecordCursor<'_>) -> Option<bool> {
+        let (start, is_lenient) = (text.at, text.rule != StrayQuoteRule::Continue);
+        if is_lenient && !self.line_ends.is_empty() && self.takes_blank_line(text, true)? {
+            return Some(false);
+        }
+        text.at = start;
+        self.skip_line(text)
     }
 
     /// Parses a field that needs no unescaping (the fast path). Appends the field to `fields` and returns

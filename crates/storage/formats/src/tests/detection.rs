@@ -44,6 +44,7 @@ fn separator_and_padding_are_detected() {
         ("1,'a,b'\n2,'it''s'\n", "1|a,b / 2|it's", "fields_enclosed_by"),
         ("1,'tis\n2,'twas\n", "1|'tis / 2|'twas", ""),
         ("1,a,\n2,", "1|a / 2|", ""),
+        ("id;tag;;;\n1;a;;;\n", "1|a", ""),
         ("\"1\"|\"a\\\"\n", "1|a\\", ""),
     ];
     check("id:int tag", &ImportOptions::default(), &cases);
