@@ -419,12 +419,16 @@ async fn step(
 #[derive(Default)]
 pub(crate) struct AutoIdTable {
     ids: Mutex<BTreeMap<(TableId, Counter), Arc<AutoId>>>,
+    /// The tables that got an allocator since the last schema version, and may have been dropped before that.
+    /// This lock is taken after `ids`.
+    unchecked: Mutex<Vec<TableId>>,
 }
 
 impl AutoIdTable {
     fn get(&self, table_id: TableId, counter: Counter) -> Arc<AutoId> {
         let mut ids = self.ids.lock();
         let new = || {
+            self.unchecked.lock().push(table_id);
             Arc::new(AutoId {
                 table_id,
                 counter,
@@ -438,15 +442,16 @@ impl AutoIdTable {
         ids.entry((table_id, counter)).or_insert_with(new).clone()
     }
 
-    /// Drops the allocators of the tables in `rebased`, and of the `changed` tables that are missing from the
-    /// old or the new schema version. It visits no other table, because it runs for every version.
-    pub(crate) fn retain(&self, views: [&SchemaView; 2], changed: &[TableId], rebased: &[TableId]) {
+    /// Drops the allocators of tables that no longer exist, and of the tables in `rebased`. It runs for every
+    /// schema version, so it visits only new allocators and those of the `changed` and `rebased` tables.
+    pub(crate) fn retain(&self, view: &SchemaView, changed: &[TableId], rebased: &[TableId]) {
         let mut ids = self.ids.lock();
-        for id in changed.iter().chain(rebased) {
+        let unchecked = std::mem::take(&mut *self.unchecked.lock());
+        for id in changed.iter().chain(rebased).chain(&unchecked) {
             let of_table = (*id, Counter::AutoIncrement)..=(*id, Counter::Sequence(i64::MAX));
             let is_stale = |(_, counter): &(TableId, Counter), ids: &mut Arc<AutoId>| {
-                let is_in = |view: &SchemaView| view.table_by_id(*id).is_some_and(|of| counter.is_of(of));
-                !ids.private && (rebased.contains(id) || !views.into_iter().all(is_in))
+                let is_there = view.table_by_id(*id).is_some_and(|table| counter.is_of(table));
+                !ids.private && (!is_there || rebased.contains(id))
             };
             ids.extract_if(of_table, is_stale).for_each(drop);
         }
@@ -561,7 +566,9 @@ fn new_schema_version_visits_only_the_allocators_of_changed_tables() {
             table.get(id, counter);
         }
     }
-    table.retain([&empty, &empty], &[2], &[3]);
+    // Pretend that tables 1 to 3 existed at an earlier check.
+    table.unchecked.lock().retain(|id| *id == 4);
+    table.retain(&empty, &[2], &[3]);
     let left: Vec<TableId> = table.ids.lock().keys().map(|(id, _)| *id).collect();
-    assert_eq!(left, [1, 1, 1, 4, 4, 4]);
+    assert_eq!(left, [1, 1, 1]);
 }

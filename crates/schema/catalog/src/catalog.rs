@@ -502,7 +502,7 @@ impl Catalog {
         // visible. A writer on the new version must not get cached ids that the schema change has assigned to
         // other rows.
         match changes {
-            Some((changed, rebased)) => self.auto_ids.retain([&held, &next], &changed, &rebased),
+            Some((changed, rebased)) => self.auto_ids.retain(&next, &changed, &rebased),
             None => self.auto_ids.clear(),
         }
         // Make the new schema version visible to transactions before checking for metadata locks on older

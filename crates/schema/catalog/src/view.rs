@@ -27,7 +27,7 @@ pub(crate) struct AdvancedView {
     pub view: SchemaView,
     /// The tables whose id counters were reset, so that the node's cached id batches are stale.
     pub rebased: Vec<TableId>,
-    /// The tables that may have been created, changed or dropped.
+    /// The tables that may have been changed or dropped.
     pub changed: Vec<TableId>,
 }
 
@@ -408,7 +408,6 @@ impl SchemaView {
             let Some(info) = info else { continue };
             next.put_schema(info);
             for table in meta.tables(id).await? {
-                changed.push(table.id);
                 next.put_table(id, table);
             }
         }
