@@ -1,7 +1,7 @@
 //! Defines the errors and warnings that a MySQL client sees. Every error code, SQLSTATE and message text is
 //! defined in this crate.
 //!
-//! - [`codes`] holds the table of errors. Each row gives the code, SQLSTATE, class, message and advice for
+//! - `codes` holds the table of errors. Each row gives the code, SQLSTATE, class, message and advice for
 //!   the user, and generates a constructor. Errors without a specific code use 1105.
 //! - `warning` defines the entries of SHOW WARNINGS.
 
@@ -13,7 +13,7 @@ use std::fmt;
 use ilmenite_base::ErrorClass;
 use ilmenite_base::memory::{MemoryExhausted, MemoryLimitKind};
 
-pub use codes::{CODES, CodeInfo, code};
+pub use codes::{CodeInfo, code, codes};
 pub use warning::{Warning, WarningLevel};
 
 /// An error as a MySQL client sees it.
@@ -41,7 +41,7 @@ impl Error {
 
     /// Reconstructs an error from its stored code and message. An unknown code becomes 1105.
     pub fn kept(code: u16, message: String) -> Self {
-        match CODES.iter().find(|info| info.code == code) {
+        match codes().find(|info| info.code == code) {
             Some(info) => Error {
                 code,
                 sqlstate: info.sqlstate,
@@ -101,6 +101,7 @@ impl From<ilmenite_store::Error> for Error {
             // A deadlock and the loss of a transaction's locks both require restarting the transaction.
             // Clients know to restart when they see MySQL's deadlock error code.
             E::Deadlock { .. } | E::LocksLost(_) => Error::deadlock(),
+            E::SerializationFailure { .. } => Error::serialization_failure(),
             E::LockTimeout { .. } => Error::lock_wait_timeout(),
             E::LockNotAvailable { .. } => Error::lock_nowait(),
             E::CommitTooLate { .. } => Error::lease_lost(),
@@ -129,7 +130,7 @@ mod tests {
 
     #[test]
     fn table_is_sorted_and_each_code_has_one_sqlstate_and_class() {
-        for pair in CODES.windows(2) {
+        for pair in codes().collect::<Vec<_>>().windows(2) {
             assert!(
                 pair[0].code <= pair[1].code,
                 "{} before {}",
@@ -137,8 +138,8 @@ mod tests {
                 pair[1].code
             );
         }
-        for info in CODES {
-            let first = CODES.iter().find(|other| other.code == info.code).unwrap();
+        for info in codes() {
+            let first = codes().find(|other| other.code == info.code).unwrap();
             let of = |info: &CodeInfo| (info.sqlstate, info.class);
             assert_eq!(of(info), of(first), "{}", info.code);
             assert!(

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use ilmenite_error::CODES;
+use ilmenite_error::codes;
 
 /// Separates the page's hand-written introduction from its generated part.
 const MARKER: &str =
@@ -14,7 +14,7 @@ const STALE: &str = "docs/reference/errors.md is out of date; run this test with
 fn error_reference_matches_the_error_table() {
     let mut table =
         "\n| Code | SQLSTATE | Class | Message | What to do |\n|---:|---|---|---|---|\n".to_owned();
-    for info in CODES {
+    for info in codes() {
         let state = String::from_utf8_lossy(&info.sqlstate);
         let (code, class) = (info.code, info.class.as_str());
         let [message, advice] = [info.message, info.way_out].map(|text| text.replace('|', "\\|"));

@@ -34,11 +34,6 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[
 /// The files allowed to exceed the limit, as (file, maximum lines, reason).
 const LONG_FILES: &[(&str, usize, &str)] = &[
     (
-        "crates/language/error/src/codes.rs",
-        915,
-        "one table: every error with its number and text",
-    ),
-    (
         "crates/schema/ddl/tests/integration/jobs.rs",
         746,
         "a list of independent cases",
