@@ -157,18 +157,22 @@ impl Backups {
 
     /// Fails if another backup to the same destination is running, because one backup could delete runs that
     /// the other is about to reuse.
-    async fn check_alone(&self, tasks: &Arc<Tasks>, place: &str) -> Result<()> {
-        let is_there = |job: &JobStatus| {
-            path_in(&job.place) == path_in(place)
-                && job.task.kind == CopyKind::NAME
-                && !job.task.state.is_final()
-        };
-        match self.list(tasks).await?.iter().any(is_there) {
-            true => Err(Error::Refused(
-                "another backup to this destination is running; wait for it to finish".into(),
-            )),
-            false => Ok(()),
+    ///
+    /// It runs in the submitting transaction, which conflicts with every other task submission. To keep that
+    /// transaction short, it does not read the tasks of finished jobs, whose URIs have been erased.
+    async fn check_alone(&self, tasks: &Tasks, place: &str) -> Result<()> {
+        for (id, job) in self.jobs().await? {
+            if job.value.uri.is_none() || path_in(&job.value.place) != path_in(place) {
+                continue;
+            }
+            let task = tasks.get(id).await?.map(|status| status.task);
+            if task.is_some_and(|task| task.kind == CopyKind::NAME && !task.state.is_final()) {
+                return Err(Error::Refused(
+                    "another backup to this destination is running; wait for it to finish".into(),
+                ));
+            }
         }
+        Ok(())
     }
 
     /// Submits the job as a distributed task and returns the task's id.
