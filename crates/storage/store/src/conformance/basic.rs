@@ -223,6 +223,8 @@ pub async fn scan_bounds_immediately_after_a_key_are_respected(s: &StoreRef) {
 
 pub async fn ingest_does_not_override_newer_versions(s: &StoreRef) {
     write(&**s, &[("pA0", Some("before"))]).await;
+    // Skip one timestamp, because a one-phase commit on TiKV can have the timestamp that PD issues next.
+    s.timestamp().await.unwrap();
     let at = s.timestamp().await.unwrap();
     write(&**s, &[("pA1", Some("newer")), ("pA2", Some("gone"))]).await;
     write(&**s, &[("pA2", None), ("pA3", None)]).await;
