@@ -60,9 +60,14 @@ async fn refresh_and_flush_work_in_every_form_and_need_reload() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     let mut guest = unprivileged(&server, &mut root).await;
+    for statement in ["FLUSH PRIVILEGES, STATUS", "FLUSH HOSTS"] {
+        run(&mut guest, statement).await;
+        let warnings = format!("{:?}", rows(&mut guest, "SHOW WARNINGS").await);
+        assert!(warnings.contains("1227"), "{statement}: {warnings}");
+        run(&mut root, statement).await;
+        assert!(rows(&mut root, "SHOW WARNINGS").await.is_empty(), "{statement}");
+    }
     for statement in [
-        "FLUSH PRIVILEGES, STATUS",
-        "FLUSH HOSTS",
         "TRUNCATE TABLE performance_schema.host_cache",
         "RESET REPLICA, BINARY LOGS AND GTIDS",
     ] {

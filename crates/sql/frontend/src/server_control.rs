@@ -12,10 +12,14 @@ const HOST_CACHE: (&str, &str) = ("performance_schema", "host_cache");
 /// stored state and has no log files to reopen.
 pub(crate) async fn flush(ctx: &mut SessionContext, targets: &[String]) -> Result<StatementOutcome> {
     let has = |target: &str| targets.iter().any(|named| named == target);
-    if has("HOSTS") || has("STATUS") {
-        ctx.check(Privilege::Reload, "", "")?;
-    }
     ctx.txn.commit().await?;
+    // A missing privilege is only a warning, because released versions let every account run FLUSH.
+    if (has("HOSTS") || has("STATUS"))
+        && let Err(denied) = ctx.check(Privilege::Reload, "", "")
+    {
+        ctx.warnings.warn(&denied);
+        return Ok(StatementOutcome::default());
+    }
     if has("HOSTS") {
         ctx.engine.forget_failed_logins();
     }
