@@ -162,6 +162,12 @@ impl Backend for SimObjects {
         Ok((self.truncated(data.slice(start..)), data.len() as u64))
     }
 
+    async fn version(&self, path: &str) -> BackendResult<String> {
+        let path = self.full(path);
+        let data = self.request(Op::Get, &path, |o| o.get(&path).cloned()).await?;
+        Ok(format!("{data:x}"))
+    }
+
     async fn list(&self, prefix: &str) -> BackendResult<Vec<ObjectEntry>> {
         let under = self.full(prefix);
         let strip = self.prefix.len();

@@ -6,26 +6,33 @@
 //! The tests overlap, so any test may run several times slower than it does alone. A time limit that only
 //! guards against a hang must be generous. A test that measures latency calls `support::run_exclusively`.
 
+mod administration;
 mod backup;
 mod check;
 mod clients;
 mod cluster;
 mod console;
+mod corruption;
+mod data_preservation;
 mod empty_table_index;
 mod import;
 mod interrupt;
 mod invalid_input;
 mod jobs;
 mod kill;
+mod logins;
 mod manual;
 #[cfg(target_os = "linux")]
 mod memory;
+mod monitoring;
+mod object_stores;
 mod online;
 mod oracle;
 mod outages;
 mod partitioning;
 mod process;
 mod programs;
+mod service;
 mod shipping;
 mod store_process;
 mod support;

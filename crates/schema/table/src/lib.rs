@@ -95,7 +95,7 @@ pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, may_be_
 pub use ranges::{SizedKeyRange, cut_range, part_bytes, whole_tables};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use scan::{options as scan_options, stored as stored_scan_options};
-pub use snapshot_correction::{correct_snapshot, take_snapshot};
+pub use snapshot_correction::{correct_snapshot, index_entries, is_record_key, take_snapshot};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter};

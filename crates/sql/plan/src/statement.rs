@@ -4,6 +4,7 @@ use ilmenite_error::Error;
 use ilmenite_expr::{Comparer, Expr, Op};
 
 use crate::dml::{DeletePlan, InsertPlan, InsertSource, UpdatePlan};
+use crate::lock_mode::LockMode;
 use crate::node::{AccessPath, NodeKind, QueryPlan, SubqueryPlan};
 use crate::traversal::visit;
 
@@ -16,6 +17,8 @@ pub struct PlannedStatement {
     pub stars: Vec<WildcardExpansion>,
     /// Warnings about parts of the statement that the plan ignores. They are reported on every execution.
     pub warnings: Vec<Error>,
+    /// The lock mode of the locking clauses in correlated subqueries and recursive CTEs, if there are any.
+    pub correlated_lock: Option<LockMode>,
 }
 
 #[derive(Debug)]
@@ -41,9 +44,8 @@ impl PlannedStatement {
 
     /// Returns whether any subquery of the statement locks rows.
     pub fn locks_within(&self) -> bool {
-        self.subqueries()
-            .iter()
-            .any(|subquery| subquery.plan.lock.is_some())
+        let mut subqueries = self.subqueries().iter();
+        self.correlated_lock.is_some() || subqueries.any(|subquery| subquery.plan.lock.is_some())
     }
 
     /// Returns whether the statement performs at most one point read of a single key.

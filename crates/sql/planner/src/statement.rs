@@ -27,6 +27,7 @@ pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement>
     }
     Ok(PlannedStatement {
         kind,
+        correlated_lock: env.correlated_lock.get(),
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
         warnings: env.warnings.into_inner(),
@@ -71,6 +72,7 @@ pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<PlannedStat
             plan: Box::new(QueryPlan::of(root, vec![column])),
             subqueries,
         },
+        correlated_lock: env.correlated_lock.get(),
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
         warnings: env.warnings.into_inner(),

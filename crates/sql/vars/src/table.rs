@@ -181,7 +181,9 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("innodb_ft_min_token_size", uint(0, 16), "3").read_only(),
     global("innodb_large_prefix", Bool, "ON").no_effect(),
     both("innodb_lock_wait_timeout", uint(1, 1_073_741_824), "50"),
+    global("innodb_log_buffer_size", uint(0, u64::MAX), "16777216").no_effect(),
     global("innodb_log_file_size", uint(0, u64::MAX), "50331648").read_only(),
+    global("innodb_log_files_in_group", uint(2, 100), "2").read_only(),
     global(
         "innodb_online_alter_log_max_size",
         uint(65536, u64::MAX),
@@ -192,6 +194,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("innodb_print_all_deadlocks", Bool, "OFF").no_effect(),
     fixed("innodb_read_only", Bool, "OFF"),
     global("innodb_rollback_on_timeout", Bool, "OFF").read_only(),
+    global("innodb_stats_auto_recalc", Bool, "ON").no_effect(),
     global("innodb_stats_on_metadata", Bool, "OFF").no_effect(),
     both("innodb_strict_mode", Bool, "ON").no_effect(),
     both("innodb_support_xa", Bool, "ON").no_effect(),
@@ -317,6 +320,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     )
     .no_effect(),
     both("show_create_table_verbosity", Bool, "OFF").no_effect(),
+    both("show_gipk_in_create_table_and_information_schema", Bool, "ON"),
     both("show_old_temporals", Bool, "OFF").no_effect(),
     fixed("skip_external_locking", Bool, "ON"),
     fixed("skip_name_resolve", Bool, "ON"),
@@ -329,6 +333,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     both("sql_auto_is_null", Bool, "OFF").only_default(),
     both("sql_big_selects", Bool, "ON"),
     both("sql_buffer_result", Bool, "OFF").no_effect(),
+    both("sql_generate_invisible_primary_key", Bool, "OFF"),
     session("sql_log_bin", Bool, "ON").holds(),
     session("sql_log_off", Bool, "OFF").no_effect(),
     both(

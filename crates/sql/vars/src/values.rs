@@ -57,8 +57,7 @@ pub fn find(name: &str) -> Result<(usize, &'static VarDef)> {
     }
 }
 
-/// MySQL's isolation levels. READ UNCOMMITTED runs as READ COMMITTED, and SERIALIZABLE runs as REPEATABLE
-/// READ.
+/// MySQL's isolation levels. READ UNCOMMITTED runs as READ COMMITTED.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
     ReadUncommitted,

@@ -41,11 +41,6 @@ const TESTKIT: &str = "ilmenite-testkit";
 /// The dependencies that are needed although no source file names them, as (crate, dependency, reason).
 const UNNAMED: &[(&str, &str, &str)] = &[
     (
-        "ilmenite-objstore",
-        "reqwest",
-        "enables the TLS feature of the HTTP client that object_store uses",
-    ),
-    (
         "ilmenite-server",
         "flate2",
         "selects the compression backend that mysql_common uses",

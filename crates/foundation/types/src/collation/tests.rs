@@ -349,10 +349,7 @@ fn unsupported_characters_are_replaced_and_invalid_bytes_preserved() {
     let text = set("gbk").decode(bytes);
     assert_eq!(&*text, b"\xe4\xb8\xad\xff\xd8\xff\x80a\x81");
     assert_eq!(&*set("gbk").encode(&text), bytes);
-    assert_eq!(
-        &*set("utf16").decode(b"a\xd8\x3d\xde\x00"),
-        "a😀".as_bytes()
-    );
+    assert_eq!(&*set("utf16").decode(b"a\xd8\x3d\xde\x00"), "a😀".as_bytes());
     assert!(std::str::from_utf8(&set("utf16").decode(b"\0a\xd8\x3d")).is_err());
     assert!(set("utf8mb4").holds_all_of(set("gbk")) && !set("latin1").holds_all_of(set("gbk")));
     assert!(set("gbk").holds_all_of(set("ascii")) && !set("utf8mb4").holds_all_of(set("binary")));

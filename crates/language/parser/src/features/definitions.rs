@@ -68,7 +68,11 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(TableOption, "PACK_KEYS", "PACK_KEYS = 1"),
     ignored(TableOption, "PAGE_CHECKSUM", "PAGE_CHECKSUM = 1"),
     ignored(TableOption, "PAGE_COMPRESSED", "PAGE_COMPRESSED = 'ON'"),
-    ignored(TableOption, "PAGE_COMPRESSION_LEVEL", "PAGE_COMPRESSION_LEVEL = 9"),
+    ignored(
+        TableOption,
+        "PAGE_COMPRESSION_LEVEL",
+        "PAGE_COMPRESSION_LEVEL = 9",
+    ),
     ignored(TableOption, "PASSWORD", "PASSWORD = 'x'"),
     ignored(TableOption, "PRE_SPLIT_REGIONS", "PRE_SPLIT_REGIONS = 2"),
     ignored(TableOption, "ROW_FORMAT", "ROW_FORMAT = COMPRESSED"),

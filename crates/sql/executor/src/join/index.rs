@@ -57,7 +57,7 @@ fn steps<'p>(right: &'p Node, into: &mut Vec<Step<'p>>) -> Result<()> {
         _ => std::slice::from_ref(right),
     };
     let ways = tables.iter().map(|table| match &table.kind {
-        NodeKind::Table(scan) => Ok(TableAccess::new(scan)),
+        NodeKind::Table(scan) => Ok(TableAccess::reading(scan)),
         _ => Err(Error::bug("the right side of an index join is not a table scan")),
     });
     into.push(Step {

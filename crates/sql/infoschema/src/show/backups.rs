@@ -49,7 +49,7 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
         Datum::UInt(log.until.0),
         lag_ms.map_or(Datum::Null, |lag_ms| Datum::Int(lag_ms as i64)),
         Datum::UInt(log.waiting_bytes),
-        Datum::text(log.error.unwrap_or_default()),
+        Datum::text(log.error.or(log.gap).unwrap_or_default()),
     ]);
     Ok(shown)
 }

@@ -213,6 +213,7 @@ impl TwoPhase {
             versions: accepted.iter().map(|a| a.version(&self.core.keyspaces)).collect(),
             rows: Vec::new(),
             preconditions: Vec::new(),
+            watch: None,
             at: CommitAt::Next(request.max_commit_ts),
             staged: None,
             status_of: Some(start_ts),
