@@ -81,3 +81,10 @@ groups:
         annotations:
           summary: "Log shipping on {{ $labels.instance }} is behind, so a disk failure would lose commits"
           description: "SHOW BACKUP LOGS STATUS shows the last error. Check the object storage and its credentials."
+
+      - alert: IlmeniteLogGap
+        expr: increase(ilmenite_log_gaps_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "An object has disappeared from the log archive of {{ $labels.instance }}"
+          description: "SHOW BACKUP LOGS STATUS names it. Remove any expiry rule from the archive's prefix."
