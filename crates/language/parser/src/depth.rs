@@ -10,6 +10,7 @@
 //!    evaluation order. A tree that is still too deep is rejected with error 1436.
 
 use std::ops::ControlFlow;
+use std::sync::Once;
 
 use sqlparser::ast as sql;
 use sqlparser::keywords::Keyword;
@@ -36,6 +37,9 @@ const MAX_COPIED_DEPTH: usize = 2000;
 const COPIED_LEVEL_BYTES: usize = 64 << 10;
 /// The stack needed for parsing at the maximum nesting depth.
 const BASE_BYTES: usize = 4 << 20;
+/// The free stack below which sqlparser switches to a new stack segment. Its default of 128 KiB is less than
+/// an unoptimized build uses between two checks.
+const RED_ZONE_BYTES: usize = 384 << 10;
 /// The minimum length at which a chain of one operator, such as `a OR b OR c …`, is rebuilt as a balanced
 /// tree.
 const BALANCED_FROM: usize = 8;
@@ -84,6 +88,8 @@ pub(crate) fn bound(tokens: &[TokenWithSpan]) -> usize {
 
 /// Runs `parse` with enough stack to build and drop trees of depth `bound`.
 pub(crate) fn with_stack<T>(bound: usize, parse: impl FnOnce() -> Parse<T>) -> Parse<T> {
+    static RED_ZONE: Once = Once::new();
+    RED_ZONE.call_once(|| recursive::set_minimum_stack_size(RED_ZONE_BYTES));
     if bound <= MAX_DEPTH {
         return parse();
     }
