@@ -131,6 +131,7 @@ async fn commands_work_when_split_at_any_byte() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_packets_affect_only_their_own_connection() {
+    const COM_SHUTDOWN: u8 = 0x08;
     let server = Server::start().await;
     let mut rng = StdRng::seed_from_u64(seed());
     let until = Instant::now() + time();
@@ -147,6 +148,8 @@ async fn random_packets_affect_only_their_own_connection() {
                 // Skip COM_QUIT, which would just close the connection.
                 *command = rng.random_range(2..=0x20);
             }
+            // Root may stop the server, and after a wrong length any byte can be read as a command.
+            payload.retain(|byte| *byte != COM_SHUTDOWN);
             match rng.random_range(0..10) {
                 // Omit the packet header, so that the server reads a wrong length.
                 0 => raw.send_bytes(&payload).await,

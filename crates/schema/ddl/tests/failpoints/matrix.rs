@@ -37,7 +37,9 @@ const FOUND: [&str; 1] = [
 ];
 
 /// The failpoints that the matrix deliberately omits.
-const ELSEWHERE: [&str; 4] = [
+const ELSEWHERE: [&str; 5] = [
+    // This failpoint is reached only in a store with hundreds of tables. The `embedded` crate tests it.
+    "embedded::promote::before",
     // This failpoint can only delay, not fail. The `task` crate tests it.
     "task::decide::before",
     // These failpoints matter only with several nodes. The simulation tests leases and owner election.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ilmenite_catalog::pending_deletion;
 use ilmenite_session::SessionContext;
 
 use super::{fails, numbers, ok, rows};
@@ -146,7 +147,9 @@ async fn backup_includes_data_dropped_while_it_runs() {
     let backup = format!("BACKUP DATABASE d TO {place} RATE_LIMIT = 1 MB/SECOND CONCURRENCY = 1");
     let changes = async {
         let store = &node.engine.store;
-        while store.gc_holds().await.unwrap().is_empty() {
+        // Other jobs take holds too, so only this one shows that the backup has its snapshot.
+        let is_backup = |hold: &ilmenite_store::GcHold| hold.id.starts_with(pending_deletion::HOLD_PREFIX);
+        while !store.gc_holds().await.unwrap().iter().any(is_backup) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         all(
