@@ -1,4 +1,4 @@
-//! Tests what SIGHUP reloads.
+//! Tests that SIGHUP reloads the certificates and the log level.
 
 use std::fs::File;
 

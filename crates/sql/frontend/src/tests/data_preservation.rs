@@ -1,5 +1,5 @@
 //! Tests that loads, exports, backups, recovery and schema changes preserve values and constraints, or report
-//! what they do not preserve.
+//! the loss.
 
 use std::time::Duration;
 
