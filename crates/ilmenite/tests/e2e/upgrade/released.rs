@@ -51,7 +51,7 @@ fn fixture_without_data() -> Server {
 }
 
 /// Starts the server with the fixture as its working directory, where the stored URIs expect their files.
-async fn start(server: &mut Server) -> Conn {
+pub(super) async fn start(server: &mut Server) -> Conn {
     server.run_in_own_dir();
     server.restart().await;
     server.connect().await
@@ -199,7 +199,7 @@ async fn resume(conn: &mut Conn, table: &str) -> job::Job {
     }
 }
 
-async fn contents(conn: &mut Conn, table: &str) -> Vec<String> {
+pub(super) async fn contents(conn: &mut Conn, table: &str) -> Vec<String> {
     texts(conn, &format!("SELECT id, n, MD5(pad) FROM {table} ORDER BY id")).await
 }
 
