@@ -3,6 +3,8 @@
 //! Concurrent DML, the backfill and the verification all use this code, so they agree on the result. Bulk
 //! loads into an empty table use it too.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableInfo};
 use ilmenite_codec::{HandleRef, IndexEncoder, encode_record_key, index_range, record_range};
@@ -70,7 +72,8 @@ impl RepartitionCopier {
             return Ok(None);
         };
         let gone = table.ids_not_in(&new);
-        let mut kept: Vec<TableId> = table.physical_ids().filter(|id| !gone.contains(id)).collect();
+        let copied: BTreeSet<TableId> = gone.iter().copied().collect();
+        let mut kept: Vec<TableId> = table.physical_ids().filter(|id| !copied.contains(id)).collect();
         kept.sort_unstable();
         Ok(Some(RepartitionCopier {
             row_ids: RowIdRenumbering::of(table, &gone),
