@@ -275,6 +275,27 @@ pub mod tikv_client {
             req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvScan"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn coprocessor(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::coprocessor::Request>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::coprocessor::Response>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/Coprocessor");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "Coprocessor"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn kv_prewrite(
             &mut self,
             request: impl tonic::IntoRequest<super::super::kvrpcpb::PrewriteRequest>,
@@ -783,6 +804,13 @@ pub mod tikv_server {
             tonic::Response<crate::pairs::ScanResponse>,
             tonic::Status,
         >;
+        async fn coprocessor(
+            &self,
+            request: tonic::Request<super::super::coprocessor::Request>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::coprocessor::Response>,
+            tonic::Status,
+        >;
         async fn kv_prewrite(
             &self,
             request: tonic::Request<super::super::kvrpcpb::PrewriteRequest>,
@@ -1131,6 +1159,51 @@ pub mod tikv_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = KvScanSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/Coprocessor" => {
+                    #[allow(non_camel_case_types)]
+                    struct CoprocessorSvc<T: Tikv>(pub Arc<T>);
+                    impl<
+                        T: Tikv,
+                    > tonic::server::UnaryService<super::super::coprocessor::Request>
+                    for CoprocessorSvc<T> {
+                        type Response = super::super::coprocessor::Response;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::super::coprocessor::Request>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::coprocessor(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CoprocessorSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -26,6 +26,8 @@ macro_rules! packages {
 }
 
 packages! {
+    /// The envelope of coprocessor requests.
+    coprocessor
     /// Wait-for graph entries for deadlocks and lock waits.
     deadlock
     /// TiKV's debug service, used to get region sizes.

@@ -1,8 +1,10 @@
 //! Defines the interface of the transactional MVCC key-value store, and implements transactions on top of it.
 //! The crate does not depend on tables, SQL or any storage engine.
 //!
-//! - [`Store`] is the trait that every engine implements. Some engines also implement [`PendingIngests`].
+//! - [`Store`] is the trait that every engine implements. Some engines also implement [`PendingIngests`] or
+//!   [`Coprocessor`].
 //! - [`Transaction`] provides buffered writes, locks and savepoints over any engine.
+//! - [`SpillDir`] holds the node's temporary files, including those of large transactions.
 //! - [`ReadLog`] records what a transaction reads, and [`validate_reads`] checks it at the commit.
 //! - [`rows`] stores metadata as JSON rows and updates them by compare-and-swap.
 //! - [`format`](format/index.html) tracks the format version of stored metadata.
@@ -16,6 +18,7 @@
 mod api;
 mod batch;
 pub mod conformance;
+mod coprocessor;
 mod digest;
 mod error;
 pub mod format;
@@ -27,11 +30,15 @@ mod pending_ingest;
 mod read_log;
 pub mod rows;
 mod scan_diff;
+mod spill;
 mod txn;
 mod validation;
 
 pub use api::*;
 pub use batch::KvBatch;
+pub use coprocessor::{
+    Coprocessor, CoprocessorKind, CoprocessorReply, CoprocessorRequest, CoprocessorStream, Paging,
+};
 pub use digest::{EntryDigest, entry_hash};
 pub use error::{Error, Result};
 pub use lock_observer::LockObserver;
@@ -39,5 +46,6 @@ pub use multi_range_read::read_first_ranges;
 pub use pending_ingest::{IngestConflict, PendingIngestScan, PendingIngests};
 pub use read_log::{ReadLog, ReadRecorder, ReadRole};
 pub use scan_diff::{KeyChange, ScanDiff};
+pub use spill::{FallibleIter, SpillDir, SpillFile, SpillSupport, SpilledLocks, SpilledWrites, join_sorted};
 pub use txn::{CommitOptions, Savepoint, Transaction, TxnMode, run_txn};
 pub use validation::{RangeRead, RowPredicate, SnapshotSource, validate_reads};
