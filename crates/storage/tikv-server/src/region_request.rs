@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ilmenite_base::background;
 use ilmenite_codec::key::decode_table_id;
+use ilmenite_proto::coprocessor::{Request as CoprocessorRequest, Response as CoprocessorResponse};
 use ilmenite_proto::errorpb;
 use ilmenite_proto::kvrpcpb::*;
 use tonic::Status;
@@ -72,6 +73,7 @@ commands! {
     "KvGet": GetRequest => GetResponse, |r| Some(&r.key);
     "KvBatchGet": BatchGetRequest => BatchGetResponse, |r| r.keys.last();
     "KvScan": ScanRequest => ScanResponse, |r| Some(&r.start_key);
+    "Coprocessor": CoprocessorRequest => CoprocessorResponse, |r| r.ranges.first().map(|k| &k.start);
     "KvPrewrite": PrewriteRequest => PrewriteResponse, |r| r.mutations.last().map(|m| &m.key);
     "KvFlush": FlushRequest => FlushResponse, |r| r.mutations.last().map(|m| &m.key);
     "KvBufferBatchGet": BufferBatchGetRequest => BufferBatchGetResponse;

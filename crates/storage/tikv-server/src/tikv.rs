@@ -1,7 +1,8 @@
-//! The TiKV service. Dispatches each call to its handler in `read`, `txn`, `locks` or `ranges`. `batch`
-//! serves multiplexed commands.
+//! The TiKV service. Dispatches each call to its handler in `read`, `coprocessor`, `txn`, `locks` or
+//! `ranges`. `batch` serves multiplexed commands.
 
 mod batch;
+mod coprocessor;
 mod locks;
 mod ranges;
 mod read;
@@ -10,6 +11,7 @@ mod txn;
 use std::pin::Pin;
 
 use futures::Stream;
+use ilmenite_proto::coprocessor::{Request as CoprocessorRequest, Response as CoprocessorResponse};
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_proto::tikvpb::tikv_server::Tikv;
 use ilmenite_proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
@@ -56,6 +58,7 @@ service! {
     kv_get: GetRequest => GetResponse, read::get;
     kv_batch_get: BatchGetRequest => BatchGetResponse, read::batch_get;
     kv_scan: ScanRequest => ScanResponse, read::scan;
+    coprocessor: CoprocessorRequest => CoprocessorResponse, coprocessor::handle;
     mvcc_get_by_key: MvccGetByKeyRequest => MvccGetByKeyResponse, read::versions;
     kv_prewrite: PrewriteRequest => PrewriteResponse, txn::prewrite;
     kv_flush: FlushRequest => FlushResponse, txn::flush;

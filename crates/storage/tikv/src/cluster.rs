@@ -130,6 +130,7 @@ impl Cluster {
             committed_locks: given.committed_locks,
             is_retry_request: given.is_retry_request,
             not_fill_cache: given.not_fill_cache,
+            max_execution_duration_ms: given.max_execution_duration_ms,
             ..own
         });
         let _room = match tokio::time::timeout(timeout, link.room.acquire()).await {

@@ -13,10 +13,9 @@
 //!   outcomes.
 //!
 //! The upper layers implement the trait:
-//! - `read` and `scan`: snapshot reads.
+//! - `read` and `scan`: snapshot reads. `coprocessor`: requests that the stores evaluate.
 //! - `lock` and `commit`: pessimistic locks and commits. `registry` tracks this node's transactions and their
 //!   locks.
-//! - `flush`: pipelined transactions, which are too large for a single commit.
 //! - `ingest`, `admin` (regions, key versions and range deletion) and `gc`. These three first resolve
 //!   leftover locks through `leftover_locks`.
 //!
@@ -28,7 +27,7 @@ mod backoff;
 mod channel;
 mod cluster;
 mod commit;
-mod flush;
+mod coprocessor;
 mod gc;
 mod ingest;
 mod key;

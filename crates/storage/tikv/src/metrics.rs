@@ -10,6 +10,10 @@ pub(crate) struct Metrics {
     pub request_seconds: HistogramVec,
     /// The number of retries, by `reason`, such as the name of a region error, `unreachable` or `lock`.
     pub retries: IntCounterVec,
+    /// The size of the data in the responses to scans, by `method` (`KvScan` or `Coprocessor`).
+    pub received_bytes: IntCounterVec,
+    /// The number of coprocessor requests that were replaced by plain scans, by `reason`.
+    pub coprocessor_fallbacks: IntCounterVec,
     pub region_lookups: IntCounter,
     /// The number of timestamp requests batched into one call to PD.
     pub tso_batch_size: Histogram,
@@ -44,6 +48,16 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     retries: counters(
         "ilmenite_tikv_retries_total",
         "Retried calls to PD and TiKV, by reason.",
+        &["reason"],
+    ),
+    received_bytes: counters(
+        "ilmenite_tikv_received_bytes_total",
+        "Bytes of data received in response to scans and coprocessor requests, by method.",
+        &["method"],
+    ),
+    coprocessor_fallbacks: counters(
+        "ilmenite_tikv_coprocessor_fallbacks_total",
+        "Coprocessor requests whose rows were scanned and evaluated on this node instead, by reason.",
         &["reason"],
     ),
     region_lookups: counter("ilmenite_tikv_region_lookups_total", "Region lookups sent to PD."),

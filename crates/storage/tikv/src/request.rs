@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
-use ilmenite_proto::{errorpb, kvrpcpb};
+use ilmenite_proto::{coprocessor, errorpb, kvrpcpb};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -29,9 +29,9 @@ pub(crate) trait RegionRequest: Clone + Send + Sync + 'static {
 }
 
 macro_rules! region_requests {
-    ($($request:ident $response:ident $method:ident $name:literal)+) => { $(
-        impl RegionRequest for kvrpcpb::$request {
-            type Response = kvrpcpb::$response;
+    ($package:ident: $($request:ident $response:ident $method:ident $name:literal)+) => { $(
+        impl RegionRequest for $package::$request {
+            type Response = $package::$response;
             const NAME: &'static str = $name;
 
             fn set_context(&mut self, context: kvrpcpb::Context) {
@@ -57,12 +57,16 @@ macro_rules! region_requests {
 }
 
 region_requests! {
+    coprocessor:
+    Request Response coprocessor "Coprocessor"
+}
+
+region_requests! {
+    kvrpcpb:
     GetRequest GetResponse kv_get "KvGet"
     BatchGetRequest BatchGetResponse kv_batch_get "KvBatchGet"
     ScanRequest ScanResponse kv_scan "KvScan"
     PrewriteRequest PrewriteResponse kv_prewrite "KvPrewrite"
-    FlushRequest FlushResponse kv_flush "KvFlush"
-    BufferBatchGetRequest BufferBatchGetResponse kv_buffer_batch_get "KvBufferBatchGet"
     CommitRequest CommitResponse kv_commit "KvCommit"
     BatchRollbackRequest BatchRollbackResponse kv_batch_rollback "KvBatchRollback"
     PessimisticLockRequest PessimisticLockResponse kv_pessimistic_lock "KvPessimisticLock"

@@ -14,6 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::cluster::Cluster;
 use crate::key;
 use crate::key_error::to_error;
+use crate::metrics::METRICS;
 use crate::resolve::ReadView;
 
 /// The number of pairs in the first request, when their size is still unknown.
@@ -243,6 +244,11 @@ impl Cursor {
                     .await?;
                 continue;
             }
+            let bytes = answer.pairs.plain_bytes() as u64;
+            METRICS
+                .received_bytes
+                .with_label_values(&["KvScan"])
+                .inc_by(bytes);
             self.last_pairs = limit;
             let full = answer.pairs.len() >= limit;
             let mut pairs = answer.pairs;

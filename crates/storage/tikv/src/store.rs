@@ -1,19 +1,21 @@
 //! `TikvStore`, the implementation of the `Store` trait for TiKV.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_store::{
-    CommitRequest, GcHold, Ingest, KeyRange, LockRequest, Region, Result, Scan, ScanOptions, StagedWrites,
-    Store, Timestamp,
+    CommitRequest, Coprocessor, CoprocessorRequest, CoprocessorStream, FallibleIter, GcHold, Ingest,
+    KeyRange, LockRequest, Region, Result, Scan, ScanOptions, SpillDir, SpillSupport, SpilledWrites, Store,
+    Timestamp,
 };
 
 use crate::channel::Dialer;
 use crate::cluster::Cluster;
-use crate::flush::TikvStage;
+use crate::coprocessor::{TikvCoprocessorStream, has_coprocessor};
 use crate::gc::Gc;
 use crate::ingest::TikvIngest;
 use crate::lock::Engine;
@@ -31,6 +33,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct TikvStore {
     engine: Arc<Engine>,
     gc: Arc<Gc>,
+    has_coprocessor: Arc<AtomicBool>,
 }
 
 impl TikvStore {
@@ -53,18 +56,31 @@ impl TikvStore {
                     options.max_transaction_lock_bytes,
                     options.max_lock_bytes,
                 )),
-                cluster: Arc::new(Cluster::new(pd, dialer, options)),
+                cluster: Arc::new(Cluster::new(pd, dialer.clone(), options)),
             });
             let gc = Arc::new(Gc::new(engine.clone()));
             gc.refresh().await?;
-            warn_about_old_stores(&engine.cluster.pd.stores().await?);
+            let stores = engine.cluster.pd.stores().await?;
+            warn_about_old_stores(&stores);
+            let has_coprocessor = Arc::new(AtomicBool::new(has_coprocessor(&dialer, &stores).await));
             engine.cluster.background.spawn(gc.clone().run());
-            Ok(TikvStore { engine, gc })
+            Ok(TikvStore {
+                engine,
+                gc,
+                has_coprocessor,
+            })
         })
     }
 
     fn cluster(&self) -> &Arc<Cluster> {
         &self.engine.cluster
+    }
+
+    fn check_can_commit(&self, request: &CommitRequest) -> Result<()> {
+        self.cluster().check_open()?;
+        // TiKV answers reads below the safe point, with whatever versions are left.
+        let oldest = request.reads.iter().map(|read| read.ts).min();
+        oldest.map_or(Ok(()), |oldest| self.gc.check_readable(oldest))
     }
 
     /// Renews this node's service safe point in PD immediately instead of at the next `gc_interval`.
@@ -85,6 +101,28 @@ impl Drop for TikvStore {
     /// Signals the background tasks to stop without waiting for them. Use `close` to wait.
     fn drop(&mut self) {
         self.engine.cluster.stop.cancel();
+    }
+}
+
+#[async_trait]
+impl SpillSupport for TikvStore {
+    async fn spill_locks(&self, start_ts: Timestamp, dir: &Arc<SpillDir>) -> Result<()> {
+        self.engine.spill_locks(start_ts, dir).await
+    }
+
+    async fn commit_spilled(&self, request: CommitRequest, writes: SpilledWrites) -> Result<Timestamp> {
+        self.check_can_commit(&request)?;
+        self.engine.commit_with(request, Some(writes)).await
+    }
+}
+
+impl Coprocessor for TikvStore {
+    fn send(&self, request: CoprocessorRequest) -> Result<Box<dyn CoprocessorStream>> {
+        self.cluster().check_open()?;
+        self.gc.check_readable(request.ts)?;
+        let stream =
+            TikvCoprocessorStream::new(self.cluster().clone(), self.has_coprocessor.clone(), request)?;
+        Ok(Box::new(stream))
     }
 }
 
@@ -135,6 +173,13 @@ impl Store for TikvStore {
         )))
     }
 
+    fn coprocessor(&self) -> Option<&dyn Coprocessor> {
+        match self.has_coprocessor.load(Ordering::Relaxed) {
+            true => Some(self),
+            false => None,
+        }
+    }
+
     async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>> {
         self.cluster().check_open()?;
         self.gc.check_readable(since)?;
@@ -151,29 +196,28 @@ impl Store for TikvStore {
     }
 
     async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
-        self.cluster().check_open()?;
-        // TiKV answers reads below the safe point, with whatever versions are left.
-        if let Some(oldest) = request.reads.iter().map(|read| read.ts).min() {
-            self.gc.check_readable(oldest)?;
-        }
+        self.check_can_commit(&request)?;
         self.engine.commit(request).await
     }
 
-    fn keys_leaving_lock_records(&self, start_ts: Timestamp) -> Vec<Bytes> {
-        let txn = self.engine.registry.get(start_ts);
-        txn.map_or_else(Vec::new, |txn| txn.locks.lock().keys.keys().cloned().collect())
+    fn keys_leaving_lock_records(&self, start_ts: Timestamp) -> Result<FallibleIter<'static, Bytes>> {
+        let Some(txn) = self.engine.registry.get(start_ts) else {
+            return Ok(Box::new(std::iter::empty()));
+        };
+        Ok(Box::new(txn.sorted_locks()?.map(|lock| lock.map(|(key, _)| key))))
     }
 
-    /// Returns a staging area that flushes writes to TiKV before the commit, but only if the caller promises
-    /// with `whole` never to roll back partially. TiKV cannot undo part of a pipelined transaction.
-    fn stage(&self, start_ts: Timestamp, whole: bool) -> Option<Box<dyn StagedWrites>> {
-        let stage = || TikvStage::new(self.engine.clone(), self.gc.clone(), start_ts);
-        whole.then(|| Box::new(stage()) as Box<dyn StagedWrites>)
+    fn spill_support(&self) -> Option<&dyn SpillSupport> {
+        Some(self)
     }
 
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {
+        self.first_regions(range, usize::MAX).await
+    }
+
+    async fn first_regions(&self, range: &KeyRange, limit: usize) -> Result<Vec<Region>> {
         self.cluster().check_open()?;
-        self.cluster().regions_of(range).await
+        self.cluster().regions_of(range, limit).await
     }
 
     async fn ingest_timestamp(&self) -> Result<Timestamp> {

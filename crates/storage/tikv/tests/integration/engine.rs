@@ -1,6 +1,7 @@
 //! Tests the engine against in-process fakes of PD and TiKV.
 
 mod commit_outcomes;
+mod coprocessor;
 mod error_context;
 mod failover;
 mod fake;

@@ -3,9 +3,10 @@
 
 mod support;
 
+mod coprocessor;
 mod fault_injection;
 mod index_builds;
-mod pipelined_transactions;
+mod large_transactions;
 mod restarts;
 
 mod rules {

@@ -97,6 +97,10 @@ impl RestartableStoreServer {
         }
     }
 
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
     pub(crate) async fn connect(&self) -> StoreRef {
         self.connect_with(options()).await
     }

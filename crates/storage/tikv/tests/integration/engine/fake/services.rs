@@ -8,11 +8,11 @@ use bytes::Bytes;
 use ilmenite_codec::memcomparable::decode_bytes;
 use ilmenite_proto::debugpb::debug_server::{Debug, DebugServer};
 use ilmenite_proto::debugpb::*;
-use ilmenite_proto::errorpb;
 use ilmenite_proto::import_sstpb::import_sst_server::ImportSstServer;
 use ilmenite_proto::kvrpcpb::{self as pb, KeyError};
 use ilmenite_proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use ilmenite_proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
+use ilmenite_proto::{coprocessor, errorpb};
 use parking_lot::Mutex;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -427,6 +427,10 @@ impl Tikv for Store {
     }
 
     async fn kv_cleanup(&self, _: Request<pb::CleanupRequest>) -> Answer<pb::CleanupResponse> {
+        no()
+    }
+
+    async fn coprocessor(&self, _: Request<coprocessor::Request>) -> Answer<coprocessor::Response> {
         no()
     }
 
