@@ -11,11 +11,14 @@ use ilmenite_codec::key::{
     prefix_next, table_prefix, table_range,
 };
 use ilmenite_codec::memcomparable::read_i64;
+use ilmenite_coprocessor::{Checksum, ChecksumStream};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, after_key, least_merge_bytes};
-use ilmenite_store::{EntryDigest, Ingest, KeyRange, KvBatch, Timestamp};
+use ilmenite_store::{Ingest, KeyRange, KvBatch, Timestamp};
 use ilmenite_table::whole_tables;
-use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
+use ilmenite_task::{
+    Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +26,6 @@ use tokio_util::sync::CancellationToken;
 use crate::copy::parse;
 use crate::error::{Error, Result};
 use crate::jobs::{Backups, SubtaskThrottle, failed};
-use crate::snapshot::MultiRangeScan;
 use crate::{Manifest, TableIdMapping};
 
 /// A global index of a partitioned table. Its entries contain partition ids, which the restore must rewrite.
@@ -159,12 +161,15 @@ impl RestoreKind {
         sections.close().await?;
         let store = self.0.store();
         for (range, written) in sections.written.into_iter().filter(|_| meta.checksum) {
-            let mut pairs =
-                MultiRangeScan::new(store, store.timestamp().await?, &[range], &KeyRange::default());
-            let mut found = EntryDigest::default();
-            while pairs.next(&mut batch).await? {
+            let mut stream = ChecksumStream::new(store, vec![range], store.timestamp().await?);
+            let mut found = Checksum::default();
+            loop {
+                let more = cancel.run_until_cancelled(stream.add_next(&mut found)).await;
+                // This fails if the step was cancelled.
                 pace.go_on(0).await?;
-                batch.iter().for_each(|(key, value)| found.add(key, value));
+                if more.transpose()? == Some(false) {
+                    break;
+                }
             }
             if found != written {
                 return Err(Error::Bug(format!(
@@ -203,9 +208,9 @@ struct RunIngester<'a> {
     /// The key prefix of the table rows or index that is currently being read from the backup, with the table
     /// id used in the backup.
     prefix: Vec<u8>,
-    /// The ingested key ranges that no other file of the backup overlaps, each with the digest that its
+    /// The ingested key ranges that no other file of the backup overlaps, each with the checksum that its
     /// contents in the store must match.
-    written: Vec<(KeyRange, EntryDigest)>,
+    written: Vec<(KeyRange, Checksum)>,
 }
 
 struct SectionIngest<'a> {
@@ -214,7 +219,7 @@ struct SectionIngest<'a> {
     global: Option<&'a GlobalIndex>,
     part: KvBatch,
     range: KeyRange,
-    digest: EntryDigest,
+    checksum: Checksum,
 }
 
 impl<'a> RunIngester<'a> {
@@ -294,7 +299,7 @@ impl<'a> RunIngester<'a> {
             global,
             part: KvBatch::new(),
             range,
-            digest: EntryDigest::default(),
+            checksum: Checksum::default(),
         });
         Ok(())
     }
@@ -307,7 +312,7 @@ impl<'a> RunIngester<'a> {
             section
                 .part
                 .iter()
-                .for_each(|(key, value)| section.digest.add(key, value));
+                .for_each(|(key, value)| section.checksum.add(key, value));
             section.part.clear();
         }
         Ok(())
@@ -318,7 +323,7 @@ impl<'a> RunIngester<'a> {
         if let Some(section) = self.open.take() {
             section.ingest.finish().await?;
             if section.global.is_none() {
-                self.written.push((section.range, section.digest));
+                self.written.push((section.range, section.checksum));
             }
         }
         Ok(())
@@ -342,9 +347,9 @@ impl TaskKind for RestoreKind {
     }
 
     /// Returns the runs that contain keys of the tables being restored.
-    async fn gather(&self, task: &Task, _: usize) -> Result<Value, TaskError> {
-        let meta: RestoreMeta = parse(&task.meta)?;
-        let runs = self.runs(task, &meta).await.map_err(failed)?;
+    async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
+        let meta = input.task.meta.parsed::<RestoreMeta>()?;
+        let runs = self.runs(input.task, &meta).await.map_err(failed)?;
         let is_wanted = |run: &RunMeta| {
             meta.ids.all_old().any(|id| {
                 let (start, end) = table_range(id);
@@ -357,27 +362,26 @@ impl TaskKind for RestoreKind {
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         let runs: Vec<RunMeta> = parse(&input.facts)?;
-        Ok(Plan {
-            reason: format!("{} objects", runs.len()),
-            subtasks: runs.iter().map(|run| json!(run)).collect(),
-        })
+        let subtasks = runs.iter().map(|run| json!(run)).collect();
+        Ok(Plan::whole(subtasks, format!("{} objects", runs.len())))
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
-        let meta: RestoreMeta = parse(&context.task.meta)?;
+        let meta = context.task.meta.parsed::<RestoreMeta>()?;
         let ingested = self
             .ingest_run(&context, &meta, &parse(&context.subtask.meta)?)
             .await;
         ingested.map(|entries| json!(entries)).map_err(failed)
     }
 
-    async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
+    async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
         if task.state == TaskState::Reverting {
-            let meta: RestoreMeta = parse(&task.meta)?;
+            let meta = task.meta.parsed::<RestoreMeta>()?;
             let ranges = whole_tables(Vec::from_iter(meta.ids.all_new()));
             let deleted = self.0.store().delete_ranges(ranges).await;
             deleted.map_err(|e| failed(e.into()))?;
         }
-        self.0.forget_uri(task.id).await.map_err(failed)
+        self.0.forget_uri(task.id).await.map_err(failed)?;
+        Ok(Cleanup::Done)
     }
 }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ilmenite_catalog::{IndexId, SchemaState, TableInfo};
 use ilmenite_codec::key::{index_range, record_range};
+use ilmenite_coprocessor::{Checksum, ChecksumStream};
 use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use tokio_util::sync::CancellationToken;
 
@@ -20,14 +21,6 @@ use mismatch_search::MismatchSearch;
 pub use partition_placement::has_misplaced_row;
 
 pub use values::ValueCheck;
-
-/// The result of ADMIN CHECKSUM TABLE.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct TableChecksum {
-    pub checksum_crc64_xor: u64,
-    pub total_kvs: u64,
-    pub total_bytes: u64,
-}
 
 /// The settings and progress counters of a running consistency check.
 #[derive(Debug)]
@@ -206,7 +199,7 @@ pub async fn checksum_table_at(
     table: &TableInfo,
     ts: Timestamp,
     cancel: &CancellationToken,
-) -> Result<TableChecksum> {
+) -> Result<Checksum> {
     let mut ranges: Vec<_> = table.physical_ids().map(record_range).collect();
     for index in table
         .maintained_indexes()
@@ -215,61 +208,14 @@ pub async fn checksum_table_at(
         let tables = table.ids_of_index(index).into_iter();
         ranges.extend(tables.map(|id| index_range(id, index.id)));
     }
-    let mut sum = TableChecksum::default();
-    for (start, end) in ranges {
-        let mut scan = store.scan(KeyRange::new(start, end), ts, crate::scan::stored())?;
-        let mut batch = KvBatch::new();
-        while scan.next_batch(&mut batch).await? {
-            if cancel.is_cancelled() {
-                return Err(ilmenite_store::Error::Cancelled.into());
-            }
-            for (key, value) in batch.iter() {
-                sum.checksum_crc64_xor ^= !crc64(crc64(!0, key), value);
-                sum.total_kvs += 1;
-                sum.total_bytes += (key.len() + value.len()) as u64;
-            }
+    ranges.sort_unstable();
+    let ranges = ranges.into_iter().map(|(start, end)| KeyRange::new(start, end));
+    let mut stream = ChecksumStream::new(store, ranges.collect(), ts);
+    let mut sum = Checksum::default();
+    loop {
+        let step = cancel.run_until_cancelled(stream.add_next(&mut sum)).await;
+        if !step.ok_or(ilmenite_store::Error::Cancelled)?? {
+            return Ok(sum);
         }
-    }
-    Ok(sum)
-}
-
-/// Updates a CRC-64 that uses the reflected ECMA-182 polynomial.
-fn crc64(state: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(state, |state, byte| {
-        CRC64_TABLE[(state as u8 ^ byte) as usize] ^ (state >> 8)
-    })
-}
-
-static CRC64_TABLE: [u64; 256] = crc64_table();
-
-const fn crc64_table() -> [u64; 256] {
-    let mut table = [0; 256];
-    let mut n = 0;
-    while n < 256 {
-        let mut crc = n as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 == 1 {
-                (crc >> 1) ^ 0xC96C_5795_D787_0F42
-            } else {
-                crc >> 1
-            };
-            bit += 1;
-        }
-        table[n] = crc;
-        n += 1;
-    }
-    table
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn crc64_matches_the_standard_check_value() {
-        // This is the check value of CRC-64/XZ, which has the same polynomial, initial value and final
-        // inversion.
-        assert_eq!(!crc64(!0, b"123456789"), 0x995D_C9BB_DF19_39FA);
     }
 }

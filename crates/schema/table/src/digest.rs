@@ -10,6 +10,7 @@ use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use crate::error::Result;
 use crate::generated_columns::RowExtender;
 use crate::limiter::ByteRateLimiter;
+use crate::projection::Projection;
 use crate::repartition_copier::RepartitionCopier;
 
 /// A scan that computes the digest of a key range at a snapshot.
@@ -31,7 +32,7 @@ impl RangeDigest<'_> {
         mut seen: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<EntryDigest> {
         let mut digest = EntryDigest::default();
-        self.batches(|batch| {
+        self.batches(None, |batch| {
             seen(batch)?;
             for (key, value) in batch.iter() {
                 if counts(key, value)? {
@@ -45,16 +46,18 @@ impl RangeDigest<'_> {
     }
 
     /// Returns, for each encoder, the digest of the index entries that the rows in the range require.
-    /// `extension` must have been built for the same indexes.
+    /// `extension` must have been built for the same indexes. With a `projection` for them, `seen` may
+    /// receive rows that lack other columns.
     pub async fn of_rows(
         self,
+        projection: Option<&Projection>,
         extension: &mut RowExtender,
         encoders: &mut [IndexEncoder],
         mut seen: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<Vec<EntryDigest>> {
         let mut digests = vec![EntryDigest::default(); encoders.len()];
         let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
-        self.batches(|batch| {
+        self.batches(projection, |batch| {
             seen(batch)?;
             for (index, (record_key, row)) in batch.iter().enumerate() {
                 background::at(index);
@@ -85,7 +88,7 @@ impl RangeDigest<'_> {
     ) -> Result<EntryDigest> {
         let mut digest = EntryDigest::default();
         let mut pairs = KvBatch::new();
-        self.batches(|batch| {
+        self.batches(None, |batch| {
             seen(batch)?;
             for (key, row) in batch.iter() {
                 pairs.clear();
@@ -99,8 +102,17 @@ impl RangeDigest<'_> {
         Ok(digest)
     }
 
-    async fn batches(self, mut each: impl FnMut(&KvBatch) -> Result<()>) -> Result<()> {
-        let mut scan = self.store.scan(self.range, self.ts, self.options)?;
+    async fn batches(
+        self,
+        projection: Option<&Projection>,
+        mut each: impl FnMut(&KvBatch) -> Result<()>,
+    ) -> Result<()> {
+        let mut scan = match projection {
+            Some(projection) => {
+                projection.scan_for_verification(self.store, self.range, self.ts, self.options)?
+            }
+            None => self.store.scan(self.range, self.ts, self.options)?,
+        };
         let mut batch = KvBatch::new();
         while scan.next_batch(&mut batch).await? {
             each(&batch)?;

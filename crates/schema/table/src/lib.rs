@@ -21,6 +21,7 @@
 //! - `type_change.rs`: validates values against a column's new type while the type is being changed.
 //! - `check.rs`: compares indexes with their table and computes checksums. `digest.rs`, `ranges.rs` and
 //!   `scan.rs` compute digests of key ranges in parallel, and `limiter.rs` throttles the reads.
+//! - `projection.rs` ([`Projection`]): scans only the columns that an index build needs.
 //!
 //! DML treats an index as follows in each schema state. Nodes are never more than one state apart.
 //!
@@ -62,6 +63,7 @@ mod key_bounds;
 mod limiter;
 mod locked_keys;
 mod partition;
+mod projection;
 mod ranges;
 mod repartition_copier;
 mod scan;
@@ -72,7 +74,7 @@ mod writer;
 
 pub use change::{OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
 pub use check::{
-    IndexMismatch, IndexReport, TableCheckContext, TableChecksum, ValueCheck, check_index_at, check_table_at,
+    IndexMismatch, IndexReport, TableCheckContext, ValueCheck, check_index_at, check_table_at,
     checksum_table_at, compare_table_at, has_misplaced_row,
 };
 pub use convert::RowConverter;
@@ -88,11 +90,13 @@ pub use generated_columns::{
     is_looked_at, newest_column,
 };
 pub use handle_maker::HandleMaker;
+pub use ilmenite_coprocessor::Checksum as TableChecksum;
 pub use key_bounds::{greatest_auto_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
 pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, may_be_listed};
-pub use ranges::{SizedKeyRange, cut_range, part_bytes, whole_tables};
+pub use projection::Projection;
+pub use ranges::{SizedKeyRange, cut_range, cut_range_by_size, part_bytes, whole_tables};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use scan::{options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, index_entries, is_record_key, take_snapshot};

@@ -134,7 +134,8 @@ impl DigestWorkQueue {
                 }
                 None => {
                     encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
-                    let digests = part.of_rows(&mut extension, &mut encoders, go_on).await?;
+                    // Read whole rows, so that this check is independent of the projection that builds use.
+                    let digests = part.of_rows(None, &mut extension, &mut encoders, go_on).await?;
                     due.iter_mut().zip(&digests).for_each(|(d, o)| d.merge(o));
                 }
             }

@@ -222,6 +222,11 @@ impl RowExtender {
         RowExtender::made(table, lacking, parts, conditions, context, false)
     }
 
+    /// Returns the positions in the table of the columns that are read from the stored row.
+    pub(crate) fn inputs(&self) -> &[usize] {
+        self.work.as_ref().map_or(&[], |work| &work.plan.given[..])
+    }
+
     /// Returns the partial indexes whose WHERE condition excludes the row that was processed last.
     pub(crate) fn left_out(&self) -> IndexSet {
         self.left_out
