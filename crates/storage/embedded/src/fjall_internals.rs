@@ -28,6 +28,9 @@
 //! - `sst`: the encoding of data and index blocks, the keys of the block cache, and the order of entries in a
 //!   memtable. Every change to the set of SSTs consumes a sequence number. See lsm-tree's `table/`,
 //!   `cache.rs` and `memtable/`.
+//! - `sst_writer`: the sections and properties of an SST. A write holds the journal's lock until it is in its
+//!   memtable. Recovery skips the writes up to the highest sequence number in a keyspace's SSTs. See
+//!   lsm-tree's `table/writer/` and `tree/ingest.rs`, and fjall's `batch/` and `recovery.rs`.
 //! - `obsolete_ssts`: a replaced SST is deleted when its last reference is dropped, and the oldest open
 //!   snapshot is recomputed after every 10,000 closed snapshots. See lsm-tree's `table/inner.rs` and fjall's
 //!   `snapshot_tracker.rs`.
@@ -56,6 +59,7 @@ pub(crate) mod obsolete_ssts;
 pub(crate) mod preallocate;
 pub(crate) mod sst;
 pub(crate) mod sst_files;
+pub(crate) mod sst_writer;
 pub(crate) mod startup_backlog;
 
 /// The names of fjall and its libraries, which are the targets of their log messages.

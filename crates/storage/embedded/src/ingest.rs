@@ -1,11 +1,11 @@
 //! Bulk ingestion: writes sorted pairs directly to SSTs, bypassing the journal and the memtable.
 //!
-//! fjall's SST writer borrows its keyspace, so each ingest has a thread that owns both. The caller's side
-//! validates key order and range, because fjall only asserts them. It then sends copies of the batches to the
-//! thread through a small bounded channel.
+//! Each ingest has a thread that writes the files while the caller prepares the next batch. The caller's side
+//! validates key order and range. It then sends copies of the batches to the thread through a small bounded
+//! channel.
 //!
-//! The shared keyspace gets no SSTs. A small ingest into one of its partitions is written as an ordinary batch,
-//! and a large ingest first promotes the partition.
+//! The shared keyspace gets no SSTs. A small ingest into one of its partitions is written as an ordinary
+//! batch, and a large ingest first promotes the partition.
 
 mod incremental_sync;
 
@@ -23,6 +23,7 @@ use crate::core::Core;
 use crate::disk_space::WritePurpose;
 use crate::error::map_io;
 use crate::fjall_internals::hidden_api;
+use crate::fjall_internals::sst_writer::SstWriter;
 use crate::format;
 use crate::keyspaces::{DataSize, VersionedKeyspace};
 use crate::log::LoggedIngest;
@@ -30,17 +31,21 @@ use crate::metrics::METRICS;
 use crate::staged::pending;
 use ilmenite_base::background;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
-use incremental_sync::{IncrementalSstSync, MANY_RUNS};
+use incremental_sync::IncrementalSstSync;
 
 /// The maximum number of batches queued for the writer thread, excluding the batch being written.
 const QUEUED_BATCHES: usize = 2;
 /// The polling interval and the maximum number of polls while waiting for small SSTs to be compacted.
 pub(crate) const MERGE_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) const MERGE_PAUSES: usize = 500;
+/// The number of sorted runs in level 0 at which a pending ingest waits for compactions. fjall stalls writers
+/// at 20 runs.
+const MANY_RUNS: usize = 8;
 
 enum Message {
     Batch(KvBatch),
-    Finish(oneshot::Sender<Result<()>>),
+    /// The mode applies if the ingest is small enough to be written through the journal.
+    Finish(PersistMode, oneshot::Sender<Result<()>>),
 }
 
 struct Writer {
@@ -291,7 +296,17 @@ impl Ingest for EmbeddedIngest {
         Ok(())
     }
 
-    async fn finish(mut self: Box<Self>) -> Result<IngestSummary> {
+    async fn finish(self: Box<Self>) -> Result<IngestSummary> {
+        self.finish_with(PersistMode::SyncData).await
+    }
+
+    async fn finish_deferred(self: Box<Self>) -> Result<IngestSummary> {
+        self.finish_with(PersistMode::Buffer).await
+    }
+}
+
+impl EmbeddedIngest {
+    async fn finish_with(mut self: Box<Self>, mode: PersistMode) -> Result<IngestSummary> {
         if self.broken {
             return Err(Error::Bug(
                 "cannot finish an ingest that has already failed".into(),
@@ -304,7 +319,7 @@ impl Ingest for EmbeddedIngest {
             self.wait_for_merges(&writer.prefix).await;
         }
         let (done, outcome) = oneshot::channel();
-        if writer.messages.send(Message::Finish(done)).await.is_err() {
+        if writer.messages.send(Message::Finish(mode, done)).await.is_err() {
             return Err(writer.failure());
         }
         match outcome.await {
@@ -322,8 +337,8 @@ impl Ingest for EmbeddedIngest {
 /// Converts the pairs of an ingest to entries.
 struct EntryEncoder {
     suffix: [u8; format::SUFFIX_LEN],
-    /// Whether the values already have a kind byte.
-    encoded: bool,
+    /// The kind byte to put before each value, or `None` if the values already have one.
+    kind: Option<u8>,
     entry: Vec<u8>,
     raw: Vec<u8>,
 }
@@ -332,19 +347,20 @@ impl EntryEncoder {
     fn new(ts: Timestamp, encoded: bool) -> Self {
         EntryEncoder {
             suffix: format::suffix(ts),
-            encoded,
+            kind: (!encoded).then_some(format::KIND_PUT),
             entry: Vec::new(),
             raw: Vec::new(),
         }
     }
 
-    /// Passes the entries of the batch to `write`, and appends them to the replication log if it is enabled.
+    /// Passes the key, kind byte and value of each entry of the batch to `write`, and appends the entries to
+    /// the replication log if it is enabled.
     fn write(
         &mut self,
         keyspace: &VersionedKeyspace,
         batch: &KvBatch,
         logged: Option<&LoggedIngest<'_>>,
-        mut write: impl FnMut(UserKey, UserValue) -> Result<()>,
+        mut write: impl FnMut(&[u8], Option<u8>, &[u8]) -> Result<()>,
     ) -> Result<()> {
         let mut record = logged.map(|logged| logged.record(&keyspace.name));
         for (index, (key, value)) in batch.iter().enumerate() {
@@ -352,18 +368,16 @@ impl EntryEncoder {
             self.entry.clear();
             keyspace.encode_key(key, &mut self.entry);
             self.entry.extend_from_slice(&self.suffix);
-            self.raw.clear();
-            if !self.encoded {
-                self.raw.push(format::KIND_PUT);
-            }
-            self.raw.extend_from_slice(value);
             if let Some(record) = &mut record {
+                self.raw.clear();
+                self.raw.extend(self.kind);
+                self.raw.extend_from_slice(value);
                 record.entry(&self.entry, &self.raw);
             }
-            write(UserKey::from(&self.entry[..]), UserValue::from(&self.raw[..]))?;
+            write(&self.entry, self.kind, value)?;
         }
         if let Some((logged, record)) = logged.zip(record) {
-            logged.append(record, !self.encoded);
+            logged.append(record, self.kind.is_some());
         }
         Ok(())
     }
@@ -387,10 +401,10 @@ fn write_all(
     while keyspace.is_shared() {
         match messages.blocking_recv() {
             None => return Ok(()),
-            Some(Message::Finish(done)) => {
+            Some(Message::Finish(mode, done)) => {
                 background::has_waited();
                 // The caller may have stopped waiting, which does not change the outcome.
-                let _ = done.send(write_batch(core, &keyspace, &mut encoder, &buffered, size));
+                let _ = done.send(write_batch(core, &keyspace, &mut encoder, &buffered, size, mode));
                 return Ok(());
             }
             Some(Message::Batch(batch)) => {
@@ -417,19 +431,21 @@ fn write_batch(
     encoder: &mut EntryEncoder,
     batches: &[KvBatch],
     size: DataSize,
+    mode: PersistMode,
 ) -> Result<()> {
     let keyspaces = &core.keyspaces;
     let logged = core.log.as_ref().map(|log| log.ingest());
     let mut entries = Vec::with_capacity(size.entries as usize);
     for batch in batches {
-        encoder.write(keyspace, batch, logged.as_ref(), |entry, raw| {
-            entries.push((entry, raw));
+        encoder.write(keyspace, batch, logged.as_ref(), |entry, kind, value| {
+            let raw = [kind.as_slice(), value].concat();
+            entries.push((UserKey::from(entry), UserValue::from(raw)));
             Ok(())
         })?;
     }
     keyspaces.prepare_write(&keyspace.prefix, size)?;
     finish(core, keyspace, |current| {
-        let mut batch = keyspaces.db.batch().durability(Some(PersistMode::SyncData));
+        let mut batch = keyspaces.db.batch().durability(Some(mode));
         for (entry, raw) in entries {
             current.insert(&mut batch, entry, raw);
         }
@@ -449,27 +465,23 @@ fn write_ssts(
     let not_written = |e: std::io::Error| map_io(&keyspaces.path, &e);
     let writer = keyspaces.compactions.sst_writer(&keyspace.inner);
     let writer = writer.ok_or_else(range_deleted)?;
-    let mut out = IncrementalSstSync::new(&keyspace.inner);
-    let mut ingestion = keyspace.inner.start_ingestion().map_err(map_err)?;
+    let (mut ssts, mut sync) = (SstWriter::new(&keyspace.inner), IncrementalSstSync::new());
     let logged = core.log.as_ref().map(|log| log.ingest());
     for message in messages {
         background::has_waited();
         match message {
             Message::Batch(batch) => {
-                let write = |entry, raw| ingestion.write(entry, raw).map_err(map_err);
-                encoder.write(keyspace, &batch, logged.as_ref(), write)?;
-                out.wrote(batch.bytes()).map_err(not_written)?;
+                encoder.write(keyspace, &batch, logged.as_ref(), |entry, kind, value| {
+                    ssts.add(entry, kind, value).map_err(map_err)
+                })?;
+                if let Some(file) = ssts.open_file() {
+                    sync.wrote(file, batch.bytes()).map_err(not_written)?;
+                }
                 pool.lock().push(batch);
             }
-            Message::Finish(done) => {
-                out.rest().map_err(not_written)?;
-                out.memtable().map_err(map_err)?;
-                // The SSTs become durable immediately, without the journal. Sync the journal first, so that
-                // the metadata of their keyspace is durable too.
-                let outcome = finish(core, keyspace, |_| {
-                    keyspaces.db.persist(PersistMode::SyncData)?;
-                    ingestion.finish()
-                });
+            Message::Finish(_, done) => {
+                let ssts = ssts.finish(&keyspaces.db).map_err(map_err)?;
+                let outcome = finish(core, keyspace, |_| ssts.attach());
                 if outcome.is_ok() {
                     writer.finish();
                 }

@@ -27,7 +27,7 @@ use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 use crate::compaction::CompactionScheduler;
 use crate::error::map_error;
 use crate::fjall_internals::sst::SstVersionTracker;
-use crate::fjall_internals::{hidden_api, keyspace_list, layout, merges, sst_files};
+use crate::fjall_internals::{hidden_api, keyspace_list, layout, merges, sst_files, sst_writer};
 use crate::garbage_counter::GarbageCounter;
 use crate::meta;
 use crate::metrics::METRICS;
@@ -127,7 +127,7 @@ fn row_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     merges::keyspace_options()
         .max_memtable_size(memtable_bytes)
         .filter_policy(FilterPolicy::disabled())
-        .data_block_size_policy(BlockSizePolicy::all(8 << 10))
+        .data_block_size_policy(BlockSizePolicy::all(sst_writer::BLOCK_BYTES))
 }
 
 fn keyspace_name(prefix: &[u8]) -> String {

@@ -1,8 +1,8 @@
 //! The embedded storage engine: a transactional MVCC key-value store in one directory, built on `fjall` (an
 //! LSM tree in Rust).
 //!
-//! fjall provides atomic batches across keyspaces, snapshots, crash recovery and bulk ingestion. This crate
-//! adds MVCC versions, timestamps, locks, group commit, garbage collection, detection of data loss, and
+//! fjall provides atomic batches across keyspaces, snapshots and crash recovery. This crate adds MVCC
+//! versions, timestamps, locks, group commit, bulk ingestion, garbage collection, detection of data loss, and
 //! two-phase commit for serving the store over the network.
 //!
 //! **Terms.** A *partition* is the set of keys with one prefix: the rows of one table, or the entries of one

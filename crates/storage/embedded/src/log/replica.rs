@@ -13,6 +13,7 @@ use super::{LogPosition, is_replica};
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::disk_space::WritePurpose;
+use crate::fjall_internals::sst_writer::SstWriter;
 use crate::keyspaces::{DataSize, VersionedKeyspace, prefix_of};
 use crate::options::EmbeddedOptions;
 use crate::{directory_format, meta, open, staged, twophase};
@@ -239,14 +240,11 @@ impl Replica {
     fn write_ssts(&self, keyspace: &Keyspace, entries: Vec<(&[u8], &[u8])>) -> fjall::Result<()> {
         let keyspaces = &self.core.keyspaces;
         let writer = keyspaces.compactions.sst_writer(keyspace);
-        let mut ingestion = keyspace.start_ingestion()?;
+        let mut ssts = SstWriter::new(keyspace);
         for (key, value) in entries {
-            ingestion.write(key, value)?;
+            ssts.add(key, None, value)?;
         }
-        // Ingested SSTs become durable immediately. Sync the journal first, so that the metadata of their
-        // keyspace is durable too.
-        keyspaces.db.persist(PersistMode::SyncData)?;
-        ingestion.finish()?;
+        ssts.finish(&keyspaces.db)?.attach()?;
         if let Some(writer) = writer {
             writer.finish();
         }
