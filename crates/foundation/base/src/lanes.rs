@@ -10,6 +10,8 @@ use std::task::{Context, Poll};
 
 use tokio::runtime::Handle;
 
+use crate::off_the_runtime;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
     /// The runtime with normal-priority threads, for tasks that mostly wait. Every task starts here.
@@ -21,6 +23,24 @@ thread_local! {
     /// The lane (the runtime for short or for long tasks) to which the task running on this thread has asked
     /// to move during its current poll.
     static WANTED: Cell<Option<Lane>> = const { Cell::new(None) };
+    /// Whether this thread is polling a task in the short lane.
+    static IN_SHORT_LANE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `work`, which blocks for about as long as a disk sync, without delaying other tasks.
+///
+/// [`off_the_runtime`] costs two context switches, and continues the task on another thread. The only task of
+/// the short lane, such as a server's only connection, has no tasks to hand over, so it blocks its own
+/// thread. Another thread of the runtime takes any task that is spawned meanwhile.
+pub fn block_briefly<T>(work: impl FnOnce() -> T) -> T {
+    let is_alone = |runtime: Handle| {
+        let metrics = runtime.metrics();
+        metrics.num_alive_tasks() == 1 && metrics.num_workers() > 1
+    };
+    match IN_SHORT_LANE.get() && Handle::try_current().is_ok_and(is_alone) {
+        true => work(),
+        false => off_the_runtime(work),
+    }
 }
 
 /// Moves the calling task to `lane`, the runtime for short or for long tasks, when the task next yields. This
@@ -80,7 +100,10 @@ impl<T> Future for LaneFuture<T> {
             return Poll::Pending;
         };
         WANTED.set(None);
-        match work.as_mut().poll(cx) {
+        IN_SHORT_LANE.set(lane == Lane::Short);
+        let polled = work.as_mut().poll(cx);
+        IN_SHORT_LANE.set(false);
+        match polled {
             Poll::Ready(value) => Poll::Ready(LanePollResult::Done(value)),
             Poll::Pending if WANTED.take().is_some_and(|wanted| wanted != lane) => {
                 // Moving the future to the other runtime makes the waker that it registered stale. That is
@@ -108,6 +131,45 @@ mod tests {
 
     fn here() -> String {
         std::thread::current().name().unwrap().to_owned()
+    }
+
+    /// Blocks in a lane until a second task has run, which exists before the call if `has_company`. Returns
+    /// whether the runtime started a thread to take over from the blocked one.
+    fn hands_over(workers: usize, has_company: bool) -> bool {
+        let (started, threads) = std::sync::mpsc::channel();
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(workers);
+        builder.on_thread_start(move || started.send(()).unwrap());
+        let runtime = builder.build().unwrap();
+        let handle = runtime.handle().clone();
+        if has_company {
+            runtime.spawn(std::future::pending::<()>());
+        }
+        let lanes = Lanes {
+            short: handle.clone(),
+            long: handle,
+        };
+        let (blocks, is_blocked) = std::sync::mpsc::channel();
+        let (release, released) = std::sync::mpsc::channel();
+        let task = runtime.spawn(lanes.run(async move {
+            block_briefly(|| {
+                blocks.send(()).unwrap();
+                released.recv_timeout(std::time::Duration::from_secs(60))
+            })
+        }));
+        is_blocked.recv().unwrap();
+        runtime.spawn(async move { release.send(()) });
+        runtime.block_on(task).unwrap().expect("the second task runs");
+        // Dropping the runtime joins all its threads.
+        drop(runtime);
+        threads.try_iter().count() > workers
+    }
+
+    #[test]
+    fn only_a_lone_task_with_a_spare_worker_blocks_its_own_thread() {
+        assert!(!hands_over(2, false));
+        assert!(hands_over(2, true));
+        assert!(hands_over(1, false));
     }
 
     #[test]

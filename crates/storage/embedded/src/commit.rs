@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 use bytes::Bytes;
-use ilmenite_base::off_the_runtime;
+use ilmenite_base::lanes;
 
 use crate::core::Core;
 use crate::format;
@@ -209,7 +209,7 @@ async fn queue(core: &Core, mut request: WriteRequest, room: QueueReservation) -
     let outcome = match core.queue.push(request, room)? {
         PushOutcome::Queued(outcome) => outcome,
         PushOutcome::Yours(queued, outcome) => {
-            off_the_runtime(|| committer::write(core, vec![queued]));
+            lanes::block_briefly(|| committer::write(core, vec![queued]));
             outcome
         }
     };
