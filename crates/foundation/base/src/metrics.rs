@@ -3,7 +3,7 @@
 //! Names and buckets are constants, so an invalid one panics in the first test that uses it. A duplicate name
 //! is only logged, because it merely leaves that metric off the metrics page.
 
-pub use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge};
+pub use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use prometheus::{HistogramOpts, Opts};
 
 pub fn counter(name: &str, help: &str) -> IntCounter {
@@ -17,6 +17,11 @@ pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
 
 pub fn gauge(name: &str, help: &str) -> IntGauge {
     register(name, IntGauge::new(name, help))
+}
+
+/// Registers a family of gauges, with one gauge per combination of label values.
+pub fn gauges(name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+    register(name, IntGaugeVec::new(Opts::new(name, help), labels))
 }
 
 /// Registers a histogram. `buckets` lists the upper bounds in ascending order.

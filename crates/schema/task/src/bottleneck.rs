@@ -44,7 +44,8 @@ impl Bottleneck {
     /// Returns the most frequent bottleneck in `all`.
     pub(crate) fn most_of(all: &[Bottleneck]) -> Option<Bottleneck> {
         let times = |one: &Bottleneck| all.iter().filter(|other| *other == one).count();
-        all.iter().copied().max_by_key(|one| (times(one), *one))
+        let present = ALL.into_iter().filter(|one| all.contains(one));
+        present.max_by_key(|one| (times(one), *one))
     }
 }
 

@@ -31,10 +31,6 @@ pub enum Error {
     },
     #[error("unknown task type {0}")]
     UnknownKind(String),
-    #[error(
-        "a plan of {subtasks} subtasks takes {bytes} bytes, which is too large to write in one transaction"
-    )]
-    PlanTooLarge { subtasks: usize, bytes: usize },
     #[error("cancelled")]
     Cancelled,
 }
@@ -45,7 +41,7 @@ impl Error {
             Error::Store(e) => e.class(),
             Error::Lost => ErrorClass::Transient,
             Error::NotFound(_) | Error::InvalidState { .. } => ErrorClass::User,
-            Error::Damaged(_) | Error::UnknownKind(_) | Error::PlanTooLarge { .. } => ErrorClass::Permanent,
+            Error::Damaged(_) | Error::UnknownKind(_) => ErrorClass::Permanent,
             Error::NotOwner | Error::Cancelled => ErrorClass::Cancelled,
         }
     }

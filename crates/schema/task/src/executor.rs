@@ -1,44 +1,40 @@
-//! Runs subtasks on every node. The executor claims subtasks for its free slots, runs them and records their
-//! results.
+//! Runs subtasks on every node. Each round of the executor reads the task rows, stops the attempts that
+//! should no longer run, and fills the free slots:
+//!
+//! 1. `claim` takes a subtask from a task's queues.
+//! 2. `attempt` runs it, and reports its progress.
+//! 3. `participation` writes the claim, the heartbeats and the result to the node's ledger.
+//!
+//! A result starts a round on this node only. The DDL owner is woken when the node runs out of work or hands
+//! a subtask back.
+
+mod attempt;
+mod claim;
+mod participation;
 
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use futures::FutureExt;
 use ilmenite_base::background::BackgroundRuntime;
-use ilmenite_base::{ErrorClass, Notifier, RetryPolicy};
-use ilmenite_store::Durability;
-use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow};
+use ilmenite_base::{Notifier, RetryPolicy};
+use ilmenite_catalog::Topic;
 use parking_lot::Mutex;
-use serde_json::Value;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::attempt::Attempt;
+use self::claim::{Claim, claim};
+use self::participation::{Participation, RunningAttempt, StopReason};
 use crate::error::{Error, Result};
-use crate::handle::{ReportSink, ReportedStatus, SubtaskHandle};
-use crate::kind::{SubtaskContext, TaskKind};
-use crate::metrics;
-use crate::retry::next_retry;
-use crate::rows::TaskRows;
-use crate::{Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
+use crate::kind::TaskKinds;
+use crate::rows::{StoredTask, TaskRows};
+use crate::timing::Timing;
+use crate::{Subtask, Task, TaskId, TaskState, metrics};
 
-/// The bounds of the heartbeat interval, at which a running subtask's progress is written. The interval is a
-/// tenth of the subtask's age, so that short subtasks also show progress.
-const MIN_HEARTBEAT: Duration = Duration::from_millis(100);
-const MAX_HEARTBEAT: Duration = Duration::from_secs(1);
-/// The retry policy for recording a subtask's result. If all attempts fail, the row stays `running` on this
-/// node, and the next round claims the subtask again.
-const FINISH: RetryPolicy = RetryPolicy {
-    max_attempts: 10,
-    max_elapsed: Duration::from_secs(600),
-    base_delay: Duration::from_millis(100),
-    max_delay: Duration::from_secs(60),
-};
-
-type SubtaskId = (TaskId, usize, u32);
+/// The number of consecutive claims that may lose a race before the executor rereads the task rows.
+const MAX_CONFLICTS: u32 = 8;
 
 /// The threads on which subtasks run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -50,214 +46,205 @@ pub enum SubtaskPlacement {
     Runtime,
 }
 
-/// The reason why a running subtask was asked to stop.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-enum SubtaskStopReason {
-    No = 0,
-    Pause = 1,
-    Revert = 2,
-    /// This node no longer owns the subtask or has lost its lease, and must not write the subtask's row.
-    Lost = 3,
-    Shutdown = 4,
-}
-
-struct RunningSubtask {
-    claim: Arc<Claim>,
-    stop: AtomicU8,
-    cancel: CancellationToken,
-}
-
-impl RunningSubtask {
-    /// Asks the subtask to stop. If it is asked several times, the first reason is kept, except that `Lost`
-    /// (this node no longer owns the subtask) overrides any other.
-    fn stop(&self, why: SubtaskStopReason) {
-        if why == SubtaskStopReason::Lost {
-            self.stop.store(why as u8, Ordering::Release);
-        } else {
-            let _ = self.stop.compare_exchange(
-                SubtaskStopReason::No as u8,
-                why as u8,
-                Ordering::AcqRel,
-                Ordering::Acquire,
-            );
-        }
-        self.cancel.cancel();
-    }
-
-    fn stopped(&self) -> SubtaskStopReason {
-        match self.stop.load(Ordering::Acquire) {
-            0 => SubtaskStopReason::No,
-            1 => SubtaskStopReason::Pause,
-            2 => SubtaskStopReason::Revert,
-            3 => SubtaskStopReason::Lost,
-            _ => SubtaskStopReason::Shutdown,
-        }
-    }
-}
-
-/// This node's claim on a subtask, with the row as this node last wrote it. No other node writes the row
-/// while the claim holds.
-struct Claim {
-    rows: TaskRows,
-    row: tokio::sync::Mutex<StoredMetadataRow<Subtask>>,
-}
-
-impl Claim {
-    async fn write(&self, durability: Durability, edit: impl Fn(&mut Subtask)) -> Result<()> {
-        let mut row = self.row.lock().await;
-        loop {
-            let mut next = row.value.clone();
-            edit(&mut next);
-            if next == row.value {
-                return Ok(());
-            }
-            let mut change = ConditionalWrite::default();
-            if let Some(output) = next.output.take() {
-                change.put(
-                    crate::rows::output_key(&next),
-                    ilmenite_store::rows::encode(&output)?,
-                );
-            }
-            let raw = change.replace(&row, &next)?;
-            match self.rows.commit(change, durability).await {
-                Ok(()) => {
-                    row.raw = raw;
-                    row.value = next;
-                    return Ok(());
-                }
-                // An earlier write of the subtask's row by this node may have committed even though it
-                // reported an error. If this node still owns the subtask, retry with the current row. The
-                // loop terminates because each iteration needs a changed row, and no other node changes the
-                // row while this node owns the subtask.
-                Err(Error::Lost) => match self.rows.subtask(&row.key).await? {
-                    Some(now) if now.raw != row.raw && now.value.is_claim_of(&row.value) => *row = now,
-                    _ => return Err(Error::Lost),
-                },
-                Err(e) => return Err(e),
-            }
-        }
-    }
-}
-
-#[async_trait]
-impl ReportSink for Claim {
-    async fn checkpoint(&self, checkpoint: Value) -> std::result::Result<(), TaskError> {
-        let write = self.write(Durability::Sync, |s| {
-            s.checkpoint = Some(checkpoint.clone());
-            // The subtask made progress, so earlier failures no longer count towards its retry limit.
-            s.retry = None;
-        });
-        Ok(write.await?)
-    }
-}
-
 pub(crate) struct Executor {
-    pub rows: TaskRows,
-    pub kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
-    pub retry: RetryPolicy,
-    pub changed: Notifier,
-    pub poll: Duration,
-    pub slots: u32,
+    rows: TaskRows,
+    kinds: TaskKinds,
+    retry: RetryPolicy,
+    timing: Timing,
+    slots: usize,
+    stop: CancellationToken,
+    /// A token that fires when no further subtask will be claimed.
+    stopped: CancellationToken,
     /// The low-priority runtime for subtasks, or `None` to run them on the current runtime.
     background: Option<BackgroundRuntime>,
-    running: Mutex<BTreeMap<SubtaskId, Arc<RunningSubtask>>>,
+    participations: Mutex<BTreeMap<TaskId, Arc<Participation>>>,
+    /// A signal to run another round, because a slot has become free.
+    refill: Notify,
+    activity: Mutex<Activity>,
+    /// A notification after each round that found nothing to do.
+    found_idle: Notifier,
+}
+
+struct Activity {
+    /// The last time at which this node had work, or could not tell.
+    busy: Instant,
+    /// The start of the latest round, if it found nothing to do.
+    idle: Option<Instant>,
 }
 
 impl Executor {
     pub(crate) fn new(
         rows: TaskRows,
-        kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
+        kinds: TaskKinds,
         retry: RetryPolicy,
-        changed: Notifier,
-        poll: Duration,
+        timing: Timing,
         slots: u32,
         place: SubtaskPlacement,
+        stop: CancellationToken,
     ) -> Self {
+        let slots = slots.max(1) as usize;
         let background = match place {
             SubtaskPlacement::Runtime => None,
-            SubtaskPlacement::Background => BackgroundRuntime::new("subtask", slots as usize)
-                .inspect_err(
-                    |error| tracing::warn!(%error, "cannot start background threads for subtasks; subtasks will share threads with \
-                         statements"),
-                )
+            SubtaskPlacement::Background => BackgroundRuntime::new("subtask", slots)
+                .inspect_err(|error| {
+                    tracing::warn!(%error, "cannot start background threads for subtasks; subtasks will \
+                        share threads with statements");
+                })
                 .ok(),
         };
         Executor {
             rows,
             kinds,
             retry,
-            changed,
-            poll,
+            timing,
             slots,
+            stop,
+            stopped: CancellationToken::new(),
             background,
-            running: Mutex::default(),
+            participations: Mutex::default(),
+            refill: Notify::new(),
+            activity: Mutex::new(Activity {
+                busy: Instant::now(),
+                idle: None,
+            }),
+            found_idle: Notifier::new(),
         }
     }
 
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut changed = self.changed.subscribe();
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut changed = self.rows.catalog.notifier(Topic::Tasks).subscribe();
+        let mut next_poll = Instant::now();
+        let mut rereads_ledgers = true;
         loop {
-            changed.mark_seen();
-            let sleep = match self.round().await {
-                Ok(wait) => wait,
-                Err(e) => {
-                    tracing::warn!(error = %e, "task executor could not read its tasks");
-                    self.poll
-                }
-            };
-            tokio::select! {
+            let began = Instant::now();
+            if rereads_ledgers {
+                changed.mark_seen();
+                next_poll = began + self.timing.poll;
+            }
+            let has_work = self.round(rereads_ledgers).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "task executor could not read its tasks");
+                true
+            });
+            self.note_activity((!has_work).then_some(began));
+            rereads_ledgers = tokio::select! {
                 biased;
-                _ = stop.cancelled() => break,
-                _ = changed.notified() => {}
-                _ = tokio::time::sleep(sleep) => {}
+                () = self.stop.cancelled() => break,
+                () = changed.notified() => true,
+                () = tokio::time::sleep_until(next_poll) => true,
+                () = self.refill.notified() => false,
+            };
+        }
+        self.each_attempt(|attempt| attempt.stop(StopReason::HandBack));
+        self.stopped.cancel();
+    }
+
+    /// Stops claiming subtasks, and waits at most `timeout` until the running ones have been handed back.
+    pub(crate) async fn shutdown(&self, timeout: Duration) {
+        self.stop.cancel();
+        self.each_attempt(|attempt| attempt.stop(StopReason::HandBack));
+        let began = Instant::now();
+        while (self.running() > 0 || !self.stopped.is_cancelled()) && began.elapsed() < timeout {
+            // Leave a quarter of the time for handing back the subtasks that ignore the cancellation.
+            if began.elapsed() >= timeout / 4 * 3 {
+                self.each_attempt(|attempt| attempt.abort.cancel());
             }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        for running in self.running.lock().values() {
-            running.stop(SubtaskStopReason::Shutdown);
+        if self.participations().iter().any(|of| of.take_news()) {
+            self.rows.notify_owner();
         }
     }
 
-    pub(crate) fn running(&self) -> usize {
-        self.running.lock().len()
+    /// See `Tasks::until_idle`.
+    pub(crate) async fn until_idle(&self, idle: Duration) {
+        let mut found_idle = self.found_idle.subscribe();
+        loop {
+            found_idle.mark_seen();
+            let idle_for = {
+                let activity = self.activity.lock();
+                activity
+                    .idle
+                    .map(|at| at.saturating_duration_since(activity.busy))
+            };
+            if idle_for.is_some_and(|time| time >= idle) && self.running() == 0 {
+                return;
+            }
+            found_idle.notified().await;
+        }
     }
 
-    fn wake(&self) {
-        self.changed.notify();
+    /// Records the start of a round that found nothing to do, or with `None` that the node is busy.
+    fn note_activity(&self, idle: Option<Instant>) {
+        let mut activity = self.activity.lock();
+        activity.idle = idle;
+        match idle {
+            Some(_) => self.found_idle.notify(),
+            None => activity.busy = Instant::now(),
+        }
     }
 
-    /// Stops subtasks that should no longer run, and claims runnable ones. Returns how long the executor may
-    /// sleep before the next round.
-    async fn round(self: &Arc<Self>) -> Result<Duration> {
+    fn participations(&self) -> Vec<Arc<Participation>> {
+        self.participations.lock().values().cloned().collect()
+    }
+
+    fn each_attempt(&self, action: impl Fn(&RunningAttempt)) {
+        for participation in self.participations() {
+            participation
+                .attempts()
+                .iter()
+                .for_each(|attempt| action(attempt));
+        }
+    }
+
+    fn running(&self) -> usize {
+        self.participations.lock().values().map(|of| of.running()).sum()
+    }
+
+    fn running_of(&self, id: TaskId) -> usize {
+        self.participations.lock().get(&id).map_or(0, |of| of.running())
+    }
+
+    /// Stops subtasks that should no longer run, and claims runnable ones. Returns whether this node has work
+    /// or expects some soon.
+    async fn round(self: &Arc<Self>, rereads_ledgers: bool) -> Result<bool> {
         if !self.rows.catalog.is_live() {
-            for running in self.running.lock().values() {
-                running.stop(SubtaskStopReason::Lost);
-            }
-            return Ok(self.poll);
+            self.each_attempt(|attempt| attempt.stop(StopReason::Lost));
+            return Ok(true);
         }
-        let tasks = self.rows.tasks().await?;
-        self.stop_unwanted(&tasks);
-        for task in &tasks {
-            self.settle_orphans(task).await?;
+        let mut tasks = self.rows.tasks().await?;
+        tasks.retain(|task| !task.value.state.is_final());
+        let mut has_work = false;
+        for (participation, task) in self.stop_unwanted(&tasks) {
+            let waiting = participation.reconcile(task, rereads_ledgers).await;
+            has_work |= is_work(task, waiting.map(|is_waiting| is_waiting && task.is_open()));
         }
-        let mut wait = self.poll;
-        let mut eligible: Vec<&StoredMetadataRow<Task>> =
-            tasks.iter().filter(|t| self.takes_part(&t.value)).collect();
+        let scope = self.rows.catalog.service_scope();
+        let mut eligible: Vec<Task> = tasks.into_iter().map(|task| task.value).collect();
+        eligible.retain(|task| {
+            self.kinds.contains_key(task.kind.as_str()) && task.takes(&scope, self.rows.catalog.local_id())
+        });
+        has_work |= eligible.iter().any(is_being_planned);
+        eligible.retain(|task| task.is_open() && task.step.is_some());
         // Within each priority, prefer the task with the fewest subtasks running here, so that a large task
         // does not starve a small one that arrived later.
-        eligible.sort_by_key(|t| (self.gives_way(&t.value), self.running_of(t.value.id), t.value.id));
+        eligible.sort_by_cached_key(|task| (self.gives_way(task), self.running_of(task.id), task.id));
         // Low-priority tasks leave one execution slot free while a normal-priority task exists, even if that
         // task has no subtask ready to run. Otherwise every step of the normal task would have to wait for a
         // slot.
-        let left = u32::from(eligible.iter().any(|t| !self.gives_way(&t.value)));
-        for task in eligible {
-            let slots = match self.gives_way(&task.value) {
-                true => self.slots.saturating_sub(left),
-                false => self.slots,
-            };
-            wait = wait.min(self.claim_from(task, slots).await?);
+        let reserved = usize::from(eligible.iter().any(|task| !self.gives_way(task)));
+        for mut task in eligible {
+            let slots = self.slots - if self.gives_way(&task) { reserved } else { 0 };
+            let filled = self.fill(&mut task, slots).await;
+            has_work |= is_work(&task, filled);
         }
-        Ok(wait)
+        let mut wakes_owner = false;
+        for participation in self.participations() {
+            wakes_owner |= !participation.is_working() && participation.take_news();
+        }
+        if wakes_owner {
+            self.rows.notify_owner();
+        }
+        Ok(has_work || self.running() > 0)
     }
 
     fn gives_way(&self, task: &Task) -> bool {
@@ -265,353 +252,100 @@ impl Executor {
         kind.is_some_and(|kind| kind.gives_way())
     }
 
-    fn takes_part(&self, task: &Task) -> bool {
-        let scope = self.rows.catalog.service_scope();
-        task.state == TaskState::Running
-            && task.step.is_some()
-            && self.kinds.contains_key(task.kind.as_str())
-            && task.takes(&scope, self.rows.catalog.local_id())
-    }
-
-    fn running_of(&self, id: TaskId) -> usize {
-        self.running
-            .lock()
-            .keys()
-            .filter(|(task, _, _)| *task == id)
-            .count()
-    }
-
-    fn stop_unwanted(&self, tasks: &[StoredMetadataRow<Task>]) {
-        for ((id, step, _), running) in self.running.lock().iter() {
-            match tasks.iter().find(|t| t.value.id == *id).map(|t| &t.value) {
-                None => running.stop(SubtaskStopReason::Lost),
-                Some(task) => match task.state {
-                    TaskState::Pausing | TaskState::Paused => running.stop(SubtaskStopReason::Pause),
-                    TaskState::Cancelling | TaskState::Reverting => running.stop(SubtaskStopReason::Revert),
-                    _ if task.state.is_final() || task.step != Some(*step) => {
-                        running.stop(SubtaskStopReason::Lost)
-                    }
-                    _ => {}
-                },
+    /// Stops the attempts of the tasks that are stopping, or that are not among the `active` ones. Returns
+    /// the participations in the active tasks.
+    fn stop_unwanted<'t>(&self, active: &'t [StoredTask]) -> Vec<(Arc<Participation>, &'t Task)> {
+        let mut current = Vec::new();
+        self.participations.lock().retain(|id, participation| {
+            let task = active.iter().map(|task| &task.value).find(|task| task.id == *id);
+            for attempt in participation.attempts() {
+                match task {
+                    None => attempt.stop(StopReason::Lost),
+                    Some(task) if !task.is_open() => attempt.stop(StopReason::HandBack),
+                    Some(_) => {}
+                }
             }
-        }
+            current.extend(task.map(|task| (participation.clone(), task)));
+            task.is_some() || participation.running() > 0
+        });
+        current
     }
 
-    /// Marks the orphaned subtasks of a pausing or reverting task as stopped, because the task waits for
-    /// them.
-    ///
-    /// A subtask is orphaned if the store shows it running on this node although it is not. This happens if
-    /// the write that claimed it had an unknown outcome, or if its result could not be written. The orphans
-    /// of a running task are claimed again instead.
-    async fn settle_orphans(&self, task: &StoredMetadataRow<Task>) -> Result<()> {
-        let state = match task.value.state {
-            TaskState::Pausing => SubtaskState::Paused,
-            TaskState::Cancelling | TaskState::Reverting => SubtaskState::Canceled,
-            _ => return Ok(()),
-        };
-        for subtask in self.rows.subtasks(&task.value).await? {
-            if !self.is_orphan(&subtask.value) {
-                continue;
-            }
-            let mut next = subtask.value.clone();
-            next.state = state;
-            next.node = None;
-            let mut change = ConditionalWrite::default();
-            change.replace(&subtask, &next)?;
-            match self.rows.commit(change, Durability::Sync).await {
-                Ok(()) | Err(Error::Lost) => self.wake(),
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(())
-    }
-
-    fn is_orphan(&self, s: &Subtask) -> bool {
-        let me = self.rows.catalog.node_id();
-        s.state == SubtaskState::Running
-            && s.node.as_deref() == Some(me)
-            && !self.running.lock().contains_key(&(s.task_id, s.step, s.ordinal))
-    }
-
-    /// Claims subtasks of `task` until `slots` subtasks, of any task, are running on this node. Returns how
-    /// long the executor may sleep before a retry is due.
-    async fn claim_from(self: &Arc<Self>, task: &StoredMetadataRow<Task>, slots: u32) -> Result<Duration> {
-        let mut wait = self.poll;
-        let limit = match task.value.concurrency {
+    /// Claims subtasks of `task` until `slots` subtasks, of any task, are running on this node. Returns
+    /// whether there was anything to claim.
+    async fn fill(self: &Arc<Self>, task: &mut Task, slots: usize) -> Result<bool> {
+        let limit = match task.concurrency {
             0 => self.slots,
-            n => n.min(self.slots),
+            n => n as usize,
         };
-        if self.running().min(u32::MAX as usize) as u32 >= slots
-            || self.running_of(task.value.id) as u32 >= limit
-        {
-            return Ok(wait);
-        }
-        let now_ms = self.rows.now_ms().await?;
-        let me = self.rows.catalog.node_id().to_string();
-        let mut nodes = None;
-        for subtask in self.rows.subtasks(&task.value).await? {
-            let s = &subtask.value;
-            if Some(s.step) != task.value.step {
-                continue;
-            }
-            if s.state != SubtaskState::Pending && !self.is_orphan(s) {
-                continue;
-            }
-            if let Some(retry) = &s.retry
-                && retry.next_try_ms > now_ms
-            {
-                wait = wait.min(Duration::from_millis(retry.next_try_ms - now_ms));
-                continue;
-            }
-            if self.running() as u32 >= slots || self.running_of(task.value.id) as u32 >= limit {
-                break;
-            }
-            let kind = self.kinds.get(task.value.kind.as_str());
-            if let Some(best) = kind
-                .and_then(|kind| kind.best_node(&s.meta))
-                .filter(|best| *best != me)
-            {
-                if nodes.is_none() {
-                    nodes = Some(self.rows.live_nodes().await?);
+        let participation = {
+            let mut participations = self.participations.lock();
+            let new = || Arc::new(Participation::new(self.rows.clone(), task.id));
+            participations.entry(task.id).or_insert_with(new).clone()
+        };
+        let (mut found, mut conflicts) = (false, 0);
+        while self.running() < slots && participation.running() < limit && !self.stop.is_cancelled() {
+            match claim(&participation, task, self.slots).await {
+                Ok(Claim::Claimed(subtask)) => {
+                    (found, conflicts) = (true, 0);
+                    self.start(&participation, task, *subtask)?;
                 }
-                let mut live = nodes.iter().flatten();
-                if live.any(|node| node.id == best && task.value.takes(&node.service_scope, &node.local_id)) {
-                    continue;
+                Ok(Claim::Discarded) => {}
+                // `NotOwner` means that the task's gate has closed.
+                Ok(Claim::Nothing) | Err(Error::NotOwner) => break,
+                Err(Error::Lost) if conflicts < MAX_CONFLICTS => conflicts += 1,
+                Err(Error::Lost) => {
+                    self.refill.notify_one();
+                    return Ok(true);
                 }
-            }
-            match self.claim(task, &subtask, &me, now_ms).await {
-                Ok(()) => {}
-                // Another node claimed the subtask first, or the task changed. The next round rereads both.
-                Err(Error::Lost) => self.wake(),
-                Err(e) => return Err(e),
+                Err(error) => return Err(error),
             }
         }
-        Ok(wait)
+        Ok(found)
     }
 
-    async fn claim(
+    fn start(
         self: &Arc<Self>,
-        task: &StoredMetadataRow<Task>,
-        subtask: &StoredMetadataRow<Subtask>,
-        me: &str,
-        now_ms: u64,
+        participation: &Arc<Participation>,
+        task: &Task,
+        subtask: Subtask,
     ) -> Result<()> {
-        let Some(kind) = self.kinds.get(task.value.kind.as_str()).cloned() else {
-            return Err(Error::UnknownKind(task.value.kind.clone()));
+        let kind = self.kinds.get(task.kind.as_str());
+        let kind = kind.ok_or_else(|| Error::UnknownKind(task.kind.clone()))?;
+        let attempt = Attempt {
+            participation: participation.clone(),
+            running: participation.register(&subtask),
+            kind: kind.clone(),
+            retry: self.retry,
+            timing: self.timing,
         };
-        let mut next = subtask.value.clone();
-        next.state = SubtaskState::Running;
-        next.node = Some(me.to_string());
-        next.attempt += 1;
-        next.error = None;
-        next.retrying = None;
-        next.start_time_ms.get_or_insert(now_ms);
-        let mut change = ConditionalWrite::default();
-        change.expect(task);
-        let raw = change.replace(subtask, &next)?;
-        self.rows.commit(change, Durability::Sync).await?;
-
-        let row = StoredMetadataRow {
-            key: subtask.key.clone(),
-            raw,
-            value: next,
-        };
-        let claim = Arc::new(Claim {
-            rows: self.rows.clone(),
-            row: tokio::sync::Mutex::new(row.clone()),
-        });
-        let running = Arc::new(RunningSubtask {
-            claim,
-            stop: AtomicU8::new(SubtaskStopReason::No as u8),
-            cancel: CancellationToken::new(),
-        });
-        let id = (row.value.task_id, row.value.step, row.value.ordinal);
-        self.running.lock().insert(id, running.clone());
         metrics::SUBTASKS_RUNNING.inc();
-        let this = self.clone();
-        let task = Arc::new(task.value.clone());
+        let (this, task) = (self.clone(), Arc::new(task.clone()));
         tokio::spawn(async move {
-            this.drive(kind, task, row.value, &running).await;
+            attempt.run(task, subtask, this.background.as_ref()).await;
             metrics::SUBTASKS_RUNNING.dec();
-            this.running.lock().remove(&id);
-            this.rows.notify();
+            this.note_activity(None);
+            attempt.participation.unregister(&attempt.running);
+            this.refill.notify_one();
         });
         Ok(())
-    }
-
-    /// Runs a subtask, writes heartbeats while it runs, and records its result.
-    async fn drive(
-        &self,
-        kind: Arc<dyn TaskKind>,
-        task: Arc<Task>,
-        subtask: Subtask,
-        running: &Arc<RunningSubtask>,
-    ) {
-        let reported = Arc::new(Mutex::new(ReportedStatus {
-            progress: subtask.progress,
-            ..ReportedStatus::default()
-        }));
-        let context = SubtaskContext {
-            task,
-            subtask,
-            cancel: running.cancel.clone(),
-            report: SubtaskHandle {
-                reported: reported.clone(),
-                sink: running.claim.clone(),
-            },
-        };
-        let name = context.name();
-        let started = tokio::time::Instant::now();
-        let body = AssertUnwindSafe(async move { kind.run(context).await }).catch_unwind();
-        let mut work = match &self.background {
-            Some(background) => background.start(body),
-            None => tokio::spawn(body),
-        };
-        let result = loop {
-            let pause = (started.elapsed() / 10).clamp(MIN_HEARTBEAT, MAX_HEARTBEAT);
-            tokio::select! {
-                biased;
-                result = &mut work => break result,
-                () = tokio::time::sleep(pause) => self.heartbeat(&reported, running).await,
-            }
-        };
-        let result = match result {
-            Ok(Ok(result)) => result,
-            Ok(Err(panic)) => Err(TaskError::new(
-                ErrorClass::Bug,
-                format!("panicked: {}", panic_text(&*panic)),
-            )),
-            Err(join) => Err(TaskError::new(
-                ErrorClass::Bug,
-                format!("the subtask's thread ended without a result: {join}"),
-            )),
-        };
-        let outcome = match &result {
-            Ok(_) => "succeed",
-            Err(e) => e.class.as_str(),
-        };
-        metrics::SUBTASKS_ENDED.with_label_values(&[outcome]).inc();
-        metrics::SUBTASK_SECONDS.observe(started.elapsed().as_secs_f64());
-        if let Err(error) = &result {
-            tracing::warn!(subtask = name, %error, stop = ?running.stopped(), "subtask did not succeed");
-        }
-        self.end(&name, result, &reported, running).await;
-    }
-
-    async fn heartbeat(&self, reported: &Mutex<ReportedStatus>, running: &RunningSubtask) {
-        let (progress, retrying, bottleneck) = {
-            let mut reported = reported.lock();
-            (
-                reported.progress,
-                reported.retry.clone(),
-                reported.time.bottleneck(),
-            )
-        };
-        let written = running.claim.write(Durability::Relaxed, |s| {
-            s.progress = s.progress.at_least(progress);
-            s.retrying = retrying.clone();
-            s.bottleneck = Some(bottleneck);
-        });
-        match written.await {
-            Ok(()) => {}
-            Err(Error::Lost) => running.stop(SubtaskStopReason::Lost),
-            Err(e) => tracing::warn!(error = %e, "a subtask's progress could not be written"),
-        }
-    }
-
-    async fn end(
-        &self,
-        name: &str,
-        mut result: std::result::Result<Value, TaskError>,
-        reported: &Mutex<ReportedStatus>,
-        running: &RunningSubtask,
-    ) {
-        let stop = running.stopped();
-        if stop == SubtaskStopReason::Lost {
-            return;
-        }
-        let progress = reported.lock().progress;
-        let mut attempts = FINISH.begin();
-        loop {
-            let written = async {
-                // The store's time is needed to enforce the time limit on retries.
-                let now_ms = self.rows.now_ms().await?;
-                let settle = |s: &mut Subtask| {
-                    s.progress = s.progress.at_least(progress);
-                    s.retrying = None;
-                    self.settle(s, &result, stop, now_ms);
-                };
-                running.claim.write(Durability::Sync, settle).await
-            };
-            match written.await {
-                Ok(()) | Err(Error::Lost) => return,
-                Err(e) => {
-                    tracing::warn!(subtask = name, attempt = attempts.number(), error = %e, "failed to record a subtask's result");
-                    // The output cannot be stored, for example because it is too large. A rerun would produce
-                    // the same output, so record a failure instead.
-                    if result.is_ok() && e.is_lasting() {
-                        result = Err(e.into());
-                    } else if !attempts.again().await {
-                        return;
-                    }
-                }
-            }
-        }
-    }
-
-    /// Sets the subtask's new state from the attempt's result and the reason, if any, why it was asked to
-    /// stop.
-    fn settle(
-        &self,
-        s: &mut Subtask,
-        result: &std::result::Result<Value, TaskError>,
-        stop: SubtaskStopReason,
-        now_ms: u64,
-    ) {
-        let error = match result {
-            Ok(output) => {
-                s.state = SubtaskState::Succeed;
-                s.output = Some(output.clone());
-                s.retry = None;
-                s.end_time_ms = Some(now_ms);
-                return;
-            }
-            Err(error) => error,
-        };
-        s.node = None;
-        match stop {
-            SubtaskStopReason::Pause => s.state = SubtaskState::Paused,
-            SubtaskStopReason::Revert => s.state = SubtaskState::Canceled,
-            SubtaskStopReason::Shutdown => s.state = SubtaskState::Pending,
-            SubtaskStopReason::No | SubtaskStopReason::Lost => {
-                match next_retry(&self.retry, s.retry.as_ref(), error, now_ms) {
-                    Some(retry) => {
-                        metrics::SUBTASK_RETRIES.inc();
-                        s.state = SubtaskState::Pending;
-                        s.retry = Some(retry);
-                    }
-                    None => {
-                        let mut error = error.clone();
-                        if error.class == ErrorClass::Cancelled {
-                            // The subtask reported a cancellation that was never requested. Treat that as a
-                            // bug, because waiting for the cancellation to complete would hang.
-                            error.class = ErrorClass::Bug;
-                        }
-                        s.state = SubtaskState::Failed;
-                        s.error = Some(error);
-                        s.retry = None;
-                        s.end_time_ms = Some(now_ms);
-                    }
-                }
-            }
-        }
     }
 }
 
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
-    panic
-        .downcast_ref::<&str>()
-        .map(|s| s.to_string())
-        .or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "no message".into())
+/// Returns whether the DDL owner is about to queue subtasks of `task`.
+fn is_being_planned(task: &Task) -> bool {
+    match task.state {
+        TaskState::Pending | TaskState::Resuming => true,
+        TaskState::Running => task.schedule.plans_ahead || !task.schedule.is_indexed,
+        _ => false,
+    }
+}
+
+/// Logs an error that concerns only `task`, so that the round can continue with the other tasks. An error
+/// counts as work, because the node cannot tell that it is idle.
+fn is_work(task: &Task, found: Result<bool>) -> bool {
+    found.unwrap_or_else(|error| {
+        tracing::warn!(task = task.id, %error, "task executor could not update its subtasks");
+        true
+    })
 }

@@ -19,6 +19,8 @@ pub(crate) trait ReportSink: Send + Sync {
 #[derive(Default)]
 pub(crate) struct ReportedStatus {
     pub progress: Progress,
+    /// The completed fraction of the subtask at this attempt's last checkpoint, if it has written one.
+    pub checkpointed: Option<f64>,
     pub retry: Option<RetryStatus>,
     pub time: ResourceTimes,
 }
@@ -61,7 +63,12 @@ impl SubtaskHandle {
 
     /// Durably records the subtask's position. The subtask may delete consumed inputs only after this returns
     /// `Ok`. On error the subtask must stop, because the claim was lost or the store refused the write.
+    ///
+    /// A checkpoint is still accepted after a pause or shutdown has cancelled the subtask.
     pub async fn checkpoint(&self, checkpoint: Value) -> Result<(), TaskError> {
-        self.sink.checkpoint(checkpoint).await
+        self.sink.checkpoint(checkpoint).await?;
+        let mut reported = self.reported.lock();
+        reported.checkpointed = Some(reported.progress.done());
+        Ok(())
     }
 }

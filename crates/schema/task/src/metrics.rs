@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use ilmenite_base::metrics::{self, Histogram, IntCounter, IntCounterVec, IntGauge};
+use ilmenite_base::metrics::{self, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 pub(crate) static SUBTASKS_RUNNING: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
@@ -47,5 +47,20 @@ pub(crate) static PLAN_FAILURES: LazyLock<IntCounterVec> = LazyLock::new(|| {
         "ilmenite_task_plan_failures_total",
         "Attempts to plan a step that failed, by the error's class.",
         &["class"],
+    )
+});
+
+pub(crate) static BACKLOG: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    metrics::gauges(
+        "ilmenite_task_backlog_subtasks",
+        "Pending and running subtasks in the cluster, by service scope. Only the DDL owner exports it.",
+        &["service_scope", "state"],
+    )
+});
+
+pub(crate) static SUBTASK_DUPLICATES: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "ilmenite_task_subtask_duplicates_total",
+        "Attempts that this node started because the subtask was a straggler on another node.",
     )
 });

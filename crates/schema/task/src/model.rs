@@ -3,9 +3,18 @@
 use ilmenite_base::ErrorClass;
 use serde::{Deserialize, Serialize};
 
-use crate::Bottleneck;
+use crate::schedule::{AttemptId, Schedule};
+use crate::{Bottleneck, Progress, TaskMeta};
 
 pub type TaskId = u64;
+
+/// The number of subtasks that a planner should aim for in one page, and the most that the framework reads or
+/// writes in one request. A larger page of a plan works, but the DDL owner holds all of it in memory.
+pub const PAGE_SUBTASKS: usize = 1024;
+/// The approximate maximum size of the subtask rows that the framework reads or writes in one request.
+pub(crate) const PAGE_BYTES: usize = 4 << 20;
+/// The number of slots for which a page is planned if no live node may run the task.
+pub const NOMINAL_SLOTS: u32 = 16;
 
 /// The state of a task. The transitions are:
 ///
@@ -52,6 +61,8 @@ impl TaskState {
     }
 }
 
+/// The state of a subtask. `Canceled` and `Paused` follow from the task's state, so that stopping a task need
+/// not rewrite its subtasks. Only rows of catalog format 3 store them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SubtaskState {
@@ -125,18 +136,21 @@ pub struct Task {
     /// The name of the `TaskKind` that plans and runs the task.
     pub kind: String,
     pub state: TaskState,
-    /// The current step, as an index into `TaskKind::steps`. It is `None` until the first step is planned.
+    /// The last step that has subtasks, as an index into `TaskKind::steps`. It is `None` until the first
+    /// subtask is planned.
     pub step: Option<usize>,
-    /// The number of subtasks planned for the current step.
+    /// The number of subtasks planned so far for `step`.
     pub subtasks: u32,
-    /// The task's parameters, in a format that its kind defines. They never change after submission.
-    pub meta: serde_json::Value,
+    /// The task's parameters, in a format that its kind defines. They never change after submission. They
+    /// have their own row, except in catalog format 3.
+    #[serde(default, skip_serializing)]
+    pub meta: TaskMeta,
     /// The maximum number of concurrent subtasks per node, or 0 to use all of a node's slots.
     pub concurrency: u32,
     /// The service scope of the nodes that may run the task, or empty for all nodes.
     pub service_scope: String,
-    /// If set, only the node with this `local_id` may run the task, because the task's files are on that
-    /// node's disk.
+    /// If set, only the node with this `local_id` may run the task, whatever its service scope, because the
+    /// task's files are on that node's disk.
     #[serde(default)]
     pub only_at: Option<String>,
     /// Whether the task pauses and keeps its progress, instead of reverting, after an unrecoverable external
@@ -150,56 +164,8 @@ pub struct Task {
     pub create_time_ms: u64,
     pub start_time_ms: Option<u64>,
     pub end_time_ms: Option<u64>,
-}
-
-/// The progress counters that a subtask reports while it runs and when it ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Progress {
-    pub rows: u64,
-    pub bytes: u64,
-    /// The expected final value of `rows`, or 0 if unknown.
-    pub rows_expected: u64,
-    pub object_requests: u64,
-    pub object_bytes: u64,
-    /// The number of rows written by a subtask that both reads and writes data, instead of leaving the
-    /// writing to a later step. Written data is not included in `rows` and `bytes`.
     #[serde(default)]
-    pub rows_written: u64,
-    #[serde(default)]
-    pub bytes_written: u64,
-    /// The expected final value of `rows_written`, if the subtask writes its data itself instead of leaving
-    /// that to a later step.
-    #[serde(default)]
-    pub writes_expected: u64,
-}
-
-impl Progress {
-    /// Returns the field-wise maximum, so that displayed progress does not decrease when work is repeated.
-    pub(crate) fn at_least(self, other: Progress) -> Progress {
-        Progress {
-            rows: self.rows.max(other.rows),
-            bytes: self.bytes.max(other.bytes),
-            rows_expected: self.rows_expected.max(other.rows_expected),
-            object_requests: self.object_requests.max(other.object_requests),
-            object_bytes: self.object_bytes.max(other.object_bytes),
-            rows_written: self.rows_written.max(other.rows_written),
-            bytes_written: self.bytes_written.max(other.bytes_written),
-            writes_expected: self.writes_expected.max(other.writes_expected),
-        }
-    }
-}
-
-impl std::ops::AddAssign for Progress {
-    fn add_assign(&mut self, other: Progress) {
-        self.rows += other.rows;
-        self.bytes += other.bytes;
-        self.rows_expected += other.rows_expected;
-        self.object_requests += other.object_requests;
-        self.object_bytes += other.object_bytes;
-        self.rows_written += other.rows_written;
-        self.bytes_written += other.bytes_written;
-        self.writes_expected += other.writes_expected;
-    }
+    pub(crate) schedule: Schedule,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -232,13 +198,24 @@ pub struct Subtask {
     pub bottleneck: Option<Bottleneck>,
     pub start_time_ms: Option<u64>,
     pub end_time_ms: Option<u64>,
+    /// The number of attempts that were started while an earlier attempt was still running.
+    #[serde(default)]
+    pub duplicates: u32,
 }
 
 impl Subtask {
-    /// Returns whether this subtask is still running on the same node and in the same attempt as in `other`,
-    /// an earlier copy of its row.
-    pub(crate) fn is_claim_of(&self, other: &Subtask) -> bool {
-        self.state == SubtaskState::Running && self.attempt == other.attempt && self.node == other.node
+    /// Returns whether the attempt with this number holds the claim on the subtask.
+    pub(crate) fn is_claimed_by(&self, attempt: u32) -> bool {
+        self.state == SubtaskState::Running && self.attempt == attempt
+    }
+
+    /// Returns the id of the subtask's latest attempt.
+    pub(crate) fn attempt_id(&self) -> AttemptId {
+        AttemptId {
+            step: self.step,
+            ordinal: self.ordinal,
+            number: self.attempt,
+        }
     }
 
     /// Creates a newly planned subtask.
@@ -260,11 +237,33 @@ impl Subtask {
             bottleneck: None,
             start_time_ms: None,
             end_time_ms: None,
+            duplicates: 0,
         }
     }
 }
 
 impl Task {
+    /// Returns the number of subtasks planned so far for `step`.
+    pub fn planned(&self, step: usize) -> u32 {
+        self.schedule.totals.step(step).planned
+    }
+
+    /// Records that `step` is the last step with subtasks, and that it has `count` of them.
+    pub fn set_planned(&mut self, step: usize, count: u32) {
+        (self.step, self.subtasks) = (Some(step), count);
+        self.schedule.totals.step_mut(step).planned = count;
+    }
+
+    /// Returns whether the task is final or paused.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.state.is_final() || self.state == TaskState::Paused
+    }
+
+    /// Returns whether nodes may claim the task's subtasks.
+    pub(crate) fn is_open(&self) -> bool {
+        self.state == TaskState::Running && self.schedule.is_indexed
+    }
+
     /// Returns whether `error` pauses the task for an operator instead of reverting it. Errors caused by the
     /// data or by a bug never pause the task, because an operator cannot fix them during a pause.
     pub(crate) fn pauses_for(&self, error: &TaskError) -> bool {
@@ -277,7 +276,9 @@ impl Task {
 
     /// Returns whether a node with this service scope and local id may run the task.
     pub fn takes(&self, service_scope: &str, local_id: &str) -> bool {
-        (self.service_scope.is_empty() || self.service_scope == service_scope)
-            && self.only_at.as_deref().is_none_or(|at| at == local_id)
+        match &self.only_at {
+            Some(at) => at == local_id,
+            None => self.service_scope.is_empty() || self.service_scope == service_scope,
+        }
     }
 }

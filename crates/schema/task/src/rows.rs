@@ -1,61 +1,50 @@
-//! Reads and writes task and subtask rows in the store. Updates use conditional writes
-//! (`ilmenite_store::rows`). All numbers are big-endian.
-//!
-//! - `i/task/id`: the last allocated task id (8 bytes).
-//! - `i/task/key/<key>`: the id of the task with that key (8 bytes).
-//! - `i/task/t/<id>`: the `Task`, as JSON.
-//! - `i/task/s/<id><step u16><ordinal u32>`: the `Subtask`, as JSON.
-//! - `i/task/o/<id><step u16><ordinal u32>`: the subtask's output. It is stored separately because it can be
-//!   large, and all subtasks are reread whenever one changes.
+//! Reads and writes the rows that `keys` lists. Updates use conditional writes (`ilmenite_store::rows`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fail::fail_point;
-use ilmenite_catalog::{Catalog, Topic};
+use ilmenite_catalog::{Catalog, NodeInfo, Topic};
 use ilmenite_store::rows::{
-    self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
+    self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow, encode,
 };
-use ilmenite_store::{CommitOptions, Durability, KeyRange, ScanOptions, StoreRef};
-use serde_json::Value;
+use ilmenite_store::{
+    CommitOptions, Durability, KeyRange, KvBatch, Precondition, ScanOptions, StoreRef, Timestamp,
+};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 
 use crate::error::{Error, Result};
-use crate::{Subtask, SubtaskState, Task, TaskId};
+use crate::ledger::StoredLedger;
+use crate::schedule::{Queue, QueueEntry};
+use crate::{PAGE_BYTES, PAGE_SUBTASKS, Subtask, Task, TaskId, TaskMeta, keys};
 
-pub(crate) const ID_KEY: &[u8] = b"i/task/id";
-const TASK_PREFIX: &[u8] = b"i/task/t/";
-const SUBTASK_PREFIX: &[u8] = b"i/task/s/";
-const OUTPUT_PREFIX: &[u8] = b"i/task/o/";
-const KEY_PREFIX: &[u8] = b"i/task/key/";
+pub(crate) type StoredTask = StoredMetadataRow<Task>;
+pub(crate) type StoredSubtask = StoredMetadataRow<Subtask>;
 
-pub(crate) fn key_key(key: &str) -> Bytes {
-    [KEY_PREFIX, key.as_bytes()].concat().into()
+const OPEN: Bytes = Bytes::from_static(b"open");
+
+/// Returns the condition that the task's subtasks may be claimed. Claims depend on this row instead of the
+/// task's own, because every page of a plan changes that.
+pub(crate) fn gate(id: TaskId) -> Precondition {
+    Precondition {
+        key: keys::of_task(keys::GATE, id),
+        value: Some(OPEN),
+    }
 }
 
-pub(crate) fn task_key(id: TaskId) -> Bytes {
-    [TASK_PREFIX, &id.to_be_bytes()].concat().into()
-}
-
-pub(crate) fn subtask_key(id: TaskId, step: usize, ordinal: u32) -> Bytes {
-    key_under(SUBTASK_PREFIX, id, step, ordinal)
-}
-
-pub(crate) fn output_key(subtask: &Subtask) -> Bytes {
-    key_under(OUTPUT_PREFIX, subtask.task_id, subtask.step, subtask.ordinal)
-}
-
-fn key_under(prefix: &[u8], id: TaskId, step: usize, ordinal: u32) -> Bytes {
-    let (id, step, ordinal) = (
-        id.to_be_bytes(),
-        (step as u16).to_be_bytes(),
-        ordinal.to_be_bytes(),
-    );
-    [prefix, &id, &step, &ordinal].concat().into()
-}
-
-pub(crate) fn subtasks_range(id: TaskId) -> KeyRange {
-    KeyRange::prefix(&[SUBTASK_PREFIX, &id.to_be_bytes()].concat())
+/// Adds `entry` to `change`, at the end of `queue`. The same change must write `task`.
+pub(crate) fn enqueue(
+    change: &mut ConditionalWrite,
+    task: &mut Task,
+    queue: Queue,
+    entry: &QueueEntry,
+) -> Result<()> {
+    let sequence = task.schedule.queue_ends.of(queue);
+    change.put(keys::queue_entry(task.id, queue, sequence), encode(entry)?);
+    task.schedule.queue_ends.advance(queue, sequence + 1);
+    Ok(())
 }
 
 #[derive(Clone)]
@@ -63,90 +52,167 @@ pub(crate) struct TaskRows {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
     queue: MetadataRowQueue,
+    /// The parameters of the existing tasks that this node has needed.
+    metas: Arc<Mutex<BTreeMap<TaskId, TaskMeta>>>,
 }
 
 impl TaskRows {
-    pub(crate) async fn live_nodes(&self) -> Result<Vec<ilmenite_catalog::NodeInfo>> {
+    pub(crate) fn new(store: StoreRef, catalog: Arc<Catalog>) -> TaskRows {
+        TaskRows {
+            store,
+            catalog,
+            queue: MetadataRowQueue::new(keys::TASK),
+            metas: Arc::default(),
+        }
+    }
+
+    pub(crate) async fn live_nodes(&self) -> Result<Vec<NodeInfo>> {
         self.catalog.live_nodes().await.map_err(|error| match error {
             ilmenite_catalog::Error::Store(error) => Error::Store(error),
             other => Error::Store(ilmenite_store::Error::Unavailable(other.to_string())),
         })
     }
 
-    pub(crate) fn new(store: StoreRef, catalog: Arc<Catalog>) -> TaskRows {
-        TaskRows {
-            store,
-            catalog,
-            queue: MetadataRowQueue::new(TASK_PREFIX),
-        }
-    }
-
-    /// Notifies waiters on this node and on other nodes that task rows have changed.
+    /// Notifies waiters on this node and on all other nodes that task rows have changed.
     pub(crate) fn notify(&self) {
         self.catalog.notifier(Topic::Tasks).notify();
         self.catalog.wake_others(Topic::Tasks);
+    }
+
+    /// Notifies waiters on this node and on the DDL owner that a ledger has changed.
+    pub(crate) fn notify_owner(&self) {
+        self.catalog.notifier(Topic::Tasks).notify();
+        self.catalog.wake_owner(Topic::Tasks);
     }
 
     pub(crate) async fn now_ms(&self) -> Result<u64> {
         Ok(self.store.timestamp().await?.millis())
     }
 
-    pub(crate) async fn task(&self, id: TaskId) -> Result<Option<StoredMetadataRow<Task>>> {
-        Ok(rows::read(&self.store, task_key(id)).await?)
+    /// Returns a task's row, without the task's parameters.
+    pub(crate) async fn task(&self, id: TaskId) -> Result<Option<StoredTask>> {
+        Ok(rows::read(&self.store, keys::of_task(keys::TASK, id)).await?)
     }
 
-    pub(crate) async fn subtask(&self, key: &Bytes) -> Result<Option<StoredMetadataRow<Subtask>>> {
-        Ok(rows::read(&self.store, key.clone()).await?)
+    /// Returns the rows of all tasks, without the tasks' parameters.
+    pub(crate) async fn tasks(&self) -> Result<Vec<StoredTask>> {
+        let tasks: Vec<StoredTask> = self.queue.rows(&self.store).await?;
+        let exists = |id: &TaskId| tasks.iter().any(|task| task.value.id == *id);
+        self.metas.lock().retain(|id, _| exists(id));
+        Ok(tasks)
+    }
+
+    /// Fills in the task's parameters. Returns `false` if the task has been deleted since its row was read.
+    pub(crate) async fn load_meta(&self, task: &mut Task) -> Result<bool> {
+        if task.meta.is_inline() {
+            return Ok(true);
+        }
+        let cached = self.metas.lock().get(&task.id).cloned();
+        task.meta = match cached {
+            Some(meta) => meta,
+            None => {
+                let Some(json) = self.store.newest(&keys::of_task(keys::META, task.id)).await? else {
+                    return Ok(false);
+                };
+                let mut metas = self.metas.lock();
+                metas.entry(task.id).or_insert(TaskMeta::from_json(json)).clone()
+            }
+        };
+        Ok(true)
     }
 
     pub(crate) async fn task_id(&self, key: &str) -> Result<Option<TaskId>> {
-        match self.store.newest(&key_key(key)).await? {
-            None => Ok(None),
-            Some(raw) => Ok(Some(decode_id(&raw)?)),
+        let raw = self.store.newest(&keys::by_key(key)).await?;
+        raw.map(|raw| keys::last_number(&raw)).transpose()
+    }
+
+    /// Returns the row of the subtask with this step and ordinal.
+    pub(crate) async fn subtask(&self, id: TaskId, subtask: (usize, u32)) -> Result<Option<StoredSubtask>> {
+        Ok(rows::read(&self.store, keys::of_subtask(keys::SUBTASK, id, subtask)).await?)
+    }
+
+    /// Returns the rows of the subtasks with these steps and ordinals.
+    pub(crate) async fn subtasks_at(
+        &self,
+        id: TaskId,
+        subtasks: &[(usize, u32)],
+        ts: Timestamp,
+    ) -> Result<Vec<StoredSubtask>> {
+        let mut found = Vec::new();
+        for page in subtasks.chunks(PAGE_SUBTASKS) {
+            let keys: Vec<Bytes> = page
+                .iter()
+                .map(|at| keys::of_subtask(keys::SUBTASK, id, *at))
+                .collect();
+            let values = self.store.batch_get(&keys, ts).await?;
+            for (key, raw) in keys.into_iter().zip(values) {
+                if let Some(raw) = raw {
+                    let value = rows::decode(&key, &raw)?;
+                    found.push(StoredMetadataRow { key, raw, value });
+                }
+            }
         }
+        Ok(found)
     }
 
-    pub(crate) async fn tasks(&self) -> Result<Vec<StoredMetadataRow<Task>>> {
-        Ok(self.queue.rows(&self.store).await?)
-    }
-
-    /// Returns all subtasks of a task, ordered by step and ordinal, without their outputs. A task with no
-    /// current step has none, because the first subtasks are written together with the step.
-    pub(crate) async fn subtasks(&self, task: &Task) -> Result<Vec<StoredMetadataRow<Subtask>>> {
-        match task.step {
-            None => Ok(Vec::new()),
-            Some(_) => self.subtasks_of(task.id).await,
-        }
-    }
-
-    pub(crate) async fn subtasks_of(&self, id: TaskId) -> Result<Vec<StoredMetadataRow<Subtask>>> {
-        Ok(rows::scan(&self.store, subtasks_range(id), ScanOptions::default()).await?)
-    }
-
-    /// Returns the given subtasks of one task, with their outputs loaded.
-    pub(crate) async fn with_outputs(&self, stored: &[StoredMetadataRow<Subtask>]) -> Result<Vec<Subtask>> {
-        let mut subtasks: Vec<Subtask> = stored.iter().map(|subtask| subtask.value.clone()).collect();
-        let has_succeeded = |subtask: &Subtask| subtask.state == SubtaskState::Succeed;
-        let Some(id) = subtasks
-            .iter()
-            .find(|subtask| has_succeeded(subtask))
-            .map(|subtask| subtask.task_id)
-        else {
-            return Ok(subtasks);
+    /// Returns the first rows of `range`: at most `PAGE_SUBTASKS`, and about `PAGE_BYTES`.
+    pub(crate) async fn page<T: DeserializeOwned>(
+        &self,
+        range: KeyRange,
+        ts: Timestamp,
+    ) -> Result<Vec<StoredMetadataRow<T>>> {
+        let options = ScanOptions {
+            limit: PAGE_SUBTASKS,
+            ..ScanOptions::default()
         };
-        let range = KeyRange::prefix(&[OUTPUT_PREFIX, &id.to_be_bytes()].concat());
-        let outputs = rows::scan::<Value>(&self.store, range, ScanOptions::default()).await?;
-        let mut outputs: BTreeMap<Bytes, Value> =
-            outputs.into_iter().map(|row| (row.key, row.value)).collect();
-        for subtask in subtasks.iter_mut().filter(|subtask| has_succeeded(subtask)) {
-            // Earlier versions stored the output in the subtask's own row.
-            subtask.output = outputs.remove(&output_key(subtask)).or(subtask.output.take());
+        let mut scan = self.store.scan(range, ts, options)?;
+        let (mut batch, mut page, mut bytes) = (KvBatch::new(), Vec::new(), 0);
+        while bytes < PAGE_BYTES && scan.next_batch(&mut batch).await? {
+            bytes += batch.bytes();
+            for (key, raw) in batch.iter() {
+                page.push(StoredMetadataRow {
+                    key: Bytes::copy_from_slice(key),
+                    raw: Bytes::copy_from_slice(raw),
+                    value: rows::decode(key, raw)?,
+                });
+            }
         }
-        Ok(subtasks)
+        Ok(page)
+    }
+
+    /// Returns the task's ledgers, ordered by node id.
+    pub(crate) async fn ledgers_at(&self, task: &Task, ts: Timestamp) -> Result<Vec<StoredLedger>> {
+        if task.step.is_none() || task.state.is_final() {
+            return Ok(Vec::new());
+        }
+        let range = keys::all_of_task(keys::LEDGER, task.id);
+        Ok(rows::scan_at(&self.store, range, ts, ScanOptions::default()).await?)
+    }
+
+    /// Commits `change` together with `next` as the task's row, provided that the row is still `task`.
+    /// Afterwards `task` is the new row.
+    pub(crate) async fn commit_task(
+        &self,
+        mut change: ConditionalWrite,
+        task: &mut StoredTask,
+        next: Task,
+    ) -> Result<()> {
+        let raw = change.replace(task, &next)?;
+        if next.meta.is_inline() {
+            change.put(keys::of_task(keys::META, next.id), next.meta.json());
+        }
+        match (task.value.is_open(), next.is_open()) {
+            (false, true) => change.put(gate(next.id).key, OPEN),
+            (true, false) => change.delete(gate(next.id).key),
+            _ => {}
+        }
+        self.commit(change, Durability::Sync).await?;
+        (task.raw, task.value) = (raw, next);
+        Ok(())
     }
 
     /// Commits `change` under this node's lease. Fails with `Lost` if a row has changed since it was read, or
-    /// with `NotOwner` if the owner term has ended.
+    /// with `NotOwner` if the change's guard no longer holds.
     pub(crate) async fn commit(&self, change: ConditionalWrite, durability: Durability) -> Result<()> {
         fail_point!("task::write::before", |kind| Err(Error::Store(
             ilmenite_store::Error::injected(
@@ -176,11 +242,4 @@ impl TaskRows {
         )));
         Ok(())
     }
-}
-
-pub(crate) fn decode_id(raw: &[u8]) -> Result<TaskId> {
-    let bytes = raw
-        .try_into()
-        .map_err(|_| Error::Damaged(format!("invalid task id {raw:?}")))?;
-    Ok(u64::from_be_bytes(bytes))
 }

@@ -1,24 +1,25 @@
 //! The task framework's public API. Callers submit a task inside their own transaction, and can then watch,
 //! cancel, pause, resume and delete it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::{Notifier, RetryPolicy};
+use ilmenite_base::{RetryPolicy, Subscription};
 use ilmenite_catalog::{Catalog, OwnerTerm, Topic};
-use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow, encode};
-use ilmenite_store::{Check, Durability, StoreRef, Transaction};
+use ilmenite_store::rows::{ConditionalWrite, encode};
+use ilmenite_store::{Check, StoreRef, Transaction};
 use tokio_util::sync::CancellationToken;
 
-use crate::Bottleneck;
 use crate::error::{Error, Result};
 use crate::executor::{Executor, SubtaskPlacement};
-use crate::kind::TaskKind;
+use crate::kind::{TaskKind, TaskKinds};
 use crate::retry::DEFAULT_RETRY;
-use crate::rows::{ID_KEY, TaskRows, decode_id, key_key, output_key, subtask_key, task_key};
+use crate::rows::TaskRows;
+use crate::schedule::Schedule;
 use crate::scheduler::Scheduler;
-use crate::{Progress, RetryStatus, Subtask, SubtaskState, Task, TaskError, TaskId, TaskState};
+use crate::status::TaskSnapshot;
+use crate::timing::Timing;
+use crate::{Subtask, SubtaskReader, Task, TaskError, TaskId, TaskState, TaskStatus, keys, purge};
 
 /// The maximum number of attempts to update a task row that is being modified concurrently.
 const MAX_CHANGE_ATTEMPTS: u32 = 20;
@@ -31,6 +32,8 @@ pub struct TasksConfig {
     pub retry: RetryPolicy,
     /// The fallback polling interval, which covers lost wakeups.
     pub poll: Duration,
+    /// The longest interval at which this node writes the progress of its subtasks.
+    pub heartbeat: Duration,
     pub place: SubtaskPlacement,
 }
 
@@ -42,6 +45,7 @@ impl TasksConfig {
             slots,
             retry: DEFAULT_RETRY,
             poll: Duration::from_secs(1),
+            heartbeat: Duration::from_secs(1),
             place: SubtaskPlacement::default(),
         }
     }
@@ -61,52 +65,38 @@ pub struct TaskSpec {
     pub manual_recovery: bool,
 }
 
-/// The aggregated progress of one step of a task.
-#[derive(Debug, Clone, PartialEq)]
-pub struct StepProgress {
-    pub name: &'static str,
-    pub subtasks: u32,
-    pub succeeded: u32,
-    pub running: u32,
-    /// The completed work, in units of subtasks. A running subtask counts as the fraction of its expected
-    /// rows that it has processed, if that is known.
-    pub done: f64,
-    /// The writing that this step's subtasks have done themselves instead of leaving it to later steps, in
-    /// units of subtasks. See `Progress::rows_written`.
-    pub written: f64,
-    /// The start time of the step's first subtask.
-    pub start_time_ms: Option<u64>,
-    pub progress: Progress,
-}
-
-/// A task together with its progress, for display.
-#[derive(Debug, Clone, PartialEq)]
-pub struct TaskStatus {
-    pub task: Task,
-    /// All steps in order, including skipped steps and those not planned yet.
-    pub steps: Vec<StepProgress>,
-    /// The retry state of the task's operation that has been retried most often and is still failing. The
-    /// operation may be planning, a whole subtask, or a request inside a subtask.
-    pub retry: Option<RetryStatus>,
-    /// The most common bottleneck among the running subtasks.
-    pub bottleneck: Option<Bottleneck>,
-}
-
-impl TaskStatus {
-    /// Returns the name of the current step.
-    pub fn step_name(&self) -> Option<&'static str> {
-        self.task
-            .step
-            .and_then(|step| self.steps.get(step))
-            .map(|s| s.name)
+impl Task {
+    /// Creates a task as it is submitted.
+    pub fn new(id: TaskId, spec: TaskSpec, create_time_ms: u64) -> Task {
+        Task {
+            id,
+            key: spec.key,
+            kind: spec.kind,
+            state: TaskState::Pending,
+            step: None,
+            subtasks: 0,
+            meta: spec.meta.into(),
+            concurrency: spec.concurrency,
+            service_scope: spec.service_scope,
+            only_at: spec.only_at,
+            manual_recovery: spec.manual_recovery,
+            error: None,
+            retry: None,
+            create_time_ms,
+            start_time_ms: None,
+            end_time_ms: None,
+            schedule: Schedule {
+                is_indexed: true,
+                ..Schedule::default()
+            },
+        }
     }
 }
 
 /// One node's instance of the task framework.
 pub struct Tasks {
     rows: TaskRows,
-    kinds: Arc<BTreeMap<&'static str, Arc<dyn TaskKind>>>,
-    changed: Notifier,
+    kinds: TaskKinds,
     poll: Duration,
     executor: Arc<Executor>,
     stop: CancellationToken,
@@ -115,46 +105,44 @@ pub struct Tasks {
 impl Tasks {
     pub fn start(config: TasksConfig, kinds: Vec<Arc<dyn TaskKind>>) -> Arc<Tasks> {
         let rows = TaskRows::new(config.store, config.catalog);
-        let kinds: Arc<BTreeMap<_, _>> = Arc::new(kinds.into_iter().map(|k| (k.name(), k)).collect());
-        let changed = rows.catalog.notifier(Topic::Tasks);
+        let kinds: TaskKinds = Arc::new(kinds.into_iter().map(|k| (k.name(), k)).collect());
+        let timing = Timing {
+            poll: config.poll,
+            heartbeat: config.heartbeat,
+        };
         let stop = CancellationToken::new();
-        let scheduler = Scheduler::new(
-            rows.clone(),
-            kinds.clone(),
-            config.retry,
-            changed.clone(),
-            config.poll,
-        );
-        let slots = config.slots.max(1);
+        let scheduler = Scheduler::new(rows.clone(), kinds.clone(), config.retry, timing);
         let executor = Arc::new(Executor::new(
             rows.clone(),
             kinds.clone(),
             config.retry,
-            changed.clone(),
-            config.poll,
-            slots,
+            timing,
+            config.slots,
             config.place,
+            stop.clone(),
         ));
         tokio::spawn(Arc::new(scheduler).run(stop.clone()));
-        tokio::spawn(executor.clone().run(stop.clone()));
+        tokio::spawn(executor.clone().run());
+        tokio::spawn(purge::run(rows.clone(), timing, stop.clone()));
         Arc::new(Tasks {
             rows,
             kinds,
-            changed,
             poll: config.poll,
             executor,
             stop,
         })
     }
 
-    /// Stops claiming subtasks and asks the running ones to stop, which returns them to the queue. Waits at
-    /// most `timeout` for them.
+    /// Stops claiming subtasks, and hands the running ones back with their checkpoints. No retry is counted
+    /// for them. Waits at most `timeout`. Call this before the node gives up its lease.
     pub async fn shutdown(&self, timeout: Duration) {
-        self.stop.cancel();
-        let deadline = tokio::time::Instant::now() + timeout;
-        while self.executor.running() > 0 && tokio::time::Instant::now() < deadline {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        self.executor.shutdown(timeout).await;
+    }
+
+    /// Waits until this node has had no work for `idle`. A node has work while it runs a subtask or holds one
+    /// for a retry, while a task that it may run is being planned, and while it cannot read the store.
+    pub async fn until_idle(&self, idle: Duration) {
+        self.executor.until_idle(idle).await;
     }
 
     /// Submits a task as part of the caller's transaction. Call `wake` after the commit. Submission is
@@ -163,34 +151,18 @@ impl Tasks {
         if !self.kinds.contains_key(spec.kind.as_str()) {
             return Err(Error::UnknownKind(spec.kind));
         }
-        let key = key_key(&spec.key);
+        let key = keys::by_key(&spec.key);
         if let Some(raw) = txn.get(&key).await? {
-            return decode_id(&raw);
+            return keys::last_number(&raw);
         }
-        let last = txn.get(ID_KEY).await?.map_or(Ok(0), |raw| decode_id(&raw))?;
-        let id = last + 1;
-        let task = Task {
-            id,
-            key: spec.key,
-            kind: spec.kind,
-            state: TaskState::Pending,
-            step: None,
-            subtasks: 0,
-            meta: spec.meta,
-            concurrency: spec.concurrency,
-            service_scope: spec.service_scope,
-            only_at: spec.only_at,
-            manual_recovery: spec.manual_recovery,
-            error: None,
-            retry: None,
-            create_time_ms: self.rows.now_ms().await?,
-            start_time_ms: None,
-            end_time_ms: None,
-        };
+        let last = txn.get(keys::LAST_ID).await?;
+        let id = last.map_or(Ok(0), |raw| keys::last_number(&raw))? + 1;
+        let task = Task::new(id, spec, self.rows.now_ms().await?);
         let id_bytes = id.to_be_bytes().to_vec();
-        txn.put(ID_KEY.to_vec(), id_bytes.clone(), Check::Unchanged)?;
+        txn.put(keys::LAST_ID.to_vec(), id_bytes.clone(), Check::Unchanged)?;
         txn.put(key, id_bytes, Check::Unchanged)?;
-        txn.put(task_key(id), encode(&task)?, Check::Unchanged)?;
+        txn.put(keys::of_task(keys::TASK, id), encode(&task)?, Check::Unchanged)?;
+        txn.put(keys::of_task(keys::META, id), task.meta.json(), Check::Unchanged)?;
         Ok(id)
     }
 
@@ -199,12 +171,14 @@ impl Tasks {
         self.rows.notify();
     }
 
+    /// Returns the task and its progress. It reads one row per participating node, and no subtasks.
     pub async fn get(&self, id: TaskId) -> Result<Option<TaskStatus>> {
-        let Some(task) = self.rows.task(id).await? else {
+        let Some(snapshot) = TaskSnapshot::read(&self.rows, id).await? else {
             return Ok(None);
         };
-        let subtasks = self.rows.subtasks(&task.value).await?;
-        Ok(Some(self.status(task.value, &subtasks)))
+        let kind = self.kinds.get(snapshot.task.kind.as_str());
+        let names = kind.map_or(&[][..], |kind| kind.steps());
+        snapshot.status(&self.rows, names).await.map(Some)
     }
 
     pub async fn get_by_key(&self, key: &str) -> Result<Option<TaskStatus>> {
@@ -216,11 +190,28 @@ impl Tasks {
 
     /// Returns all stored tasks.
     pub async fn list(&self) -> Result<Vec<Task>> {
-        Ok(self.rows.tasks().await?.into_iter().map(|t| t.value).collect())
+        let mut tasks = Vec::new();
+        for mut task in self.rows.tasks().await?.into_iter().map(|row| row.value) {
+            if self.rows.load_meta(&mut task).await? {
+                tasks.push(task);
+            }
+        }
+        Ok(tasks)
     }
 
-    pub async fn subtasks(&self, id: TaskId) -> Result<Vec<Subtask>> {
-        self.rows.with_outputs(&self.rows.subtasks_of(id).await?).await
+    /// Returns subtasks for display, without their parameters and outputs: the first `limit` of each step,
+    /// and all others that are running, waiting for a retry or failed.
+    pub async fn subtasks(&self, task: &Task, limit: usize) -> Result<Vec<Subtask>> {
+        let limit = u32::try_from(limit).unwrap_or(u32::MAX);
+        match TaskSnapshot::read(&self.rows, task.id).await? {
+            Some(snapshot) => snapshot.subtasks(&self.rows, limit).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns a reader of the subtasks of `task`, which must come from `get`, `wait` or `watch`.
+    pub fn reader(&self, task: &Task) -> SubtaskReader {
+        SubtaskReader::new(&self.rows, task)
     }
 
     /// Returns the name of step number `step` of the task kind `kind`.
@@ -228,15 +219,29 @@ impl Tasks {
         self.kinds.get(kind).and_then(|k| k.steps().get(step)).copied()
     }
 
-    /// Waits until the task is final or paused, and returns it. Calls `on_change` with the initial status and
-    /// after every change.
+    /// Waits until the task is final or paused, and returns it. While it waits, it reads only the task's row.
+    pub async fn wait(&self, id: TaskId, cancel: &CancellationToken) -> Result<Task> {
+        let mut changed = self.rows.catalog.notifier(Topic::Tasks).subscribe();
+        loop {
+            changed.mark_seen();
+            let mut task = self.rows.task(id).await?.ok_or(Error::NotFound(id))?.value;
+            if task.is_at_rest() && task.schedule.is_indexed {
+                let exists = self.rows.load_meta(&mut task).await?;
+                return exists.then_some(task).ok_or(Error::NotFound(id));
+            }
+            self.until_changed(&mut changed, cancel).await?;
+        }
+    }
+
+    /// Works like `wait`, and calls `on_change` with the initial status and whenever it has changed. Progress
+    /// is polled.
     pub async fn watch(
         &self,
         id: TaskId,
         cancel: &CancellationToken,
         mut on_change: impl FnMut(&TaskStatus) + Send,
     ) -> Result<Task> {
-        let mut changed = self.changed.subscribe();
+        let mut changed = self.rows.catalog.notifier(Topic::Tasks).subscribe();
         let mut last = None;
         loop {
             changed.mark_seen();
@@ -244,16 +249,20 @@ impl Tasks {
             if last.as_ref() != Some(&status) {
                 on_change(&status);
             }
-            if status.task.state.is_final() || status.task.state == TaskState::Paused {
+            if status.task.is_at_rest() {
                 return Ok(status.task);
             }
             last = Some(status);
-            tokio::select! {
-                biased;
-                _ = cancel.cancelled() => return Err(Error::Cancelled),
-                _ = changed.notified() => {}
-                _ = tokio::time::sleep(self.poll) => {}
-            }
+            self.until_changed(&mut changed, cancel).await?;
+        }
+    }
+
+    async fn until_changed(&self, changed: &mut Subscription, cancel: &CancellationToken) -> Result<()> {
+        tokio::select! {
+            biased;
+            () = cancel.cancelled() => Err(Error::Cancelled),
+            () = changed.notified() => Ok(()),
+            () = tokio::time::sleep(self.poll) => Ok(()),
         }
     }
 
@@ -320,7 +329,8 @@ impl Tasks {
         .await
     }
 
-    /// Deletes all rows of a final task, as part of the caller's transaction.
+    /// Deletes a final task, as part of the caller's transaction. The DDL owner later deletes the subtasks
+    /// that do not fit into one page.
     pub async fn forget(&self, txn: &mut Transaction, task: &Task) -> Result<()> {
         let id = task.id;
         if !task.state.is_final() {
@@ -330,18 +340,7 @@ impl Tasks {
                 verb: "deleted",
             });
         }
-        for subtask in self.rows.subtasks(task).await? {
-            txn.delete(
-                subtask_key(id, subtask.value.step, subtask.value.ordinal),
-                Check::None,
-            )?;
-            if subtask.value.state == SubtaskState::Succeed {
-                txn.delete(output_key(&subtask.value), Check::None)?;
-            }
-        }
-        txn.delete(task_key(id), Check::None)?;
-        txn.delete(key_key(&task.key), Check::None)?;
-        Ok(())
+        purge::begin(&self.rows.store, txn, task).await
     }
 
     async fn change(
@@ -351,15 +350,14 @@ impl Tasks {
         edit: impl Fn(&mut Task) -> Result<()>,
     ) -> Result<()> {
         for _ in 0..MAX_CHANGE_ATTEMPTS {
-            let task = self.rows.task(id).await?.ok_or(Error::NotFound(id))?;
+            let mut task = self.rows.task(id).await?.ok_or(Error::NotFound(id))?;
             let mut next = task.value.clone();
             edit(&mut next)?;
             if next == task.value {
                 return Ok(());
             }
-            let mut change = ConditionalWrite::guarded(term.guard());
-            change.replace(&task, &next)?;
-            match self.rows.commit(change, Durability::Sync).await {
+            let change = ConditionalWrite::guarded(term.guard());
+            match self.rows.commit_task(change, &mut task, next).await {
                 Ok(()) => {
                     self.wake();
                     return Ok(());
@@ -369,70 +367,6 @@ impl Tasks {
             }
         }
         Err(Error::Lost)
-    }
-
-    fn status(&self, task: Task, subtasks: &[StoredMetadataRow<Subtask>]) -> TaskStatus {
-        let names = self.kinds.get(task.kind.as_str()).map_or(&[][..], |k| k.steps());
-        let mut steps: Vec<StepProgress> = names
-            .iter()
-            .map(|name| StepProgress {
-                name,
-                subtasks: 0,
-                succeeded: 0,
-                running: 0,
-                done: 0.0,
-                written: 0.0,
-                start_time_ms: None,
-                progress: Progress::default(),
-            })
-            .collect();
-        let mut retry = task.retry.clone();
-        for subtask in subtasks.iter().map(|s| &s.value) {
-            if let Some(step) = steps.get_mut(subtask.step) {
-                step.subtasks += 1;
-                step.succeeded += (subtask.state == SubtaskState::Succeed) as u32;
-                step.running += (subtask.state == SubtaskState::Running) as u32;
-                step.done += done(subtask);
-                step.written += written(&subtask.progress);
-                step.start_time_ms = step.start_time_ms.into_iter().chain(subtask.start_time_ms).min();
-                step.progress += subtask.progress;
-            }
-            for candidate in [&subtask.retry, &subtask.retrying].into_iter().flatten() {
-                if retry.as_ref().is_none_or(|r| candidate.attempts > r.attempts) {
-                    retry = Some(candidate.clone());
-                }
-            }
-        }
-        let running = subtasks.iter().filter(|s| s.value.state == SubtaskState::Running);
-        let bottlenecks: Vec<_> = running.filter_map(|s| s.value.bottleneck).collect();
-        TaskStatus {
-            task,
-            steps,
-            retry,
-            bottleneck: Bottleneck::most_of(&bottlenecks),
-        }
-    }
-}
-
-/// Returns the completed fraction of a subtask, from 0 to 1.
-fn done(subtask: &Subtask) -> f64 {
-    let of = &subtask.progress;
-    match (subtask.state, of.rows_expected) {
-        (SubtaskState::Succeed, _) => 1.0,
-        // A subtask starts writing only after it has read all its rows.
-        _ if of.rows_written > 0 => 1.0,
-        (_, 0) => 0.0,
-        (_, expected) => (of.rows as f64 / expected as f64).min(1.0),
-    }
-}
-
-/// Returns the completed fraction of a subtask's writes, from 0 to 1. The expected number of writes is scaled
-/// to the number of rows actually read.
-fn written(of: &Progress) -> f64 {
-    let due = of.writes_expected as f64 * of.rows as f64 / of.rows_expected.max(1) as f64;
-    match due > 0.0 {
-        true => (of.rows_written as f64 / due).min(1.0),
-        false => 0.0,
     }
 }
 

@@ -29,15 +29,8 @@ impl TaskKind for CountingKind {
         &["count"]
     }
 
-    async fn gather(&self, _: &Task, _: usize) -> Result<Value, TaskError> {
-        Ok(Value::Null)
-    }
-
     fn plan(&self, _: &PlanInput<'_>) -> Result<Plan, TaskError> {
-        Ok(Plan {
-            subtasks: vec![Value::Null],
-            reason: "one".into(),
-        })
+        Ok(Plan::whole(vec![Value::Null], "one"))
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
@@ -58,8 +51,8 @@ impl TaskKind for CountingKind {
         Err(TaskError::new(ErrorClass::Cancelled, "told to stop"))
     }
 
-    async fn clean_up(&self, _: &Task) -> Result<(), TaskError> {
-        Ok(())
+    async fn clean_up(&self, _: &Task) -> Result<Cleanup, TaskError> {
+        Ok(Cleanup::Done)
     }
 }
 
@@ -115,7 +108,8 @@ async fn progress_that_could_not_be_written_is_written_later() {
     let endless = CountingKind { up_to: u64::MAX };
     let (catalog, tasks, id) = counting(dir.path(), endless, Duration::from_secs(1)).await;
     let kept = async || {
-        let subtasks = tasks.subtasks(id).await.unwrap();
+        let task = tasks.get(id).await.unwrap()?.task;
+        let subtasks = tasks.subtasks(&task, 1).await.unwrap();
         let subtask = subtasks.first()?;
         assert_eq!(subtask.attempt, 1, "it was begun anew");
         Some((subtask.progress.rows, subtask.checkpoint.as_ref()?.as_u64()?))

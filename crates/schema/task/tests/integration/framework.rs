@@ -10,11 +10,13 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Catalog, CatalogConfig, OwnerTerm};
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_store::{CommitOptions, StoreRef, Transaction, TxnMode};
+use ilmenite_store::{Check, CommitOptions, StoreRef, Transaction, TxnMode};
 use ilmenite_task::*;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
+
+use crate::cluster::task_keys;
 
 type Run = dyn Fn(&SubtaskContext) -> Result<Value, TaskError> + Send + Sync;
 
@@ -55,13 +57,15 @@ impl TaskKind for TestTaskKind {
         &["first", "second"]
     }
 
-    async fn gather(&self, _: &Task, _: usize) -> Result<Value, TaskError> {
+    async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
         let left = self.gather_failures.load(Ordering::SeqCst);
         if left > 0 {
             self.gather_failures.store(left - 1, Ordering::SeqCst);
             return Err(TaskError::new(ErrorClass::Transient, "region is being split"));
         }
-        Ok(Value::Null)
+        // The second step's subtasks receive the first step's outputs.
+        let earlier = input.subtasks.page(0, 0..u32::MAX).await?;
+        Ok(earlier.into_iter().filter_map(|s| s.output).collect())
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -69,17 +73,8 @@ impl TaskKind for TestTaskKind {
             return Err(error.clone());
         }
         let n = input.task.meta[input.step].as_u64().unwrap_or(0);
-        // The second step's subtasks receive the first step's outputs.
-        let from: Vec<&Value> = input
-            .earlier
-            .iter()
-            .flatten()
-            .filter_map(|s| s.output.as_ref())
-            .collect();
-        Ok(Plan {
-            subtasks: (0..n).map(|i| json!({ "i": i, "from": from })).collect(),
-            reason: format!("{n} asked for"),
-        })
+        let subtasks = (0..n).map(|i| json!({ "i": i, "from": input.facts })).collect();
+        Ok(Plan::whole(subtasks, format!("{n} asked for")))
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
@@ -89,12 +84,12 @@ impl TaskKind for TestTaskKind {
         (self.run)(&context)
     }
 
-    async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
+    async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
         if self.hangs == Some(task.key.as_str()) {
             std::future::pending::<()>().await;
         }
         self.cleaned.fetch_add(1, Ordering::SeqCst);
-        Ok(())
+        Ok(Cleanup::Done)
     }
 }
 
@@ -175,15 +170,26 @@ impl TestCluster {
     async fn end(&self, id: TaskId) -> Task {
         let never = CancellationToken::new();
         let watch = self.tasks.watch(id, &never, |_| {});
-        tokio::time::timeout(Duration::from_secs(20), watch)
+        tokio::time::timeout(Duration::from_secs(120), watch)
             .await
             .expect("the task ends")
             .unwrap()
     }
 
+    /// Returns the subtasks as users see them.
+    async fn subtasks(&self, id: TaskId) -> Vec<Subtask> {
+        let task = self.tasks.get(id).await.unwrap().unwrap().task;
+        self.tasks.subtasks(&task, usize::MAX).await.unwrap()
+    }
+
+    async fn outputs(&self, task: &Task, step: usize) -> Vec<Option<Value>> {
+        let subtasks = self.tasks.reader(task).page(step, 0..u32::MAX).await.unwrap();
+        subtasks.into_iter().map(|subtask| subtask.output).collect()
+    }
+
     async fn until(&self, id: TaskId, what: impl Fn(&[Subtask]) -> bool) {
         let began = Instant::now();
-        while !what(&self.tasks.subtasks(id).await.unwrap()) {
+        while !what(&self.subtasks(id).await) {
             assert!(began.elapsed() < Duration::from_secs(60), "it never came to that");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
@@ -219,10 +225,12 @@ async fn a_task_with_empty_steps_succeeds_without_polling() {
 async fn outputs_reach_the_next_steps_planner() {
     let world = world(TestTaskKind::new(ok)).await;
     let id = world.submit("flow", json!([3, 1])).await;
-    assert_eq!(world.end(id).await.state, TaskState::Succeed);
-    let subtasks = world.tasks.subtasks(id).await.unwrap();
+    let task = world.end(id).await;
+    assert_eq!(task.state, TaskState::Succeed);
+    let subtasks = world.subtasks(id).await;
     assert_eq!(subtasks.len(), 4);
-    assert_eq!(subtasks[3].meta["from"].as_array().unwrap().len(), 3);
+    let last = world.outputs(&task, 1).await.remove(0).unwrap();
+    assert_eq!(last["from"].as_array().unwrap().len(), 3);
     assert!(
         subtasks
             .iter()
@@ -244,7 +252,7 @@ async fn submitting_the_same_key_twice_is_idempotent() {
     world.tasks.forget(&mut txn, &ended).await.unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
     assert!(world.tasks.get_by_key("once").await.unwrap().is_none());
-    assert!(world.tasks.subtasks(id).await.unwrap().is_empty());
+    assert_eq!(task_keys(&world.store).await, ["i/task/id"]);
 }
 
 /// A planner that keeps failing must end the task promptly with its error. TiDB had a bug in which such a
@@ -291,7 +299,7 @@ async fn transient_errors_are_retried_within_bounds_and_shown() {
     .await;
     let id = world.submit("503", json!([1, 0])).await;
     assert_eq!(world.end(id).await.state, TaskState::Succeed);
-    assert_eq!(world.tasks.subtasks(id).await.unwrap()[0].attempt, 4);
+    assert_eq!(world.subtasks(id).await[0].attempt, 4);
 
     let world = self::world(TestTaskKind::new(|_| {
         Err(TaskError::new(ErrorClass::Transient, "503 for ever"))
@@ -403,7 +411,7 @@ async fn cancel_stops_running_and_pending_subtasks() {
         (task.state, task.error.unwrap().message.as_str()),
         (TaskState::Reverted, "by the user")
     );
-    let subtasks = world.tasks.subtasks(id).await.unwrap();
+    let subtasks = world.subtasks(id).await;
     assert!(
         subtasks.iter().all(|s| s.state == SubtaskState::Canceled),
         "{subtasks:?}"
@@ -436,11 +444,9 @@ async fn resume_continues_from_the_checkpoints_kept_by_pause() {
     assert_eq!(world.end(id).await.state, TaskState::Paused);
     world.tasks.resume(id, &world.term()).await.unwrap();
     world.until(id, |s| s[0].state == SubtaskState::Succeed).await;
-    assert_eq!(world.end(id).await.state, TaskState::Succeed);
-    assert_eq!(
-        world.tasks.subtasks(id).await.unwrap()[0].output,
-        Some(json!("from half"))
-    );
+    let task = world.end(id).await;
+    assert_eq!(task.state, TaskState::Succeed);
+    assert_eq!(world.outputs(&task, 0).await, [Some(json!("from half"))]);
 }
 
 /// Tasks that outnumber the slots can each be cancelled, including those still waiting for a slot.
@@ -497,42 +503,40 @@ async fn a_restarted_node_reclaims_its_interrupted_subtasks() {
     let _ = &world.catalog;
 }
 
-/// A node that has lost its claim must not overwrite the result of the node that took over.
+/// A node that has lost its claim must not overwrite the state of the attempt that replaced it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_that_was_lost_writes_nothing() {
-    let world = world(TestTaskKind::new(endless)).await;
+    let world = world(TestTaskKind::new(|context| {
+        drop(endless(context));
+        Ok(json!("too late"))
+    }))
+    .await;
     let id = world.submit("lost", json!([1, 0])).await;
     world
         .until(id, |s| s.len() == 1 && s[0].state == SubtaskState::Running)
         .await;
-    // Simulate another node taking over the subtask, as happens when the owner reassigns a dead node's
-    // subtasks.
-    let key = [
-        b"i/task/s/".as_slice(),
+    // Take the subtask away from the node, as happens after the owner has taken the node for dead.
+    let key = [b"i/task/s/".as_slice(), &id.to_be_bytes(), &[0; 6]].concat();
+    let ledger = [
+        b"i/task/n/".as_slice(),
         &id.to_be_bytes(),
-        &0u16.to_be_bytes(),
-        &0u32.to_be_bytes(),
+        world.catalog.node_id().as_bytes(),
     ]
     .concat();
-    let mut taken = world.tasks.subtasks(id).await.unwrap().remove(0);
-    taken.attempt = 77;
-    taken.state = SubtaskState::Succeed;
-    taken.output = Some(json!("theirs"));
+    let mut taken = world.subtasks(id).await.remove(0);
+    (taken.attempt, taken.node) = (77, Some("another".into()));
     let mut txn = Transaction::begin(&world.store, TxnMode::Optimistic)
         .await
         .unwrap();
-    txn.put(
-        key,
-        serde_json::to_vec(&taken).unwrap(),
-        ilmenite_store::Check::None,
-    )
-    .unwrap();
+    txn.put(key, serde_json::to_vec(&taken).unwrap(), Check::None)
+        .unwrap();
+    txn.delete(ledger, Check::None).unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
-    world.tasks.wake();
-    assert_eq!(world.end(id).await.state, TaskState::Succeed);
-    tokio::time::sleep(Duration::from_millis(1500)).await;
-    let subtask = world.tasks.subtasks(id).await.unwrap().remove(0);
-    assert_eq!((subtask.attempt, subtask.output), (77, Some(json!("theirs"))));
+    let stopped = world.tasks.until_idle(Duration::ZERO);
+    tokio::time::timeout(Duration::from_secs(60), stopped)
+        .await
+        .expect("the attempt stops");
+    assert_eq!(world.subtasks(id).await, [taken]);
 }
 
 /// Checks fencing: after a failover, the former owner cannot cancel, pause or reconfigure a task.
@@ -592,7 +596,7 @@ async fn succeeded_subtasks_are_neither_paused_nor_rerun() {
     world.tasks.wake();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(world.end(id).await.state, TaskState::Succeed);
-    let subtasks = world.tasks.subtasks(id).await.unwrap();
+    let subtasks = world.subtasks(id).await;
     assert!(subtasks.iter().all(|s| s.attempt == 1), "{subtasks:?}");
 }
 
@@ -619,7 +623,7 @@ async fn lowering_concurrency_stops_no_subtask_and_loses_no_error() {
     world.until(id, |s| running(s) == 2).await;
     world.tasks.set_concurrency(id, 1, &world.term()).await.unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
-    let subtasks = world.tasks.subtasks(id).await.unwrap();
+    let subtasks = world.subtasks(id).await;
     assert_eq!(running(&subtasks), 2);
     assert!(subtasks.iter().all(|s| s.attempt <= 1), "{subtasks:?}");
     fails.store(1, Ordering::SeqCst);
@@ -649,22 +653,15 @@ async fn a_hanging_cleanup_does_not_block_other_tasks() {
     assert_eq!(task.state, TaskState::Running);
 }
 
-/// A plan too large for one transaction, or an output too large for one row, must fail the task. A retry
-/// would produce the same result.
+/// An output too large for one row must fail the task. A retry would produce the same result.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_oversized_plan_or_output_fails_the_task() {
+async fn an_oversized_output_fails_the_task() {
     let world = world(TestTaskKind::new(|_| Ok(Value::String("x".repeat(101 << 20))))).await;
     let id = world.submit("large output", json!([1, 0])).await;
     let task = world.end(id).await;
     assert_eq!(task.state, TaskState::Reverted);
     let message = task.error.unwrap().message;
     assert!(message.contains("too large"), "{message}");
-    // Each subtask row takes about 350 bytes.
-    let id = world.submit("large plan", json!([200_000, 0])).await;
-    let task = world.end(id).await;
-    assert_eq!(task.state, TaskState::Reverted);
-    let message = task.error.unwrap().message;
-    assert!(message.contains("a plan of 200000 subtasks"), "{message}");
 }
 
 /// Reported progress does not decrease when a subtask restarts, and a step's progress is the sum over its

@@ -34,15 +34,8 @@ impl TaskKind for GatedKind {
         self.name == "meek"
     }
 
-    async fn gather(&self, _: &Task, _: usize) -> Result<Value, TaskError> {
-        Ok(Value::Null)
-    }
-
     fn plan(&self, _: &PlanInput<'_>) -> Result<Plan, TaskError> {
-        Ok(Plan {
-            subtasks: vec![Value::Null; 2],
-            reason: "always two".into(),
-        })
+        Ok(Plan::whole(vec![Value::Null; 2], "always two"))
     }
 
     async fn run(&self, _: SubtaskContext) -> Result<Value, TaskError> {
@@ -51,8 +44,8 @@ impl TaskKind for GatedKind {
         Ok(Value::Null)
     }
 
-    async fn clean_up(&self, _: &Task) -> Result<(), TaskError> {
-        Ok(())
+    async fn clean_up(&self, _: &Task) -> Result<Cleanup, TaskError> {
+        Ok(Cleanup::Done)
     }
 }
 
@@ -90,7 +83,7 @@ async fn a_low_priority_task_leaves_the_only_slot_to_a_later_normal_task() {
         let meek = submit(&store, &tasks, "meek").await;
         assert_eq!(order.recv().await, Some("meek"));
         let bold = submit(&store, &tasks, "bold").await;
-        while tasks.subtasks(bold).await.unwrap().is_empty() {
+        while tasks.get(bold).await.unwrap().unwrap().task.subtasks == 0 {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         gate.cancel();

@@ -1,0 +1,105 @@
+//! Deletes the rows of a final task in bounded transactions.
+//!
+//! The caller's transaction deletes the task's own rows and one page of the others, which is everything for a
+//! small task. If rows remain, it leaves a marker, and the DDL owner deletes them in the background.
+
+use bytes::Bytes;
+use ilmenite_store::rows::{ConditionalWrite, pairs_at};
+use ilmenite_store::{
+    Check, Durability, KeyRange, Precondition, ScanOptions, StoreRef, Timestamp, Transaction,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::error::Result;
+use crate::rows::TaskRows;
+use crate::timing::Timing;
+use crate::{PAGE_SUBTASKS, Task, TaskId, keys};
+
+/// The prefixes under which a final task has a row per subtask, in key order.
+const PER_SUBTASK: [&[u8]; 3] = [keys::OUTPUT, keys::QUEUE, keys::SUBTASK];
+
+/// Returns a page of the task's keys starting at `from`, and the first key after that page.
+async fn page(
+    store: &StoreRef,
+    id: TaskId,
+    from: &Bytes,
+    ts: Timestamp,
+) -> Result<(Vec<Bytes>, Option<Bytes>)> {
+    let mut page = Vec::new();
+    for prefix in PER_SUBTASK {
+        let mut range = keys::all_of_task(prefix, id);
+        range.start = range.start.max(from.clone());
+        if range.is_empty() {
+            continue;
+        }
+        let options = ScanOptions {
+            key_only: true,
+            limit: PAGE_SUBTASKS + 1 - page.len(),
+            ..ScanOptions::default()
+        };
+        let pairs = pairs_at(store, range, ts, options).await?;
+        page.extend(pairs.into_iter().map(|(key, _)| key));
+        if page.len() > PAGE_SUBTASKS {
+            let next = page.pop();
+            return Ok((page, next));
+        }
+    }
+    Ok((page, None))
+}
+
+pub(crate) async fn begin(store: &StoreRef, txn: &mut Transaction, task: &Task) -> Result<()> {
+    // The task may have ended after the transaction began, so its snapshot may lack some of the rows.
+    let (mut keys, next) = page(store, task.id, &Bytes::new(), store.timestamp().await?).await?;
+    keys.extend([keys::TASK, keys::META, keys::CURSOR].map(|prefix| keys::of_task(prefix, task.id)));
+    keys.push(keys::by_key(&task.key));
+    for key in keys {
+        txn.delete(key, Check::None)?;
+    }
+    if let Some(next) = next {
+        txn.put(keys::of_task(keys::PURGE, task.id), next, Check::None)?;
+    }
+    Ok(())
+}
+
+/// Deletes the remaining rows of deleted tasks whenever this node is the DDL owner, until `stop` fires.
+pub(crate) async fn run(rows: TaskRows, timing: Timing, stop: CancellationToken) {
+    let work = async {
+        loop {
+            tokio::time::sleep(timing.review() * 10).await;
+            if rows.catalog.owner_term().is_some()
+                && let Err(error) = finish_all(&rows).await
+            {
+                tracing::warn!(%error, "cannot delete the subtasks of a finished task; will retry later");
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => {}
+        () = work => {}
+    }
+}
+
+async fn finish_all(rows: &TaskRows) -> Result<()> {
+    let (store, range) = (&rows.store, KeyRange::prefix(keys::PURGE));
+    let markers = pairs_at(store, range, store.timestamp().await?, ScanOptions::default()).await?;
+    for (marker, from) in markers {
+        let (id, mut remaining) = (keys::last_number(&marker)?, Some(from));
+        while let Some(from) = remaining {
+            let (keys, next) = page(store, id, &from, store.timestamp().await?).await?;
+            let mut change = ConditionalWrite::default();
+            change.require(Precondition {
+                key: marker.clone(),
+                value: Some(from),
+            });
+            keys.into_iter().for_each(|key| change.delete(key));
+            match &next {
+                Some(next) => change.put(marker.clone(), next.clone()),
+                None => change.delete(marker.clone()),
+            }
+            rows.commit(change, Durability::Relaxed).await?;
+            remaining = next;
+        }
+    }
+    Ok(())
+}
