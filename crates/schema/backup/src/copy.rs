@@ -9,22 +9,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
+use futures::TryStreamExt;
 use ilmenite_base::background;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, after_key};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
-use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
+use ilmenite_task::{
+    Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
-use crate::jobs::{Backups, SubtaskThrottle, failed};
+use crate::jobs::{Backups, CheckpointTimer, SubtaskThrottle, failed};
 use crate::manifest::Manifest;
 use crate::restore::RunEntries;
 use crate::scope::BackupScope;
-use crate::snapshot::{self, MultiRangeScan};
+use crate::snapshot::{self, MultiRangeScan, PlanCursor};
 
 /// The parameters of a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -67,6 +71,27 @@ struct CopyPart {
     object_bytes: u64,
 }
 
+/// The input for planning one page of the copy step.
+#[derive(Serialize, Deserialize)]
+struct CopyFacts {
+    /// The regions that contain keys to back up.
+    regions: Vec<PlannedRange>,
+    /// The intact runs of the previous backup that start within these regions.
+    former: Vec<RunMeta>,
+    /// The key at which the next page starts.
+    next: Option<Bytes>,
+}
+
+/// The checkpoint of a copy subtask.
+#[derive(Default, Serialize, Deserialize)]
+struct CopyCheckpoint {
+    /// The key at which copying continues.
+    next: Bytes,
+    /// The runs that hold the earlier keys. They have been uploaded and, if requested, verified.
+    runs: Vec<RunMeta>,
+    progress: Progress,
+}
+
 pub(crate) struct CopyKind(pub Arc<Backups>);
 
 const SNAPSHOT_STEP: usize = 0;
@@ -85,6 +110,16 @@ pub(crate) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, TaskError> 
     T::deserialize(value).map_err(|e| failed(Error::Bug(format!("cannot decode the task's metadata: {e}"))))
 }
 
+pub(crate) fn cursor_of(cursor: Option<&Value>) -> Result<PlanCursor, TaskError> {
+    Ok(cursor.map(parse).transpose()?.unwrap_or_default())
+}
+
+/// Returns the checkpoint from which the subtask resumes, or the default if it starts from the beginning.
+pub(crate) fn checkpoint_of<T: DeserializeOwned + Default>(context: &SubtaskContext) -> Result<T> {
+    let checkpoint = context.subtask.checkpoint.as_ref().map(parse);
+    Ok(checkpoint.transpose().map_err(Error::Failed)?.unwrap_or_default())
+}
+
 /// The state of a running copy subtask.
 struct CopySubtask<'a> {
     context: &'a SubtaskContext,
@@ -97,6 +132,13 @@ struct CopySubtask<'a> {
     run_bytes: u64,
     progress: Progress,
     batch: KvBatch,
+    /// The finished and the reused runs, including those of earlier attempts.
+    runs: Vec<RunMeta>,
+    /// The progress at the checkpoint from which this attempt started.
+    resumed: Progress,
+    timer: CheckpointTimer,
+    /// The memory for reading each new run back, or `None` if runs are not verified.
+    verify_bytes: Option<u64>,
 }
 
 impl CopySubtask<'_> {
@@ -106,7 +148,8 @@ impl CopySubtask<'_> {
         self.progress.rows += self.batch.len() as u64;
         self.progress.bytes += self.batch.bytes() as u64;
         let stats = self.storage.stats();
-        (self.progress.object_requests, self.progress.object_bytes) = (stats.requests(), stats.bytes_out);
+        self.progress.object_requests = self.resumed.object_requests + stats.requests();
+        self.progress.object_bytes = self.resumed.object_bytes + stats.bytes_out;
         self.context.progress(self.progress);
         self.pace.go_on(self.batch.bytes()).await
     }
@@ -121,15 +164,55 @@ impl CopySubtask<'_> {
             // incremental backup to rewrite another's data.
             if section.start != range.start && self.run_bytes >= SHARED_BYTES {
                 self.end_run().await?;
+                self.checkpoint_if_due(section.start.clone()).await?;
             }
             let mut pairs = MultiRangeScan::new(backups.store(), self.ts, &[section], range);
             while pairs.next(&mut self.batch).await? {
                 self.go_on().await?;
                 self.run_bytes += self.batch.bytes() as u64;
-                write_batch(&mut self.writer, &self.batch).await?;
+                for at in 0..self.batch.len() {
+                    background::at(at);
+                    if self.writer.push(self.batch.key(at), self.batch.value(at))? {
+                        self.writer.flush().await?;
+                        if self.writer.is_between_runs() {
+                            self.checkpoint_if_due(after_key(self.batch.key(at))).await?;
+                        }
+                    }
+                }
             }
         }
         Ok(())
+    }
+
+    /// Waits for the uploads, verifies the new runs if requested, and adds them to `runs`.
+    async fn settle(&mut self) -> Result<()> {
+        for mut run in self.writer.settle().await? {
+            run.histogram.clear();
+            if let Some(bytes) = self.verify_bytes {
+                read_again(&self.storage, &run, bytes, &mut self.pace, &self.context.cancel).await?;
+            }
+            self.runs.push(run);
+        }
+        Ok(())
+    }
+
+    /// Records that all keys before `next` have been copied. Call it only between two runs, because it would
+    /// otherwise cut the current run short.
+    async fn checkpoint_if_due(&mut self, next: Bytes) -> Result<()> {
+        if !self.timer.is_due() {
+            return Ok(());
+        }
+        self.settle().await?;
+        let checkpoint = json!(CopyCheckpoint {
+            next,
+            runs: self.runs.clone(),
+            progress: self.progress,
+        });
+        self.context
+            .report
+            .checkpoint(checkpoint)
+            .await
+            .map_err(Error::Failed)
     }
 
     async fn end_run(&mut self) -> Result<()> {
@@ -203,21 +286,29 @@ pub(crate) async fn finish_runs(writer: RunSetWriter) -> Result<Vec<RunMeta>> {
 impl CopyKind {
     pub(crate) const NAME: &'static str = "backup";
 
-    /// Returns the planning input: the regions that contain keys to back up, and the intact runs of the
-    /// previous backup.
-    async fn facts(&self, task: &Task, spec: &BackupSpec) -> Result<(Vec<PlannedRange>, Vec<RunMeta>)> {
+    async fn facts(&self, task: &Task, spec: &BackupSpec, from: &Bytes) -> Result<CopyFacts> {
         let ts = snapshot::held(self.0.store(), task.id).await?;
         let ranges = snapshot::ranges(self.0.store(), &spec.scope, ts).await?;
-        let regions = snapshot::regions(self.0.store(), &ranges).await?;
+        let (regions, next) = snapshot::regions(self.0.store(), &ranges, from).await?;
         if spec.former.is_none() {
-            return Ok((regions, Vec::new()));
+            let former = Vec::new();
+            return Ok(CopyFacts {
+                regions,
+                former,
+                next,
+            });
         }
         let storage = self.0.storage(task.id).await?;
         let never = CancellationToken::new();
         let mut former = Manifest::read(&storage, spec.former, &never).await?.runs;
         let mut there = sizes(&storage, &never).await?;
-        former.retain(|run| take_whole(&mut there, run));
-        Ok((regions, former))
+        let page = KeyRange::new(from.clone(), next.clone().unwrap_or_default());
+        former.retain(|run| page.contains(&run.min_key) && take_whole(&mut there, run));
+        Ok(CopyFacts {
+            regions,
+            former,
+            next,
+        })
     }
 
     async fn copy(&self, context: &SubtaskContext, meta: &CopyMeta, part: CopyPart) -> Result<Vec<RunMeta>> {
@@ -243,6 +334,7 @@ impl CopyKind {
             target_run_bytes: part.object_bytes.clamp(LEAST_OBJECT_BYTES, TARGET_RUN_BYTES),
             ..WriterOptions::for_budget(budget as usize, &storage)
         };
+        let resumed: CopyCheckpoint = checkpoint_of(context)?;
         let mut copying = CopySubtask {
             context,
             pace,
@@ -253,12 +345,20 @@ impl CopyKind {
             run_bytes: 0,
             progress: Progress {
                 rows_expected: part.piece.entries,
-                ..Default::default()
+                ..resumed.progress
             },
             batch: KvBatch::new(),
+            runs: resumed.runs,
+            resumed: resumed.progress,
+            timer: CheckpointTimer::start(),
+            verify_bytes: meta.spec.checksum.then_some(budget),
         };
-        let (mut rest, mut shared) = (part.piece.range(), Vec::new());
+        let mut rest = part.piece.range();
+        rest.start = rest.start.max(resumed.next);
         for run in part.former {
+            if run.min_key < rest.start {
+                continue;
+            }
             let range = KeyRange::new(run.min_key.clone(), after_key(&run.max_key));
             if copying.digest(backups, &range).await? == run.digest {
                 if meta.spec.checksum
@@ -273,25 +373,19 @@ impl CopyKind {
                 let before = KeyRange::new(std::mem::replace(&mut rest.start, range.end), range.start);
                 copying.write(backups, &before).await?;
                 copying.end_run().await?;
-                shared.push(run);
+                copying.runs.push(run);
+                copying.checkpoint_if_due(rest.start.clone()).await?;
             }
         }
         copying.write(backups, &rest).await?;
-        let mut runs = finish_runs(copying.writer).await?;
-        for run in runs.iter().filter(|_| meta.spec.checksum) {
-            read_again(&copying.storage, run, budget, &mut copying.pace, cancel).await?;
-        }
-        runs.extend(shared);
+        copying.settle().await?;
+        let mut runs = copying.runs;
         runs.sort_by(|a, b| a.min_key.cmp(&b.min_key));
         Ok(runs)
     }
 
-    async fn write_manifest(
-        &self,
-        context: &SubtaskContext,
-        meta: &CopyMeta,
-        runs: Vec<RunMeta>,
-    ) -> Result<()> {
+    async fn write_manifest(&self, context: &SubtaskContext, meta: &CopyMeta) -> Result<()> {
+        let runs: Vec<RunMeta> = outputs(context, COPY_STEP).await?;
         let (store, id, cancel) = (self.0.store(), context.task.id, &context.cancel);
         let (storage, ts) = (self.0.storage(id).await?, snapshot::held(store, id).await?);
         let manifest = Manifest::of(store, ts, &meta.spec.scope, meta.spec.with_settings, runs).await?;
@@ -347,9 +441,13 @@ impl CopyKind {
 }
 
 /// Splits the keys into consecutive ranges, one per subtask, without cutting through a run of the previous
-/// backup.
-fn plan_copy(regions: Vec<PlannedRange>, mut former: Vec<RunMeta>, slots: u32) -> Vec<CopyPart> {
-    let all_bytes: u64 = regions.iter().map(|region| region.bytes).sum();
+/// backup. `all_bytes` is the size of these regions and of those in earlier pages.
+fn plan_copy(
+    regions: Vec<PlannedRange>,
+    mut former: Vec<RunMeta>,
+    all_bytes: u64,
+    slots: u32,
+) -> Vec<CopyPart> {
     former.retain(|run| run.raw_bytes() >= SHARED_BYTES);
     let mut pieces = snapshot::join(regions, snapshot::piece_bytes(all_bytes, slots));
     for at in 1..pieces.len() {
@@ -389,37 +487,43 @@ impl TaskKind for CopyKind {
         &["snapshot", "copy", "manifest"]
     }
 
-    async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError> {
-        if step != COPY_STEP {
+    async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
+        if input.step != COPY_STEP {
             return Ok(Value::Null);
         }
-        let meta: CopyMeta = parse(&task.meta)?;
-        Ok(json!(self.facts(task, &meta.spec).await.map_err(failed)?))
+        let meta = input.task.meta.parsed::<CopyMeta>()?;
+        let cursor = cursor_of(input.cursor)?;
+        Ok(json!(
+            self.facts(input.task, &meta.spec, &cursor.key)
+                .await
+                .map_err(failed)?
+        ))
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         match input.step {
             COPY_STEP => {
-                let (regions, former) = parse(&input.facts)?;
-                let parts = plan_copy(regions, former, input.slots);
+                let CopyFacts {
+                    regions,
+                    former,
+                    next,
+                } = parse(&input.facts)?;
+                let mut cursor = cursor_of(input.cursor)?;
+                cursor.bytes += regions.iter().map(|region| region.bytes).sum::<u64>();
+                let parts = plan_copy(regions, former, cursor.bytes, input.slots);
                 Ok(Plan {
                     reason: format!("{} key ranges", parts.len()),
                     subtasks: parts.iter().map(|part| json!(part)).collect(),
+                    next: snapshot::next_page(next.map(|key| PlanCursor { key, ..cursor })),
                 })
             }
-            MANIFEST_STEP => {
-                let runs: Vec<RunMeta> = outputs(input, COPY_STEP)?;
-                Ok(Plan {
-                    reason: format!("{} objects", runs.len()),
-                    subtasks: vec![json!(runs)],
-                })
-            }
+            MANIFEST_STEP => Ok(Plan::whole(vec![Value::Null], "one manifest of all runs")),
             _ => Ok(one_timestamp()),
         }
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
-        let (meta, part): (CopyMeta, _) = (parse(&context.task.meta)?, &context.subtask.meta);
+        let (meta, part) = (context.task.meta.parsed::<CopyMeta>()?, &context.subtask.meta);
         let done = match context.subtask.step {
             SNAPSHOT_STEP => {
                 snapshot::hold(
@@ -434,40 +538,34 @@ impl TaskKind for CopyKind {
                 let copied = self.copy(&context, &meta, parse(part)?).await;
                 return copied.map(|runs| json!(runs)).map_err(failed);
             }
-            _ => self.write_manifest(&context, &meta, parse(part)?).await,
+            _ => self.write_manifest(&context, &meta).await,
         };
         done.map(|()| Value::Null).map_err(failed)
     }
 
-    async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
+    async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
         snapshot::release(self.0.store(), task.id).await.map_err(failed)?;
         if task.state == TaskState::Reverting {
-            self.delete_runs(task, &parse(&task.meta)?)
-                .await
-                .map_err(failed)?;
+            let meta = task.meta.parsed::<CopyMeta>()?;
+            self.delete_runs(task, &meta).await.map_err(failed)?;
         }
-        self.0.forget_uri(task.id).await.map_err(failed)
+        self.0.forget_uri(task.id).await.map_err(failed)?;
+        Ok(Cleanup::Done)
     }
 }
 
 /// Returns the plan of the snapshot step: a single subtask that chooses the timestamp at which all later
 /// subtasks read.
 pub(crate) fn one_timestamp() -> Plan {
-    Plan {
-        subtasks: vec![Value::Null],
-        reason: "one snapshot timestamp for all subtasks".into(),
-    }
+    Plan::whole(vec![Value::Null], "one snapshot timestamp for all subtasks")
 }
 
 /// Concatenates the lists that the subtasks of an earlier step returned.
-pub(crate) fn outputs<T: DeserializeOwned>(input: &PlanInput<'_>, step: usize) -> Result<Vec<T>, TaskError> {
-    let subtasks = input.earlier.get(step).into_iter().flatten();
-    let lists = subtasks
-        .filter_map(|subtask| subtask.output.as_ref())
-        .map(parse::<Vec<T>>);
-    Ok(lists
-        .collect::<Result<Vec<_>, _>>()?
-        .into_iter()
-        .flatten()
-        .collect())
+pub(crate) async fn outputs<T: DeserializeOwned>(context: &SubtaskContext, step: usize) -> Result<Vec<T>> {
+    let (mut subtasks, mut all) = (context.subtasks.stream(step), Vec::new());
+    while let Some(subtask) = subtasks.try_next().await? {
+        let list: Vec<T> = parse(&subtask.output.unwrap_or_default()).map_err(Error::Failed)?;
+        all.extend(list);
+    }
+    Ok(all)
 }

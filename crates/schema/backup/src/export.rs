@@ -6,26 +6,28 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::background;
-use ilmenite_catalog::{ColumnInfo, TableInfo};
+use ilmenite_catalog::{ColumnInfo, TableId, TableInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_formats::{Column, FileFormat, FileSchema};
-use ilmenite_sort::PlannedRange;
+use ilmenite_sort::{PlannedRange, after_key};
 use ilmenite_store::{KeyRange, KvBatch, Timestamp};
 use ilmenite_table::{RowExtender, handle_layout, row_column};
-use ilmenite_task::{Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState};
+use ilmenite_task::{
+    Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState,
+};
 use ilmenite_types::Datum;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::copy::{one_timestamp, outputs, parse};
+use crate::copy::{checkpoint_of, cursor_of, one_timestamp, outputs, parse};
 use crate::error::{Error, Result};
 use crate::export_files::{
     ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums,
 };
-use crate::jobs::{Backups, SubtaskThrottle, failed};
-use crate::scope::BackupScope;
-use crate::snapshot::{self, MultiRangeScan};
+use crate::jobs::{Backups, CheckpointTimer, SubtaskThrottle, failed};
+use crate::scope::{BackupScope, overlap};
+use crate::snapshot::{self, MultiRangeScan, PAGE_REGIONS, PlanCursor};
 
 const SNAPSHOT_STEP: usize = 0;
 const WRITE_STEP: usize = 1;
@@ -66,18 +68,44 @@ impl ExportTotals {
 struct ExportPart {
     database: String,
     table: TableInfo,
+    /// The ids of the partitions in this key range. If it is set, `table` omits its partitions, because there
+    /// can be thousands.
+    #[serde(default)]
+    physical_ids: Option<Vec<TableId>>,
     /// The zero-based position of this key range among the table's ranges.
     number: usize,
     piece: PlannedRange,
 }
 
+/// The input for planning one page of the write step.
+#[derive(Serialize, Deserialize)]
+struct ExportFacts {
+    /// Each table with its database name and the regions that hold its rows.
+    tables: Vec<(String, TableInfo, Vec<PlannedRange>)>,
+    /// The position of the table and the key at which the next page starts.
+    next: Option<(usize, Bytes)>,
+}
+
+/// The checkpoint of a subtask that writes rows.
+#[derive(Default, Serialize, Deserialize)]
+struct ExportCheckpoint {
+    /// The key at which the next file starts.
+    next: Bytes,
+    files: Vec<ExportedFile>,
+    progress: Progress,
+}
+
 pub(crate) struct ExportKind(pub Arc<Backups>);
 
-fn rows_of(table: &TableInfo) -> Vec<KeyRange> {
-    let mut ids: Vec<_> = table.physical_ids().collect();
+fn rows_of(ids: impl Iterator<Item = TableId>) -> Vec<KeyRange> {
+    let mut ids: Vec<_> = ids.collect();
     ids.sort_unstable();
-    let ranges = ids.into_iter().map(record_range);
-    ranges.map(|(start, end)| KeyRange::new(start, end)).collect()
+    ids.into_iter().map(records_of).collect()
+}
+
+fn records_of(id: TableId) -> KeyRange {
+    let (start, end) = record_range(id);
+    KeyRange::new(start, end)
 }
 
 /// Decodes selected columns from stored rows, computing virtual columns as needed.
@@ -116,16 +144,32 @@ impl ExportRowDecoder {
 impl ExportKind {
     pub(crate) const NAME: &'static str = "export";
 
-    /// Returns the planning input: each table with its database name and the regions that hold its rows.
-    async fn facts(&self, spec: &ExportSpec) -> Result<Vec<(String, TableInfo, Vec<PlannedRange>)>> {
-        let mut facts = Vec::new();
-        for (database, tables) in spec.scope.read(self.0.store(), spec.snapshot).await? {
-            for table in tables.into_iter().filter(TableInfo::has_rows) {
-                let regions = snapshot::regions(self.0.store(), &rows_of(&table)).await?;
-                facts.push((database.name.original.clone(), table, regions));
+    async fn facts(&self, spec: &ExportSpec, cursor: PlanCursor) -> Result<ExportFacts> {
+        let mut all = Vec::new();
+        for (database, mut tables) in spec.scope.read(self.0.store(), spec.snapshot).await? {
+            tables.retain(TableInfo::has_rows);
+            all.extend(
+                tables
+                    .into_iter()
+                    .map(|table| (database.name.original.clone(), table)),
+            );
+        }
+        let (mut tables, mut from, mut count) = (Vec::new(), cursor.key, 0);
+        for (at, (database, table)) in all.into_iter().enumerate().skip(cursor.table) {
+            if count >= PAGE_REGIONS {
+                let next = Some((at, Bytes::new()));
+                return Ok(ExportFacts { tables, next });
+            }
+            let rows = rows_of(table.physical_ids());
+            let (regions, next) = snapshot::regions(self.0.store(), &rows, &from).await?;
+            (from, count) = (Bytes::new(), count + regions.len());
+            tables.push((database, table, regions));
+            if let Some(key) = next {
+                let next = Some((at, key));
+                return Ok(ExportFacts { tables, next });
             }
         }
-        Ok(facts)
+        Ok(ExportFacts { tables, next: None })
     }
 
     async fn write(
@@ -169,17 +213,20 @@ impl ExportKind {
         );
         let mut files = ExportFileSetWriter::new(&storage, &spec.layout, content, begin, cancel)?;
         let mut values = ExportRowDecoder::of(table, &columns)?;
-        let mut pairs = MultiRangeScan::new(
-            self.0.store(),
-            spec.snapshot,
-            &rows_of(table),
-            &part.piece.range(),
-        );
+        let resumed: ExportCheckpoint = checkpoint_of(context)?;
+        files.resume(resumed.files);
+        let mut rest = part.piece.range();
+        rest.start = rest.start.max(resumed.next);
+        let rows = match &part.physical_ids {
+            Some(ids) => rows_of(ids.iter().copied()),
+            None => rows_of(table.physical_ids()),
+        };
+        let mut pairs = MultiRangeScan::new(self.0.store(), spec.snapshot, &rows, &rest);
         let mut progress = Progress {
             rows_expected: part.piece.entries,
-            ..Default::default()
+            ..resumed.progress
         };
-        let mut batch = KvBatch::new();
+        let (mut batch, mut timer) = (KvBatch::new(), CheckpointTimer::start());
         while pairs.next(&mut batch).await? {
             pace.go_on(batch.bytes()).await?;
             let (data, entries) = batch.into_parts();
@@ -190,9 +237,21 @@ impl ExportKind {
                     data.slice(middle as usize..end as usize),
                 );
                 files.push(values.read(key, &stored, &zone)?).await?;
+                progress.rows += 1;
+                progress.bytes += u64::from(end - start);
+                if let Some(files) = files.between_files().filter(|_| timer.is_due()) {
+                    let checkpoint = json!(ExportCheckpoint {
+                        next: after_key(key),
+                        files: files.to_vec(),
+                        progress,
+                    });
+                    context
+                        .report
+                        .checkpoint(checkpoint)
+                        .await
+                        .map_err(Error::Failed)?;
+                }
             }
-            progress.rows += entries.len() as u64;
-            progress.bytes += data.len() as u64;
             context.progress(progress);
             values.row.clear();
             batch = KvBatch::from_parts(data, entries);
@@ -200,11 +259,8 @@ impl ExportKind {
         files.finish(part.number == 0).await
     }
 
-    async fn write_sums(
-        &self,
-        context: &SubtaskContext,
-        mut files: Vec<ExportedFile>,
-    ) -> Result<ExportTotals> {
+    async fn write_sums(&self, context: &SubtaskContext) -> Result<ExportTotals> {
+        let mut files: Vec<ExportedFile> = outputs(context, WRITE_STEP).await?;
         let (storage, cancel) = (self.0.storage(context.task.id).await?, &context.cancel);
         let there = storage.list("", cancel).await?.into_iter();
         for object in there.filter(|object| object.path.contains("-schema") && object.path.ends_with(".sql"))
@@ -221,23 +277,39 @@ impl ExportKind {
 }
 
 fn plan_write(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
-    let tables: Vec<(String, TableInfo, Vec<PlannedRange>)> = parse(&input.facts)?;
+    let (ExportFacts { tables, next }, cursor) = (parse(&input.facts)?, cursor_of(input.cursor)?);
     let regions = tables.iter().flat_map(|(.., regions)| regions);
-    let piece_bytes = snapshot::piece_bytes(regions.map(|region| region.bytes).sum(), input.slots);
-    let (mut subtasks, count) = (Vec::new(), tables.len());
-    for (database, table, regions) in tables {
-        for (number, piece) in snapshot::join(regions, piece_bytes).into_iter().enumerate() {
+    let bytes = cursor.bytes + regions.map(|region| region.bytes).sum::<u64>();
+    let piece_bytes = snapshot::piece_bytes(bytes, input.slots);
+    let (mut subtasks, count, mut parts) = (Vec::new(), tables.len(), 0);
+    for (at, (database, mut table, regions)) in tables.into_iter().enumerate() {
+        // Only the first table of a page can have subtasks in an earlier page.
+        parts = if at == 0 { cursor.parts } else { 0 };
+        let ids: Vec<_> = table.physical_ids().map(|id| (id, records_of(id))).collect();
+        table.partition = None;
+        for piece in snapshot::join(regions, piece_bytes) {
+            let range = piece.range();
+            let within = ids.iter().filter(|(_, rows)| overlap(rows, &range).is_some());
             subtasks.push(json!(ExportPart {
                 database: database.clone(),
                 table: table.clone(),
-                number,
+                physical_ids: Some(within.map(|(id, _)| *id).collect()),
+                number: parts,
                 piece,
             }));
+            parts += 1;
         }
     }
+    let next = next.map(|(table, key)| PlanCursor {
+        table,
+        parts: if key.is_empty() { 0 } else { parts },
+        key,
+        bytes,
+    });
     Ok(Plan {
         reason: format!("{} ranges of {count} tables", subtasks.len()),
         subtasks,
+        next: snapshot::next_page(next),
     })
 }
 
@@ -251,9 +323,19 @@ impl TaskKind for ExportKind {
         &["snapshot", "write", "sums"]
     }
 
-    async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError> {
-        match step {
-            WRITE_STEP => Ok(json!(self.facts(&parse(&task.meta)?).await.map_err(failed)?)),
+    /// Two attempts write identical files under the same names.
+    fn may_overlap(&self, _: &Task, step: usize) -> bool {
+        step == WRITE_STEP
+    }
+
+    async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
+        let spec = input.task.meta.parsed::<ExportSpec>()?;
+        match input.step {
+            WRITE_STEP => Ok(json!(
+                self.facts(&spec, cursor_of(input.cursor)?)
+                    .await
+                    .map_err(failed)?
+            )),
             _ => Ok(Value::Null),
         }
     }
@@ -261,19 +343,13 @@ impl TaskKind for ExportKind {
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         match input.step {
             WRITE_STEP => plan_write(input),
-            SUMS_STEP => {
-                let files: Vec<ExportedFile> = outputs(input, WRITE_STEP)?;
-                Ok(Plan {
-                    reason: format!("{} files", files.len()),
-                    subtasks: vec![json!(files)],
-                })
-            }
+            SUMS_STEP => Ok(Plan::whole(vec![Value::Null], "one list of all files")),
             _ => Ok(one_timestamp()),
         }
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
-        let (spec, part): (ExportSpec, _) = (parse(&context.task.meta)?, &context.subtask.meta);
+        let (spec, part) = (context.task.meta.parsed::<ExportSpec>()?, &context.subtask.meta);
         let done = match context.subtask.step {
             SNAPSHOT_STEP => {
                 let held = snapshot::hold(self.0.store(), context.task.id, &spec.scope, Some(spec.snapshot));
@@ -283,31 +359,28 @@ impl TaskKind for ExportKind {
                 .write(&context, &spec, &parse(part)?)
                 .await
                 .map(|files| json!(files)),
-            _ => self
-                .write_sums(&context, parse(part)?)
-                .await
-                .map(|all| json!(all)),
+            _ => self.write_sums(&context).await.map(|all| json!(all)),
         };
         done.map_err(failed)
     }
 
-    async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
+    async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
         snapshot::release(self.0.store(), task.id).await.map_err(failed)?;
         if task.state == TaskState::Reverting
             && let Some(storage) = self.0.storage_to_clear(task.id).await.map_err(failed)?
         {
-            let spec: ExportSpec = parse(&task.meta)?;
+            let spec = task.meta.parsed::<ExportSpec>()?;
             delete_files(&storage, &spec.stems).await.map_err(failed)?;
         }
-        self.0.forget_uri(task.id).await.map_err(failed)
+        self.0.forget_uri(task.id).await.map_err(failed)?;
+        Ok(Cleanup::Done)
     }
 }
 
 impl Backups {
     /// Returns the file, row and byte totals of an export task that has succeeded.
     pub async fn exported(tasks: &ilmenite_task::Tasks, task: &Task) -> Result<ExportTotals> {
-        let subtasks = tasks.subtasks(task.id).await?;
-        let last = subtasks.into_iter().find(|subtask| subtask.step == SUMS_STEP);
+        let last = tasks.reader(task).page(SUMS_STEP, 0..1).await?.pop();
         parse(&last.and_then(|subtask| subtask.output).unwrap_or_default()).map_err(Error::Failed)
     }
 }

@@ -89,6 +89,16 @@ impl<'a> ExportFileSetWriter<'a> {
         })
     }
 
+    /// Continues after the files that an earlier attempt wrote.
+    pub(crate) fn resume(&mut self, written: Vec<ExportedFile>) {
+        self.written = written;
+    }
+
+    /// Returns the files written so far if they hold all rows so far.
+    pub(crate) fn between_files(&self) -> Option<&[ExportedFile]> {
+        (self.writer.rows() == 0).then_some(&self.written[..])
+    }
+
     pub async fn push(&mut self, row: &[Datum]) -> Result<()> {
         self.writer.push(row)?;
         match self.writer.bytes() as u64 >= self.layout.file_bytes {

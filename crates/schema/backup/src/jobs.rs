@@ -35,6 +35,9 @@ const NEWEST_BACKUP: &[u8] = b"i/newest_backup";
 const KEPT: usize = 50;
 /// The interval at which a subtask checks whether its job was cancelled.
 const LOOK: Duration = Duration::from_secs(1);
+/// The minimum time between two checkpoints of a subtask. A checkpoint waits for the subtask's uploads, and
+/// lists all its files so far.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct BackupsConfig {
     pub store: StoreRef,
@@ -206,7 +209,7 @@ impl Backups {
             kind: kind.into(),
             meta,
             concurrency: request.concurrency,
-            service_scope: String::new(),
+            service_scope: self.config.catalog.task_scope(),
             only_at: only_at.filter(|id| !id.is_empty()),
             manual_recovery: false,
         };
@@ -475,6 +478,24 @@ impl<'a> SubtaskThrottle<'a> {
             };
             let _ = self.cancel.run_until_cancelled(tokio::time::sleep(wait)).await;
         }
+    }
+}
+
+/// Limits how often a subtask writes a checkpoint.
+pub(crate) struct CheckpointTimer(Instant);
+
+impl CheckpointTimer {
+    pub(crate) fn start() -> CheckpointTimer {
+        CheckpointTimer(Instant::now())
+    }
+
+    /// Returns whether a checkpoint is due, and if so starts the next interval.
+    pub(crate) fn is_due(&mut self) -> bool {
+        let is_due = self.0.elapsed() >= CHECKPOINT_INTERVAL;
+        if is_due {
+            self.0 = Instant::now();
+        }
+        is_due
     }
 }
 

@@ -3,10 +3,13 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use ilmenite_catalog::pending_deletion;
 use ilmenite_sort::PlannedRange;
 use ilmenite_store::{GcHold, KeyRange, KvBatch, Scan, ScanOptions, StoreRef, Timestamp};
-use ilmenite_task::TaskId;
+use ilmenite_task::{NextPage, TaskId};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::error::{Error, Result};
 use crate::scope::{BackupScope, key_ranges, overlap};
@@ -18,6 +21,8 @@ const PIECE_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=1 << 30;
 /// slot is idle for long near the end of the step.
 const PIECES_OF_SLOT: u64 = 4;
 const BATCH_BYTES: usize = 1 << 20;
+/// The number of regions that one page of a plan covers, which is about a terabyte.
+pub(crate) const PAGE_REGIONS: usize = 16_384;
 
 fn hold_id(task: TaskId) -> String {
     format!("{}{task}", pending_deletion::HOLD_PREFIX)
@@ -85,29 +90,55 @@ pub(crate) async fn release(store: &StoreRef, task: TaskId) -> Result<()> {
     Ok(store.release_gc_hold(&hold_id(task)).await?)
 }
 
-/// Returns the regions that overlap `ranges`, which must be sorted.
-pub(crate) async fn regions(store: &StoreRef, ranges: &[KeyRange]) -> Result<Vec<PlannedRange>> {
+/// The position at which the next page of a backup's or an export's plan starts.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct PlanCursor {
+    /// For an export, the position of the table among the exported tables.
+    pub table: usize,
+    /// For an export, the number of subtasks that the table has so far.
+    pub parts: usize,
+    pub key: Bytes,
+    /// The size of the regions in the earlier pages.
+    pub bytes: u64,
+}
+
+pub(crate) fn next_page(cursor: Option<PlanCursor>) -> NextPage {
+    cursor.map_or(NextPage::None, |cursor| NextPage::Now(json!(cursor)))
+}
+
+/// Returns one page of the regions that overlap `ranges`, starting at the key `from`, and the key at which
+/// the next page starts. `ranges` must be sorted.
+pub(crate) async fn regions(
+    store: &StoreRef,
+    ranges: &[KeyRange],
+    from: &Bytes,
+) -> Result<(Vec<PlannedRange>, Option<Bytes>)> {
+    let ranges = &ranges[ranges.partition_point(|range| range.end <= *from)..];
     let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), None));
     };
-    let whole = KeyRange::new(first.start.clone(), last.end.clone());
-    let wanted = store.regions(&whole).await?.into_iter().filter(|region| {
+    let whole = KeyRange::new(from.max(&first.start).clone(), last.end.clone());
+    let regions = store.first_regions(&whole, PAGE_REGIONS).await?;
+    let next = regions.last().map(|region| region.range.end.clone());
+    let next = next.filter(|next| !next.is_empty() && *next < whole.end);
+    let wanted = regions.into_iter().filter(|region| {
         let next = ranges.partition_point(|range| range.end <= region.range.start);
         ranges
             .get(next)
             .is_some_and(|range| overlap(range, &region.range).is_some())
     });
     let piece = |region: ilmenite_store::Region| PlannedRange {
-        start: region.range.start,
+        // Regions may have merged since the previous page.
+        start: region.range.start.max(from.clone()),
         end: region.range.end,
         bytes: region.approximate_bytes,
         entries: region.approximate_keys,
     };
-    Ok(wanted.map(piece).collect())
+    Ok((wanted.map(piece).collect(), next))
 }
 
-/// Returns the number of bytes that each subtask should read, given the total size and the number of subtasks
-/// that can run concurrently.
+/// Returns the number of bytes that each subtask should read, given the size planned so far and the number of
+/// subtasks that can run concurrently.
 pub(crate) fn piece_bytes(all_bytes: u64, slots: u32) -> u64 {
     (all_bytes / (u64::from(slots.max(1)) * PIECES_OF_SLOT)).clamp(*PIECE_BYTES.start(), *PIECE_BYTES.end())
 }

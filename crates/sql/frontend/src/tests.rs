@@ -3,6 +3,7 @@
 mod alter;
 mod backup;
 mod backup_submission;
+mod backup_subtasks;
 mod blocking_functions;
 mod cardinalities;
 mod column_attributes;
@@ -16,6 +17,7 @@ mod execution_methods;
 mod explain_ddl;
 mod exports;
 mod foreign_keys;
+mod gated_store;
 mod import_conflicts;
 mod import_dialects;
 mod import_edge_cases;

@@ -4,129 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use bytes::Bytes;
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_executor::StopReason;
 use ilmenite_session::auto_analyze::{gather_on_all_nodes, take_memory};
 use ilmenite_stats::{StatisticsCollector, StatisticsDetail, TableStatistics};
 use ilmenite_store::rows::pairs_at;
-use ilmenite_store::{
-    CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions, Store,
-    StoreRef, Timestamp,
-};
+use ilmenite_store::{KeyRange, ScanOptions, StoreRef};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::gated_store::{GatedSharedStore, ScanGate};
 use super::{fails, numbers, ok};
 use crate::testing::{Node, embedded_store};
 
 const NODES: usize = 3;
-
-/// A gate that lets a test observe and pause the full table scans of all nodes.
-#[derive(Default)]
-struct ScanGate {
-    is_shut: bool,
-    came: BTreeSet<usize>,
-    /// The number of region lookups made by all nodes.
-    surveyed: usize,
-}
-
-/// One node's wrapper around the shared store. The wrapper sends full table scans through the gate and
-/// reports every region as large.
-struct GatedSharedStore {
-    store: StoreRef,
-    node: usize,
-    gate: Arc<watch::Sender<ScanGate>>,
-}
-
-struct GatedTableScan(Box<dyn Scan>, watch::Receiver<ScanGate>);
-
-#[async_trait]
-impl Scan for GatedTableScan {
-    async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
-        self.1.wait_for(|gate| !gate.is_shut).await.unwrap();
-        self.0.next_batch(batch).await
-    }
-}
-
-#[async_trait]
-impl Store for GatedSharedStore {
-    fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
-        let is_of_rows = options.bypass_cache && range.start.starts_with(b"t");
-        let scan = self.store.scan(range, ts, options)?;
-        if !is_of_rows {
-            return Ok(scan);
-        }
-        self.gate.send_if_modified(|gate| gate.came.insert(self.node));
-        Ok(Box::new(GatedTableScan(scan, self.gate.subscribe())))
-    }
-
-    async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {
-        self.gate.send_modify(|gate| gate.surveyed += 1);
-        let mut regions = self.store.regions(range).await?;
-        for region in &mut regions {
-            region.approximate_bytes = 128 << 20;
-        }
-        Ok(regions)
-    }
-
-    async fn timestamp(&self) -> Result<Timestamp> {
-        self.store.timestamp().await
-    }
-
-    async fn begin_timestamp(&self) -> Result<Timestamp> {
-        self.store.begin_timestamp().await
-    }
-
-    async fn get(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
-        self.store.get(key, ts).await
-    }
-
-    async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
-        self.store.batch_get(keys, ts).await
-    }
-
-    async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>> {
-        self.store.versions(key, since).await
-    }
-
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
-        self.store.lock(request).await
-    }
-
-    async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
-        self.store.unlock(start_ts, keys).await
-    }
-
-    async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
-        self.store.commit(request).await
-    }
-
-    async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
-        self.store.ingest(range, ts).await
-    }
-
-    async fn delete_range(&self, range: KeyRange) -> Result<()> {
-        self.store.delete_range(range).await
-    }
-
-    async fn set_gc_hold(&self, hold: GcHold) -> Result<()> {
-        self.store.set_gc_hold(hold).await
-    }
-
-    async fn release_gc_hold(&self, id: &str) -> Result<()> {
-        self.store.release_gc_hold(id).await
-    }
-
-    async fn gc_holds(&self) -> Result<Vec<GcHold>> {
-        self.store.gc_holds().await
-    }
-
-    async fn gc_safe_point(&self) -> Result<Timestamp> {
-        self.store.gc_safe_point().await
-    }
-}
 
 /// A test cluster whose first node is the DDL owner. Its table `t` has more partitions than all nodes
 /// together can run subtasks at a time.
@@ -195,10 +86,14 @@ impl Cluster {
     async fn is_anything_left(&self) -> bool {
         let ts = self.store.timestamp().await.unwrap();
         let mut rows = 0;
-        for prefix in ["i/analyze/", "i/task/t/", "i/task/s/", "i/task/o/", "i/task/key/"] {
+        for prefix in ["i/analyze/", "i/task/"] {
             let range = KeyRange::prefix(prefix.as_bytes());
             let pairs = pairs_at(&self.store, range, ts, ScanOptions::default()).await;
-            rows += pairs.unwrap().len();
+            rows += pairs
+                .unwrap()
+                .iter()
+                .filter(|(key, _)| key != "i/task/id")
+                .count();
         }
         rows > 0
     }
@@ -269,6 +164,38 @@ async fn distributed_analyze_matches_single_node_even_if_a_node_stops() {
         assert_alike(&cluster.statistics().await.unwrap(), &expected);
         assert!(!cluster.is_anything_left().await);
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn analyze_waits_for_a_worker_of_the_task_scope_and_runs_only_there() {
+    let mut cluster = Cluster::of_one_node().await;
+    let s = &mut cluster.nodes[0].session();
+    ok(s, "ANALYZE TABLE t").await;
+    let expected = cluster.statistics().await.unwrap();
+    ok(s, "DROP STATS t").await;
+    ok(s, "SET GLOBAL ilmenite_task_service_scope = 'builds'").await;
+    cluster.gate.send_replace(ScanGate::default());
+    let joins_later = async {
+        let tasks = &cluster.nodes[0].engine.node.tasks;
+        while tasks.list().await.unwrap().is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let (store, gate) = (cluster.store.clone(), cluster.gate.clone());
+        let shared = Arc::new(GatedSharedStore { store, node: 1, gate });
+        let role = ilmenite_catalog::NodeRole::Worker;
+        let worker = Node::open_as(role, shared, tempfile::tempdir().unwrap()).await;
+        worker.engine.catalog.set_service_scope("builds");
+        worker.engine.catalog.set_starting(false);
+        worker
+    };
+    let both = async { tokio::join!(ok(s, "ANALYZE TABLE t"), joins_later) };
+    let (_, worker) = tokio::time::timeout(Duration::from_secs(120), both)
+        .await
+        .unwrap();
+    cluster.nodes.push(worker);
+    assert_eq!(cluster.gate.borrow().came, BTreeSet::from([1]));
+    assert_alike(&cluster.statistics().await.unwrap(), &expected);
     cluster.stop().await;
 }
 

@@ -1,0 +1,145 @@
+//! Defines a store wrapper with which tests can observe, block and fail the full table scans of subtasks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_store::{
+    CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions, Store,
+    StoreRef, Timestamp,
+};
+use tokio::sync::watch;
+
+/// A gate that lets a test observe and pause the full table scans of all nodes.
+#[derive(Default)]
+pub(super) struct ScanGate {
+    pub is_shut: bool,
+    pub came: BTreeSet<usize>,
+    /// The number of region lookups made by all nodes.
+    pub surveyed: usize,
+    /// The first key of each full table scan.
+    pub starts: Vec<Bytes>,
+    /// The position of the full table scan that fails, counted from 1.
+    pub failing_scan: Option<usize>,
+    /// Whether regions are reported with their real size, and in pages of normal length.
+    pub has_real_regions: bool,
+}
+
+/// One node's wrapper around the shared store. The wrapper sends full table scans through the gate and
+/// reports every region as large enough to fill a page of a plan.
+pub(super) struct GatedSharedStore {
+    pub store: StoreRef,
+    pub node: usize,
+    pub gate: Arc<watch::Sender<ScanGate>>,
+}
+
+struct GatedTableScan(Box<dyn Scan>, watch::Receiver<ScanGate>);
+
+#[async_trait]
+impl Scan for GatedTableScan {
+    async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
+        self.1.wait_for(|gate| !gate.is_shut).await.unwrap();
+        self.0.next_batch(batch).await
+    }
+}
+
+#[async_trait]
+impl Store for GatedSharedStore {
+    fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
+        let is_of_rows = options.bypass_cache && range.start.starts_with(b"t");
+        let scan = self.store.scan(range.clone(), ts, options)?;
+        if !is_of_rows {
+            return Ok(scan);
+        }
+        let mut fails = false;
+        self.gate.send_modify(|gate| {
+            gate.came.insert(self.node);
+            gate.starts.push(range.start);
+            fails = gate.failing_scan == Some(gate.starts.len());
+        });
+        if fails {
+            return Err(ilmenite_store::Error::Unavailable(
+                "injected failure of a scan".into(),
+            ));
+        }
+        Ok(Box::new(GatedTableScan(scan, self.gate.subscribe())))
+    }
+
+    async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {
+        self.gate.send_modify(|gate| gate.surveyed += 1);
+        let mut regions = self.store.regions(range).await?;
+        if !self.gate.borrow().has_real_regions {
+            for region in &mut regions {
+                region.approximate_bytes = 128 << 20;
+            }
+        }
+        Ok(regions)
+    }
+
+    async fn first_regions(&self, range: &KeyRange, limit: usize) -> Result<Vec<Region>> {
+        let mut regions = self.regions(range).await?;
+        regions.truncate(if self.gate.borrow().has_real_regions {
+            limit
+        } else {
+            1
+        });
+        Ok(regions)
+    }
+
+    async fn timestamp(&self) -> Result<Timestamp> {
+        self.store.timestamp().await
+    }
+
+    async fn begin_timestamp(&self) -> Result<Timestamp> {
+        self.store.begin_timestamp().await
+    }
+
+    async fn get(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
+        self.store.get(key, ts).await
+    }
+
+    async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
+        self.store.batch_get(keys, ts).await
+    }
+
+    async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>> {
+        self.store.versions(key, since).await
+    }
+
+    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
+        self.store.lock(request).await
+    }
+
+    async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
+        self.store.unlock(start_ts, keys).await
+    }
+
+    async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
+        self.store.commit(request).await
+    }
+
+    async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
+        self.store.ingest(range, ts).await
+    }
+
+    async fn delete_range(&self, range: KeyRange) -> Result<()> {
+        self.store.delete_range(range).await
+    }
+
+    async fn set_gc_hold(&self, hold: GcHold) -> Result<()> {
+        self.store.set_gc_hold(hold).await
+    }
+
+    async fn release_gc_hold(&self, id: &str) -> Result<()> {
+        self.store.release_gc_hold(id).await
+    }
+
+    async fn gc_holds(&self) -> Result<Vec<GcHold>> {
+        self.store.gc_holds().await
+    }
+
+    async fn gc_safe_point(&self) -> Result<Timestamp> {
+        self.store.gc_safe_point().await
+    }
+}
