@@ -12,7 +12,7 @@
 //! [`DistributedAnalyzer::sweep`] does so if that node fails to.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,8 +26,8 @@ use ilmenite_store::rows::pairs_at;
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode, run_txn};
 use ilmenite_table::{SizedKeyRange, part_bytes};
 use ilmenite_task::{
-    Bottleneck, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskId, TaskKind, TaskSpec,
-    TaskState, TaskStatus, Tasks,
+    Bottleneck, Cleanup, NOMINAL_SLOTS, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskId,
+    TaskKind, TaskSpec, TaskState, TaskStatus, Tasks,
 };
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -53,6 +53,21 @@ struct AnalyzeRequest {
     /// The table's key ranges. The requesting node splits them according to the number of subtasks that all
     /// participating nodes can run concurrently.
     ranges: Vec<SizedKeyRange>,
+    /// A copy of `table` that all subtasks on this node share.
+    #[serde(skip)]
+    shared: OnceLock<Arc<TableInfo>>,
+}
+
+impl AnalyzeRequest {
+    fn shared_table(&self) -> Arc<TableInfo> {
+        self.shared.get_or_init(|| Arc::new(self.table.clone())).clone()
+    }
+}
+
+/// Returns the minimum table size for a distributed ANALYZE.
+fn least_bytes() -> u64 {
+    fail::fail_point!("analyze::distribute", |_| 0);
+    LEAST_BYTES
 }
 
 fn key(task: TaskId, numbers: &[u32]) -> Bytes {
@@ -101,12 +116,11 @@ impl AnalyzeKind {
         AnalyzeKind { store, memory, slots }
     }
 
-    async fn read(&self, context: &SubtaskContext) -> Result<()> {
-        let asked: AnalyzeRequest = parse(&context.task.meta)?;
+    async fn read(&self, context: &SubtaskContext, asked: &AnalyzeRequest) -> Result<()> {
         let gathering = StatisticsCollector {
             store: self.store.clone(),
-            table: Arc::new(asked.table),
-            only: asked.only,
+            table: asked.shared_table(),
+            only: asked.only.clone(),
             detail: asked.detail,
             memory_bytes: asked.memory_bytes,
             cancel: context.cancel.clone(),
@@ -176,13 +190,14 @@ impl TaskKind for AnalyzeKind {
         true
     }
 
-    async fn gather(&self, _task: &Task, _step: usize) -> Result<Value, TaskError> {
-        Ok(Value::Null)
+    /// Only the first attempt to finish stores its partial statistics.
+    fn may_overlap(&self, _task: &Task, _step: usize) -> bool {
+        true
     }
 
     /// Plans the subtasks. The ranges of small partitions are combined into one subtask.
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
-        let AnalyzeRequest { ranges, .. } = parse(&input.task.meta).map_err(failed)?;
+        let ranges = input.task.meta.parsed::<AnalyzeRequest>()?.ranges.clone();
         let all_bytes: u64 = ranges.iter().map(|piece| piece.bytes).sum();
         let enough = part_bytes(all_bytes, input.slots);
         let mut subtasks: Vec<(u64, Vec<KeyRange>)> = Vec::new();
@@ -195,21 +210,23 @@ impl TaskKind for AnalyzeKind {
                 _ => subtasks.push((bytes, vec![range])),
             }
         }
-        Ok(Plan {
-            subtasks: subtasks.iter().map(|(_, together)| json!(together)).collect(),
-            reason: format!("{all_bytes} bytes for {} slots", input.slots),
-        })
+        let subtasks = subtasks.iter().map(|(_, together)| json!(together)).collect();
+        Ok(Plan::whole(
+            subtasks,
+            format!("{all_bytes} bytes for {} slots", input.slots),
+        ))
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
-        self.read(&context).await.map_err(failed)?;
+        let asked = context.task.meta.parsed::<AnalyzeRequest>()?;
+        self.read(&context, &asked).await.map_err(failed)?;
         Ok(Value::Null)
     }
 
     /// Does nothing, because the partial statistics are needed after the task ends. They are deleted together
     /// with the task record.
-    async fn clean_up(&self, _task: &Task) -> Result<(), TaskError> {
-        Ok(())
+    async fn clean_up(&self, _task: &Task) -> Result<Cleanup, TaskError> {
+        Ok(Cleanup::Done)
     }
 }
 
@@ -247,16 +264,19 @@ impl DistributedAnalyzer {
         survey: &TableSurvey,
         seen: &(dyn Fn(u64) + Send + Sync),
     ) -> Result<Option<TableStatistics>> {
-        let service_scope = self.catalog.service_scope();
+        let service_scope = self.catalog.task_scope();
         let mut nodes = self.catalog.live_nodes().await?;
         nodes.retain(|node| service_scope.is_empty() || node.service_scope == service_scope);
-        if nodes.len() < 2 || self.are_slots_taken().await? {
+        // A node outside the scope must not scan a large table itself, even if it has to wait for workers.
+        let is_offloaded = !nodes.iter().any(|node| node.id == self.catalog.node_id());
+        if !is_offloaded && (nodes.len() < 2 || self.are_slots_taken().await?) {
             return Ok(None);
         }
         let slots: u32 = nodes.iter().map(|node| node.slots).sum();
-        let ranges = survey.cut(slots);
+        let ranges = survey.cut(if slots == 0 { NOMINAL_SLOTS } else { slots });
         let bytes: u64 = ranges.iter().map(|piece| piece.bytes).sum();
-        if ranges.len() < 2 || bytes < LEAST_BYTES {
+        let least_ranges = if is_offloaded { 1 } else { 2 };
+        if ranges.len() < least_ranges || bytes < least_bytes() {
             return Ok(None);
         }
         let asked = AnalyzeRequest {
@@ -265,6 +285,7 @@ impl DistributedAnalyzer {
             detail: of.detail,
             memory_bytes: of.memory_bytes,
             ranges,
+            shared: OnceLock::new(),
         };
         let spec = TaskSpec {
             key: format!("{KIND}/{}", rng::hex_id()),
