@@ -18,6 +18,8 @@ use comments::{comments, public_comments};
 /// The maximum number of a job's dropped tables that are inspected for its comment, because each table costs
 /// requests to the store.
 const KEPT_TABLES_LOOKED_AT: usize = 16;
+/// The number of subtasks per step that are listed whatever their state. It bounds the cost of the listing.
+const LISTED_SUBTASKS: usize = 4096;
 
 /// One row of ADMIN SHOW DDL JOBS. Times are store timestamps, and are `None` until the event has happened.
 #[derive(Debug, Clone, PartialEq)]
@@ -220,7 +222,8 @@ impl Ddl {
         Ok(job.iter().flat_map(conflict_rows).collect())
     }
 
-    /// Returns the subtasks of all active builds.
+    /// Returns the subtasks of all active builds: the first `LISTED_SUBTASKS` of each step, and all others
+    /// that are running, waiting for a retry or failed.
     pub async fn subtasks(&self) -> Result<Vec<SubtaskRow>> {
         let mut rows = Vec::new();
         for stored in self.worker.rows.jobs().await? {
@@ -229,7 +232,7 @@ impl Ddl {
                 continue;
             }
             for status in self.tasks_of(&job).await? {
-                for subtask in self.worker.tasks.subtasks(status.task.id).await? {
+                for subtask in self.worker.tasks.subtasks(&status.task, LISTED_SUBTASKS).await? {
                     let step = status.steps.get(subtask.step).map_or("", |s| s.name);
                     rows.push(SubtaskRow {
                         job_id: job.id,
@@ -285,6 +288,7 @@ impl Ddl {
             active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
         });
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
+        comments.extend(tasks.iter().find_map(missing_node_comment));
         let way_back = self.undo_comment(job, now).await?;
         let offers = offers(job, way_back.is_some());
         comments.extend(way_back);
@@ -500,6 +504,17 @@ fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
         },
     });
     rows.collect()
+}
+
+/// Returns a comment if no live node may run the task's subtasks.
+fn missing_node_comment(status: &TaskStatus) -> Option<String> {
+    status.waits_for_node.then(|| match &status.task.only_at {
+        Some(_) => "waiting for the node that holds the job's local files".to_owned(),
+        None => format!(
+            "waiting for a node with service scope {}",
+            status.task.service_scope
+        ),
+    })
 }
 
 fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {

@@ -553,7 +553,7 @@ impl Worker {
                 }
                 // The task stops within seconds. If the server shuts down first, the next owner completes the
                 // pause.
-                self.tasks.watch(status.task.id, &self.stop, |_| {}).await?;
+                self.tasks.wait(status.task.id, &self.stop).await?;
             }
         }
         let mut next = stored.value.clone();

@@ -19,7 +19,7 @@ use ilmenite_codec::{Handle, RowDecoder};
 use ilmenite_ddl::*;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, OpenResourceCounts};
 use ilmenite_expr::{EvalContext, StatementFacts};
-use ilmenite_node::NodeConfig;
+use ilmenite_node::{NodeConfig, TaskKindWrapper};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Transaction, TxnMode};
@@ -46,6 +46,7 @@ pub(crate) struct Options {
     pub memory_bytes: u64,
     pub slots: u32,
     pub open_storage: Option<OpenStorage>,
+    pub wrap_kinds: Option<TaskKindWrapper>,
     pub pause_hold: Duration,
     pub retry: RetryPolicy,
     /// The free disk space to keep in reserve, in bytes; see `EmbeddedOptions`.
@@ -60,6 +61,7 @@ impl Default for Options {
             memory_bytes: 64 << 20,
             slots: 2,
             open_storage: None,
+            wrap_kinds: None,
             pause_hold: Duration::from_secs(3600),
             retry: RetryPolicy {
                 max_attempts: 5,
@@ -102,6 +104,7 @@ impl Node {
         catalog.slots = options.slots;
         let node = ilmenite_node::Node::open(NodeConfig {
             open_storage: options.open_storage,
+            wrap_kinds: options.wrap_kinds,
             retry: options.retry,
             pause_hold: options.pause_hold,
             cluster_id: Some("test".into()),
@@ -379,6 +382,11 @@ impl Node {
                 "i/task/s/",
                 "i/task/o/",
                 "i/task/key/",
+                "i/task/g/",
+                "i/task/m/",
+                "i/task/n/",
+                "i/task/p/",
+                "i/task/q/",
                 "i/mdl/",
                 "i/sync/",
                 "i/note/",
