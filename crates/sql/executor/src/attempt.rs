@@ -24,12 +24,11 @@ use crate::query;
 use crate::read_tracking::ReadTracker;
 use crate::result::{ResultSink, Row, StatementOutcome};
 use crate::row_locks::{CorrelatedLocks, PhantomFilter, RowLocker, lock_modes};
-use crate::runtime::{
-    BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, collect, row_bytes,
-};
+use crate::row_queue::RowQueue;
+use crate::runtime::{BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, row_bytes};
 use crate::scan::TableAccess;
 use crate::table_cache::WritableTable;
-use crate::update::{UpdateCounts, delete_rows, meets_rows_once, update_rows, with_new_values};
+use crate::update::{SeenRows, UpdateCounts, delete_rows, update_rows, with_new_values};
 use crate::write::{WriteContext, check_row, derived};
 
 /// The result of one successful attempt to execute a DML statement or a locking read.
@@ -178,6 +177,7 @@ impl AttemptContext<'_> {
             subqueries: self.runner,
             reads: self.reads,
             correlated_locks: self.correlated_locks,
+            is_plain_read: false,
         }
     }
 
@@ -196,26 +196,43 @@ impl AttemptContext<'_> {
         let mut updated = UpdateCounts::default();
         let locked = self.lock_first(&plan.rows, self.locker(), transaction).await?;
         let phantoms = PhantomFilter::of(&plan.targets, &plan.rows, transaction);
-        if !locked && transaction.is_read_only() && meets_rows_once(&plan.targets, &plan.rows) {
+        let mut seen = SeenRows::new(&plan.targets, &plan.rows, self.env());
+        let streams = !locked && transaction.is_read_only() && !seen.may_repeat();
+        let (mut executor, mut batch) = (build(&plan.rows)?, Vec::new());
+        let (mut queue, mut read) = (RowQueue::new(self.env()), 0);
+        if streams {
             let rt = self.reading_before();
-            let mut executor = build(&plan.rows)?;
-            let mut batch = Vec::new();
             while executor.next(&rt, &mut batch).await? {
                 self.env().statement.turn().await?;
-                let mut read = std::mem::take(&mut batch);
-                skip_phantoms(phantoms.as_ref(), &mut read, transaction).await?;
-                let rows = with_new_values(plan, &tables, read, updated.read, &rt).await?;
-                update_rows(plan, &tables, rows, transaction, &self.write, &mut updated).await?;
-                self.wrote(updated.read, transaction).await?;
+                skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
+                let input = std::mem::take(&mut batch);
+                let rows = with_new_values(plan, &tables, input, read, &mut seen, &rt).await?;
+                read += rows.len() as u64;
+                update_rows(plan, 0, &tables[0], &rows, transaction, &self.write, &mut updated).await?;
+                self.wrote(read, transaction).await?;
             }
         } else {
             let rt = self.reading(transaction);
-            let (mut read, memory) = collect(&plan.rows, &rt, usize::MAX).await?;
-            skip_phantoms(phantoms.as_ref(), &mut read, transaction).await?;
-            let rows = with_new_values(plan, &tables, read, 0, &rt).await?;
-            drop(rt);
-            update_rows(plan, &tables, rows, transaction, &self.write, &mut updated).await?;
-            drop(memory);
+            while executor.next(&rt, &mut batch).await? {
+                self.env().statement.turn().await?;
+                skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
+                let input = std::mem::take(&mut batch);
+                let rows = with_new_values(plan, &tables, input, read, &mut seen, &rt).await?;
+                read += rows.len() as u64;
+                queue.push(rows)?;
+            }
+        }
+        drop((executor, seen));
+        for (at, table) in tables.iter().enumerate() {
+            let mut for_next_target = RowQueue::new(self.env());
+            while let Some(rows) = queue.pop()? {
+                update_rows(plan, at, table, &rows, transaction, &self.write, &mut updated).await?;
+                transaction.spill_large().await?;
+                if at + 1 < tables.len() {
+                    for_next_target.push(rows)?;
+                }
+            }
+            queue = for_next_target;
         }
         Ok(AttemptResult::Update {
             matched: updated.matched,
@@ -225,27 +242,53 @@ impl AttemptContext<'_> {
 
     async fn delete(&self, plan: &DeletePlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let tables = self.tables(&plan.targets)?;
-        let once = meets_rows_once(&plan.targets, &plan.rows);
+        let mut seen = SeenRows::new(&plan.targets, &plan.rows, self.env());
         let locked = self.lock_first(&plan.rows, self.locker(), transaction).await?;
         let phantoms = PhantomFilter::of(&plan.targets, &plan.rows, transaction);
-        if locked || !transaction.is_read_only() || !once {
-            let (mut rows, memory) = collect(&plan.rows, &self.reading(transaction), usize::MAX).await?;
-            skip_phantoms(phantoms.as_ref(), &mut rows, transaction).await?;
-            let deleted = delete_rows(plan, &tables, &rows, once, transaction, &self.write).await?;
-            drop(memory);
+        let mut deleted = 0;
+        if locked || !transaction.is_read_only() || seen.may_repeat() {
+            let mut queue = self.read_all(&plan.rows, phantoms.as_ref(), transaction).await?;
+            for (at, table) in tables.iter().enumerate() {
+                let mut for_next_target = RowQueue::new(self.env());
+                while let Some(rows) = queue.pop()? {
+                    deleted +=
+                        delete_rows(plan, at, table, &rows, &mut seen, transaction, &self.write).await?;
+                    transaction.spill_large().await?;
+                    if at + 1 < tables.len() {
+                        for_next_target.push(rows)?;
+                    }
+                }
+                queue = for_next_target;
+            }
             return Ok(AttemptResult::Delete(deleted));
         }
         let rt = self.reading_before();
         let mut executor = build(&plan.rows)?;
         let mut batch = Vec::new();
-        let mut deleted = 0;
         while executor.next(&rt, &mut batch).await? {
             self.env().statement.turn().await?;
             skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
-            deleted += delete_rows(plan, &tables, &batch, once, transaction, &self.write).await?;
+            deleted += delete_rows(plan, 0, &tables[0], &batch, &mut seen, transaction, &self.write).await?;
             self.wrote(deleted, transaction).await?;
         }
         Ok(AttemptResult::Delete(deleted))
+    }
+
+    /// Reads all rows of `node`, with the transaction's earlier writes, before the statement writes any.
+    async fn read_all(
+        &self,
+        node: &Node,
+        phantoms: Option<&PhantomFilter<'_>>,
+        transaction: &Transaction,
+    ) -> Result<RowQueue<'_, Row>> {
+        let (rt, mut queue) = (self.reading(transaction), RowQueue::new(self.env()));
+        let (mut executor, mut batch) = (build(node)?, Vec::new());
+        while executor.next(&rt, &mut batch).await? {
+            self.env().statement.turn().await?;
+            skip_phantoms(phantoms, &mut batch, transaction).await?;
+            queue.push(std::mem::take(&mut batch))?;
+        }
+        Ok(queue)
     }
 
     /// Locks the row before it is read, if the statement accesses a single row by key. This takes one request
@@ -364,18 +407,13 @@ impl AttemptContext<'_> {
             return Ok(());
         }
         // Read the whole query result first, because the query may read the target table.
-        let (rows, memory) = collect(&query.root, &self.reading(transaction), usize::MAX).await?;
-        let mut rows = rows.into_iter();
-        loop {
-            let chunk: Vec<Row> = rows.by_ref().take(WRITE_ROWS).collect();
-            if chunk.is_empty() {
-                break;
-            }
+        let mut queue = self.read_all(&query.root, None, transaction).await?;
+        while let Some(rows) = queue.pop()? {
             self.env().statement.turn().await?;
-            self.write_query_rows(plan, table, chunk, &types, transaction, inserted)
+            self.write_query_rows(plan, table, rows, &types, transaction, inserted)
                 .await?;
+            transaction.spill_large().await?;
         }
-        drop(memory);
         Ok(())
     }
 

@@ -57,6 +57,11 @@ impl Retries {
         let conflict = error.code == code::write_conflict
             || (optimistic && own && error.code == code::duplicate_entry)
             || (own && error.code == code::deadlock);
+        if conflict && optimistic && own {
+            // The optimistic attempt does not use up the retry time, because a large statement finds its
+            // conflicts only when it commits.
+            self.began = Instant::now();
+        }
         if !conflict
             || (optimistic && !own)
             || !POLICY.allows(self.attempt, self.began.elapsed())

@@ -14,9 +14,10 @@ use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowOutcome};
 use ilmenite_types::{Datum, TimeKind};
 
 use super::insert::WRITE_ROWS;
-use super::runtime::Runtime;
+use super::runtime::{MemoryGuard, Runtime};
 use super::table_cache::WritableTable;
 use super::write::{WriteContext, changed_handle, check_row, column_value, derived, follow, id_of, to_utc};
+use crate::env::StatementEnv;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Op};
@@ -26,8 +27,6 @@ use ilmenite_plan::{
 
 #[derive(Debug, Default)]
 pub(crate) struct UpdateCounts {
-    /// The number of rows that the statement has read.
-    pub read: u64,
     pub matched: u64,
     pub changed: u64,
 }
@@ -220,86 +219,86 @@ fn found(row: &[Datum], target: &TargetTable) -> Result<Option<StoredTargetRow>>
     }
 }
 
-/// Writes the updated rows to each target table.
+/// Writes the updated rows to `table`, which is the target at position `at`. All rows of one target must be
+/// written before those of the next.
 pub(crate) async fn update_rows(
     plan: &UpdatePlan,
-    tables: &[std::sync::Arc<WritableTable>],
-    rows: Vec<ChangedRow>,
+    at: usize,
+    table: &WritableTable,
+    rows: &[ChangedRow],
     txn: &mut Transaction,
     write: &WriteContext<'_>,
     updated: &mut UpdateCounts,
 ) -> Result<()> {
-    updated.read += rows.len() as u64;
-    for (at, (target, table)) in plan.targets.iter().zip(tables).enumerate() {
-        let write = &WriteContext {
-            partitions: target.partitions.as_deref(),
-            ..*write
-        };
-        let id = target.table.info.id;
-        // In a multi-table UPDATE, writing an earlier target table may already have changed this table's
-        // rows, through another alias of the table or a foreign key cascade.
-        let is_again = plan.targets[..at].iter().any(|before| before.table.info.id == id)
-            || (at > 0 && !table.info().foreign_keys.own.is_empty());
-        let mut assigned = plan.assignments.iter().filter(|a| a.target == at);
-        let sets_id = assigned.any(|a| Some(a.column) == table.auto_increment);
-        for chunk in rows.chunks(WRITE_ROWS) {
-            write.env.statement.turn().await?;
-            let mut changes: Vec<(StoredTargetRow, Handle, Vec<Datum>)> = Vec::with_capacity(chunk.len());
-            let mut unchanged: Vec<Bytes> = Vec::new();
-            for (number, (row, news)) in chunk.iter().enumerate() {
-                write.env.statement.turn_at(number).await?;
-                let Some(found) = found(row, target)? else {
-                    continue;
-                };
-                let Some(Some((new, differs))) = news.get(at) else {
-                    continue;
-                };
-                updated.matched += 1;
-                let (found, new, differs) = if is_again {
-                    let (found, old, new) =
-                        Box::pin(changed_before(plan, at, table, txn, found, new, write)).await?;
-                    let differs = changed(&old, &new);
-                    (found, new, differs)
-                } else {
-                    (found, new.clone(), *differs)
-                };
-                if !differs {
-                    unchanged.push(found.key);
-                    continue;
-                }
-                let handle = changed_handle(table, found.table, &found.handle, &new, write).await?;
-                changes.push((found, handle, new));
+    let target = &plan.targets[at];
+    let write = &WriteContext {
+        partitions: target.partitions.as_deref(),
+        ..*write
+    };
+    let id = target.table.info.id;
+    // In a multi-table UPDATE, writing an earlier target table may already have changed this table's rows,
+    // through another alias of the table or a foreign key cascade.
+    let is_again = plan.targets[..at].iter().any(|before| before.table.info.id == id)
+        || (at > 0 && !table.info().foreign_keys.own.is_empty());
+    let mut assigned = plan.assignments.iter().filter(|a| a.target == at);
+    let sets_id = assigned.any(|a| Some(a.column) == table.auto_increment);
+    for chunk in rows.chunks(WRITE_ROWS) {
+        write.env.statement.turn().await?;
+        let mut changes: Vec<(StoredTargetRow, Handle, Vec<Datum>)> = Vec::with_capacity(chunk.len());
+        let mut unchanged: Vec<Bytes> = Vec::new();
+        for (number, (row, news)) in chunk.iter().enumerate() {
+            write.env.statement.turn_at(number).await?;
+            let Some(found) = found(row, target)? else {
+                continue;
+            };
+            let Some(Some((new, differs))) = news.get(at) else {
+                continue;
+            };
+            updated.matched += 1;
+            let (found, new, differs) = if is_again {
+                let (found, old, new) =
+                    Box::pin(changed_before(plan, at, table, txn, found, new, write)).await?;
+                let differs = changed(&old, &new);
+                (found, new, differs)
+            } else {
+                (found, new.clone(), *differs)
+            };
+            if !differs {
+                unchanged.push(found.key);
+                continue;
             }
-            if txn.mode() == TxnMode::Pessimistic && !unchanged.is_empty() {
-                unchanged.sort_unstable();
-                unchanged.dedup();
-                txn.lock(
-                    unchanged,
-                    write.for_update_ts,
-                    write.env.settings.lock_wait_timeout,
-                )
-                .await?;
-            }
-            let batch: Vec<RowChange<'_>> = changes
-                .iter()
-                .map(|(found, handle, new)| RowChange {
-                    old: Some(OldRow {
-                        table: found.table,
-                        handle: &found.handle,
-                        stored: Some(&found.stored),
-                    }),
-                    new: Some(WriteRow { handle, datums: new }),
-                })
-                .collect();
-            let outcomes = write.apply(table, txn, &batch, write.options_utc()).await?;
-            for ((_, _, new), outcome) in changes.iter().zip(outcomes) {
-                match write.refusal(table, &outcome, new)? {
-                    None => {
-                        updated.changed += u64::from(outcome == RowOutcome::Written);
-                        follow(table, id_of(table, new).filter(|_| sets_id), write.env.catalog).await?;
-                    }
-                    Some(error) => write.forgive(error)?,
+            let handle = changed_handle(table, found.table, &found.handle, &new, write).await?;
+            changes.push((found, handle, new));
+        }
+        if txn.mode() == TxnMode::Pessimistic && !unchanged.is_empty() {
+            unchanged.sort_unstable();
+            unchanged.dedup();
+            txn.lock(
+                unchanged,
+                write.for_update_ts,
+                write.env.settings.lock_wait_timeout,
+            )
+            .await?;
+        }
+        let batch: Vec<RowChange<'_>> = changes
+            .iter()
+            .map(|(found, handle, new)| RowChange {
+                old: Some(OldRow {
+                    table: found.table,
+                    handle: &found.handle,
+                    stored: Some(&found.stored),
+                }),
+                new: Some(WriteRow { handle, datums: new }),
+            })
+            .collect();
+        let outcomes = write.apply(table, txn, &batch, write.options_utc()).await?;
+        for ((_, _, new), outcome) in changes.iter().zip(outcomes) {
+            match write.refusal(table, &outcome, new)? {
+                None => {
+                    updated.changed += u64::from(outcome == RowOutcome::Written);
+                    follow(table, id_of(table, new).filter(|_| sets_id), write.env.catalog).await?;
                 }
+                Some(error) => write.forgive(error)?,
             }
         }
     }
@@ -324,7 +323,7 @@ async fn changed_before(
     };
     let stored = match txn.buffered(&found.key) {
         Some(own) => own.cloned(),
-        None if txn.has_pieces() => txn.get_at(&found.key, write.for_update_ts).await?,
+        None if txn.has_unbuffered_writes() => txn.get_at(&found.key, write.for_update_ts).await?,
         None => Some(found.stored.clone()),
     };
     let stored = stored.ok_or_else(moved)?;
@@ -349,7 +348,7 @@ async fn changed_before(
 
 /// Returns whether each row that an UPDATE or DELETE modifies is guaranteed to appear at most once in the
 /// statement's input. A join can repeat a row.
-pub(crate) fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
+fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     fn joins(node: &Node) -> bool {
         match &node.kind {
             NodeKind::Join(_) => true,
@@ -365,6 +364,36 @@ pub(crate) fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     targets.len() == 1 && !joins(rows)
 }
 
+/// The target rows that a statement has already processed, if its input can repeat them.
+pub(crate) struct SeenRows(Option<(AHashSet<(usize, Bytes)>, MemoryGuard)>);
+
+impl SeenRows {
+    /// The memory overhead of one row in bytes, excluding its key.
+    const ROW_BYTES: usize = 64;
+
+    pub(crate) fn new(targets: &[TargetTable], rows: &Node, env: &StatementEnv<'_>) -> Self {
+        let may_repeat = !meets_rows_once(targets, rows);
+        SeenRows(may_repeat.then(|| (AHashSet::new(), MemoryGuard::of(env.statement))))
+    }
+
+    pub(crate) fn may_repeat(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns whether this is the first occurrence of the record key within `group`.
+    fn is_new(&mut self, group: usize, key: &[u8]) -> Result<bool> {
+        let Some((keys, memory)) = &mut self.0 else {
+            return Ok(true);
+        };
+        // Copy the key, because it is a slice that would keep a batch of rows in memory.
+        let is_new = keys.insert((group, Bytes::copy_from_slice(key)));
+        if is_new {
+            memory.grow((key.len() + Self::ROW_BYTES) as u64)?;
+        }
+        Ok(is_new)
+    }
+}
+
 /// Pairs each input row with the new values for each target table. `before` is the number of rows in earlier
 /// batches.
 pub(crate) async fn with_new_values(
@@ -372,25 +401,26 @@ pub(crate) async fn with_new_values(
     tables: &[std::sync::Arc<WritableTable>],
     read: Vec<Row>,
     before: u64,
+    seen: &mut SeenRows,
     rt: &Runtime<'_>,
 ) -> Result<Vec<ChangedRow>> {
     let mut targets = Vec::with_capacity(tables.len());
     for (at, table) in tables.iter().enumerate() {
         targets.push(RowAssigner::new(table, &plan.assignments, &plan.checks, at));
     }
-    // A target row that is joined to several rows is updated only once.
-    let several = !meets_rows_once(&plan.targets, &plan.rows);
-    let mut met: AHashSet<(usize, Bytes)> = AHashSet::new();
     let mut rows = Vec::with_capacity(read.len());
     for (number, row) in (before + 1..).zip(read) {
         rt.env.statement.turn_at(number as usize).await?;
         rt.eval.row_number.store(number, Ordering::Relaxed);
         let mut news = Vec::with_capacity(targets.len());
         for (at, assigning) in targets.iter().enumerate() {
-            let found = found(&row, &plan.targets[at])?;
-            let Some(found) = found.filter(|found| !several || met.insert((at, found.key.clone()))) else {
-                news.push(None);
-                continue;
+            // A target row that is joined to several rows is updated only once.
+            let found = match found(&row, &plan.targets[at])? {
+                Some(found) if seen.is_new(at, &found.key)? => found,
+                _ => {
+                    news.push(None);
+                    continue;
+                }
             };
             let old = assigning
                 .table
@@ -414,50 +444,47 @@ pub(crate) async fn with_new_values(
     Ok(rows)
 }
 
-/// Deletes the rows of the target tables and returns the number deleted. Repeated rows are skipped, unless
-/// `once` guarantees that the input has none (see `meets_rows_once`).
+/// Deletes rows from `table`, which is the target at position `at`, and returns the number deleted. A row is
+/// skipped if it was already deleted, under any alias of its table.
 pub(crate) async fn delete_rows(
     plan: &DeletePlan,
-    tables: &[std::sync::Arc<WritableTable>],
+    at: usize,
+    table: &WritableTable,
     rows: &[Row],
-    once: bool,
+    seen: &mut SeenRows,
     txn: &mut Transaction,
     write: &WriteContext<'_>,
 ) -> Result<u64> {
-    let mut deleted = 0;
-    // The record keys already deleted, under any alias of their table.
-    let mut done: AHashSet<Bytes> = AHashSet::new();
-    for (target, table) in plan.targets.iter().zip(tables) {
-        // In a multi-table DELETE, foreign key cascades from the other target tables may have changed this
-        // table's rows since they were read.
-        let may_follow = plan.targets.len() > 1 && !table.info().foreign_keys.own.is_empty();
-        for chunk in rows.chunks(WRITE_ROWS) {
-            write.env.statement.turn().await?;
-            let mut batch = Vec::with_capacity(chunk.len());
-            for row in chunk {
-                if let Some(found) = found(row, target)?
-                    && (once || done.insert(found.key.clone()))
-                {
-                    batch.push(found);
-                }
+    let (target, mut deleted) = (&plan.targets[at], 0);
+    // In a multi-table DELETE, foreign key cascades from the other target tables may have changed this
+    // table's rows since they were read.
+    let may_follow = plan.targets.len() > 1 && !table.info().foreign_keys.own.is_empty();
+    for chunk in rows.chunks(WRITE_ROWS) {
+        write.env.statement.turn().await?;
+        let mut batch = Vec::with_capacity(chunk.len());
+        for row in chunk {
+            if let Some(found) = found(row, target)?
+                && seen.is_new(0, &found.key)?
+            {
+                batch.push(found);
             }
-            let changes: Vec<RowChange<'_>> = batch
-                .iter()
-                .map(|found| RowChange {
-                    old: Some(OldRow {
-                        table: found.table,
-                        handle: &found.handle,
-                        stored: Some(&found.stored).filter(|_| !may_follow),
-                    }),
-                    new: None,
-                })
-                .collect();
-            let outcomes = write.apply(table, txn, &changes, write.options_utc()).await?;
-            for outcome in outcomes {
-                match write.refusal(table, &outcome, &[])? {
-                    None => deleted += u64::from(outcome == RowOutcome::Written),
-                    Some(error) => write.forgive(error)?,
-                }
+        }
+        let changes: Vec<RowChange<'_>> = batch
+            .iter()
+            .map(|found| RowChange {
+                old: Some(OldRow {
+                    table: found.table,
+                    handle: &found.handle,
+                    stored: Some(&found.stored).filter(|_| !may_follow),
+                }),
+                new: None,
+            })
+            .collect();
+        let outcomes = write.apply(table, txn, &changes, write.options_utc()).await?;
+        for outcome in outcomes {
+            match write.refusal(table, &outcome, &[])? {
+                None => deleted += u64::from(outcome == RowOutcome::Written),
+                Some(error) => write.forgive(error)?,
             }
         }
     }
