@@ -27,6 +27,9 @@ use crate::error::Result;
 use crate::generated_columns::{RowExtender, is_looked_at};
 use crate::unique_key_notes::append_note;
 
+/// The number of locked keys that are read and written together.
+const BATCH_KEYS: usize = 256;
+
 /// Returns whether a job may be ingesting keys of this table that transactions can lock.
 pub fn has_lockable_backfill(table: &TableInfo) -> bool {
     rewrites_rows(table) || unique_builds(table).next().is_some()
@@ -46,23 +49,37 @@ fn unique_builds(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
 /// Writes the keys that the transaction has locked but not written, if a job may ingest them. Call this just
 /// before the commit, with the table versions that the transaction has pinned.
 pub async fn write_locked_keys(txn: &mut Transaction, tables: &[TableRef]) -> Result<()> {
-    for table in tables {
-        if rewrites_rows(table) {
-            write_rows(txn, table).await?;
+    let mut locked = txn.store().keys_leaving_lock_records(txn.start_ts())?;
+    loop {
+        let mut keys = Vec::with_capacity(BATCH_KEYS);
+        for key in locked.by_ref().take(BATCH_KEYS) {
+            keys.push(key?);
         }
-        for index in unique_builds(table) {
-            write_entries(txn, table, index).await?;
+        if keys.is_empty() {
+            return Ok(());
         }
+        for table in tables {
+            if rewrites_rows(table) {
+                write_rows(txn, table, &keys).await?;
+            }
+            for index in unique_builds(table) {
+                write_entries(txn, table, index, &keys).await?;
+            }
+        }
+        txn.spill_large().await?;
     }
-    Ok(())
 }
 
-async fn write_rows(txn: &mut Transaction, table: &TableInfo) -> Result<()> {
+fn matching(keys: &[Bytes], wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
+    keys.iter().filter(|key| wanted(&key[..])).cloned().collect()
+}
+
+async fn write_rows(txn: &mut Transaction, table: &TableInfo, keys: &[Bytes]) -> Result<()> {
     let is_row = |key: &[u8]| {
         let id = decode_table_id(key).filter(|id| table.physical_ids().any(|own| own == *id));
         id.is_some_and(|id| key.starts_with(&record_range(id).0))
     };
-    let locked = txn.unwritten_locks(is_row).await?;
+    let locked = txn.unwritten_locks(matching(keys, is_row)).await?;
     if locked.is_empty() {
         return Ok(());
     }
@@ -83,13 +100,18 @@ async fn write_rows(txn: &mut Transaction, table: &TableInfo) -> Result<()> {
     Ok(())
 }
 
-async fn write_entries(txn: &mut Transaction, table: &TableInfo, index: &IndexInfo) -> Result<()> {
+async fn write_entries(
+    txn: &mut Transaction,
+    table: &TableInfo,
+    index: &IndexInfo,
+    keys: &[Bytes],
+) -> Result<()> {
     let ids = table.ids_of_index(index);
     let is_entry = |key: &[u8]| {
         let id = decode_table_id(key).filter(|id| ids.contains(id));
         id.is_some_and(|id| key.starts_with(&index_prefix(id, index.id)))
     };
-    for (key, entry) in txn.unwritten_locks(is_entry).await? {
+    for (key, entry) in txn.unwritten_locks(matching(keys, is_entry)).await? {
         txn.keep_in_memory();
         if let Some(entry) = entry {
             txn.put(key, entry, Check::None)?;

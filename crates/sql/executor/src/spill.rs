@@ -1,25 +1,19 @@
 //! Spill files: temporary storage for rows that exceed a statement's memory quota.
 
 use std::cell::Cell;
-use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
-use ilmenite_base::{ErrorClass, disk};
+pub use ilmenite_store::SpillDir;
+use ilmenite_store::SpillFile;
 use ilmenite_types::{Datum, Decimal, Duration, Json, Time, TimeKind};
 
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
-/// The disk space that spill files must leave free, in addition to the space reserved for the store. The
-/// store can write into this margin while a statement that ran out of disk space deletes its spill files.
-const MARGIN_BYTES: u64 = 64 << 20;
 
 tokio::task_local! {
     static SPILLED_BYTES: Cell<u64>;
@@ -35,97 +29,9 @@ pub(crate) async fn counting_spills<T>(work: impl Future<Output = T>) -> (T, u64
     SPILLED_BYTES.scope(Cell::new(0), counted).await
 }
 
-/// The spill directory that all statements on a node share, with its disk quota.
-pub struct SpillDir {
-    path: PathBuf,
-    quota_bytes: u64,
-    keep_free_bytes: u64,
-    used_bytes: AtomicU64,
-    created_files: AtomicU64,
-}
-
-impl SpillDir {
-    /// Creates the handle for a spill directory. `reserve_bytes` is the disk space to leave free for the
-    /// store, if the store is on the same disk.
-    pub fn new(path: PathBuf, quota_bytes: Option<u64>, reserve_bytes: Option<u64>) -> Arc<Self> {
-        Arc::new(SpillDir {
-            path,
-            quota_bytes: quota_bytes.unwrap_or(u64::MAX),
-            keep_free_bytes: reserve_bytes.map_or(0, |bytes| bytes.saturating_add(MARGIN_BYTES)),
-            used_bytes: AtomicU64::new(0),
-            created_files: AtomicU64::new(0),
-        })
-    }
-
-    /// Returns the number of spill files created since the node started.
-    pub fn created_files(&self) -> u64 {
-        self.created_files.load(Ordering::Relaxed)
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// Fails if writing `bytes` more to spill files would leave the store too little disk space to commit
-    /// transactions.
-    pub fn check_disk(&self, bytes: u64) -> Result<()> {
-        let free = disk::free_bytes(&self.path).map_err(io_error)?;
-        if free >= self.keep_free_bytes.saturating_add(bytes) {
-            return Ok(());
-        }
-        Err(Error::disk_full(format!(
-            "not enough space for this statement's temporary files: {} MiB are free and {} MiB are \
-             reserved for commits; use --temp-dir to choose another disk",
-            free >> 20,
-            self.keep_free_bytes >> 20
-        )))
-    }
-
-    fn take(&self, bytes: u64) -> Result<()> {
-        self.check_disk(bytes)?;
-        if self.used_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= self.quota_bytes {
-            return Ok(());
-        }
-        self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        let said = format!(
-            "Out Of Quota For Local Temporary Space! Temporary files of all statements and cursors are \
-             limited to {} bytes. Narrow the query, raise tidb_mem_quota_query so that it spills less, or \
-             start the server with a higher --tmp-storage-quota",
-            self.quota_bytes
-        );
-        Err(Error::other(ErrorClass::Resource, said))
-    }
-}
-
-/// A file whose size counts against the spill quota until it is dropped.
-struct CountedFile {
-    file: File,
-    dir: Arc<SpillDir>,
-    bytes: u64,
-}
-
-impl Write for CountedFile {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.dir.take(bytes.len() as u64).map_err(std::io::Error::other)?;
-        self.bytes += bytes.len() as u64;
-        self.file.write_all(bytes)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        self.file.flush()
-    }
-}
-
-impl Drop for CountedFile {
-    fn drop(&mut self) {
-        self.dir.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
 /// Writes rows to a spill file. The file is unnamed, so it disappears when it is closed, even after a crash.
 pub(crate) struct SpillWriter {
-    file: BufWriter<CountedFile>,
+    file: BufWriter<SpillFile>,
     scratch: Vec<u8>,
     rows: u64,
     bytes: u64,
@@ -134,7 +40,7 @@ pub(crate) struct SpillWriter {
 
 /// A finished spill file that can be read any number of times.
 pub(crate) struct SpilledRows {
-    file: Arc<CountedFile>,
+    file: Arc<SpillFile>,
     rows: u64,
     longest: usize,
 }
@@ -150,33 +56,20 @@ pub(crate) struct SpillReader {
 
 /// One reader's position in a file that other readers may share.
 struct SpillFileCursor {
-    file: Arc<CountedFile>,
+    file: Arc<SpillFile>,
     at: u64,
 }
 
 impl Read for SpillFileCursor {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-        let read = self.file.file.read_at(into, self.at)?;
+        let read = self.file.read_at(into, self.at)?;
         self.at += read as u64;
         Ok(read)
     }
 }
 
 fn io_error(e: std::io::Error) -> Error {
-    let e = match e.downcast::<Error>() {
-        Ok(refused) => return refused,
-        Err(e) => e,
-    };
-    if matches!(
-        e.kind(),
-        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded
-    ) {
-        return Error::disk_full(e);
-    }
-    Error::other(
-        ErrorClass::Permanent,
-        format!("cannot access a temporary spill file: {e}"),
-    )
+    SpillFile::error(e).into()
 }
 
 fn damaged() -> Error {
@@ -185,14 +78,8 @@ fn damaged() -> Error {
 
 impl SpillWriter {
     pub(crate) fn new(dir: &Arc<SpillDir>) -> Result<Self> {
-        let file = CountedFile {
-            file: tempfile::tempfile_in(&dir.path).map_err(io_error)?,
-            dir: dir.clone(),
-            bytes: 0,
-        };
-        dir.created_files.fetch_add(1, Ordering::Relaxed);
         Ok(SpillWriter {
-            file: BufWriter::with_capacity(BUFFER_BYTES, file),
+            file: BufWriter::with_capacity(BUFFER_BYTES, SpillFile::create(dir)?),
             scratch: Vec::new(),
             rows: 0,
             bytes: 0,
@@ -412,14 +299,14 @@ mod tests {
         assert!(spilled(&dir, 20_000).is_ok());
         drop(first);
         assert!(spilled(&dir, 50_000).is_ok());
-        assert_eq!(dir.used_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(dir.used_bytes(), 0);
     }
 
     #[test]
     fn spilling_does_not_use_the_disk_reserve_of_the_store() {
         let dir = SpillDir::new(std::env::temp_dir(), None, Some(u64::MAX));
         assert_eq!(spilled(&dir, 1).err().map(|refused| refused.code), Some(1021));
-        assert_eq!(dir.used_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(dir.used_bytes(), 0);
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //!   error 1213 unless all reads would have the same results at the commit timestamp. The module `validation`
 //!   of the store crate explains why that is sufficient, also for read-only and autocommit transactions.
 
+mod pushdown;
 pub(crate) mod statement;
 
 use std::sync::Arc;
@@ -15,8 +16,10 @@ use std::sync::Arc;
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_catalog::{Catalog, PinOutcome, SchemaView, SessionId, TableId, TableRef, TransactionPins};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::PinnedTables;
-use ilmenite_store::{CommitOptions, LeaseEnd, Savepoint, StoreRef, Timestamp, Transaction, TxnMode};
+use ilmenite_executor::{PinnedTables, StatementContext};
+use ilmenite_store::{
+    CommitOptions, LeaseEnd, Savepoint, SpillDir, StoreRef, Timestamp, Transaction, TxnMode,
+};
 use ilmenite_table::{has_lockable_backfill, take_snapshot, write_locked_keys};
 use ilmenite_vars::{Isolation, TypedVars};
 use parking_lot::Mutex;
@@ -37,6 +40,9 @@ pub struct SessionTxn {
     next: Characteristics,
     /// The connection's memory tracker.
     memory: Arc<MemoryTracker>,
+    spill_dir: Arc<SpillDir>,
+    /// The connection's current statement. Killing it cancels the commit of a large transaction.
+    pub(crate) current_statement: Arc<StatementContext>,
     written_rows: Arc<ModifiedRowCounts>,
     row_locks: Arc<RowLocks>,
     user_locks: Arc<UserLockTable>,
@@ -68,9 +74,10 @@ impl SessionTxn {
         written_rows: Arc<ModifiedRowCounts>,
         row_locks: Arc<RowLocks>,
         user_locks: Arc<UserLockTable>,
-        memory: Arc<MemoryTracker>,
+        (statement, spill_dir): (Arc<StatementContext>, Arc<SpillDir>),
         user: &str,
     ) -> Self {
+        let memory = statement.memory.clone();
         let pins = Mutex::new(catalog.pins(memory.owner(), user));
         SessionTxn {
             store,
@@ -79,6 +86,8 @@ impl SessionTxn {
             open: None,
             next: Characteristics::default(),
             memory,
+            spill_dir,
+            current_statement: statement,
             written_rows,
             row_locks,
             user_locks,
@@ -418,8 +427,7 @@ impl SessionTxn {
             true => open.take_with_snapshot(store).await?,
             false => open.take(store).await?,
         };
-        txn.count_memory(&self.memory);
-        txn.observe_locks(|| self.row_locks.observer(self.memory.owner()));
+        self.attach(&mut txn);
         txn.begin_statement(!open.savepoints.is_empty());
         let whole = txn.check_whole();
         let mut work = StatementTxn {
@@ -443,11 +451,17 @@ impl SessionTxn {
         Ok(work)
     }
 
+    /// Connects a transaction to the connection's memory quota and to the node's services.
+    fn attach(&self, txn: &mut Transaction) {
+        txn.count_memory(&self.memory);
+        txn.allow_spilling(&self.spill_dir, self.memory.quota_bytes());
+        txn.observe_locks(|| self.row_locks.observer(self.memory.owner()));
+    }
+
     /// Starts a single-statement transaction.
     async fn begin_own(&self, mode: TxnMode, isolation: Isolation) -> Result<Transaction> {
         let mut txn = begin(&self.store, mode, isolation).await?;
-        txn.count_memory(&self.memory);
-        txn.observe_locks(|| self.row_locks.observer(self.memory.owner()));
+        self.attach(&mut txn);
         txn.set_of_one_statement();
         Ok(txn)
     }
@@ -506,6 +520,7 @@ impl SessionTxn {
             // An optimistic transaction found that the key did not exist, but another transaction has
             // inserted it since. Report this as a write conflict.
             ilmenite_store::Error::KeyExists { .. } => Error::write_conflict(start, "unknown"),
+            ilmenite_store::Error::Cancelled => self.current_statement.stop_error(),
             error => error.into(),
         };
         let backfilled = self.pins.lock().tables(|table| has_lockable_backfill(table));
@@ -516,6 +531,10 @@ impl SessionTxn {
         let lease = self.pins.lock().lease_end();
         let options = self.commit_options()?;
         txn.set_lease(lease.clone());
+        if txn.commits_from_spill() {
+            let cancel = self.current_statement.cancel.clone();
+            txn.cancel_commit_if(move || cancel.is_cancelled());
+        }
         match txn.commit(options).await {
             Ok(_) => {
                 self.written_rows.add(&written);

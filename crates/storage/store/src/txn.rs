@@ -1,10 +1,12 @@
 //! Engine-independent transactions: a write buffer over a snapshot, with savepoints. A transaction that
-//! outgrows its buffer stages its writes in the store before the commit (see `staging`).
+//! outgrows its buffer moves its writes into the store (`staging`) or to the node's disk (`spilling`),
+//! depending on the engine.
 
 mod locked_row;
 mod merged_scan;
 mod read_checks;
 mod snapshot_corrections;
+mod spilling;
 mod staging;
 
 use std::collections::BTreeMap;
@@ -20,14 +22,16 @@ use futures::future::BoxFuture;
 use ilmenite_base::RetryPolicy;
 
 use locked_row::LockedRow;
-use merged_scan::MergedScan;
+use merged_scan::{MergedScan, Overlay};
 use read_checks::ReadTracking;
 use snapshot_corrections::SnapshotCorrections;
+use spilling::SpillState;
 use staging::{ROOM_BYTES, StagingState};
 
+use crate::spill::{RunSet, Write};
 use crate::{
-    Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockObserver, LockRequest, Mutation,
-    Precondition, Result, Scan, ScanOptions, StoreRef, Timestamp,
+    Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockObserver, LockRequest, Precondition,
+    Result, Scan, ScanOptions, StoreRef, Timestamp,
 };
 
 /// The default limit on a transaction's buffered keys and values, the same as TiDB's.
@@ -56,29 +60,10 @@ pub struct CommitOptions {
 pub struct Savepoint {
     undo: usize,
     preconditions: usize,
-    /// The number of times that the buffer had been spilled to the store when the savepoint was taken.
+    /// The number of times that the buffer had been staged or spilled when the savepoint was taken.
     times: usize,
-}
-
-#[derive(Debug, Clone)]
-struct Write {
-    value: Option<Bytes>,
-    check: Check,
-    /// The number of savepoints taken before this write. Between two savepoints, only the first write to a
-    /// key needs an undo record.
+    /// The epoch of the first writes after the savepoint.
     epoch: u64,
-    /// Whether an INSERT statement has written the key.
-    inserted: bool,
-}
-
-impl Write {
-    fn into_mutation(self, key: Bytes) -> Mutation {
-        Mutation {
-            key,
-            value: self.value,
-            check: self.check,
-        }
-    }
 }
 
 struct Undo {
@@ -95,8 +80,11 @@ pub struct Transaction {
     writes: BTreeMap<Bytes, Write>,
     preconditions: Vec<Precondition>,
     undo: Vec<Undo>,
-    /// The number of savepoints taken so far.
+    /// The number of savepoints and spills so far. Within an epoch, only the first write to a key needs an
+    /// undo record.
     epoch: u64,
+    /// The epoch of the oldest valid savepoint.
+    oldest_savepoint: Option<u64>,
     /// Whether writes are recorded in the undo log, which is needed while a savepoint exists.
     notes_undo: bool,
     bytes: usize,
@@ -104,6 +92,7 @@ pub struct Transaction {
     room_bytes: usize,
     limit_bytes: usize,
     large: StagingState,
+    spill: SpillState,
     locked_row: Option<LockedRow>,
     lock_observer: Option<Box<dyn LockObserver>>,
     reads: ReadTracking,
@@ -126,11 +115,13 @@ impl Transaction {
             preconditions: Vec::new(),
             undo: Vec::new(),
             epoch: 0,
+            oldest_savepoint: None,
             notes_undo: false,
             bytes: 0,
             room_bytes: ROOM_BYTES,
             limit_bytes: DEFAULT_LIMIT_BYTES,
             large: StagingState::default(),
+            spill: SpillState::default(),
             locked_row: None,
             lock_observer: None,
             reads: ReadTracking::default(),
@@ -171,7 +162,28 @@ impl Transaction {
     }
 
     pub fn is_read_only(&self) -> bool {
-        self.writes.is_empty() && self.preconditions.is_empty() && self.large.stage.is_none()
+        self.writes.is_empty() && self.preconditions.is_empty() && !self.has_unbuffered_writes()
+    }
+
+    /// Returns whether some writes may be missing from the buffer, because they were staged or spilled.
+    pub fn has_unbuffered_writes(&self) -> bool {
+        self.has_pieces() || !self.spill.runs.is_empty()
+    }
+
+    /// Returns `false` only if reads of `range` through this transaction return exactly what the store has.
+    pub fn may_have_written(&self, range: &KeyRange) -> bool {
+        if range.is_empty() {
+            return false;
+        }
+        let corrections = self.snapshot_ts().and_then(|ts| self.corrections(ts));
+        self.has_pieces()
+            || self.writes.range::<Bytes, _>(bounds(range)).next().is_some()
+            || corrections.is_some_and(|corrections| corrections.within(bounds(range)).next().is_some())
+            || !self
+                .spill
+                .runs
+                .scan(range, false)
+                .is_ok_and(|writes| writes.is_finished())
     }
 
     /// Returns the transaction's buffered write of `key`, if any. `Some(None)` is a deletion.
@@ -182,6 +194,14 @@ impl Transaction {
             return None;
         }
         self.writes.get(key).map(|w| w.value.as_ref())
+    }
+
+    /// Returns the transaction's buffered or spilled write of `key`, if any. `Some(None)` is a deletion.
+    fn written(&self, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        match self.buffered(key) {
+            Some(value) => Ok(Some(value.cloned())),
+            None => self.spill.runs.get(key),
+        }
     }
 
     /// Returns the buffered writes in key order. A `None` value is a deletion.
@@ -197,7 +217,7 @@ impl Transaction {
     /// Reads like `get`, but at `ts` instead of the start timestamp. Pessimistic transactions use this for
     /// current reads.
     pub async fn get_at(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
-        if let Some(value) = self.own(key, ts) {
+        if let Some(value) = self.own(key, ts)? {
             return Ok(value);
         }
         match self.locked_value(key, ts) {
@@ -212,13 +232,10 @@ impl Transaction {
         }
     }
 
-    /// Looks up a key without reading the store. It checks the write buffer, and the index entries that are
-    /// shown or hidden to keep snapshot reads consistent (see `snapshot_corrections`).
-    fn own(&self, key: &[u8], ts: Timestamp) -> Option<Option<Bytes>> {
-        match self.buffered(key) {
-            Some(value) => Some(value.cloned()),
-            None => self.corrections(ts)?.get(key),
-        }
+    /// Looks up a key without reading the store. It checks the transaction's writes, and the index entries
+    /// that are shown or hidden to keep snapshot reads consistent (see `snapshot_corrections`).
+    fn own(&self, key: &[u8], ts: Timestamp) -> Result<Option<Option<Bytes>>> {
+        Ok(self.written(key)?.or_else(|| self.corrections(ts)?.get(key)))
     }
 
     pub async fn batch_get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
@@ -227,10 +244,13 @@ impl Transaction {
     }
 
     pub async fn batch_get_at(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
-        if self.writes.is_empty() && self.corrections(ts).is_none() {
+        if self.writes.is_empty() && self.spill.runs.is_empty() && self.corrections(ts).is_none() {
             return self.read(keys, ts).await;
         }
-        let own: Vec<_> = keys.iter().map(|key| self.own(key, ts)).collect();
+        let mut own = Vec::with_capacity(keys.len());
+        for key in keys {
+            own.push(self.own(key, ts)?);
+        }
         let missing = keys.iter().zip(&own).filter(|(_, own)| own.is_none());
         let missing: Vec<Bytes> = missing.map(|(key, _)| key.clone()).collect();
         let mut read = self.read(&missing, ts).await?.into_iter();
@@ -255,38 +275,35 @@ impl Transaction {
     }
 
     pub fn scan_at(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
-        let end = if range.end.is_empty() {
-            Bound::Unbounded
-        } else {
-            Bound::Excluded(&range.end)
-        };
-        let mut own: Vec<(Bytes, Option<Bytes>)> = Vec::new();
+        let (mut buffered, mut corrections) = (Vec::new(), BTreeMap::new());
         if !range.is_empty() {
-            let bounds = (Bound::Included(&range.start), end);
-            let within = self.writes.range::<Bytes, _>(bounds);
-            own.extend(within.map(|(key, w)| (key.clone(), w.value.clone())));
-            if let Some(corrections) = self.corrections(ts) {
-                own = corrections.under(own, bounds);
+            let within = self.writes.range::<Bytes, _>(bounds(&range));
+            buffered.extend(within.map(|(key, w)| (key.clone(), w.value.clone())));
+            if let Some(all) = self.corrections(ts) {
+                corrections.extend(all.within(bounds(&range)));
             }
         }
-        let scan = |options| match &self.large.stage {
-            Some(stage) => stage.scan(range.clone(), ts, options),
-            None => self.store.scan(range.clone(), ts, options),
-        };
-        if own.is_empty() {
-            return scan(options);
+        let spilled = self.spill.runs.scan(&range, options.reverse)?;
+        // The layers are in order of precedence.
+        let layers = [
+            Overlay::of_sorted(buffered, options.reverse),
+            Overlay::of_spilled(spilled),
+            Overlay::of_sorted(Vec::from_iter(corrections), options.reverse),
+        ];
+        let mut below = options;
+        for layer in layers.iter().flatten() {
+            below.limit = below.limit.saturating_add(layer.max_len);
         }
-        if !options.reverse {
-            // Reverse the buffered writes, because `MergedScan` pops the next write from the end of the
-            // vector.
-            own.reverse();
-        }
-        let below = ScanOptions {
-            // Raise the limit, because each buffered write may delete one stored pair.
-            limit: options.limit.saturating_add(own.len()),
-            ..options
+        let mut scan = match &self.large.stage {
+            Some(stage) => stage.scan(range, ts, below)?,
+            None => self.store.scan(range, ts, below)?,
         };
-        Ok(Box::new(MergedScan::new(scan(below)?, own, options)))
+        let mut layers = layers.into_iter().flatten().rev().peekable();
+        while let Some(layer) = layers.next() {
+            let options = if layers.peek().is_some() { below } else { options };
+            scan = Box::new(MergedScan::new(scan, layer, options));
+        }
+        Ok(scan)
     }
 
     /// Makes a key range private to the transaction. Its keys are not locked, and writes to them never reach
@@ -320,7 +337,6 @@ impl Transaction {
         for_update_ts: Timestamp,
         wait: Duration,
     ) -> Result<Vec<Option<Bytes>>> {
-        self.keep_locks();
         self.lock_as(keys, for_update_ts, wait, true).await
     }
 
@@ -331,15 +347,16 @@ impl Transaction {
         wait: Duration,
         shared: bool,
     ) -> Result<Vec<Option<Bytes>>> {
+        self.make_room_for_locks(&keys).await?;
         if !self.private.is_empty() && keys.iter().any(|key| self.is_private(key)) {
             let others = keys.iter().filter(|key| !self.is_private(key)).cloned().collect();
             let others = self.lock_in_store(others, for_update_ts, wait, shared).await?;
             let mut others = others.into_iter();
             let value = |key: &Bytes| match self.is_private(key) {
-                true => self.writes.get(key).and_then(|write| write.value.clone()),
-                false => others.next().flatten(),
+                true => self.written(key).map(Option::flatten),
+                false => Ok(others.next().flatten()),
             };
-            return Ok(keys.iter().map(value).collect());
+            return keys.iter().map(value).collect();
         }
         self.lock_in_store(keys, for_update_ts, wait, shared).await
     }
@@ -358,11 +375,13 @@ impl Transaction {
             }
             _ => false,
         };
-        let written = |key: &Bytes| self.writes.get(key).map(|w| w.value.clone());
-        let own: Vec<_> = keys
-            .iter()
-            .map(|key| if has_none { None } else { written(key) })
-            .collect();
+        let mut own = Vec::with_capacity(keys.len());
+        for key in &keys {
+            own.push(match has_none {
+                true => self.spill.runs.get(key)?,
+                false => self.written(key)?,
+            });
+        }
         self.note_locked(&keys);
         let request = LockRequest {
             start_ts: self.start_ts,
@@ -391,8 +410,6 @@ impl Transaction {
         self.write(key.into(), None, check)
     }
 
-    /// Buffers a write. The first write to a key determines its conflict check, because later writes only
-    /// replace the buffered value. The only upgrade allowed is from `Check::None` to `Check::Unchanged`.
     fn write(&mut self, key: Bytes, value: Option<Bytes>, check: Check) -> Result<()> {
         let added = write_bytes(&key, value.as_ref());
         if self.bytes + added > self.room_bytes {
@@ -403,7 +420,7 @@ impl Transaction {
             snapshot.note(&key);
         }
         let epoch = self.epoch;
-        let mut write = Write {
+        let write = Write {
             value,
             check,
             epoch,
@@ -419,11 +436,7 @@ impl Transaction {
                 entry.insert(write);
             }
             Entry::Occupied(mut entry) => {
-                write.inserted |= entry.get().inserted;
-                write.check = match (entry.get().check, check) {
-                    (Check::None, Check::Unchanged) => Check::Unchanged,
-                    (first, _) => first,
-                };
+                let write = write.after(entry.get());
                 let before = entry.insert(write);
                 let key = entry.key();
                 if self.notes_undo && before.epoch < epoch {
@@ -442,16 +455,20 @@ impl Transaction {
     pub fn savepoint(&mut self) -> Savepoint {
         self.epoch += 1;
         self.notes_undo = true;
+        self.oldest_savepoint.get_or_insert(self.epoch);
         Savepoint {
             undo: self.undo.len(),
             preconditions: self.preconditions.len(),
             times: self.large.times,
+            epoch: self.epoch,
         }
     }
 
     /// Undoes all writes made after the savepoint. Locks are kept.
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
-        if savepoint.times != self.large.times {
+        if savepoint.times != self.large.times && self.spill.is_enabled() {
+            self.undo_spilled(savepoint.epoch);
+        } else if savepoint.times != self.large.times {
             self.undo_staged(savepoint);
             if let Some(snapshot) = &mut self.snapshot {
                 snapshot.note_corrected();
@@ -482,9 +499,11 @@ impl Transaction {
     /// Discards all writes but keeps the locks. Returns `false` and does nothing if some writes are staged in
     /// the store, because only a full rollback removes those.
     pub fn start_over(&mut self) -> bool {
-        if self.large.times > 0 {
+        if self.has_pieces() {
             return false;
         }
+        self.spill.runs = RunSet::default();
+        self.large.forget_write_counts();
         self.writes.clear();
         self.undo.clear();
         self.preconditions.clear();
@@ -502,6 +521,7 @@ impl Transaction {
     }
 
     fn drop_undo(&mut self) {
+        self.oldest_savepoint = None;
         let kept: usize = self
             .undo
             .drain(..)
@@ -533,16 +553,11 @@ impl Transaction {
     pub async fn commit(mut self, options: CommitOptions) -> Result<Timestamp> {
         self.before_commit().await?;
         let reads = self.take_reads_to_validate()?;
+        let is_spilled = self.commits_from_spill();
         let mut writes = std::mem::take(&mut self.writes);
-        if !self.private.is_empty() {
-            writes.retain(|key, _| !self.is_private(key));
-        }
-        let request = CommitRequest {
+        let mut request = CommitRequest {
             start_ts: self.start_ts,
-            mutations: writes
-                .into_iter()
-                .map(|(key, write)| write.into_mutation(key))
-                .collect(),
+            mutations: Vec::new(),
             preconditions: std::mem::take(&mut self.preconditions),
             reads,
             max_commit_ts: options.max_commit_ts,
@@ -551,7 +566,16 @@ impl Transaction {
             at_once: self.large.of_one_statement,
             publishes: self.publishes,
         };
-        let commit_ts = self.store.commit(request).await?;
+        let commit_ts = if is_spilled {
+            self.commit_spilled(request, writes).await?
+        } else {
+            if !self.private.is_empty() {
+                writes.retain(|key, _| !self.is_private(key));
+            }
+            let writes = writes.into_iter();
+            request.mutations = writes.map(|(key, write)| write.into_mutation(key)).collect();
+            self.store.commit(request).await?
+        };
         self.ended = true;
         Ok(commit_ts)
     }
@@ -561,6 +585,15 @@ impl Transaction {
         self.ended = unlocked.is_ok();
         unlocked
     }
+}
+
+/// Returns the bounds of a range, which must not be empty.
+fn bounds(range: &KeyRange) -> (Bound<&Bytes>, Bound<&Bytes>) {
+    let end = match range.end.is_empty() {
+        true => Bound::Unbounded,
+        false => Bound::Excluded(&range.end),
+    };
+    (Bound::Included(&range.start), end)
 }
 
 fn write_bytes(key: &Bytes, value: Option<&Bytes>) -> usize {

@@ -58,39 +58,44 @@
 //! store that cannot meet the deadline in one phase writes ordinary locks instead, and this module rolls them
 //! back.
 //!
-//! **A pipelined transaction** already has most of its writes in the store (see `flush`). The commit flushes
-//! the remaining writes, and the second phase commits only the primary key.
+//! **A large transaction** takes the same steps, but prewrites its keys in parts (see `large`).
 //!
 //! A commit runs in its own task, so cancelling the caller does not leave it half done. After the caller has
 //! been cancelled, a failed prewrite is rolled back instead of retried.
 
 mod check;
+mod large;
 mod lock_conflict;
 mod phases;
 mod plan;
 
 use std::sync::Arc;
 
-use ilmenite_store::{CommitRequest, Error, LeaseEnd, Result, Timestamp};
+use ilmenite_store::{CommitRequest, Error, LeaseEnd, Result, SpilledWrites, Timestamp};
 
-use crate::flush;
 use crate::lock::Engine;
 use crate::metrics::METRICS;
-use crate::outcome::Outcome;
 use crate::registry::Txn;
 use check::{check_not_too_late, check_reads, check_required};
-use plan::CommitPlan;
-
-pub(crate) use lock_conflict::LockConflictWaiter;
+use plan::{CommitPlan, dedicated_primary};
 
 impl Engine {
     pub(crate) async fn commit(self: &Arc<Self>, request: CommitRequest) -> Result<Timestamp> {
+        self.commit_with(request, None).await
+    }
+
+    /// Commits the `spilled` writes of a large transaction, or else the request's mutations.
+    pub(crate) async fn commit_with(
+        self: &Arc<Self>,
+        request: CommitRequest,
+        spilled: Option<SpilledWrites>,
+    ) -> Result<Timestamp> {
         plan::check(&request, self.cluster.options.max_transaction_bytes)?;
         let (engine, txn) = (self.clone(), self.registry.begin(request.start_ts));
         let _waiting = txn.waiting();
         let committing = self.cluster.background.spawn(async move {
             let _turn = txn.turn.lock().await;
-            engine.commit_in_turn(&txn, request).await
+            engine.commit_in_turn(&txn, request, spilled).await
         });
         let outcome = committing.await.unwrap_or_else(|e| {
             Err(Error::Undetermined(format!(
@@ -109,7 +114,12 @@ impl Engine {
         outcome
     }
 
-    async fn commit_in_turn(self: &Arc<Self>, txn: &Arc<Txn>, request: CommitRequest) -> Result<Timestamp> {
+    async fn commit_in_turn(
+        self: &Arc<Self>,
+        txn: &Arc<Txn>,
+        request: CommitRequest,
+        spilled: Option<SpilledWrites>,
+    ) -> Result<Timestamp> {
         // `now` must be later than every commit acknowledged before this commit was requested. With `at_once`
         // (as in autocommit), the start timestamp already meets that condition. A transaction that holds
         // locks still needs a fresh timestamp, because `now` must not be older than any write to its unlocked
@@ -122,8 +132,12 @@ impl Engine {
             now,
             LeaseEnd::extend(request.lease.as_ref(), request.max_commit_ts),
         )?;
-        if txn.locks.lock().flushed.is_some() {
-            return self.commit_flushed(txn, request).await;
+        if let Some(writes) = spilled {
+            txn.locks.lock().check()?;
+            let has_writes = writes.scan()?.next().is_some();
+            if has_writes {
+                return Box::pin(self.commit_large(txn, request, writes)).await;
+            }
         }
         let plan = {
             let locks = txn.locks.lock();
@@ -138,7 +152,9 @@ impl Engine {
             if !txn.locks.lock().keys.is_empty() {
                 self.heartbeat(txn).await?;
             }
-            self.end_without_writes(txn).await;
+            if let Err(e) = self.release_all(txn).await {
+                tracing::warn!(error = %e, start_ts = %txn.start_ts, "releasing locks failed; they will expire after their TTL");
+            }
             return Ok(now);
         }
         let outcome = self.commit_writes(txn, plan, now).await;
@@ -148,20 +164,6 @@ impl Engine {
             Err(_) => txn.forget_primary_without_locks(),
         }
         outcome
-    }
-
-    async fn commit_flushed(
-        self: &Arc<Self>,
-        txn: &Arc<Txn>,
-        mut request: CommitRequest,
-    ) -> Result<Timestamp> {
-        self.flush(txn, std::mem::take(&mut request.mutations)).await?;
-        let plan = CommitPlan::of_flushed(flush::primary_of(txn.start_ts), request);
-        let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), plan);
-        let commit_ts = phases.second_phase().await?;
-        METRICS.commits.with_label_values(&["flushed"]).inc();
-        self.end_flushed(txn, Outcome::Committed(commit_ts)).await;
-        Ok(commit_ts)
     }
 
     async fn commit_writes(
@@ -179,7 +181,7 @@ impl Engine {
         if let Some(stricter) = quick.or_else(|| plan.with_primary_checked()) {
             let is_added_check = |key: &[u8]| {
                 plan.required.iter().any(|r| r.key == key)
-                    || (!plan.has_checked_primary() && plan.primary_key()[..] == *key)
+                    || (!plan.has_checked_primary() && plan.primary[..] == *key)
             };
             let mut phases = phases::CommitPhases::new(self.clone(), txn.clone(), stricter);
             match phases.run().await {
@@ -190,23 +192,10 @@ impl Engine {
         }
         let plan = match plan.has_checked_primary() {
             true => plan,
-            false => plan.with_dedicated_primary(flush::primary_of(txn.start_ts)),
+            false => plan.with_dedicated_primary(dedicated_primary(txn.start_ts)),
         };
         phases::CommitPhases::new(self.clone(), txn.clone(), plan)
             .run()
             .await
-    }
-
-    async fn end_without_writes(&self, txn: &Txn) {
-        let (keys, for_update_ts) = {
-            let locks = txn.locks.lock();
-            let keys: Vec<_> = locks.keys.keys().cloned().collect();
-            (keys, locks.greatest_for_update_ts())
-        };
-        txn.stop_heartbeat();
-        if !keys.is_empty() {
-            self.give_back(txn, for_update_ts, keys).await;
-        }
-        self.registry.end(txn.start_ts);
     }
 }

@@ -1,6 +1,7 @@
 //! Pessimistic locks: all-or-nothing acquisition, heartbeats and release.
 
 mod attempt;
+mod spill;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -113,20 +114,11 @@ impl Engine {
         // A transaction runs one lock, unlock or commit request at a time. The wait for an earlier request is
         // included in the lock wait metric.
         let _turn = txn.turn.lock().await;
-        let (held, new): (Vec<Bytes>, Vec<Bytes>) = {
-            let locks = txn.locks.lock();
-            locks.check()?;
-            if locks.flushed.is_some() {
-                return Err(Error::Bug(
-                    "a pessimistic lock was requested for a transaction that has already flushed writes"
-                        .into(),
-                ));
-            }
-            let mut unique = keys.clone();
-            unique.sort_unstable();
-            unique.dedup();
-            unique.into_iter().partition(|key| locks.keys.contains_key(key))
-        };
+        txn.locks.lock().check()?;
+        let mut unique = keys.clone();
+        unique.sort_unstable();
+        unique.dedup();
+        let (held, new) = txn.partition_held(unique)?;
         for key in &new {
             check_key(key)?;
         }
@@ -165,7 +157,7 @@ impl Engine {
                     h.ghost = false;
                 }
             }
-            locks.greatest_for_update_ts()
+            locks.for_update_ts
         };
         let view = ReadView {
             resolved: vec![txn.start_ts.0],
@@ -237,14 +229,11 @@ impl Engine {
         let for_update_ts = attempt.for_update_ts;
         let locked = std::mem::take(&mut attempt.keys).into_iter().map(|key| {
             let exists = values.get(&key).is_some_and(Option::is_some);
-            let held = HeldLock {
-                for_update_ts,
-                exists,
-                ghost: false,
-            };
-            (key, held)
+            let held = HeldLock { exists, ghost: false };
+            // Copy the key, because it may be a slice that keeps a whole batch of rows in memory.
+            (Bytes::copy_from_slice(&key), held)
         });
-        self.registry.hold(txn, locked.collect());
+        self.registry.hold(txn, for_update_ts, locked.collect());
         conflict.map_or(Ok(()), Err)
     }
 
@@ -276,15 +265,12 @@ impl Engine {
     /// request of the transaction has locked in the meantime.
     async fn give_back_unheld(&self, txn: &Txn, for_update_ts: Timestamp, keys: &[Bytes]) {
         let _turn = txn.turn.lock().await;
-        let unheld: Vec<Bytes> = {
-            let locks = txn.locks.lock();
-            keys.iter()
-                .filter(|k| !locks.keys.contains_key(*k))
-                .cloned()
-                .collect()
-        };
-        if !unheld.is_empty() {
-            self.give_back(txn, for_update_ts, unheld).await;
+        match txn.partition_held(keys.to_vec()) {
+            Ok((_, unheld)) if unheld.is_empty() => {}
+            Ok((_, unheld)) => self.give_back(txn, for_update_ts, unheld).await,
+            Err(e) => {
+                tracing::warn!(error = %e, start_ts = %txn.start_ts, "releasing locks failed; they will expire when the transaction ends")
+            }
         }
     }
 
@@ -304,70 +290,55 @@ impl Engine {
         let Some(txn) = self.registry.get(start_ts) else {
             return Ok(());
         };
-        if txn.locks.lock().flushed.is_some() {
-            return match keys {
-                None => self.give_up_flushed(&txn).await,
-                // There is nothing to unlock, because a pipelined transaction's first flush already released
-                // its pessimistic locks.
-                Some(_) => Ok(()),
-            };
-        }
         if keys.is_none() && txn.locks.lock().keys.is_empty() && txn.turn.try_lock().is_ok() {
             self.registry.end(start_ts);
             return Ok(());
         }
         let _turn = txn.turn.lock().await;
+        let Some(keys) = keys else {
+            return self.release_all(&txn).await;
+        };
         let (given, for_update_ts) = {
             let mut locks = txn.locks.lock();
-            let for_update_ts = locks.greatest_for_update_ts();
-            let given: Vec<Bytes> = match keys {
-                None => locks.keys.keys().cloned().collect(),
-                Some(keys) => {
-                    let mut given: Vec<Bytes> = keys
-                        .iter()
-                        .filter(|k| locks.keys.contains_key(*k))
-                        .cloned()
-                        .collect();
-                    given.sort_unstable();
-                    given.dedup();
-                    // Release the primary lock last, because it shows that the transaction holding the other
-                    // locks is alive.
-                    let goes = |given: &Vec<Bytes>, k: &Bytes, h: &HeldLock| {
-                        h.ghost || given.binary_search(k).is_ok()
-                    };
-                    if locks.keys.iter().all(|(k, h)| goes(&given, k, h)) {
-                        given = locks.keys.keys().cloned().collect();
-                    } else if let Some(primary) = locks.primary.clone()
-                        && let Ok(at) = given.binary_search(&primary)
-                    {
-                        given.remove(at);
-                        if let Some(h) = locks.keys.get_mut(&primary) {
-                            h.ghost = true;
-                        }
-                    }
-                    given
+            if !locks.spilled.is_empty() {
+                return Err(Error::Bug("spilled locks cannot be released individually".into()));
+            }
+            let mut given: Vec<Bytes> = keys
+                .iter()
+                .filter(|k| locks.keys.contains_key(*k))
+                .cloned()
+                .collect();
+            given.sort_unstable();
+            given.dedup();
+            // Release the primary lock last, because it shows that the transaction holding the other locks is
+            // alive.
+            if locks
+                .keys
+                .iter()
+                .all(|(k, h)| h.ghost || given.binary_search(k).is_ok())
+            {
+                given = locks.keys.keys().cloned().collect();
+            } else if let Some(primary) = locks.primary.clone()
+                && let Ok(at) = given.binary_search(&primary)
+            {
+                given.remove(at);
+                if let Some(h) = locks.keys.get_mut(&primary) {
+                    h.ghost = true;
                 }
-            };
-            (given, for_update_ts)
+            }
+            (given, locks.for_update_ts)
         };
-        let all = keys.is_none() || given.len() == txn.locks.lock().keys.len();
-        if all {
+        if given.len() == txn.locks.lock().keys.len() {
             txn.stop_heartbeat();
         }
-        let result = if given.is_empty() {
-            Ok(())
-        } else {
-            let mut backoff = self.cluster.backoff("unlock");
-            self.cluster
-                .pessimistic_rollback(start_ts.0, for_update_ts.0, given.clone(), &mut backoff)
-                .await
-        };
+        let mut backoff = self.cluster.backoff("unlock");
+        let result = self
+            .cluster
+            .pessimistic_rollback(start_ts.0, for_update_ts.0, given.clone(), &mut backoff)
+            .await;
         // Stop tracking the locks even if releasing them failed, because they are no longer needed and can be
         // left to expire.
-        match keys {
-            None => self.registry.end(start_ts),
-            Some(_) => self.registry.release(&txn, &given),
-        }
+        self.registry.release(&txn, &given);
         result
     }
 

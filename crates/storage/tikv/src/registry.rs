@@ -8,17 +8,15 @@ use std::time::{Duration, Instant};
 
 use ahash::RandomState;
 use bytes::Bytes;
-use ilmenite_store::{Error, Result, Timestamp};
+use ilmenite_store::{Error, FallibleIter, Result, SpilledLocks, Timestamp, join_sorted};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-
-use crate::flush::FlushState;
 
 /// The approximate memory used per lock in addition to its key.
 const LOCK_OVERHEAD_BYTES: usize = 160;
 
-/// The maximum age of a pipelined transaction, as in TiDB.
-const LONGEST_FLUSHED: Duration = Duration::from_secs(24 * 3600);
+/// The maximum age of a large transaction, as in TiDB.
+const MAX_LARGE_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// The reason reported when a transaction loses its locks because it exceeded the maximum age.
 pub(crate) const TOO_OLD: &str = "the transaction exceeded the maximum transaction age";
@@ -26,7 +24,6 @@ pub(crate) const TOO_OLD: &str = "the transaction exceeded the maximum transacti
 /// A pessimistic lock that a transaction holds.
 #[derive(Debug, Clone)]
 pub(crate) struct HeldLock {
-    pub for_update_ts: Timestamp,
     /// Whether the key had a value when it was locked. This cannot change while the lock is held.
     pub exists: bool,
     /// Set if the transaction has released this lock, but the lock stays in the store because the
@@ -39,22 +36,21 @@ pub(crate) struct Locks {
     /// The primary key. Every lock points to it, and other transactions check it to learn whether this
     /// transaction is alive.
     pub primary: Option<Bytes>,
+    /// The locks that are not in `spilled`. They always include the primary lock.
     pub keys: HashMap<Bytes, HeldLock, RandomState>,
+    pub spilled: SpilledLocks,
+    /// The greatest timestamp at which the transaction has locked a key.
+    pub for_update_ts: Timestamp,
     bytes: usize,
     /// The reason why the transaction's locks are no longer valid, if they were lost.
     pub lost: Option<String>,
     /// The token that stops the heartbeat task.
     pub heartbeat: Option<CancellationToken>,
-    /// The flush state, set once the transaction has flushed writes to the store.
-    pub flushed: Option<FlushState>,
+    /// Whether the transaction has spilled writes or locks to the node's disk.
+    pub is_large: bool,
 }
 
 impl Locks {
-    pub(crate) fn greatest_for_update_ts(&self) -> Timestamp {
-        let all = self.keys.values().map(|h| h.for_update_ts);
-        all.max().unwrap_or(Timestamp::ZERO)
-    }
-
     pub(crate) fn check(&self) -> Result<()> {
         match &self.lost {
             Some(why) => Err(Error::LocksLost(why.clone())),
@@ -99,11 +95,11 @@ impl Txn {
         }
     }
 
-    /// Clears the primary key and stops the heartbeat if the transaction has no locks or flushed writes, for
-    /// example after its first lock request failed.
+    /// Clears the primary key and stops the heartbeat if the transaction has no locks, for example after its
+    /// first lock request failed.
     pub(crate) fn forget_primary_without_locks(&self) {
         let mut locks = self.locks.lock();
-        if locks.keys.is_empty() && locks.flushed.is_none() {
+        if locks.keys.is_empty() {
             locks.primary = None;
             if let Some(token) = locks.heartbeat.take() {
                 token.cancel();
@@ -111,11 +107,42 @@ impl Txn {
         }
     }
 
-    /// Returns whether the transaction is older than `age`. A pipelined transaction is allowed at least
-    /// `LONGEST_FLUSHED`.
+    /// Returns whether the transaction is older than `age`. A large transaction is allowed at least
+    /// `MAX_LARGE_AGE`.
     pub(crate) fn is_older_than(&self, age: Duration) -> bool {
-        let large = self.locks.lock().flushed.is_some();
-        self.began.elapsed() > if large { age.max(LONGEST_FLUSHED) } else { age }
+        let large = self.locks.lock().is_large;
+        self.began.elapsed() > if large { age.max(MAX_LARGE_AGE) } else { age }
+    }
+
+    /// Splits `keys` into those that the transaction has locked and the others.
+    pub(crate) fn partition_held(&self, keys: Vec<Bytes>) -> Result<(Vec<Bytes>, Vec<Bytes>)> {
+        let locks = self.locks.lock();
+        let (mut held, others): (Vec<_>, Vec<_>) = keys.into_iter().partition(|k| locks.keys.contains_key(k));
+        if locks.spilled.is_empty() {
+            return Ok((held, others));
+        }
+        let (spilled, mut unheld) = (locks.spilled.clone(), Vec::new());
+        drop(locks);
+        for key in others {
+            match spilled.contains(&key)? {
+                true => held.push(key),
+                false => unheld.push(key),
+            }
+        }
+        Ok((held, unheld))
+    }
+
+    /// Returns the locked keys in order, each with whether it has a value.
+    pub(crate) fn sorted_locks(&self) -> Result<FallibleIter<'static, (Bytes, bool)>> {
+        let locks = self.locks.lock();
+        let in_memory = locks.keys.iter().map(|(key, held)| (key.clone(), held.exists));
+        let (mut in_memory, spilled) = (Vec::from_iter(in_memory), locks.spilled.clone());
+        drop(locks);
+        in_memory.sort_unstable();
+        let all = join_sorted(Box::new(in_memory.into_iter().map(Ok)), spilled.scan()?);
+        Ok(Box::new(all.map(|lock| {
+            lock.map(|(key, a, b)| (key, a.or(b) == Some(true)))
+        })))
     }
 
     pub(crate) fn stop_heartbeat(&self) {
@@ -176,8 +203,8 @@ impl Registry {
             return;
         };
         txn.stop_heartbeat();
-        let bytes = std::mem::take(&mut *txn.locks.lock()).bytes;
-        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let locks = std::mem::take(&mut *txn.locks.lock());
+        self.bytes.fetch_sub(locks.bytes, Ordering::Relaxed);
     }
 
     /// Records that the outcome of the transaction's commit could not be determined. The record remains after
@@ -250,8 +277,9 @@ impl Registry {
     }
 
     /// Registers the locks as held by the transaction and accounts for their memory.
-    pub(crate) fn hold(&self, txn: &Txn, locked: Vec<(Bytes, HeldLock)>) {
+    pub(crate) fn hold(&self, txn: &Txn, for_update_ts: Timestamp, locked: Vec<(Bytes, HeldLock)>) {
         let mut locks = txn.locks.lock();
+        locks.for_update_ts = locks.for_update_ts.max(for_update_ts);
         for (key, held) in locked {
             let bytes = key.len() + LOCK_OVERHEAD_BYTES;
             if locks.keys.insert(key, held).is_none() {
@@ -286,7 +314,6 @@ mod tests {
 
     fn held() -> HeldLock {
         HeldLock {
-            for_update_ts: Timestamp(5),
             exists: false,
             ghost: false,
         }
@@ -299,8 +326,12 @@ mod tests {
         let one = registry.begin(Timestamp(1));
         assert!(registry.check_room(&one, keys.iter()).is_err());
         registry.check_room(&one, keys[..3].iter()).unwrap();
-        registry.hold(&one, keys[..3].iter().map(|k| (k.clone(), held())).collect());
-        registry.hold(&one, vec![(keys[0].clone(), held())]);
+        registry.hold(
+            &one,
+            Timestamp(5),
+            keys[..3].iter().map(|k| (k.clone(), held())).collect(),
+        );
+        registry.hold(&one, Timestamp(5), vec![(keys[0].clone(), held())]);
         let two = registry.begin(Timestamp(2));
         registry.check_room(&two, keys[..1].iter()).unwrap();
         assert!(matches!(

@@ -66,7 +66,8 @@ impl ReadView {
     /// Returns whether a read at `ts` should wait for the owner of `lock` instead of pushing it.
     fn waits_for(&mut self, lock: &LockInfo, ts: Timestamp) -> bool {
         let owner = lock.lock_version;
-        // The size of a pipelined transaction has all bits set. A read at the maximum timestamp never pushes.
+        // The size in a lock of TiKV's pipelined DML has all bits set. A read at the maximum timestamp never
+        // pushes.
         if lock.txn_size / VALIDATING != 1
             || ts == Timestamp::MAX
             || self.validator.is_some_and(|own| own.0 < owner)
@@ -436,12 +437,22 @@ impl Cluster {
         lock: &LockInfo,
         backoff: &mut Backoff,
     ) -> Result<LockResolution> {
+        self.meet_all_for_write(std::slice::from_ref(lock), backoff).await
+    }
+
+    /// Like `meet_for_write`, for a non-empty list of locks that have the same owner (see `has_same_owner`).
+    pub(crate) async fn meet_all_for_write(
+        &self,
+        locks: &[LockInfo],
+        backoff: &mut Backoff,
+    ) -> Result<LockResolution> {
+        let lock = &locks[0];
         let status = self.txn_status(lock, Timestamp::ZERO, false, backoff).await?;
         count_met(status);
         match status {
             LockOwnerStatus::Ended(outcome) => {
-                self.clear_locks(std::slice::from_ref(lock), outcome, backoff)
-                    .await?;
+                let locks = [locks, &self.expired_neighbours(lock).await?[..]].concat();
+                self.clear_locks(&locks, outcome, backoff).await?;
                 Ok(LockResolution::Cleared)
             }
             LockOwnerStatus::Alive { .. } => Ok(LockResolution::Alive {
@@ -450,6 +461,27 @@ impl Cluster {
             }),
         }
     }
+
+    /// Returns the pessimistic locks that follow an expired one and have the same owner. A dead node can
+    /// leave millions of them, and the store reports only one for each lock request.
+    async fn expired_neighbours(&self, lock: &LockInfo) -> Result<Vec<LockInfo>> {
+        let left = time_left(lock.lock_version, lock.lock_ttl, self.pd.last_timestamp());
+        if !is_pessimistic(lock) || !left.is_zero() {
+            return Ok(Vec::new());
+        }
+        let following = KeyRange::new(crate::key::after(&lock.key), Bytes::new());
+        let (mut locks, _) = self.first_locks(following, Timestamp(lock.lock_version)).await?;
+        locks.retain(|other| {
+            has_same_owner(lock, other) && other.lock_for_update_ts <= lock.lock_for_update_ts
+        });
+        Ok(locks)
+    }
+}
+
+/// Returns whether the status of one primary key applies to both locks.
+pub(crate) fn has_same_owner(a: &LockInfo, b: &LockInfo) -> bool {
+    (a.lock_version, &a.primary_lock, is_pessimistic(a))
+        == (b.lock_version, &b.primary_lock, is_pessimistic(b))
 }
 
 fn count_met(status: LockOwnerStatus) {

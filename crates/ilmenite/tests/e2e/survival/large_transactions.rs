@@ -177,7 +177,16 @@ async fn all_or_nothing(mut server: Server) {
 /// Checks that INSERT … SELECT, UPDATE and DELETE can write more than a transaction buffers in memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn dml_can_write_more_than_fits_in_memory() {
-    let server = start_server(None).await;
+    write_much_in_transactions(&start_server(None).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dml_can_write_more_than_fits_in_memory_on_a_tikv_store() {
+    let store = StoreProcess::start(&[]).await;
+    write_much_in_transactions(&start_server(Some(store.url())).await).await;
+}
+
+async fn write_much_in_transactions(server: &Server) {
     let mut conn = server.connect().await;
     let insert = write_much(&mut conn).await;
     // A large statement that fails preserves the transaction's earlier writes.
@@ -199,23 +208,6 @@ async fn dml_can_write_more_than_fits_in_memory() {
     );
     within(600, "committing", run(&mut conn, "COMMIT")).await;
     assert_eq!(value(&mut conn, "SELECT id FROM big WHERE k = 100").await, "5");
-    check(&mut conn, "big").await;
-}
-
-/// On a `tikv://` store, a multi-statement transaction must fit in memory. An oversized statement in it is
-/// rejected before it has written anything.
-#[tokio::test(flavor = "multi_thread")]
-async fn dml_can_write_more_than_fits_in_memory_on_a_tikv_store() {
-    let store = StoreProcess::start(&[]).await;
-    let server = start_server(Some(store.url())).await;
-    let mut conn = server.connect().await;
-    write_much(&mut conn).await;
-    run(&mut conn, "BEGIN").await;
-    run(&mut conn, "DELETE FROM big").await;
-    let oversized = "INSERT INTO big SELECT id, id % 7, REPEAT('b', 50000) FROM n";
-    assert_eq!(refused(&mut conn, oversized).await, 8025);
-    run(&mut conn, "COMMIT").await;
-    assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM big").await, "0");
     check(&mut conn, "big").await;
 }
 

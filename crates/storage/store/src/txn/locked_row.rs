@@ -18,9 +18,10 @@ pub(super) struct LockedRow {
 impl Transaction {
     /// Locks a key and caches its value for a following read at `for_update_ts` or later.
     pub async fn lock_to_read(&mut self, key: Bytes, for_update_ts: Timestamp, wait: Duration) -> Result<()> {
-        if self.writes.contains_key(&key) || self.large.stage.is_some() || self.is_private(&key) {
+        if self.written(&key)?.is_some() || self.has_pieces() || self.is_private(&key) {
             return Ok(());
         }
+        self.make_room_for_locks(std::slice::from_ref(&key)).await?;
         let mut values = self
             .lock_in_store(vec![key.clone()], for_update_ts, wait, false)
             .await?;
@@ -32,22 +33,23 @@ impl Transaction {
         Ok(())
     }
 
-    /// Returns the keys that match `wanted` and that the transaction has locked but not written, with their
-    /// values. The result is empty unless the engine commits such keys as Lock records, as TiKV does.
-    pub async fn unwritten_locks(
-        &self,
-        wanted: impl Fn(&[u8]) -> bool,
-    ) -> Result<Vec<(Bytes, Option<Bytes>)>> {
-        let mut keys = self.store.keys_leaving_lock_records(self.start_ts);
-        keys.retain(|key| wanted(key) && !self.writes.contains_key(key));
-        if keys.is_empty() {
+    /// Returns those of the locked `keys` that the transaction has not written, with their values.
+    pub async fn unwritten_locks(&self, keys: Vec<Bytes>) -> Result<Vec<(Bytes, Option<Bytes>)>> {
+        let mut unwritten = Vec::new();
+        for key in keys {
+            if self.written(&key)?.is_none() {
+                unwritten.push(key);
+            }
+        }
+        if unwritten.is_empty() {
             return Ok(Vec::new());
         }
         // The keys are already locked, so this call only reads them.
+        let now = self.store.timestamp().await?;
         let values = self
-            .lock_new(keys.clone(), self.store.timestamp().await?, Duration::ZERO, false)
+            .lock_new(unwritten.clone(), now, Duration::ZERO, false)
             .await?;
-        Ok(keys.into_iter().zip(values).collect())
+        Ok(unwritten.into_iter().zip(values).collect())
     }
 
     /// Returns the cached value if `key` is the locked row and the cache is valid at `ts`.
@@ -55,6 +57,7 @@ impl Transaction {
         let row = self.locked_row.as_ref()?;
         (row.key == key && row.since <= ts).then(|| row.value.clone())
     }
+
     pub(super) async fn lock_in_store(
         &self,
         mut keys: Vec<Bytes>,
@@ -71,8 +74,7 @@ impl Transaction {
             true => Vec::new(),
             false => self.lock_new(keys, for_update_ts, wait, shared).await?,
         };
-        let own = self.writes.get(&key).map(|write| write.value.clone());
-        values.insert(at, own.unwrap_or(value));
+        values.insert(at, self.written(&key)?.unwrap_or(value));
         Ok(values)
     }
 }

@@ -1,15 +1,47 @@
-//! Merges a store scan with a transaction's buffered writes.
+//! Merges a store scan with a transaction's own writes.
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::{KvBatch, Result, Scan, ScanOptions};
+use crate::spill::MergedRuns;
+use crate::{FallibleIter, KvBatch, Result, Scan, ScanOptions};
 
-/// A store scan overlaid with a transaction's buffered writes.
+/// A key with its new value, or `None` to hide the key.
+type Change = (Bytes, Option<Bytes>);
+
+/// Changes to the result of a scan, in scan order.
+pub(super) struct Overlay {
+    changes: FallibleIter<'static, Change>,
+    /// An upper bound on the number of changes.
+    pub max_len: usize,
+}
+
+impl Overlay {
+    /// Returns the overlay for `changes` in ascending order, or `None` if there are none.
+    pub(super) fn of_sorted(mut changes: Vec<Change>, reverse: bool) -> Option<Overlay> {
+        if reverse {
+            changes.reverse();
+        }
+        (!changes.is_empty()).then(|| Overlay {
+            max_len: changes.len(),
+            changes: Box::new(changes.into_iter().map(Ok)),
+        })
+    }
+
+    pub(super) fn of_spilled(writes: MergedRuns) -> Option<Overlay> {
+        (!writes.is_finished()).then(|| Overlay {
+            max_len: usize::MAX,
+            changes: Box::new(writes.map(|write| write.map(|(key, write)| (key, write.value)))),
+        })
+    }
+}
+
+/// A scan with an overlay.
 pub(super) struct MergedScan {
     store: Box<dyn Scan>,
-    /// The transaction's writes in the range, in reverse scan order so that the next one can be popped.
-    own: Vec<(Bytes, Option<Bytes>)>,
+    overlay: Overlay,
+    /// The overlay's next change, if it has been read.
+    own: Option<Change>,
     options: ScanOptions,
     remaining: usize,
     batch: KvBatch,
@@ -18,12 +50,13 @@ pub(super) struct MergedScan {
 }
 
 impl MergedScan {
-    /// Creates the merged scan. The limit of `store` must be raised by the number of pairs that `own` could
-    /// hide.
-    pub(super) fn new(store: Box<dyn Scan>, own: Vec<(Bytes, Option<Bytes>)>, options: ScanOptions) -> Self {
+    /// Creates the merged scan. The limit of `store` must be raised by the number of pairs that `overlay`
+    /// could hide.
+    pub(super) fn new(store: Box<dyn Scan>, overlay: Overlay, options: ScanOptions) -> Self {
         MergedScan {
             store,
-            own,
+            overlay,
+            own: None,
             options,
             remaining: options.limit,
             batch: KvBatch::new(),
@@ -46,8 +79,11 @@ impl Scan for MergedScan {
                 }
                 continue;
             }
+            if self.own.is_none() {
+                self.own = self.overlay.changes.next().transpose()?;
+            }
             let stored = (self.next < self.batch.len()).then(|| self.batch.key(self.next));
-            let order = match (stored, self.own.last()) {
+            let order = match (stored, &self.own) {
                 (None, None) => break,
                 (Some(_), None) => std::cmp::Ordering::Less,
                 (None, Some(_)) => std::cmp::Ordering::Greater,
@@ -60,7 +96,7 @@ impl Scan for MergedScan {
             if order.is_lt() {
                 out.push(self.batch.key(self.next - 1), self.batch.value(self.next - 1));
                 self.remaining -= 1;
-            } else if let Some((key, Some(value))) = self.own.pop() {
+            } else if let Some((key, Some(value))) = self.own.take() {
                 let value: &[u8] = if self.options.key_only { &[] } else { &value };
                 out.push(&key, value);
                 self.remaining -= 1;

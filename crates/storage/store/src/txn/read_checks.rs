@@ -23,9 +23,11 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
+use ilmenite_base::off_the_runtime;
 
 use super::{Transaction, TxnMode};
 use crate::read_log::{LoggedRead, ReadLog, ReadRole};
+use crate::spill::Write;
 use crate::validation::{RangeRead, changed_keys};
 use crate::{Check, Error, KeyRange, Result, Timestamp};
 
@@ -67,10 +69,6 @@ impl Transaction {
     pub fn set_serializable(&mut self) {
         self.reads.serializable = true;
         self.reads.log.get_or_insert_default();
-        if self.mode == TxnMode::Pessimistic {
-            // Reads under a lock are not recorded, so the locks must last until the commit.
-            self.keep_locks();
-        }
     }
 
     /// Returns the log for the transaction's reads if the transaction is SERIALIZABLE.
@@ -116,7 +114,8 @@ impl Transaction {
     /// Returns whether a read of `key` at `ts` is answered from the transaction's own write or lock, so that
     /// no other transaction can invalidate the read.
     pub fn owns(&self, key: &[u8], ts: Timestamp) -> bool {
-        self.buffered(key).is_some() || self.locked_value(key, ts).is_some()
+        // If a spill file cannot be read, the read itself fails.
+        matches!(self.written(key), Ok(Some(_))) || self.locked_value(key, ts).is_some()
     }
 
     /// Records point reads of a SERIALIZABLE transaction at its start timestamp.
@@ -169,18 +168,31 @@ impl Transaction {
         let Some(log) = self.reads.log.take() else {
             return Ok(Vec::new());
         };
-        let mut reads = log.0.lock().take()?;
-        reads.retain(|LoggedRead { role, read }| match role {
-            ReadRole::Strict => !self.is_checked_by_write(read),
-            ReadRole::Summary => true,
-            ReadRole::Locking | ReadRole::Search => self.inserts_into(read),
-            ReadRole::Source => false,
-        });
-        let to_validate = |LoggedRead { role, read }| RangeRead {
-            only_phantoms: role != ReadRole::Strict,
-            ..read
-        };
-        Ok(reads.into_iter().map(to_validate).collect())
+        let reads = log.0.lock().take()?;
+        match self.spill.runs.is_empty() {
+            true => self.select_reads_to_validate(reads),
+            false => off_the_runtime(|| self.select_reads_to_validate(reads)),
+        }
+    }
+
+    fn select_reads_to_validate(&self, reads: Vec<LoggedRead>) -> Result<Vec<RangeRead>> {
+        let mut selected = Vec::new();
+        for LoggedRead { role, read } in reads {
+            let needs_validation = match role {
+                ReadRole::Strict => !self.is_checked_by_write(&read),
+                ReadRole::Summary => true,
+                ReadRole::Locking | ReadRole::Search => self.inserts_into(&read)?,
+                ReadRole::Source => false,
+            };
+            if needs_validation {
+                let only_phantoms = role != ReadRole::Strict;
+                selected.push(RangeRead {
+                    only_phantoms,
+                    ..read
+                });
+            }
+        }
+        Ok(selected)
     }
 
     /// Returns whether the read is of a single key whose write already fails if the key has changed. Omitting
@@ -193,13 +205,25 @@ impl Transaction {
             && write.is_some_and(|write| write.check != Check::None)
     }
 
-    fn inserts_into(&self, read: &RangeRead) -> bool {
+    /// Returns whether the transaction has inserted a row that the read would select.
+    fn inserts_into(&self, read: &RangeRead) -> Result<bool> {
+        let selects = |key: &Bytes, write: &Write| {
+            let value = write.value.as_ref();
+            value.is_some_and(|value| read.selects(key, value))
+        };
         let from = (Bound::Included(&read.range.start), Bound::Unbounded);
         let writes = self.writes.range::<Bytes, _>(from);
         let mut writes = writes.take_while(|(key, _)| read.range.contains(key));
-        writes.any(|(key, write)| {
-            write.inserted && write.value.as_ref().is_some_and(|value| read.selects(key, value))
-        })
+        if writes.any(|(key, write)| write.inserted && selects(key, write)) {
+            return Ok(true);
+        }
+        for spilled in self.spill.runs.scan(&read.range, false)? {
+            let (key, write) = spilled?;
+            if write.inserted && selects(&key, self.writes.get(&key).unwrap_or(&write)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Checks the buffered writes against the guards for the last time. No writes may follow.
@@ -250,10 +274,10 @@ impl Transaction {
             return Vec::new();
         };
         let locked = self.large.locked.lock();
-        let locked: BTreeSet<&Bytes> = locked[..guards.locked].iter().collect();
+        let locked: BTreeSet<&[u8]> = locked.iter().take(guards.locked).map(|(key, _)| key).collect();
         let mut reads = Vec::new();
         for (key, write) in &self.writes {
-            if write.epoch > guards.epoch && (guards.is_row)(key) && !locked.contains(key) {
+            if write.epoch > guards.epoch && (guards.is_row)(key) && !locked.contains(&key[..]) {
                 reads.push(RangeRead {
                     range: KeyRange::point(&key[..]),
                     ts: guards.first_ts,

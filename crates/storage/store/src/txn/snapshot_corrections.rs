@@ -22,13 +22,33 @@ const MAX_NOTED_BYTES: usize = 64 << 20;
 /// A key with the value to show for it, or `None` to hide the key.
 type Correction = (Bytes, Option<Bytes>);
 
+/// The least and greatest of a set of keys, for each table prefix.
+#[derive(Default)]
+struct KeyBounds(BTreeMap<Vec<u8>, (Vec<u8>, Vec<u8>)>);
+
+impl KeyBounds {
+    fn add(&mut self, key: &[u8]) {
+        let prefix = &key[..key.len().min(TABLE_PREFIX_BYTES)];
+        match self.0.get_mut(prefix) {
+            Some((least, _)) if key < &least[..] => key.clone_into(least),
+            Some((_, greatest)) if key > &greatest[..] => key.clone_into(greatest),
+            Some(_) => {}
+            None => drop(self.0.insert(prefix.to_vec(), (key.to_vec(), key.to_vec()))),
+        }
+    }
+}
+
 pub(super) struct SnapshotCorrections {
     ts: Timestamp,
     is_row: fn(&[u8]) -> bool,
     noted: Vec<Bytes>,
     noted_bytes: usize,
-    /// For each table prefix, the least and greatest of the written row keys that did not fit in `noted`.
-    overflow: BTreeMap<Vec<u8>, (Vec<u8>, Vec<u8>)>,
+    /// The written rows that did not fit in `noted`.
+    overflow: KeyBounds,
+    /// The rows that were spilled to the node's disk.
+    spilled: KeyBounds,
+    /// The transaction's epoch at the last call to `correct`.
+    corrected_epoch: u64,
     by_row: BTreeMap<Bytes, Vec<Correction>>,
     /// The entries to show. A unique index key can also be in `hidden`, if it moved from one row to another.
     shown: BTreeMap<Bytes, Bytes>,
@@ -47,15 +67,24 @@ impl SnapshotCorrections {
             self.noted_bytes += size_of::<Bytes>() + key.len();
             return;
         }
-        let prefix = &key[..key.len().min(TABLE_PREFIX_BYTES)];
-        match self.overflow.get_mut(prefix) {
-            Some((least, _)) if key < &least[..] => key.clone_into(least),
-            Some((_, greatest)) if key > &greatest[..] => key.clone_into(greatest),
-            Some(_) => {}
-            None => drop(
-                self.overflow
-                    .insert(prefix.to_vec(), (key.to_vec(), key.to_vec())),
-            ),
+        self.overflow.add(key);
+    }
+
+    pub(super) fn note_spilled(&mut self, key: &[u8]) {
+        if (self.is_row)(key) {
+            self.spilled.add(key);
+        }
+    }
+
+    /// Records a rollback of the `buffered` keys, and of the spilled writes from `epoch` on.
+    pub(super) fn note_undone<'k>(&mut self, buffered: impl Iterator<Item = &'k Bytes>, epoch: u64) {
+        // The undone rows are still recorded, unless a read has corrected them since the savepoint.
+        if self.corrected_epoch >= epoch {
+            buffered.for_each(|key| self.note(key));
+            for (least, greatest) in self.spilled.0.values() {
+                self.overflow.add(least);
+                self.overflow.add(greatest);
+            }
         }
     }
 
@@ -66,7 +95,7 @@ impl SnapshotCorrections {
     }
 
     /// Stops showing or hiding `key` for snapshot reads, because the transaction's write of it is being
-    /// spilled to the store. Such a correction takes precedence over spilled writes, unlike buffered ones, so
+    /// staged in the store. Such a correction takes precedence over staged writes, unlike buffered ones, so
     /// it would hide the write.
     pub(super) fn give_way(&mut self, key: &[u8]) {
         self.shown.remove(key);
@@ -80,25 +109,12 @@ impl SnapshotCorrections {
         }
     }
 
-    /// Merges the corrections (index entries to show or hide) within `bounds` with `own`, the transaction's
-    /// writes in that range, which take precedence. The result is in key order.
-    pub(super) fn under(
-        &self,
-        own: Vec<Correction>,
-        bounds: (Bound<&Bytes>, Bound<&Bytes>),
-    ) -> Vec<Correction> {
-        let hidden = self
-            .hidden
-            .range::<Bytes, _>(bounds)
-            .map(|key| (key.clone(), None));
-        let mut all: BTreeMap<Bytes, Option<Bytes>> = hidden.collect();
+    /// Returns the hidden entries within `bounds`, followed by the shown ones, which take precedence.
+    pub(super) fn within(&self, bounds: (Bound<&Bytes>, Bound<&Bytes>)) -> impl Iterator<Item = Correction> {
+        let hidden = self.hidden.range::<Bytes, _>(bounds);
         let shown = self.shown.range::<Bytes, _>(bounds);
-        all.extend(shown.map(|(key, value)| (key.clone(), Some(value.clone()))));
-        if all.is_empty() {
-            return own;
-        }
-        all.extend(own);
-        all.into_iter().collect()
+        let shown = shown.map(|(key, value)| (key.clone(), Some(value.clone())));
+        hidden.map(|key| (key.clone(), None)).chain(shown)
     }
 
     fn forget(&mut self, row: &[u8]) {
@@ -119,7 +135,9 @@ impl Transaction {
             is_row,
             noted: Vec::new(),
             noted_bytes: 0,
-            overflow: BTreeMap::new(),
+            overflow: KeyBounds::default(),
+            spilled: KeyBounds::default(),
+            corrected_epoch: 0,
             by_row: BTreeMap::new(),
             shown: BTreeMap::new(),
             hidden: BTreeSet::new(),
@@ -133,7 +151,7 @@ impl Transaction {
     pub fn has_uncorrected_rows(&self) -> bool {
         self.snapshot
             .as_ref()
-            .is_some_and(|snapshot| !snapshot.noted.is_empty())
+            .is_some_and(|snapshot| !snapshot.noted.is_empty() || !snapshot.overflow.0.is_empty())
     }
 
     /// Returns the sorted keys of the rows that were written or rolled back since the last call to `correct`,
@@ -143,7 +161,7 @@ impl Transaction {
         let Some(snapshot) = &mut self.snapshot else {
             return Default::default();
         };
-        let bounds = snapshot.overflow.values().cloned();
+        let bounds = snapshot.overflow.0.values().cloned();
         let ranges: Vec<KeyRange> = bounds
             .map(|(least, greatest)| KeyRange::new(least, KeyRange::point(greatest).end))
             .collect();
@@ -165,7 +183,8 @@ impl Transaction {
             return;
         };
         (snapshot.noted, snapshot.noted_bytes) = (Vec::new(), 0);
-        snapshot.overflow.clear();
+        snapshot.overflow.0.clear();
+        snapshot.corrected_epoch = self.epoch;
         for (row, corrections) in rows {
             for (key, value) in corrections.iter().cloned() {
                 match value {

@@ -1,5 +1,5 @@
-//! Support for large transactions. If the engine supports it, the write buffer is spilled to the store in
-//! pieces as staged writes, which the commit later makes visible.
+//! Support for large transactions. If the engine supports it, the write buffer is moved to the store in
+//! pieces as staged writes, which the commit later makes visible. For other engines, see `spilling`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -8,16 +8,17 @@ use bytes::Bytes;
 use ilmenite_base::memory::{self, MemoryReservation, MemoryTracker};
 use parking_lot::Mutex;
 
-use super::{Savepoint, Transaction, TxnMode, Undo, Write, write_bytes};
+use super::{Savepoint, Transaction, Undo, write_bytes};
 use crate::read_log::TABLE_PREFIX_BYTES;
-use crate::{Check, Error, Mutation, Result, StagedWrites};
+use crate::spill::Write;
+use crate::{Check, Error, KvBatch, Mutation, Result, StagedWrites};
 
 /// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_SHARE` of the process's
 /// memory limit, because spilling temporarily holds several copies of the writes and their keys.
 const STAGE_BYTES: usize = 64 << 20;
 const STAGE_SHARE: u64 = 64;
 
-static STAGE_AT: LazyLock<usize> = LazyLock::new(|| match memory::limit() {
+pub(super) static STAGE_AT: LazyLock<usize> = LazyLock::new(|| match memory::limit() {
     Some(limit) => STAGE_BYTES.min((limit / STAGE_SHARE) as usize),
     None => STAGE_BYTES,
 });
@@ -47,8 +48,6 @@ pub(super) struct StagingState {
     pub of_one_statement: bool,
     /// Whether spilling is forbidden, because the writes must not reach the store before the commit.
     in_memory: bool,
-    /// Whether the transaction relies on locks on keys that it does not write.
-    needs_locks: bool,
     /// Whether the user has set savepoints. They prevent spilling, because their undo records must stay in
     /// memory.
     has_savepoints: bool,
@@ -56,8 +55,9 @@ pub(super) struct StagingState {
     /// which prevents spilling.
     in_batch: bool,
     /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. `locked_before` is how many of them were
-    /// locked before the current statement.
-    pub locked: Mutex<Vec<Bytes>>,
+    /// locked before the current statement. The keys are copied, because they may be slices that keep a whole
+    /// batch of rows in memory.
+    pub locked: Mutex<KvBatch>,
     locked_before: usize,
     /// Whether the engine refused to stage some writes, from any statement, so that they stayed in the
     /// buffer.
@@ -66,9 +66,28 @@ pub(super) struct StagingState {
     broken: bool,
 }
 
+impl StagingState {
+    /// Counts a write that leaves the buffer.
+    pub(super) fn count_write(&mut self, key: &[u8]) {
+        let prefix = &key[..key.len().min(TABLE_PREFIX_BYTES)];
+        match self.groups.get_mut(prefix) {
+            Some((_, writes)) => *writes += 1,
+            // Copy the key, because it may be a slice that keeps a large buffer alive.
+            None => drop(
+                self.groups
+                    .insert(prefix.to_vec(), (Bytes::copy_from_slice(key), 1)),
+            ),
+        }
+    }
+
+    pub(super) fn forget_write_counts(&mut self) {
+        self.groups.clear();
+    }
+}
+
 impl Transaction {
-    /// Charges the write buffer to a session's memory tracker. If the engine supports staging, the tracker
-    /// then replaces the transaction size limit.
+    /// Charges the write buffer to a session's memory tracker. If the transaction can stage or spill, the
+    /// tracker then replaces the transaction size limit.
     pub fn count_memory(&mut self, client: &Arc<MemoryTracker>) {
         self.large.memory.get_or_insert_with(|| client.holder());
     }
@@ -120,22 +139,16 @@ impl Transaction {
         if !self.large.of_one_statement {
             let mut locked = self.large.locked.lock();
             let room = REMEMBERED_LOCKS - locked.len();
-            locked.extend(keys.iter().take(room).cloned());
+            keys.iter().take(room).for_each(|key| locked.push(key, &[]));
         }
     }
 
-    /// Disables spilling for the rest of the transaction. This is required when it writes to an index that is
+    /// Disables staging for the rest of the transaction. This is required when it writes to an index that is
     /// being built. Concurrent writes must have later timestamps than the entries that the build ingests, in
-    /// order to override them. A write spilled before the build's snapshot would be stored at an earlier
-    /// timestamp.
+    /// order to override them. A write staged before the build's snapshot would be stored at an earlier
+    /// timestamp. Spilling to the node's disk stays possible.
     pub fn keep_in_memory(&mut self) {
         self.large.in_memory = true;
-    }
-
-    /// Keeps the transaction's locks until it ends, regardless of its size, because they protect keys that
-    /// other transactions must not change.
-    pub fn keep_locks(&mut self) {
-        self.large.needs_locks = true;
     }
 
     /// Returns whether some writes may be staged in the store and therefore missing from the buffer.
@@ -143,8 +156,8 @@ impl Transaction {
         self.large.stage.is_some()
     }
 
-    /// Returns a sample key and the number of staged writes for each key prefix. The counts are estimates,
-    /// because they include keys that were rewritten, undone or left in the buffer.
+    /// Returns a sample key and the number of staged or spilled writes for each key prefix. The counts are
+    /// estimates, because they include keys that were rewritten, undone or left in the buffer.
     pub fn writes_in_pieces(&self) -> impl Iterator<Item = (&Bytes, u64)> {
         self.large.groups.values().map(|(key, writes)| (key, *writes))
     }
@@ -153,11 +166,11 @@ impl Transaction {
     /// available memory.
     #[cold]
     pub(super) fn make_room(&mut self, size: usize) -> Result<()> {
-        let in_pieces = || !self.large.in_memory && self.find_stage().is_some();
-        // If the buffer's memory is tracked and the engine supports staging, only available memory limits the
+        let can_stage = || !self.large.in_memory && self.store.stage(self.start_ts).is_some();
+        // If the buffer's memory is tracked and the buffer can be emptied, only available memory limits the
         // size.
         let limit = match &self.large.memory {
-            Some(_) if size > self.limit_bytes && in_pieces() => usize::MAX,
+            Some(_) if size > self.limit_bytes && (self.spill.is_enabled() || can_stage()) => usize::MAX,
             _ => self.limit_bytes,
         };
         if size > limit {
@@ -178,17 +191,17 @@ impl Transaction {
         Ok(())
     }
 
-    /// Spills the buffer to the store if it is large and the engine supports staging. Call this between
-    /// batches of a statement's work. Only the statement's own savepoint survives a spill, so nothing is
-    /// spilled while the user has savepoints.
+    /// Stages or spills the buffer if it is large. Call this between batches of a statement's work. Only the
+    /// statement's own savepoint survives staging, so nothing is staged while the user has savepoints.
     pub async fn stage_large(&mut self) -> Result<()> {
-        if self.large.in_batch {
-            return Ok(());
-        }
-        if self.large.of_one_statement {
+        if self.large.of_one_statement && !self.large.in_batch {
             self.drop_undo();
         }
-        if self.bytes < *STAGE_AT || self.large.in_memory || self.large.has_savepoints {
+        if self.spill.is_enabled() {
+            return self.spill_large().await;
+        }
+        if self.bytes < *STAGE_AT || self.large.in_batch || self.large.in_memory || self.large.has_savepoints
+        {
             return Ok(());
         }
         self.stage_all().await
@@ -230,21 +243,29 @@ impl Transaction {
         }
     }
 
-    fn find_stage(&self) -> Option<Box<dyn StagedWrites>> {
-        let stage = self.store.stage(self.start_ts, self.large.of_one_statement);
-        stage.filter(|stage| stage.allows_locks() || !self.large.needs_locks)
+    /// Resets the state of the buffer after its writes have left it. The undo log starts again at the next
+    /// savepoint, because a rollback to an earlier one discards the whole buffer.
+    pub(super) fn begin_new_buffer(&mut self) {
+        self.undo = Vec::new();
+        self.notes_undo = false;
+        self.bytes = 0;
+        self.large.times += 1;
+    }
+
+    pub(super) fn release_buffer_memory(&mut self) {
+        if let Some(memory) = &mut self.large.memory {
+            memory.reset();
+        }
+        self.room_bytes = self.limit_bytes.min(ROOM_BYTES);
     }
 
     async fn stage_all(&mut self) -> Result<()> {
         self.check_whole()?;
         if self.large.stage.is_none() {
-            self.large.stage = self.find_stage();
+            self.large.stage = self.store.stage(self.start_ts);
         }
-        let Some(stage) = &self.large.stage else {
+        if self.large.stage.is_none() {
             return Ok(());
-        };
-        if !stage.allows_locks() {
-            self.mode = TxnMode::Optimistic;
         }
         self.check_guards().await?;
         self.locked_row = None;
@@ -255,23 +276,19 @@ impl Transaction {
         // The writes left in the buffer belong to earlier statements. There are none if the current statement
         // has already spilled.
         let earlier = std::mem::take(&mut self.writes);
-        self.undo = Vec::new();
-        self.notes_undo = false;
-        self.bytes = 0;
-        self.large.times += 1;
+        self.begin_new_buffer();
         // Mark the transaction as broken until the spill completes, in case it fails or is cancelled.
         self.large.broken = true;
         self.put_down(earlier).await?;
         if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
-            stage.keep_locks(&self.large.locked.get_mut()[..self.large.locked_before]);
+            let locked = self.large.locked.get_mut().iter().take(self.large.locked_before);
+            let locked: Vec<Bytes> = locked.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+            stage.keep_locks(&locked);
             self.large.before_statement = Some(stage.written());
         }
         self.put_down(of_statement).await?;
         self.large.broken = false;
-        if let Some(memory) = &mut self.large.memory {
-            memory.reset();
-        }
-        self.room_bytes = self.limit_bytes.min(ROOM_BYTES);
+        self.release_buffer_memory();
         Ok(())
     }
 
@@ -298,6 +315,7 @@ impl Transaction {
     }
 
     async fn put_down(&mut self, writes: BTreeMap<Bytes, Write>) -> Result<()> {
+        writes.keys().for_each(|key| self.large.count_write(key));
         let Some(stage) = &mut self.large.stage else {
             return Ok(());
         };
@@ -307,16 +325,6 @@ impl Transaction {
             bytes += write_bytes(&key, write.value.as_ref());
             if let Some(snapshot) = &mut self.snapshot {
                 snapshot.give_way(&key);
-            }
-            let prefix = &key[..key.len().min(TABLE_PREFIX_BYTES)];
-            match self.large.groups.get_mut(prefix) {
-                Some((_, writes)) => *writes += 1,
-                // Copy the key, because it may be a slice that keeps a large buffer alive.
-                None => drop(
-                    self.large
-                        .groups
-                        .insert(prefix.to_vec(), (Bytes::copy_from_slice(&key), 1)),
-                ),
             }
             piece.push(write.into_mutation(key));
             if bytes >= *STAGE_AT {

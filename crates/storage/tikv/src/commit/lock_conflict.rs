@@ -1,5 +1,5 @@
-//! Handles other transactions' locks that block a prewrite or flush. Waits are bounded because two writers
-//! can each hold a lock that the other needs.
+//! Handles other transactions' locks that block a prewrite. Waits are bounded because two writers can
+//! each hold a lock that the other needs.
 
 use std::time::{Duration, Instant};
 
@@ -9,12 +9,12 @@ use ilmenite_store::{Error, Result, Timestamp};
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::metrics::METRICS;
-use crate::resolve::LockResolution;
+use crate::resolve::{LockResolution, has_same_owner};
 
 /// The maximum time for which a transaction that already holds locks waits for other transactions' locks.
 const LONGEST: Duration = Duration::from_millis(1500);
 
-pub(crate) struct LockConflictWaiter {
+pub(super) struct LockConflictWaiter {
     start_ts: Timestamp,
     /// Extra time added to the limit on waiting for other transactions' locks.
     patience: Duration,
@@ -22,7 +22,7 @@ pub(crate) struct LockConflictWaiter {
 }
 
 impl LockConflictWaiter {
-    pub(crate) fn new(start_ts: Timestamp, patience: Duration) -> Self {
+    pub(super) fn new(start_ts: Timestamp, patience: Duration) -> Self {
         LockConflictWaiter {
             start_ts,
             patience,
@@ -34,19 +34,19 @@ impl LockConflictWaiter {
     /// pessimistic lock causes an immediate write conflict. A prewrite lock is waited for, because its commit
     /// finishes without further input. The wait limit applies only if `holds_locks` is set, because a
     /// transaction without locks cannot block others.
-    pub(crate) async fn meet(
+    pub(super) async fn meet(
         &mut self,
         cluster: &Cluster,
         locks: &[LockInfo],
         holds_locks: bool,
         backoff: &mut Backoff,
     ) -> Result<()> {
-        for lock in locks {
+        for locks in locks.chunk_by(has_same_owner) {
             let began = Instant::now();
             let LockResolution::Alive {
                 start_ts,
                 pessimistic,
-            } = cluster.meet_for_write(lock, backoff).await?
+            } = cluster.meet_all_for_write(locks, backoff).await?
             else {
                 continue;
             };
@@ -58,7 +58,7 @@ impl LockConflictWaiter {
             };
             let longest = longest + self.patience;
             let conflict = Error::WriteConflict {
-                key: lock.key.to_vec(),
+                key: locks[0].key.to_vec(),
                 start_ts: self.start_ts,
                 conflict_ts: start_ts,
             };

@@ -14,7 +14,7 @@ use ilmenite_store::{Error, Result, Timestamp};
 
 use super::check::{check_not_too_late, check_reads, check_required};
 use super::lock_conflict::LockConflictWaiter;
-use super::plan::CommitPlan;
+use super::plan::{CommitPlan, PlannedWrite};
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key::MAX_ENTRY_BYTES;
@@ -40,7 +40,7 @@ const UNKNOWN_TXN_SIZE: u64 = u32::MAX as u64;
 pub(super) struct CommitPhases {
     engine: Arc<Engine>,
     txn: Arc<Txn>,
-    plan: Arc<CommitPlan>,
+    plan: CommitPlan,
     backoff: Backoff,
     /// The indices of the writes that may have been prewritten and therefore need a rollback on failure.
     touched: Vec<usize>,
@@ -66,7 +66,7 @@ impl CommitPhases {
             engine,
             txn,
             awaits_primary: plan.primary_first,
-            plan: Arc::new(plan),
+            plan,
             backoff,
             touched: Vec::new(),
             unknown: false,
@@ -120,6 +120,26 @@ impl CommitPhases {
         }
     }
 
+    /// Prewrites one part of a large transaction. `now` is a fresh timestamp. After a failure, the caller
+    /// rolls the keys back.
+    pub(super) async fn prewrite_part(&mut self, writes: Vec<PlannedWrite>, now: Timestamp) -> Result<()> {
+        // A retried prewrite rejects unchecked keys that are newer than `for_update_ts`. An index build may
+        // have ingested such keys since the previous part.
+        (self.plan.for_update_ts, self.plan.min_commit_ts) = (now, now.next());
+        self.plan.writes = writes;
+        self.backoff = self.cluster().backoff("commit");
+        self.prewrite().await?;
+        self.plan.writes.clear();
+        self.touched.clear();
+        Ok(())
+    }
+
+    /// Commits the primary key after all parts have been prewritten.
+    pub(super) async fn commit_parts(&mut self) -> Result<Timestamp> {
+        self.backoff = self.cluster().backoff("commit");
+        self.second_phase().await
+    }
+
     async fn group(&mut self, writes: Vec<usize>) -> Result<VecDeque<RegionBatch<usize>>> {
         let plan = &self.plan;
         let of = |i: &usize| {
@@ -136,7 +156,7 @@ impl CommitPhases {
 
     fn next_batch(&self, queue: &mut VecDeque<RegionBatch<usize>>) -> Option<RegionBatch<usize>> {
         let may_send =
-            |batch: &RegionBatch<usize>| !self.awaits_primary || batch.items.contains(&self.plan.primary);
+            |batch: &RegionBatch<usize>| !self.awaits_primary || self.plan.has_primary(&batch.items);
         let at = queue.iter().position(may_send)?;
         queue.remove(at)
     }
@@ -154,7 +174,7 @@ impl CommitPhases {
             }
         };
         let txn_size = match writes.len() {
-            n if n < 1000 => n as u64,
+            n if n < 1000 && !plan.is_in_parts => n as u64,
             _ => UNKNOWN_TXN_SIZE,
         };
         PrewriteRequest {
@@ -163,7 +183,7 @@ impl CommitPhases {
                 ..kvrpcpb::Context::default()
             }),
             mutations: writes.iter().map(of).collect(),
-            primary_lock: plan.primary_key().clone(),
+            primary_lock: plan.primary.clone(),
             start_version: self.txn.start_ts.0,
             lock_ttl: self.engine.ttl_ms(&self.txn),
             pessimistic_actions: match pessimistic {
@@ -189,7 +209,7 @@ impl CommitPhases {
     /// The primary key must be locked already: a heartbeat that finds no lock marks the transaction's locks
     /// as lost.
     fn live(&self) {
-        let primary = || self.plan.primary_key().clone();
+        let primary = || self.plan.primary.clone();
         self.txn.locks.lock().primary.get_or_insert_with(primary);
         self.engine.start_heartbeat(&self.txn);
     }
@@ -199,7 +219,7 @@ impl CommitPhases {
     async fn prewrite(&mut self) -> Result<Option<Timestamp>> {
         let cluster = self.engine.cluster.clone();
         let mut queue = self.group((0..self.plan.writes.len()).collect()).await?;
-        let mut one_phase = queue.len() == 1 && self.plan.required.is_empty() && self.plan.reads.is_empty();
+        let mut one_phase = queue.len() == 1 && self.plan.allows_one_phase();
         let mut retry = false;
         // An optimistic transaction can be retried after a conflict. A pessimistic transaction waits longer,
         // because its COMMIT is expected not to fail with a conflict.
@@ -244,13 +264,13 @@ impl CommitPhases {
                         return Ok(Some(Timestamp(answer.one_pc_commit_ts)));
                     }
                     if locks.is_empty() {
-                        if writes.contains(&self.plan.primary) {
+                        if self.plan.has_primary(&writes) {
                             self.awaits_primary = false;
                             self.live();
                         }
                         continue;
                     }
-                    let holds_locks = !self.touched.is_empty();
+                    let holds_locks = self.plan.is_in_parts || !self.touched.is_empty();
                     standoff
                         .meet(&cluster, &locks, holds_locks, &mut self.backoff)
                         .await?;
@@ -297,7 +317,7 @@ impl CommitPhases {
 
     /// Runs the second phase once all keys are locked: gets a commit timestamp, checks that it is within the
     /// commit's lease deadline and that the preconditions and reads hold at it, and commits.
-    pub(super) async fn second_phase(&mut self) -> Result<Timestamp> {
+    async fn second_phase(&mut self) -> Result<Timestamp> {
         for _ in 0..COMMIT_TIMESTAMPS {
             let commit_ts = self.cluster().timestamp().await?;
             check_not_too_late(commit_ts, self.plan.max_commit_ts())?;
@@ -321,7 +341,7 @@ impl CommitPhases {
 
     fn pushed_too_often(&self) -> Error {
         if !self.plan.reads.is_empty() {
-            let key = self.plan.primary_key().to_vec();
+            let key = self.plan.primary.to_vec();
             return Error::SerializationFailure { key };
         }
         Error::Unavailable(
@@ -338,11 +358,7 @@ impl CommitPhases {
         let mut backoff = cluster.backoff("commit of the primary key");
         let mut unknown = false;
         let failed = loop {
-            let region = match cluster
-                .regions
-                .locate(self.plan.primary_key(), &mut backoff)
-                .await
-            {
+            let region = match cluster.regions.locate(&self.plan.primary, &mut backoff).await {
                 Ok(region) => region,
                 Err(e) => break e,
             };
@@ -368,15 +384,13 @@ impl CommitPhases {
             return Err(failed);
         }
         match self.decide().await? {
-            Outcome::Committed(_) => Ok(PrimaryCommitResult::Committed(vec![
-                self.plan.primary_key().clone(),
-            ])),
+            Outcome::Committed(_) => Ok(PrimaryCommitResult::Committed(vec![self.plan.primary.clone()])),
             Outcome::RolledBack => Err(failed),
         }
     }
 
     fn keys_near_primary(&self, near: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
-        let primary = self.plan.primary_key();
+        let primary = &self.plan.primary;
         let mut keys = vec![primary.clone()];
         let mut bytes = primary.len();
         for write in &self.plan.writes {
@@ -397,14 +411,14 @@ impl CommitPhases {
             keys,
             commit_version: commit_ts.0,
             commit_role: role as i32,
-            primary_key: self.plan.primary_key().clone(),
+            primary_key: self.plan.primary.clone(),
             ..CommitRequest::default()
         }
     }
 
     /// Determines the transaction's outcome from its primary key after responses were lost.
     async fn decide(&self) -> Result<Outcome> {
-        let (primary, start_ts) = (self.plan.primary_key(), self.txn.start_ts);
+        let (primary, start_ts) = (&self.plan.primary, self.txn.start_ts);
         let outcome = self.cluster().decide(primary, start_ts).await;
         outcome.inspect_err(|_| self.engine.registry.leave_undecided(start_ts, primary.clone()))
     }

@@ -7,7 +7,9 @@ use ahash::RandomState;
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_proto::kvrpcpb::prewrite_request::PessimisticAction;
-use ilmenite_store::{Check, CommitRequest, Error, LeaseEnd, Precondition, RangeRead, Result, Timestamp};
+use ilmenite_store::{
+    Check, CommitRequest, Error, LeaseEnd, Mutation, Precondition, RangeRead, Result, Timestamp,
+};
 
 use crate::key::{check_key, check_mutation};
 use crate::metrics::METRICS;
@@ -21,13 +23,61 @@ pub(super) struct PlannedWrite {
     pub action: PessimisticAction,
 }
 
+/// The key prefix of dedicated primary keys.
+const PRIMARY_PREFIX: &[u8] = b"i/txn/";
+
+/// Returns a checked primary key without a value. The key is unique to the transaction, so its check cannot
+/// conflict with another transaction.
+pub(super) fn dedicated_primary(start_ts: Timestamp) -> PlannedWrite {
+    PlannedWrite {
+        key: [PRIMARY_PREFIX, &start_ts.0.to_be_bytes()].concat().into(),
+        op: Op::Lock,
+        value: Bytes::new(),
+        action: PessimisticAction::DoConstraintCheck,
+    }
+}
+
 impl PlannedWrite {
+    /// Plans a mutation. If the transaction has locked the key, `locked` is whether the key has a value.
+    pub(super) fn of_mutation(m: Mutation, locked: Option<bool>) -> Result<Self> {
+        let op = match (&m.value, m.check, locked) {
+            (_, Check::MustNotExist, Some(true)) => {
+                METRICS.conflicts.with_label_values(&["key_exists"]).inc();
+                return Err(Error::KeyExists { key: m.key.to_vec() });
+            }
+            (Some(_), Check::MustNotExist, None) => Op::Insert,
+            (Some(_), ..) => Op::Put,
+            (None, ..) => Op::Del,
+        };
+        let action = match (locked, m.check) {
+            (Some(_), _) => PessimisticAction::DoPessimisticCheck,
+            (None, Check::None) => PessimisticAction::SkipPessimisticCheck,
+            (None, _) => PessimisticAction::DoConstraintCheck,
+        };
+        Ok(PlannedWrite {
+            key: m.key,
+            op,
+            value: m.value.unwrap_or_default(),
+            action,
+        })
+    }
+
+    /// Plans a key that the transaction has locked but not written.
+    pub(super) fn of_lock(key: Bytes) -> Self {
+        PlannedWrite {
+            key,
+            op: Op::Lock,
+            value: Bytes::new(),
+            action: PessimisticAction::DoPessimisticCheck,
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.key.len() + self.value.len() + 32
     }
 
     /// Returns whether TiKV rejects a prewrite of this key after the transaction was rolled back on it.
-    fn is_checked(&self) -> bool {
+    pub(super) fn is_checked(&self) -> bool {
         self.action != PessimisticAction::SkipPessimisticCheck
     }
 }
@@ -42,12 +92,25 @@ pub(super) struct RequiredValue {
     pub not_inserted: bool,
 }
 
+impl RequiredValue {
+    /// Returns the requirement for a key that the transaction inserted and then deleted.
+    pub(super) fn absent(key: Bytes) -> Self {
+        RequiredValue {
+            key,
+            value: None,
+            not_inserted: true,
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct CommitPlan {
     /// The writes in key order.
     pub writes: Vec<PlannedWrite>,
-    /// The index of the primary key in `writes`.
-    pub primary: usize,
+    /// Whether `writes` holds only the current part of a large transaction.
+    pub is_in_parts: bool,
+    /// The primary key, which is empty if there are no writes.
+    pub primary: Bytes,
     /// Whether the other requests of the prewrite are sent only after the primary key is locked.
     pub primary_first: bool,
     pub required: Vec<RequiredValue>,
@@ -91,30 +154,28 @@ fn required_by(preconditions: Vec<Precondition>) -> Vec<RequiredValue> {
     required.collect()
 }
 
-/// Returns `preferred` if that write is checked, and otherwise the index of the first checked write. Returns
-/// `preferred` if no write is checked.
-fn checked_primary(writes: &[PlannedWrite], preferred: usize) -> usize {
-    if writes.get(preferred).is_some_and(PlannedWrite::is_checked) {
-        return preferred;
-    }
-    writes
-        .iter()
-        .position(PlannedWrite::is_checked)
-        .unwrap_or(preferred)
+fn position(writes: &[PlannedWrite], key: &Bytes) -> Option<usize> {
+    writes.binary_search_by(|w| w.key.cmp(key)).ok()
+}
+
+/// Returns the `preferred` key if its write is checked, and otherwise the first checked key. Returns the
+/// first key if no write is checked.
+fn checked_primary(writes: &[PlannedWrite], preferred: Option<&Bytes>) -> Bytes {
+    let preferred = preferred.and_then(|key| Some(&writes[position(writes, key)?]));
+    let checked = preferred.into_iter().chain(writes).find(|w| w.is_checked());
+    checked
+        .or(writes.first())
+        .map_or_else(Bytes::new, |w| w.key.clone())
 }
 
 impl CommitPlan {
-    /// Builds the plan for a pipelined transaction that has flushed all of its writes, so that only its
-    /// primary key remains to be committed.
-    pub(super) fn of_flushed(primary: Bytes, request: CommitRequest) -> Self {
+    /// Builds the plan for a large transaction. `CommitPhases::prewrite_part` supplies its writes and
+    /// timestamps.
+    pub(super) fn in_parts(primary: Bytes, request: CommitRequest) -> Self {
         CommitPlan {
-            writes: vec![PlannedWrite {
-                key: primary,
-                op: Op::Lock,
-                value: Bytes::new(),
-                action: PessimisticAction::SkipPessimisticCheck,
-            }],
-            primary: 0,
+            writes: Vec::new(),
+            is_in_parts: true,
+            primary,
             primary_first: false,
             required: required_by(request.preconditions),
             reads: request.reads,
@@ -137,68 +198,33 @@ impl CommitPlan {
         } = request;
         let mut required = required_by(preconditions);
         let mut writes = Vec::with_capacity(mutations.len());
-        let mut pessimistic = !locks.keys.is_empty();
         let mut written: HashSet<Bytes, RandomState> = HashSet::default();
         for m in mutations {
-            let held = locks.keys.get(&m.key);
-            if held.is_some() {
+            let locked = locks.keys.get(&m.key).map(|held| held.exists);
+            if locked.is_some() {
                 written.insert(m.key.clone());
+            } else if m.value.is_none() && m.check == Check::MustNotExist {
+                required.push(RequiredValue::absent(m.key));
+                continue;
             }
-            let op = match (&m.value, m.check, held) {
-                (_, Check::MustNotExist, Some(held)) if held.exists => {
-                    METRICS.conflicts.with_label_values(&["key_exists"]).inc();
-                    return Err(Error::KeyExists { key: m.key.to_vec() });
-                }
-                (None, Check::MustNotExist, None) => {
-                    required.push(RequiredValue {
-                        key: m.key,
-                        value: None,
-                        not_inserted: true,
-                    });
-                    continue;
-                }
-                (Some(_), Check::MustNotExist, None) => Op::Insert,
-                (Some(_), ..) => Op::Put,
-                (None, ..) => Op::Del,
-            };
-            let action = match (held, m.check) {
-                (Some(_), _) => PessimisticAction::DoPessimisticCheck,
-                (None, Check::None) => {
-                    pessimistic = true;
-                    PessimisticAction::SkipPessimisticCheck
-                }
-                (None, _) => PessimisticAction::DoConstraintCheck,
-            };
-            writes.push(PlannedWrite {
-                key: m.key,
-                op,
-                value: m.value.unwrap_or_default(),
-                action,
-            });
+            writes.push(PlannedWrite::of_mutation(m, locked)?);
         }
         if !writes.is_empty() {
             let only_locked = locks.keys.keys().filter(|key| !written.contains(*key));
-            writes.extend(only_locked.map(|key| PlannedWrite {
-                key: key.clone(),
-                op: Op::Lock,
-                value: Bytes::new(),
-                action: PessimisticAction::DoPessimisticCheck,
-            }));
+            writes.extend(only_locked.cloned().map(PlannedWrite::of_lock));
         }
         writes.sort_by(|a, b| a.key.cmp(&b.key));
-        let primary = match &locks.primary {
-            // Keep the existing primary key, because the transaction's pessimistic locks point to it.
-            Some(primary) => writes.iter().position(|w| w.key == primary),
-            None => None,
-        };
+        let pessimistic = !locks.keys.is_empty() || !writes.iter().all(PlannedWrite::is_checked);
         Ok(CommitPlan {
-            primary: checked_primary(&writes, primary.unwrap_or(0)),
+            is_in_parts: false,
+            // Keep the existing primary key, because the transaction's pessimistic locks point to it.
+            primary: checked_primary(&writes, locks.primary.as_ref()),
             primary_first: false,
             writes,
             required,
             reads,
             for_update_ts: match pessimistic {
-                true => now.max(locks.greatest_for_update_ts()),
+                true => now.max(locks.for_update_ts),
                 false => Timestamp::ZERO,
             },
             min_commit_ts: now.next(),
@@ -217,13 +243,14 @@ impl CommitPlan {
         }
         let mut writes = self.writes.clone();
         for required in &self.required {
-            let at = writes.binary_search_by(|w| w.key.cmp(&required.key)).ok()?;
+            let at = position(&writes, &required.key)?;
             if writes[at].action == PessimisticAction::SkipPessimisticCheck {
                 writes[at].action = PessimisticAction::DoConstraintCheck;
             }
         }
         Some(CommitPlan {
-            primary: checked_primary(&writes, self.primary),
+            is_in_parts: false,
+            primary: checked_primary(&writes, Some(&self.primary)),
             primary_first: false,
             writes,
             required: Vec::new(),
@@ -238,7 +265,7 @@ impl CommitPlan {
     /// Returns whether the primary key is prewritten with a check. If it is not, no write is checked, and the
     /// plan must be run through `with_primary_checked` or `with_dedicated_primary`.
     pub(super) fn has_checked_primary(&self) -> bool {
-        self.writes[self.primary].is_checked()
+        position(&self.writes, &self.primary).is_some_and(|at| self.writes[at].is_checked())
     }
 
     /// Returns a plan that adds the write conflict check to the primary key, or `None` if that key is already
@@ -248,22 +275,16 @@ impl CommitPlan {
             return None;
         }
         let mut plan = self.clone();
-        plan.writes[plan.primary].action = PessimisticAction::DoConstraintCheck;
+        plan.writes[position(&self.writes, &self.primary)?].action = PessimisticAction::DoConstraintCheck;
         plan.primary_first = true;
         Some(plan)
     }
 
-    /// Adds `key` as a checked primary key without a value. The key must be unique to the transaction, so
-    /// that its check cannot conflict with another transaction.
-    pub(super) fn with_dedicated_primary(mut self, key: Bytes) -> CommitPlan {
-        self.primary = self.writes.partition_point(|w| w.key < key);
-        let primary = PlannedWrite {
-            key,
-            op: Op::Lock,
-            value: Bytes::new(),
-            action: PessimisticAction::DoConstraintCheck,
-        };
-        self.writes.insert(self.primary, primary);
+    /// Adds the result of `dedicated_primary` as the primary key.
+    pub(super) fn with_dedicated_primary(mut self, primary: PlannedWrite) -> CommitPlan {
+        self.primary = primary.key.clone();
+        let at = self.writes.partition_point(|w| w.key < primary.key);
+        self.writes.insert(at, primary);
         self
     }
 
@@ -273,16 +294,19 @@ impl CommitPlan {
         LeaseEnd::extend(self.lease.as_ref(), self.max_commit_ts)
     }
 
-    pub(super) fn primary_key(&self) -> &Bytes {
-        &self.writes[self.primary].key
+    /// Returns whether one of the writes at `positions` is the primary key.
+    pub(super) fn has_primary(&self, positions: &[usize]) -> bool {
+        positions.iter().any(|at| self.writes[*at].key == self.primary)
+    }
+
+    pub(super) fn allows_one_phase(&self) -> bool {
+        !self.is_in_parts && self.required.is_empty() && self.reads.is_empty()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-
-    use ilmenite_store::Mutation;
 
     use super::*;
     use crate::key::{MAX_ENTRY_BYTES, MAX_KEY_BYTES};
@@ -292,7 +316,6 @@ mod tests {
         let mut locks = Locks::default();
         for (key, exists) in keys {
             let held = HeldLock {
-                for_update_ts: Timestamp(50),
                 exists: *exists,
                 ghost: false,
             };
@@ -365,7 +388,7 @@ mod tests {
         );
         assert_eq!(ops["d"], (Op::Insert, DoConstraintCheck));
         assert_eq!(ops["l"], (Op::Lock, DoPessimisticCheck), "locked and not written");
-        assert_eq!(plan.primary_key(), "l");
+        assert_eq!(plan.primary, "l");
         let exists = CommitPlan::new(
             request(&[("a", Some("1"), Check::MustNotExist)]),
             &held,
@@ -403,7 +426,7 @@ mod tests {
         assert!(quick.required.is_empty());
         assert_eq!(planned(&quick)["a"].1, PessimisticAction::SkipPessimisticCheck);
         assert_eq!(planned(&quick)["b"].1, PessimisticAction::DoConstraintCheck);
-        assert_eq!(quick.primary_key(), "b");
+        assert_eq!(quick.primary, "b");
         own.preconditions.push(guard("owner"));
         let plan = CommitPlan::new(own, &locks(&[]), Timestamp(100)).unwrap();
         assert!(plan.with_required_as_checks().is_none());
