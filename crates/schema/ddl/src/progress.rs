@@ -209,17 +209,6 @@ fn percent(phases: &[ProgressPhase], step: &str, done: f64, written: f64) -> f64
     shares.sum()
 }
 
-/// Returns the completed fraction of a merge step that has merged all entries `passes` times. The step's
-/// subtasks cannot be counted instead, because each pass is planned only after the previous one. Most merges
-/// have one pass, so that pass gets most of the step.
-fn merged_fraction(passes: f64) -> f64 {
-    const FIRST_PASS: f64 = 0.75;
-    match passes <= 1.0 {
-        true => FIRST_PASS * passes,
-        false => 1.0 - (1.0 - FIRST_PASS) / passes,
-    }
-}
-
 /// Returns the minimum time that ingesting all entries takes under the job's current write speed limit. The
 /// estimated size is corrected by the row count extrapolated from the scan so far.
 fn limit_seconds(job: &Job, reading: Option<&StepProgress>) -> f64 {
@@ -251,16 +240,6 @@ impl JobProgress {
         let step = last.steps.get(last.task.step.unwrap_or(0))?;
         let done = match last.task.state {
             TaskState::Succeed => 1.0,
-            _ if step.name.starts_with("merge-") => {
-                let earlier = last.steps.iter().take_while(|other| other.name != step.name);
-                let read = earlier.last().map_or(0, |read| read.progress.rows);
-                let indexes = job
-                    .subjobs
-                    .iter()
-                    .filter_map(|subjob| subjob.added_index())
-                    .count();
-                merged_fraction(step.progress.rows as f64 / (read.max(1) * indexes.max(1) as u64) as f64)
-            }
             _ => step.fraction,
         };
         let steps = || tasks.iter().flat_map(|task| &task.steps);
