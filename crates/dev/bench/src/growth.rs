@@ -13,7 +13,7 @@ use clap::Args;
 use crate::report::{self, figure, thousands};
 use crate::results::{self, ADD_INDEX, Record};
 use crate::svg::{self, Line};
-use model::{BuildCostModel, BuildScenario, ScalingLimit};
+use model::BuildScenario;
 use sample::Sample;
 
 #[derive(Debug, Args)]
@@ -52,9 +52,10 @@ pub(crate) struct GrowthArgs {
 /// storage with full verification.
 const SYSTEM: &str = "ilmenite-file-full";
 const WORKLOAD: &str = "k";
-const PLOTTED: [&str; 6] = [
+const PLOTTED: [&str; 7] = [
     "ilmenite-none-full",
     "ilmenite-file-full",
+    "mysql",
     "mariadb",
     "postgres-blocking",
     "postgres-concurrently",
@@ -68,11 +69,9 @@ pub(crate) async fn run(args: &GrowthArgs) -> Result<(), String> {
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "index entry on k: {} bytes raw, {} bytes stored; run metadata: {} bytes, {} bytes in plans",
+        "index entry on k: {} bytes raw, {} bytes stored",
         figure(sample.entry_bytes()),
-        figure(sample.entry_bytes() * sample.stored_share()),
-        sample.described_bytes,
-        sample.planned_bytes
+        figure(sample.entry_bytes() * sample.stored_share())
     );
     checked(&sample, &records, args, &mut text)?;
     calculate(args, &sample, &records, &mut text)?;
@@ -120,7 +119,7 @@ fn checked(sample: &Sample, records: &[Record], args: &GrowthArgs, text: &mut St
             slots_per_node: slots,
             slot_bytes: budget / slots.max(1),
         };
-        let build = BuildCostModel::new(sample.clone(), setup.slot_bytes)?.build(&setup);
+        let build = setup.build(sample)?;
         let counted = |names: &[&str]| -> u64 { names.iter().filter_map(|n| record.objects.get(*n)).sum() };
         rows.push(vec![
             thousands(record.rows),
@@ -165,7 +164,6 @@ fn calculate(
         let last = newest(records, WORKLOAD, SYSTEM).pop()?;
         Some(last.rows_per_s()? / last.machine.cores as f64)
     });
-    let machinery = BuildCostModel::new(sample.clone(), args.slot_bytes)?;
     let setup = BuildScenario {
         entries: 0,
         row_bytes: args.row_bytes,
@@ -184,42 +182,35 @@ fn calculate(
     let mut rows: Vec<Vec<String>> = Vec::new();
     for &terabytes in &args.terabytes {
         let entries = (terabytes as f64 * 1e12 / sample.entry_bytes()) as u64;
-        let build = machinery.build(&BuildScenario { entries, ..setup });
+        let build = BuildScenario { entries, ..setup }.build(sample)?;
         let hours = speed.map(|speed| {
             let cores = (setup.nodes * setup.slots_per_node) as f64;
             (entries as f64 / (speed * cores)).max(build.request_seconds()) / 3600.0
         });
-        let first = machinery.obstacles(&build).first().copied();
         rows.push(vec![
             format!("{terabytes} TB"),
             figure(entries as f64 / 1e9),
             thousands(build.read_subtasks),
-            format!("{} × {} MiB", thousands(build.objects), build.object_bytes >> 20),
-            format!("{} of {}", thousands(build.overlap), build.fan_in),
+            build.passes.to_string(),
             thousands(build.merges),
-            thousands(build.merged_objects),
             thousands(build.ingests),
             thousands(build.puts),
             thousands(build.gets),
             figure(build.request_dollars()),
             hours.map_or("–".into(), |hours| figure(build.storage_dollars(hours))),
-            first.map_or("none".into(), |o| format!("{o:?}")),
         ]);
     }
     let header = [
         "index",
         "10⁹ entries",
         "reads",
-        "objects",
-        "overlap",
+        "passes",
         "merges",
-        "merged",
         "ingests",
         "puts",
         "gets",
         "$ requests",
         "$ storage",
-        "limit exceeded",
     ]
     .map(str::to_owned);
     let _ = writeln!(text, "{}", report::table(&header, &rows));
@@ -231,30 +222,14 @@ fn calculate(
         Some(speed) => format!(
             "build time in hours at {} entries per core per second, assuming linear scaling:\n{}",
             figure(speed),
-            times(args, sample, &machinery, &setup, speed)
+            times(args, sample, &setup, speed)?
         ),
     };
     text.push_str(&said);
-    let _ = writeln!(text, "index size at which each limit is reached:");
-    for obstacle in ScalingLimit::ALL {
-        let most = (1e15 / sample.entry_bytes()) as u64;
-        let size = machinery
-            .reach(&setup, obstacle, most)
-            .map_or("above 1,000 TB".into(), |entries| {
-                format!("{} TB", figure(entries as f64 * sample.entry_bytes() / 1e12))
-            });
-        let _ = writeln!(text, "  {size}: {}", obstacle.text());
-    }
     Ok(())
 }
 
-fn times(
-    args: &GrowthArgs,
-    sample: &Sample,
-    machinery: &BuildCostModel,
-    setup: &BuildScenario,
-    speed: f64,
-) -> String {
+fn times(args: &GrowthArgs, sample: &Sample, setup: &BuildScenario, speed: f64) -> Result<String, String> {
     let mut header = vec!["index".to_owned()];
     header.extend(args.nodes.iter().map(|n| format!("{n} nodes")));
     header.push("minimum at S3's per-prefix rate limit".into());
@@ -266,11 +241,11 @@ fn times(
             let cores = (nodes * args.cores).max(1) as f64;
             figure(entries as f64 / (speed * cores) / 3600.0)
         }));
-        let build = machinery.build(&BuildScenario { entries, ..*setup });
+        let build = BuildScenario { entries, ..*setup }.build(sample)?;
         row.push(figure(build.request_seconds() / 3600.0));
         rows.push(row);
     }
-    report::table(&header, &rows)
+    Ok(report::table(&header, &rows))
 }
 
 /// Plots build time and peak memory against row count.

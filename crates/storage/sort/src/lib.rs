@@ -7,19 +7,21 @@
 //! 1. [`RunSorter`] accepts entries in any order and writes sorted runs ([`RunMeta`]) to an
 //!    [`ilmenite_objstore::ObjectStorage`]. If all entries fit in memory, it can return them without writing
 //!    a run.
-//! 2. [`needs_merge`] decides whether too many runs overlap to be read together. If so, [`merge_groups`]
-//!    groups them and [`merge_runs`] merges each group.
-//! 3. [`plan_ranges`] splits the key space into ranges.
-//! 4. [`Merge`] reads one range from all runs in key order.
+//! 2. [`RunSetBuilder`] stores the list of the runs as a manifest, and summarizes it in a [`RunSet`].
+//! 3. [`RunSurvey`] folds the summaries of many sets and splits their keys into ranges.
+//!    [`MergeResources::schedule`] decides whether groups of runs should be merged first, and how often.
+//! 4. [`Merge`] reads one range from all runs in key order. [`Cascade`] opens a merge over more runs than fit
+//!    in memory.
 //!
-//! The planning functions depend only on the runs' metadata. Data that fits in the combined memory of several
-//! workers can be shuffled between them without runs: see [`ShuffleBatch`].
+//! Planning depends only on the summaries. Data that fits in the combined memory of several workers can be
+//! shuffled between them without runs: see [`ShuffleBatch`].
 //!
 //! The main modules are:
 //!
 //! - `sorter`, `buffer` and `duplicates`: in-memory sorting, spilling and duplicate key detection.
-//! - `format`, `writer`, `reader` and `run`: the run file format and run metadata.
-//! - `merge`, `plan` and `cost_estimate`: merging, planning and cost estimation.
+//! - `format`, `writer`, `reader`, `run` and `run_set`: the run file format and run metadata.
+//! - `merge`, `cascade` and `memory_plan`: merging within a memory budget.
+//! - `survey`, `key_sample`, `schedule` and `cost_estimate`: planning and cost estimation.
 //! - `budget`: the node's memory budget.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
@@ -27,30 +29,40 @@
 
 mod budget;
 mod buffer;
+mod cascade;
 mod cost_estimate;
 mod duplicates;
 mod error;
 pub mod format;
+mod key_sample;
 mod loser_tree;
+mod memory_plan;
 mod merge;
 mod metrics;
-mod plan;
 mod reader;
 mod run;
+mod run_set;
+mod schedule;
 mod shuffle_batch;
 mod sorter;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 pub use budget::{BudgetStatus, MemoryBudget, MemoryGrant};
+pub use cascade::Cascade;
 pub use cost_estimate::{SortCostEstimate, SortWorkload, stored_share};
 pub use duplicates::{Duplicate, DuplicatePolicy, Duplicates, MAX_DUPLICATE_SAMPLES};
 pub use error::{Error, Result};
-pub use merge::{Merge, MergeOptions, MergeOutput, least_merge_bytes, merge_fan_in, merge_runs};
-pub use plan::{MergeDecision, PlannedRange, after_key, merge_groups, needs_merge, plan_ranges};
+pub use key_sample::sample_positions;
+pub use memory_plan::{MergeMemory, RunShape, least_merge_bytes};
+pub use merge::{Merge, MergeOptions};
 pub use reader::read_footer;
 pub use run::{Bucket, MAX_BUCKETS, RunMeta, common_prefix_len};
+pub use run_set::{RunSet, RunSetBuilder, RunSummary, SUMMARY_KEYS};
+pub use schedule::{MergeResources, MergeSchedule, RunLayout, SubtaskSize};
 pub use shuffle_batch::{ShuffleBatch, sort_parcels, split_points};
 pub use sorter::{RunSorter, SortOutput, SortedEntries, SortedRun, SorterOptions};
+pub use survey::{MAX_RANGES, PlannedRange, RangeInputs, RunSurvey, after_key};
 pub use writer::{RunSetWriter, TARGET_RUN_BYTES, WriterOptions};

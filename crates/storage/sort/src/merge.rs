@@ -1,5 +1,5 @@
-//! Merges sorted runs with a loser tree. Each run's reader covers one key range and reads ahead within the
-//! memory budget.
+//! Merges sorted runs with a loser tree. Each run's reader covers one key range, and the merge reads ahead
+//! within the memory budget.
 
 use std::collections::VecDeque;
 
@@ -12,10 +12,13 @@ use tokio_util::sync::CancellationToken;
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::loser_tree::LoserTree;
-use crate::reader::{ReadOptions, ReaderMemoryFactors, RunReader};
-use crate::run::{RunMeta, common_prefix_len, overlap, overlap_in};
+use crate::memory_plan::{ReadOptions, RunShape};
+use crate::reader::RunReader;
+use crate::run::{RunMeta, common_prefix_len, overlap_in};
 use crate::sorter::CANCEL_CHECK_ENTRIES;
-use crate::writer::{MAX_PART_BYTES, RunSetWriter, WriterOptions};
+
+/// The maximum number of runs that a merge opens concurrently.
+const MAX_OPENING: usize = 32;
 
 #[derive(Debug, Clone)]
 pub struct MergeOptions {
@@ -45,7 +48,8 @@ pub struct Merge {
     cancel: CancellationToken,
     /// The runs that are not open yet, sorted by first key.
     waiting: VecDeque<RunMeta>,
-    opening: Option<OpenRunTask>,
+    /// The tasks that open the first runs of `waiting`, in the same order.
+    opening: VecDeque<OpenRunTask>,
     /// The run readers, one per leaf of the loser tree.
     readers: Vec<Option<RunReader>>,
     /// For each run reader, the 16 bytes of its current key after the prefix that all keys share, or
@@ -67,8 +71,7 @@ pub struct Merge {
 
 impl Merge {
     /// Creates a merge over the runs that overlap `range`. An empty range end means unbounded. Fails if more
-    /// runs overlap each other than the budget can read concurrently. They must then be merged in groups
-    /// first.
+    /// runs overlap each other than the budget can read concurrently. [`crate::Cascade`] has no such limit.
     pub fn new(
         storage: &ObjectStorage,
         runs: &[RunMeta],
@@ -83,7 +86,7 @@ impl Merge {
             .collect();
         runs.sort_by(|a, b| a.min_key.cmp(&b.min_key));
         let overlap = overlap_in(&runs, &range);
-        let needs = ReaderMemoryFactors::of(&runs);
+        let needs = RunShape::of(&runs);
         let budget = options.budget_bytes;
         // If the budget allows, reserve one extra reader so that the next run can be opened ahead of time.
         let spare = usize::from(runs.len() > overlap);
@@ -92,7 +95,7 @@ impl Merge {
         let chosen = with_spare
             .or_else(|| ReadOptions::for_budget(budget, overlap, needs).map(|read| (read, overlap)));
         let Some((read, max_open)) = chosen else {
-            let needed = (overlap * ReadOptions::least_bytes(needs)) as u64;
+            let needed = needs.least_bytes(overlap) as u64;
             return Err(Error::BudgetTooSmall {
                 what: "merging runs",
                 needed,
@@ -100,7 +103,7 @@ impl Merge {
             });
         };
         let read = if storage.is_scratch() {
-            read.of_scratch()
+            read.of_scratch(max_open)
         } else {
             read
         };
@@ -118,7 +121,7 @@ impl Merge {
             batch_bytes: options.batch_bytes.max(1),
             cancel: cancel.clone(),
             waiting: runs.into(),
-            opening: None,
+            opening: VecDeque::new(),
             readers: Vec::with_capacity(max_open),
             words: Vec::with_capacity(max_open),
             open: 0,
@@ -219,26 +222,47 @@ impl Merge {
         let Some(reader) = &mut self.readers[winner] else {
             return Ok(());
         };
-        if reader.advance_in_block()? || reader.next_block().await? {
+        let is_in_block = reader.advance_in_block()?;
+        if is_in_block || reader.next_block().await? {
             self.words[winner] = reader.key_words(self.common);
         } else {
             (self.readers[winner], self.words[winner]) = (None, u128::MAX);
             self.open -= 1;
         }
         self.tree.replay(|a, b| less(&self.readers, &self.words, a, b));
+        if !is_in_block {
+            self.read_ahead();
+        }
         Ok(())
+    }
+
+    /// Gives each free read-ahead request to the reader whose unrequested blocks start at the smallest key,
+    /// because the merge needs those blocks first.
+    fn read_ahead(&mut self) {
+        let ahead: usize = self.readers.iter().flatten().map(RunReader::requests_ahead).sum();
+        for _ in ahead..self.read.ahead {
+            let readers = self.readers.iter_mut().flatten();
+            let unfinished = readers.filter(|reader| reader.next_request_key().is_some());
+            match unfinished.min_by(|a, b| a.next_request_key().cmp(&b.next_request_key())) {
+                Some(reader) => reader.request_next(),
+                None => return,
+            }
+        }
     }
 
     /// Opens every unopened run that may contain a key less than or equal to the smallest current key of the
     /// open runs.
     async fn open_due(&mut self) -> Result<()> {
-        while self.is_due() {
+        loop {
+            while self.may_open_ahead() {
+                self.begin_opening();
+            }
+            if !self.is_due() {
+                self.read_ahead();
+                return Ok(());
+            }
             self.open_next().await?;
         }
-        if self.may_open_ahead() {
-            self.begin_opening();
-        }
-        Ok(())
     }
 
     #[inline]
@@ -248,7 +272,8 @@ impl Merge {
 
     #[inline]
     fn may_open_ahead(&self) -> bool {
-        self.opening.is_none() && self.open < self.max_open && !self.waiting.is_empty()
+        let opening = self.opening.len();
+        opening < self.waiting.len().min(MAX_OPENING) && self.open + opening < self.max_open
     }
 
     #[inline]
@@ -266,20 +291,20 @@ impl Merge {
     }
 
     fn begin_opening(&mut self) {
-        if let Some(run) = self.waiting.front() {
+        if let Some(run) = self.waiting.get(self.opening.len()) {
             let (run, storage, range) = (run.clone(), self.storage.clone(), self.range.clone());
-            let (read, cancel) = (self.read, self.cancel.clone());
-            self.opening = Some(OpenRunTask(tokio::spawn(async move {
-                RunReader::open(&storage, &run, &range.start, &range.end, read, &cancel).await
+            let (request_bytes, cancel) = (self.read.request_bytes, self.cancel.clone());
+            self.opening.push_back(OpenRunTask(tokio::spawn(async move {
+                RunReader::open(&storage, &run, &range.start, &range.end, request_bytes, &cancel).await
             })));
         }
     }
 
     async fn open_next(&mut self) -> Result<()> {
-        if self.opening.is_none() {
+        if self.opening.is_empty() {
             self.begin_opening();
         }
-        let Some(mut opening) = self.opening.take() else {
+        let Some(mut opening) = self.opening.pop_front() else {
             return Ok(());
         };
         let opened = match (&mut opening.0).await {
@@ -315,91 +340,4 @@ fn less(readers: &[Option<RunReader>], words: &[u128], a: usize, b: usize) -> bo
         (Some(left), Some(right)) => (left.key(), a) < (right.key(), b),
         (left, _) => left.is_some(),
     }
-}
-
-/// The result of merging a group of runs.
-#[derive(Debug)]
-pub struct MergeOutput {
-    /// The output runs, which are in key order and do not overlap.
-    pub runs: Vec<RunMeta>,
-    /// The digest of the entries in `runs`.
-    pub emitted: EntryDigest,
-    pub duplicates: Duplicates,
-}
-
-/// Merges `runs` into new runs named `{prefix}/{number}.run`, using at most `budget_bytes` for reading and
-/// writing together. The caller deletes the input runs after recording the output.
-///
-/// This needs a Tokio runtime and is CPU-intensive, so run it on a blocking thread or in a dedicated task.
-pub async fn merge_runs(
-    storage: &ObjectStorage,
-    runs: &[RunMeta],
-    prefix: String,
-    budget_bytes: usize,
-    duplicates: DuplicatePolicy,
-    cancel: &CancellationToken,
-    mut progress: impl FnMut(EntryDigest) + Send,
-) -> Result<MergeOutput> {
-    let writer_options = merge_writer_options(budget_bytes, storage);
-    let batch_bytes = merge_batch_bytes(budget_bytes);
-    let writing = writer_options.memory_bytes() + 2 * batch_bytes;
-    let options = MergeOptions {
-        budget_bytes: budget_bytes.saturating_sub(writing),
-        batch_bytes,
-        duplicates,
-    };
-    let mut merge = Merge::new(storage, runs, KeyRange::default(), &options, cancel)?;
-    let mut writer = RunSetWriter::new(storage, prefix, 0, writer_options, cancel);
-    let mut batch = KvBatch::new();
-    while merge.next_batch(&mut batch).await? {
-        for (key, value) in batch.iter() {
-            if writer.push(key, value)? {
-                writer.flush().await?;
-            }
-        }
-        progress(merge.emitted());
-    }
-    let emitted = merge.emitted();
-    Ok(MergeOutput {
-        runs: writer.finish().await?,
-        emitted,
-        duplicates: merge.into_duplicates(),
-    })
-}
-
-fn merge_batch_bytes(budget_bytes: usize) -> usize {
-    (budget_bytes / 64).clamp(16 << 10, 256 << 10)
-}
-
-fn merge_writer_options(budget_bytes: usize, storage: &ObjectStorage) -> WriterOptions {
-    WriterOptions::for_budget(budget_bytes, storage)
-}
-
-/// Returns how many runs of typical entries can be read concurrently within `budget_bytes`. The result is at
-/// least 1.
-pub fn merge_fan_in(budget_bytes: usize) -> usize {
-    fan_in_for(budget_bytes, ReaderMemoryFactors::TYPICAL)
-}
-
-/// Returns the smallest memory budget with which a [`Merge`] can read these runs.
-pub fn least_merge_bytes(runs: &[RunMeta]) -> usize {
-    overlap(runs) * ReadOptions::least_bytes(ReaderMemoryFactors::of(runs))
-}
-
-pub(crate) fn fan_in_for(budget_bytes: usize, needs: ReaderMemoryFactors) -> usize {
-    (budget_bytes / ReadOptions::least_bytes(needs).max(1)).max(1)
-}
-
-/// Returns the part of `budget_bytes` that remains for reading when the merge also writes output runs.
-pub(crate) fn merge_read_budget(budget_bytes: usize) -> usize {
-    // The merge planner does not know which object store will be used, so assume the largest upload part size
-    // that a run writer could choose for this budget.
-    let part_bytes = (budget_bytes / 12).clamp(5 << 20, MAX_PART_BYTES);
-    let writer = WriterOptions {
-        part_bytes,
-        max_in_flight: 2,
-        target_run_bytes: 0,
-        zstd_level: Some(0),
-    };
-    budget_bytes.saturating_sub(writer.memory_bytes() + 2 * merge_batch_bytes(budget_bytes))
 }

@@ -1,4 +1,4 @@
-//! Reads a key range of a run file, using range requests with read-ahead.
+//! Reads a key range of a run file, using range requests. The caller decides when to read ahead.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,11 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
 use crate::format::{
-    BLOCK_RAW_BYTES, BlockInfo, EntryPosition, Footer, FormatResult, TRAILER_BYTES, Trailer, decode_block,
-    entry_at,
+    BlockInfo, EntryPosition, Footer, FormatResult, TRAILER_BYTES, Trailer, decode_block, entry_at,
 };
 use crate::run::{RunMeta, key_word};
-use crate::writer::MAX_PART_BYTES;
 
 /// Reads and verifies a run's footer with one range request.
 pub async fn read_footer(
@@ -76,116 +74,6 @@ fn check_blocks(blocks: &[BlockInfo], fetched: &[u8]) -> FormatResult<()> {
     Ok(())
 }
 
-/// The request size and read-ahead depth of a run reader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ReadOptions {
-    /// The minimum uncompressed size that one request covers, unless the object ends first.
-    pub request_bytes: usize,
-    /// The number of requests in flight ahead of the response being consumed.
-    pub ahead: usize,
-}
-
-impl ReadOptions {
-    /// The smallest request size. It is used only when there are many runs, and therefore many concurrent
-    /// requests, which is still faster than an extra merge pass.
-    pub(crate) const MIN_REQUEST_BYTES: usize = 256 << 10;
-    /// The maximum request size for a local scratch directory. Extra requests to a local disk cost less than
-    /// the memory that larger requests would touch.
-    const SCRATCH_REQUEST_BYTES: usize = 1 << 20;
-    const MAX_AHEAD: usize = 2;
-    const LEAST: ReadOptions = ReadOptions {
-        request_bytes: Self::MIN_REQUEST_BYTES,
-        ahead: 1,
-    };
-
-    pub(crate) fn of_scratch(self) -> ReadOptions {
-        ReadOptions {
-            request_bytes: self.request_bytes.min(Self::SCRATCH_REQUEST_BYTES),
-            ..Self::LEAST
-        }
-    }
-
-    /// Returns the memory of one run reader: the current and read-ahead responses (each up to one block
-    /// larger than `request_bytes`), one decoded block, and the sparse index.
-    pub(crate) fn memory_bytes(&self, needs: ReaderMemoryFactors) -> usize {
-        let request = self.request_bytes + needs.max_block_bytes;
-        // The buffered responses to range requests never take more memory than the whole stored run.
-        let requests = ((self.ahead + 1) * request).min(needs.stored_bytes);
-        requests + needs.max_block_bytes + 3 * needs.footer_bytes
-    }
-
-    /// Returns the best options with which `readers` readers stay within the budget, or `None` if even the
-    /// minimum does not fit.
-    pub(crate) fn for_budget(
-        budget_bytes: usize,
-        readers: usize,
-        needs: ReaderMemoryFactors,
-    ) -> Option<ReadOptions> {
-        let share = budget_bytes / readers.max(1);
-        if Self::LEAST.memory_bytes(needs) > share {
-            return None;
-        }
-        let mut best = Self::LEAST;
-        loop {
-            // Spend spare memory on larger requests, up to whole objects, before spending it on more
-            // read-ahead. When memory is tight there are many run readers, which already provide concurrency.
-            let better = if best.request_bytes < MAX_PART_BYTES {
-                ReadOptions {
-                    request_bytes: best.request_bytes * 2,
-                    ..best
-                }
-            } else if best.ahead < Self::MAX_AHEAD {
-                ReadOptions {
-                    ahead: best.ahead + 1,
-                    ..best
-                }
-            } else {
-                return Some(best);
-            };
-            if better.memory_bytes(needs) > share {
-                return Some(best);
-            }
-            best = better;
-        }
-    }
-
-    /// Returns the minimum memory of one reader.
-    pub(crate) fn least_bytes(needs: ReaderMemoryFactors) -> usize {
-        Self::LEAST.memory_bytes(needs)
-    }
-}
-
-/// The properties of runs that determine a reader's memory use. Each is the maximum over a set of runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ReaderMemoryFactors {
-    pub max_block_bytes: usize,
-    pub footer_bytes: usize,
-    pub stored_bytes: usize,
-}
-
-impl ReaderMemoryFactors {
-    /// The values for full-size runs of typical entries.
-    pub(crate) const TYPICAL: ReaderMemoryFactors = ReaderMemoryFactors {
-        max_block_bytes: BLOCK_RAW_BYTES + 4096,
-        footer_bytes: 256 << 10,
-        stored_bytes: usize::MAX,
-    };
-
-    pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a RunMeta>) -> ReaderMemoryFactors {
-        let mut needs = ReaderMemoryFactors {
-            max_block_bytes: 0,
-            footer_bytes: 0,
-            stored_bytes: 0,
-        };
-        for run in runs {
-            needs.max_block_bytes = needs.max_block_bytes.max(run.max_block_bytes as usize);
-            needs.footer_bytes = needs.footer_bytes.max(run.footer_bytes as usize);
-            needs.stored_bytes = needs.stored_bytes.max(run.stored_bytes as usize);
-        }
-        needs
-    }
-}
-
 /// A range request in flight.
 struct BlockFetch {
     blocks: Range<usize>,
@@ -204,7 +92,8 @@ pub(crate) struct RunReader {
     run: RunMeta,
     /// The file offset at which each of the run's objects starts. See `RunMeta::object_starts`.
     starts: Vec<u64>,
-    options: ReadOptions,
+    /// The minimum uncompressed size that one request covers, unless the object ends first.
+    request_bytes: usize,
     cancel: CancellationToken,
     /// The blocks that overlap the key range, in order.
     blocks: Arc<[BlockInfo]>,
@@ -233,7 +122,7 @@ impl RunReader {
         run: &RunMeta,
         start: &Bytes,
         end: &Bytes,
-        options: ReadOptions,
+        request_bytes: usize,
         cancel: &CancellationToken,
     ) -> Result<Option<RunReader>> {
         let mut footer = read_footer(storage, run, cancel).await?;
@@ -245,7 +134,7 @@ impl RunReader {
             storage: storage.clone(),
             run: run.clone(),
             starts,
-            options,
+            request_bytes,
             cancel: cancel.clone(),
             blocks: footer.blocks.into(),
             next_request: 0,
@@ -325,12 +214,14 @@ impl RunReader {
     /// range.
     pub(crate) async fn next_block(&mut self) -> Result<bool> {
         while self.fetched_blocks.is_empty() {
-            self.request_ahead();
+            // Free the consumed response before requesting the next one, to stay within the memory budget.
+            self.fetched = Bytes::new();
+            if self.fetches.is_empty() {
+                self.request_next();
+            }
             let Some(mut fetch) = self.fetches.pop_front() else {
                 return Ok(false);
             };
-            // Free the consumed response before waiting for the next one, to stay within the memory budget.
-            self.fetched = Bytes::new();
             self.fetched = match (&mut fetch.task).await {
                 Ok(result) => result?,
                 Err(_) if self.cancel.is_cancelled() => return Err(Error::Cancelled),
@@ -341,7 +232,6 @@ impl RunReader {
             {
                 self.answer_bytes = self.fetched.len();
             }
-            self.request_ahead();
         }
         let index = self.fetched_blocks.start;
         self.fetched_blocks.start += 1;
@@ -361,33 +251,47 @@ impl RunReader {
         Ok(!self.past_end())
     }
 
-    fn request_ahead(&mut self) {
-        while self.fetches.len() < self.options.ahead.max(1) && self.next_request < self.blocks.len() {
-            let first = self.next_request;
-            let start = self.blocks[first].offset;
-            let object = self.starts.partition_point(|begin| *begin <= start) - 1;
-            let end = self.starts.get(object + 1).copied().unwrap_or(u64::MAX);
-            let (mut last, mut raw_bytes) = (first, self.blocks[first].raw_len as usize);
-            while let Some(next) = self.blocks.get(last + 1)
-                && next.offset < end
-                && raw_bytes < self.options.request_bytes
-            {
-                (last, raw_bytes) = (last + 1, raw_bytes + next.raw_len as usize);
-            }
-            let range = start - self.starts[object]..self.blocks[last].end() - self.starts[object];
-            let (storage, cancel) = (self.storage.clone(), self.cancel.clone());
-            let path = self.run.object(object as u32);
-            let blocks = self.blocks.clone();
-            let task = tokio::spawn(async move {
-                let check = |fetched: &Bytes| check_blocks(&blocks[first..=last], fetched);
-                Ok(storage.get_range(&path, range, check, &cancel).await?)
-            });
-            self.fetches.push_back(BlockFetch {
-                blocks: first..last + 1,
-                task,
-            });
-            self.next_request = last + 1;
+    /// Returns the number of requests whose responses the reader has not started to consume.
+    pub(crate) fn requests_ahead(&self) -> usize {
+        self.fetches.len()
+    }
+
+    /// Returns the first key of the blocks that have not been requested yet, if there are any.
+    pub(crate) fn next_request_key(&self) -> Option<&[u8]> {
+        self.blocks
+            .get(self.next_request)
+            .map(|block| &block.first_key[..])
+    }
+
+    /// Requests the next blocks in the background, if any remain.
+    pub(crate) fn request_next(&mut self) {
+        let first = self.next_request;
+        let Some(block) = self.blocks.get(first) else {
+            return;
+        };
+        let start = block.offset;
+        let object = self.starts.partition_point(|begin| *begin <= start) - 1;
+        let end = self.starts.get(object + 1).copied().unwrap_or(u64::MAX);
+        let (mut last, mut raw_bytes) = (first, block.raw_len as usize);
+        while let Some(next) = self.blocks.get(last + 1)
+            && next.offset < end
+            && raw_bytes < self.request_bytes
+        {
+            (last, raw_bytes) = (last + 1, raw_bytes + next.raw_len as usize);
         }
+        let range = start - self.starts[object]..self.blocks[last].end() - self.starts[object];
+        let (storage, cancel) = (self.storage.clone(), self.cancel.clone());
+        let path = self.run.object(object as u32);
+        let blocks = self.blocks.clone();
+        let task = tokio::spawn(async move {
+            let check = |fetched: &Bytes| check_blocks(&blocks[first..=last], fetched);
+            Ok(storage.get_range(&path, range, check, &cancel).await?)
+        });
+        self.fetches.push_back(BlockFetch {
+            blocks: first..last + 1,
+            task,
+        });
+        self.next_request = last + 1;
     }
 
     /// Returns the allocated memory in bytes, counting requests in flight as if they had completed.

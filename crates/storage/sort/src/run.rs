@@ -1,4 +1,4 @@
-//! Run metadata, as stored in a subtask's record. It is sufficient for planning without reading any run file.
+//! The metadata of one run file, as stored in a manifest.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -211,6 +211,23 @@ pub(crate) mod hex_bytes {
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
         let text = String::deserialize(deserializer)?;
         hex::decode(text).map(Bytes::from).map_err(de::Error::custom)
+    }
+}
+
+pub(crate) mod hex_list {
+    use bytes::Bytes;
+    use serde::{Deserialize, Deserializer, Serializer, de};
+
+    pub(crate) fn serialize<S: Serializer>(values: &[Bytes], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(values.iter().map(hex::encode))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Bytes>, D::Error> {
+        let decode = |text| hex::decode(text).map(Bytes::from).map_err(de::Error::custom);
+        Vec::<String>::deserialize(deserializer)?
+            .into_iter()
+            .map(decode)
+            .collect()
     }
 }
 

@@ -6,7 +6,7 @@ use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::{EntryDigest, KvBatch};
 use tokio_util::sync::CancellationToken;
 
-use crate::buffer::{SortBuffer, TOUCHED_AT_ONCE};
+use crate::buffer::{SortBuffer, TOUCHED_AT_ONCE, entries_held};
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::run::RunMeta;
@@ -68,6 +68,12 @@ impl RunSorter {
     pub fn min_budget_bytes(storage: &ObjectStorage) -> usize {
         let writer = WriterOptions::for_budget(0, storage).memory_bytes();
         writer + writer / 2
+    }
+
+    /// Predicts how many entries of `entry_bytes` a sorter buffers before it spills them as one run.
+    pub fn run_entries(storage: &ObjectStorage, budget_bytes: usize, entry_bytes: usize) -> u64 {
+        let writer = WriterOptions::for_budget(budget_bytes, storage);
+        entries_held(budget_bytes.saturating_sub(writer.memory_bytes()), entry_bytes) as u64
     }
 
     pub fn new(
@@ -132,6 +138,19 @@ impl RunSorter {
         }
     }
 
+    /// Returns whether the buffer will probably be spilled within the next `entries` entries, so that
+    /// spilling it now costs no additional run.
+    pub fn is_nearly_full(&self, entries: usize) -> bool {
+        let entry_bytes = self.pushed.bytes.div_ceil(self.pushed.entries.max(1)) as usize;
+        let held = Self::run_entries(&self.storage, self.options.budget_bytes, entry_bytes) as usize;
+        !self.buffer.is_empty() && self.buffer.len() + entries + held / 32 >= held
+    }
+
+    /// Returns whether the result can still be returned in memory.
+    pub fn is_in_memory(&self) -> bool {
+        self.writer.is_none() && self.options.in_memory_allowed
+    }
+
     /// Returns the digest of the entries pushed so far.
     pub fn pushed(&self) -> EntryDigest {
         self.pushed
@@ -193,12 +212,13 @@ impl RunSorter {
         }
     }
 
-    /// Spills the buffer and waits until all runs are uploaded, so that a checkpoint can refer to them. Once
-    /// a run has been written, the result can no longer be returned in memory.
+    /// Spills the buffer and waits until all runs are uploaded, so that a checkpoint can refer to them.
+    /// Returns the runs written since the last call, which `finish` then omits. Once a run has been written,
+    /// the result can no longer be returned in memory.
     pub async fn settle(&mut self) -> Result<Vec<RunMeta>> {
         self.spill().await?;
         match &mut self.writer {
-            Some(writer) => Ok(writer.settle().await?.to_vec()),
+            Some(writer) => writer.settle().await,
             None => Ok(Vec::new()),
         }
     }
@@ -209,7 +229,7 @@ impl RunSorter {
         if self.cancel.is_cancelled() {
             return Err(Error::Cancelled);
         }
-        if self.writer.is_none() && self.options.in_memory_allowed {
+        if self.is_in_memory() {
             if !self.buffer.is_empty() {
                 self.sort_buffer();
             }

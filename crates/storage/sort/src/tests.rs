@@ -4,7 +4,9 @@ mod budget;
 mod cost_estimate;
 mod faults;
 mod format;
+mod passes;
 mod planning;
+mod run_sets;
 mod s3;
 mod shuffle_batches;
 mod sorting;
@@ -110,6 +112,54 @@ async fn merge_range(
     let options = merge_options(budget, DuplicatePolicy::Allow);
     let mut merge = Merge::new(storage, runs, range, &options, &token()).unwrap();
     read_all(&mut merge).await.unwrap()
+}
+
+fn cascade<'a>(
+    storage: &'a ObjectStorage,
+    prefix: &str,
+    budget: usize,
+    cancel: &'a CancellationToken,
+) -> Cascade<'a> {
+    Cascade {
+        storage,
+        prefix: prefix.into(),
+        memory: MergeMemory::new(budget, storage, RunShape::default()),
+        range: KeyRange::default(),
+        cancel,
+    }
+}
+
+/// Merges `runs` into new runs under `prefix`, in one pass.
+async fn merge_runs(
+    storage: &ObjectStorage,
+    runs: &[RunMeta],
+    prefix: &str,
+    budget: usize,
+) -> Result<Vec<RunMeta>> {
+    let cancel = token();
+    let cascade = cascade(storage, prefix, budget, &cancel);
+    cascade.merge_group(runs, prefix.into(), &mut || {}).await
+}
+
+/// Surveys the runs as one input each.
+fn survey_of(runs: &[RunMeta]) -> RunSurvey {
+    let mut survey = RunSurvey::new(KeyRange::default(), runs.len());
+    for (number, run) in (0..).zip(runs) {
+        survey.add(number, RunSet::from(vec![run.clone()]).summary());
+    }
+    survey
+}
+
+fn resources(merger_bytes: usize, reader_bytes: usize, range_bytes: u64) -> MergeResources {
+    MergeResources {
+        merger_bytes,
+        reader_bytes,
+        max_fan_in: 1024,
+        size: SubtaskSize {
+            preferred_bytes: range_bytes,
+            max_bytes: range_bytes,
+        },
+    }
 }
 
 fn objects_of(runs: &[RunMeta]) -> usize {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_objstore::ObjectStorage;
-use ilmenite_store::EntryDigest;
+use ilmenite_store::{EntryDigest, KvBatch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
@@ -12,8 +12,8 @@ use crate::error::{Error, Result};
 use crate::format::{BLOCK_RAW_BYTES, BlockInfo, Footer, MAX_ENTRY_BYTES, put_varint};
 use crate::run::{HistogramBuilder, RunMeta, part_path, separator};
 
-/// The size at which a run file is closed. Files are large because each one adds metadata to every plan that
-/// reads it.
+/// The size at which a run file is closed. Files are large because each one costs its readers a request
+/// for its footer.
 pub const TARGET_RUN_BYTES: u64 = 256 << 20;
 
 /// The size of each uploaded part of a run file, if memory allows. Above this size, the per-request overhead
@@ -64,7 +64,7 @@ impl WriterOptions {
 
     /// Returns the size of the sparse index (the first key of every block) at which a run file is closed
     /// early. The limit is needed because keys can be as long as values.
-    fn max_index_bytes(&self) -> usize {
+    pub(crate) fn max_index_bytes(&self) -> usize {
         self.part_bytes / 2
     }
 }
@@ -420,6 +420,11 @@ impl RunSetWriter {
         }
     }
 
+    /// Returns whether the next entry starts a new run.
+    pub fn is_between_runs(&self) -> bool {
+        self.current.is_none()
+    }
+
     /// Returns the number of the next run file.
     pub fn next_number(&self) -> u32 {
         self.next_number
@@ -440,6 +445,16 @@ impl RunSetWriter {
         };
         writer.push(key, value)?;
         Ok(writer.encoder.has_part() || writer.is_full())
+    }
+
+    /// Writes the next entries, which must be in key order.
+    pub async fn write(&mut self, batch: &KvBatch) -> Result<()> {
+        for (key, value) in batch.iter() {
+            if self.push(key, value)? {
+                self.flush().await?;
+            }
+        }
+        Ok(())
     }
 
     /// Starts uploading the finished part, and closes the current file if it is full.
@@ -484,17 +499,16 @@ impl RunSetWriter {
         Ok(())
     }
 
-    /// Ends the current run, waits until it is uploaded, and returns all runs written so far.
-    pub async fn settle(&mut self) -> Result<&[RunMeta]> {
+    /// Ends the current run, waits until it is uploaded, and returns the runs written since the last call.
+    pub async fn settle(&mut self) -> Result<Vec<RunMeta>> {
         self.end_run().await?;
         self.join_finishing().await?;
-        Ok(&self.done)
+        Ok(std::mem::take(&mut self.done))
     }
 
-    /// Waits for all uploads and returns the runs.
+    /// Waits for all uploads and returns the runs that `settle` has not returned.
     pub async fn finish(mut self) -> Result<Vec<RunMeta>> {
-        self.settle().await?;
-        Ok(std::mem::take(&mut self.done))
+        self.settle().await
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::buffer::{SortBuffer, entries_held};
+use crate::cascade::merge_groups;
 use crate::cost_estimate::SortWorkload;
 
 const RANGES: u64 = 2;
@@ -27,20 +28,17 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
         sorters,
         sorter_bytes,
         in_memory_allowed: false,
-        merger_bytes: sorter_bytes,
-        ranges: RANGES,
-        reader_bytes,
+        merging: resources(sorter_bytes, reader_bytes, bytes / RANGES + 1),
         stored_share: stored as f64 / bytes as f64,
     };
     let expected = unsorted.forecast(&storage);
     let mut objects = objects_of(&runs) as u64;
-    if needs_merge(&runs, reader_bytes).merge {
+    for pass in 0..expected.passes {
+        let schedule = unsorted.merging.schedule(&storage, survey_of(&runs).layout());
         let mut merged = Vec::new();
-        for (at, group) in merge_groups(&runs, sorter_bytes).iter().enumerate() {
-            let (prefix, policy) = (format!("merged/{at}"), DuplicatePolicy::Allow);
-            let cancel = token();
-            let output = merge_runs(&storage, group, prefix, sorter_bytes, policy, &cancel, |_| {});
-            merged.extend(output.await.unwrap().runs);
+        for (at, group) in merge_groups(runs, schedule.fan_in as usize).iter().enumerate() {
+            let prefix = format!("merged/{pass}/{at}");
+            merged.extend(merge_runs(&storage, group, &prefix, sorter_bytes).await.unwrap());
         }
         objects += objects_of(&merged) as u64;
         runs = merged;
@@ -101,9 +99,7 @@ fn in_memory_sort_is_estimated_to_use_no_storage() {
         sorters: 1,
         sorter_bytes: 64 << 20,
         in_memory_allowed: true,
-        merger_bytes: 64 << 20,
-        ranges: 1,
-        reader_bytes: 64 << 20,
+        merging: resources(64 << 20, 64 << 20, 64 << 20),
         stored_share: 1.0,
     };
     assert_eq!(unsorted.forecast(&storage), Default::default());
@@ -135,10 +131,12 @@ async fn objects_are_put_once_and_read_once_without_a_merge() {
     let SortedRun::Stored(runs) = sorter.finish().await.unwrap().run else {
         panic!("nothing is stored")
     };
-    assert!(!needs_merge(&runs, BUDGET).merge);
     let bytes: u64 = runs.iter().map(RunMeta::raw_bytes).sum();
     let (options, mut read) = (merge_options(BUDGET, DuplicatePolicy::Allow), 0);
-    for range in plan_ranges(&runs, bytes / 2, &[]) {
+    let mut survey = survey_of(&runs);
+    let schedule = resources(BUDGET, BUDGET, bytes / 2 + 1).schedule(&storage, survey.layout());
+    assert_eq!(schedule.passes, 0);
+    for range in survey.split(bytes / 2 + 1, &[]) {
         let mut merge = Merge::new(&storage, &runs, range.range(), &options, &token()).unwrap();
         let mut batch = KvBatch::new();
         while merge.next_batch(&mut batch).await.unwrap() {}

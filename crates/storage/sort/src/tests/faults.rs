@@ -50,10 +50,10 @@ async fn round_trip(storage: &ObjectStorage) -> Result<()> {
     let SortedRun::Stored(runs) = output.run else {
         panic!()
     };
-    let merged = merge_runs(storage, &runs, "7/2/1".into(), 64 << 20, DETECT, &token(), |_| {}).await?;
+    let merged = merge_runs(storage, &runs, "7/2/1", 64 << 20).await?;
     let mut merge = Merge::new(
         storage,
-        &merged.runs,
+        &merged,
         KeyRange::default(),
         &merge_options(64 << 20, DETECT),
         &token(),

@@ -2,10 +2,11 @@ use ilmenite_store::EntryDigest;
 use proptest::prelude::*;
 
 use super::*;
+use crate::cascade::merge_groups;
 
 /// Builds the metadata of a run from `min` to `max`, with evenly spaced histogram buckets of `weight` bytes
 /// each.
-fn run(name: usize, min: u16, max: u16, buckets: u16, weight: u64) -> RunMeta {
+pub(super) fn run(name: usize, min: u16, max: u16, buckets: u16, weight: u64) -> RunMeta {
     let key = |number: u32| Bytes::copy_from_slice(&(number as u16).to_be_bytes());
     let span = u32::from(max - min);
     let count = u32::from(buckets.clamp(1, 64)).min(span + 1);
@@ -71,8 +72,9 @@ proptest! {
         boundaries in prop::collection::btree_set(0..1700u16, 0..12),
     ) {
         let boundaries: Vec<Bytes> = boundaries.iter().map(|b| Bytes::copy_from_slice(&b.to_be_bytes())).collect();
-        let ranges = plan_ranges(&runs, target, &boundaries);
-        prop_assert_eq!(&ranges, &plan_ranges(&runs, target, &boundaries));
+        let mut survey = survey_of(&runs);
+        let ranges = survey.split(target, &boundaries);
+        prop_assert_eq!(&ranges, &survey_of(&runs).split(target, &boundaries));
         let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
             prop_assert!(runs.is_empty());
             return Ok(());
@@ -83,77 +85,115 @@ proptest! {
         prop_assert!(ranges.iter().all(|range| range.start < range.end));
         prop_assert!(ranges.windows(2).all(|pair| pair[0].end == pair[1].start));
         prop_assert_eq!(ranges.iter().map(|r| r.bytes).sum::<u64>(), runs.iter().map(RunMeta::raw_bytes).sum::<u64>());
-        prop_assert_eq!(ranges.iter().map(|r| r.entries).sum::<u64>(), runs.iter().map(RunMeta::entries).sum::<u64>());
-        // A range exceeds 1.5 times the target by at most the buckets that start at a single key.
-        let mut beginning = std::collections::BTreeMap::new();
-        for bucket in runs.iter().flat_map(|run| &run.histogram) {
-            *beginning.entry(&bucket.start).or_insert(0) += bucket.bytes;
+        prop_assert_eq!(survey.layout().overlap, overlap(&runs) as u64);
+        // The inputs of a range include every run that intersects it.
+        for range in &ranges {
+            let inputs = survey.inputs_of(&range.range()).map_or(0..0, |found| found.inputs);
+            for (number, run) in (0..).zip(&runs) {
+                prop_assert!(inputs.contains(&number) || !run.intersects(&range.start, &range.end));
+            }
         }
-        let heaviest = beginning.values().max().copied().unwrap_or(0);
-        prop_assert!(ranges.iter().all(|range| range.bytes <= target + target / 2 + heaviest));
-        prop_assert!(ranges.iter().rev().skip(1).all(|range| range.bytes >= target.div_ceil(2)));
     }
 
     #[test]
-    fn merge_groups_contain_every_run_once_and_fit_the_budget(runs in runs(), budget_mib in 16..200usize) {
-        let budget = budget_mib << 20;
-        let groups = merge_groups(&runs, budget);
-        let decided = needs_merge(&runs, budget);
-        prop_assert!(!decided.reason.is_empty());
-        if overlap(&runs) < 2 {
-            prop_assert!(groups.is_empty() && !decided.merge);
-            return Ok(());
-        }
+    fn merge_groups_contain_every_run_once_and_respect_the_fan_in(runs in runs(), fan_in in 2..20usize) {
+        let groups = merge_groups(runs.clone(), fan_in);
         let mut grouped: Vec<&str> = groups.iter().flatten().map(|run| run.path.as_str()).collect();
         grouped.sort_unstable();
         let mut all: Vec<&str> = runs.iter().map(|run| run.path.as_str()).collect();
         all.sort_unstable();
         prop_assert_eq!(grouped, all);
-        // Each group can be merged within the budget, provided that the budget is enough for two readers.
-        let (_dir, storage) = directory();
-        for group in &groups {
-            prop_assert!(overlap(group) <= overlap(&runs).div_ceil(groups.len()));
-            if budget_mib >= 40 {
-                let read = crate::merge::merge_read_budget(budget);
-                let options = merge_options(read, DuplicatePolicy::Allow);
-                prop_assert!(Merge::new(&storage, group, KeyRange::default(), &options, &token()).is_ok());
-            }
-        }
-        if !decided.merge {
-            let options = merge_options(budget, DuplicatePolicy::Allow);
-            prop_assert!(Merge::new(&storage, &runs, KeyRange::default(), &options, &token()).is_ok());
-        }
+        prop_assert!(groups.len() <= overlap(&runs).div_ceil(fan_in));
+        prop_assert!(groups.iter().all(|group| overlap(group) <= fan_in));
     }
 }
 
 #[test]
 fn empty_input_plans_nothing() {
-    assert_eq!(plan_ranges(&[], 1, &[]), vec![]);
+    let (_dir, storage) = directory();
+    assert_eq!(survey_of(&[]).split(1, &[]), vec![]);
     assert_eq!(overlap(&[]), 0);
-    assert!(!needs_merge(&[], 0).merge);
-    assert!(merge_groups(&[], 0).is_empty());
+    assert_eq!(
+        resources(0, 0, 1)
+            .schedule(&storage, survey_of(&[]).layout())
+            .passes,
+        0
+    );
+    assert!(merge_groups(Vec::new(), 2).is_empty());
 }
 
 #[test]
 fn fan_in_grows_with_the_budget() {
-    assert_eq!(merge_fan_in(0), 1);
-    let (small, large) = (merge_fan_in(64 << 20), merge_fan_in(1 << 30));
+    let shape = RunShape::of_file(TARGET_RUN_BYTES, 20);
+    assert_eq!(shape.fan_in(0), 1);
+    let (small, large) = (shape.fan_in(64 << 20), shape.fan_in(1 << 30));
     assert!(
-        small >= 16 && (15..=17).contains(&(large / small)),
+        small >= 64 && (15..=17).contains(&(large / small)),
         "{small} {large}"
     );
+    assert!(shape.least_bytes(small) <= 64 << 20 && shape.least_bytes(small + 1) > 64 << 20);
 }
 
 #[test]
 fn ranges_split_at_region_boundaries_when_possible() {
     let runs: Vec<RunMeta> = (0..4).map(|i| run(i, 0, 6399, 64, 100)).collect();
     let boundary = |number: u16| Bytes::copy_from_slice(&number.to_be_bytes());
-    let regions = vec![boundary(1000), boundary(2150), boundary(3333)];
-    let ranges = plan_ranges(&runs, 4000, &regions);
+    let regions = vec![boundary(100), boundary(1500), boundary(3333)];
+    let ranges = survey_of(&runs).split(6400, &regions);
     let ends: Vec<&Bytes> = ranges.iter().map(|range| &range.end).collect();
-    assert!(regions.iter().all(|key| ends.contains(&key)), "{ends:?}");
+    assert_eq!(ends[..2], [&regions[1], &regions[2]]);
     // After the last region boundary, ranges are split by size only.
-    assert!(ranges.len() > 5 && ranges[4].bytes == 4000, "{ranges:?}");
+    assert!(ranges.len() == 4 && ranges[3].bytes == 6400, "{ranges:?}");
+}
+
+/// Builds the summary of an input whose keys are spread evenly from `from` to `to`.
+fn uniform(seed: u64, from: u64, to: u64) -> RunSummary {
+    let key = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes());
+    let positions = sample_positions(SUMMARY_KEYS, seed);
+    RunSummary {
+        runs: 3,
+        bytes: 1 << 30,
+        overlap: 3,
+        min_key: key(from),
+        max_key: key(to),
+        keys: positions
+            .map(|at| key(from + (at * (to - from) as f64) as u64))
+            .collect(),
+        ..RunSummary::default()
+    }
+}
+
+/// A survey retains far fewer keys than it is given, and each input has far fewer than there are ranges.
+#[test]
+fn survey_of_many_inputs_gives_ranges_of_similar_size() {
+    const INPUTS: u32 = 3000;
+    const KEYS: u64 = 1 << 40;
+    let mut survey = RunSurvey::new(KeyRange::default(), INPUTS as usize);
+    (0..INPUTS).for_each(|number| survey.add(number, &uniform(number.into(), 0, KEYS)));
+    assert_eq!(survey.layout().overlap, 3 * u64::from(INPUTS));
+    let ranges = survey.split(15 << 30, &[]);
+    assert_eq!(ranges.len(), 200);
+    let number = |key: &Bytes| u64::from_be_bytes(*key.first_chunk().unwrap()) as f64;
+    for range in &ranges {
+        let share = (number(&range.end) - number(&range.start)) * 200.0 / KEYS as f64;
+        assert!((0.85..1.15).contains(&share), "{share}");
+    }
+}
+
+#[test]
+fn inputs_in_key_order_have_a_low_overlap_and_few_inputs_per_range() {
+    const INPUTS: u32 = 3000;
+    let mut survey = RunSurvey::new(KeyRange::default(), INPUTS as usize);
+    for number in 0..INPUTS {
+        // Neighbours share their last and first key.
+        let from = u64::from(number) << 20;
+        survey.add(number, &uniform(number.into(), from, from + (1 << 20)));
+    }
+    assert!(survey.layout().overlap <= 12);
+    for range in survey.split(10 << 30, &[]) {
+        let found = survey.inputs_of(&range.range()).unwrap();
+        assert!(found.inputs.len() <= 30, "{found:?}");
+    }
 }
 
 /// Runs that share a boundary key overlap, but adjacent runs do not, so sorted input needs no merge.

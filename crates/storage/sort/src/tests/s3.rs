@@ -139,27 +139,17 @@ async fn sort_merge_and_clean_up_over_s3() {
         .put("71/neighbour", Bytes::from_static(b"not task 7's"), &token())
         .await
         .unwrap();
-    let merged = merge_runs(
-        &storage,
-        &runs,
-        "7/2/1".into(),
-        64 << 20,
-        DETECT,
-        &token(),
-        |_| {},
-    )
-    .await
-    .unwrap();
+    let merged = merge_runs(&storage, &runs, "7/2/1", 64 << 20).await.unwrap();
     let stats = storage.stats();
     assert!(stats.put >= 3 && stats.get > 2 && stats.bytes_out > 8 << 20 && stats.bytes_in > 8 << 20);
     assert_eq!(stats.retries, 0);
-    let got = merge_range(&storage, &merged.runs, KeyRange::default(), 64 << 20).await;
+    let got = merge_range(&storage, &merged, KeyRange::default(), 64 << 20).await;
     entries.sort();
     assert!(got == entries);
 
     let listed = storage.list("7", &token()).await.unwrap();
-    assert_eq!(listed.len(), objects_of(&runs) + objects_of(&merged.runs));
-    assert!(listed.iter().any(|object| object.path == merged.runs[0].path));
+    assert_eq!(listed.len(), objects_of(&runs) + objects_of(&merged));
+    assert!(listed.iter().any(|object| object.path == merged[0].path));
     let mut tasks = storage.list_directories("", &token()).await.unwrap();
     tasks.sort();
     assert_eq!(tasks, ["7", "71"]);

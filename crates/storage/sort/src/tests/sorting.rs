@@ -287,7 +287,8 @@ async fn sorted_input_gives_runs_without_overlap() {
     };
     assert!(runs.len() > 2);
     assert_eq!(overlap(&runs), 1);
-    assert!(!needs_merge(&runs, 4 * MIB).merge);
+    let schedule = resources(budget, 4 * MIB, u64::MAX).schedule(&storage, survey_of(&runs).layout());
+    assert_eq!(schedule.passes, 0);
     // The runs can be read one after another within the budget of a single reader.
     assert!(merge_range(&storage, &runs, KeyRange::default(), 4 * MIB).await == entries);
 }
@@ -371,43 +372,28 @@ async fn too_many_runs_for_the_budget_are_merged_in_groups() {
     let error = refused.err().expect("30 readers in 4 MiB");
     assert!(matches!(error, Error::BudgetTooSmall { .. }), "{error}");
     assert_eq!(error.class(), ilmenite_base::ErrorClass::Resource);
-    let decision = needs_merge(&runs, 4 * MIB);
-    assert!(
-        decision.merge && decision.reason.contains("at most 30"),
-        "{}",
-        decision.reason
-    );
 
-    let budget = 26 * MIB;
-    let groups = merge_groups(&runs, budget);
-    assert!(groups.len() > 1);
-    let mut merged = Vec::new();
-    for (index, group) in groups.iter().enumerate() {
-        let mut steps = 0;
-        let prefix = format!("7/m{index}/1");
-        let output = merge_runs(
-            &storage,
-            group,
-            prefix,
-            budget,
-            DuplicatePolicy::Allow,
-            &token(),
-            |_| steps += 1,
-        )
-        .await
-        .unwrap();
-        assert!(steps > 0 && overlap(&output.runs) == 1);
-        assert_eq!(
-            output.emitted.entries,
-            group.iter().map(|run| run.entries()).sum::<u64>()
-        );
-        merged.extend(output.runs);
-    }
-    assert!(overlap(&merged) <= groups.len());
+    // Rounds of merges reduce the runs until one reader at a time is enough.
     entries.sort();
-    let got = merge_range(&storage, &merged, KeyRange::default(), 64 * MIB).await;
-    assert!(got == entries);
-    let planned = plan_ranges(&merged, 2 * MIB as u64, &[]);
+    let cancel = token();
+    for (budget, least_rounds) in [(26 * MIB, 1), (0, 3)] {
+        let prefix = format!("7/m{budget}");
+        let cascade = cascade(&storage, &prefix, budget, &cancel);
+        let (options, mut batches) = (merge_options(budget / 8, DuplicatePolicy::Allow), 0);
+        let mut merge = cascade
+            .open(runs.clone(), &options, || batches += 1)
+            .await
+            .unwrap();
+        assert!(batches > 0 && read_all(&mut merge).await.unwrap() == entries);
+        // Only the runs of the last round remain.
+        let listed = storage.list(&prefix, &cancel).await.unwrap();
+        let round = |path: &str| path.split(['/', '-']).nth(2).unwrap().parse::<u32>().unwrap();
+        let last = round(&listed[0].path);
+        assert!(last + 1 >= least_rounds && listed.iter().all(|object| round(&object.path) == last));
+    }
+
+    let merged = merge_runs(&storage, &runs, "7/all", 64 * MIB).await.unwrap();
+    let planned = survey_of(&merged).split(2 * MIB as u64, &[]);
     let mut by_range = Vec::new();
     for range in &planned {
         by_range.extend(merge_range(&storage, &merged, range.range(), 64 * MIB).await);
@@ -460,15 +446,15 @@ async fn sorter_accepts_more_entries_after_a_checkpoint() {
     let (first, second) = (entries[..20_000].to_vec(), entries[20_000..].to_vec());
     push_all(&mut sorter, &first).await.unwrap();
     let settled = sorter.settle().await.unwrap();
-    assert_eq!(settled, sorter.settle().await.unwrap());
+    assert_eq!(sorter.settle().await.unwrap(), []);
     push_all(&mut sorter, &second).await.unwrap();
     let output = sorter.finish().await.unwrap();
     let SortedRun::Stored(runs) = output.run else {
         panic!()
     };
-    assert_eq!((settled.len(), runs.len()), (1, 2));
-    assert_eq!(settled[0], runs[0]);
-    assert_eq!(settled[0].entries(), 20_000);
+    assert_eq!((settled.len(), runs.len()), (1, 1));
+    assert_eq!((settled[0].entries(), output.pushed.entries), (20_000, 30_000));
+    let runs = [settled, runs].concat();
     entries.sort();
     assert!(merge_range(&storage, &runs, KeyRange::default(), 64 * MIB).await == entries);
 }
