@@ -37,7 +37,11 @@ pub fn part_bytes(total_bytes: u64, workers: u32) -> u64 {
 /// `whole`, even if the pieces are inaccurate.
 pub fn cut_range(whole: &KeyRange, pieces: &[SizedKeyRange], workers: u32) -> Vec<KeyRange> {
     let total: u64 = pieces.iter().map(|p| p.bytes).sum();
-    let target = part_bytes(total, workers);
+    cut_range_by_size(whole, pieces, part_bytes(total, workers))
+}
+
+/// Works like `cut_range`, with ranges of at least `target` bytes, except for the last.
+pub fn cut_range_by_size(whole: &KeyRange, pieces: &[SizedKeyRange], target: u64) -> Vec<KeyRange> {
     let mut ranges = Vec::new();
     let mut start = whole.start.clone();
     let mut bytes = 0;

@@ -45,12 +45,15 @@ struct RegionSizeEstimate {
 }
 
 impl Cluster {
-    pub(crate) async fn regions_of(&self, range: &KeyRange) -> Result<Vec<Region>> {
+    pub(crate) async fn regions_of(&self, range: &KeyRange, limit: usize) -> Result<Vec<Region>> {
         if range.is_empty() {
             return Err(Error::Bug("regions were requested for an empty key range".into()));
         }
         let mut backoff = self.backoff("regions");
-        let found = self.regions.scan(&range.start, &range.end, &mut backoff).await?;
+        let found = self
+            .regions
+            .scan_first(&range.start, &range.end, limit, &mut backoff);
+        let found = found.await?;
         let exact = found.len() <= EXACT_REGIONS;
         let sizes: Vec<RegionSizeEstimate> = stream::iter(found.iter().cloned())
             .map(|region| async move { self.size_of(&region, exact).await })

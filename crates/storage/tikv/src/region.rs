@@ -251,6 +251,17 @@ impl RegionCache {
         end: &[u8],
         backoff: &mut Backoff,
     ) -> Result<Vec<Arc<Region>>> {
+        self.scan_first(start, end, usize::MAX, backoff).await
+    }
+
+    /// Works like `scan`, but stops after `limit` regions.
+    pub(crate) async fn scan_first(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+        backoff: &mut Backoff,
+    ) -> Result<Vec<Arc<Region>>> {
         'again: loop {
             let mut regions: Vec<Arc<Region>> = Vec::new();
             let mut next = Bytes::copy_from_slice(start);
@@ -281,7 +292,7 @@ impl RegionCache {
                     let region = Arc::new(region);
                     self.map.write().insert(region.clone());
                     regions.push(region);
-                    if next.is_empty() || (!end.is_empty() && &next[..] >= end) {
+                    if next.is_empty() || (!end.is_empty() && &next[..] >= end) || regions.len() >= limit {
                         return Ok(regions);
                     }
                 }
