@@ -14,15 +14,14 @@ use ilmenite_store::StoreRef;
 use ilmenite_task::{TaskKind, Tasks};
 use tokio_util::sync::CancellationToken;
 
-use crate::backfill::shuffle::{ShuffleKind, ShuffleTransport};
-use crate::backfill::{Backfill, BackfillKind, FinishKind};
-use crate::import::ImportRowSample;
 use crate::job::{Job, JobStage, JobState, JobStore, JobType};
 use crate::preview::import::{ImportPreview, preview_import};
 use crate::preview::{DdlPreview, preview};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
-use crate::validate::ValidateKind;
 use crate::worker::Worker;
+use ilmenite_backfill::shuffle::{ShuffleKind, ShuffleTransport};
+use ilmenite_backfill::validate::ValidateKind;
+use ilmenite_backfill::{Backfill, BackfillKind, FinishKind, ImportRowSample};
 
 /// The retry policy for an ADMIN command whose update of a job row conflicts with a concurrent write.
 const CHANGE: RetryPolicy = RetryPolicy {
@@ -131,6 +130,11 @@ impl Ddl {
     pub fn shuffle_by(&self, transport: Arc<dyn ShuffleTransport>) {
         // A node has only one transport, so a second registration is ignored.
         let _known = self.worker.backfill.transport.set(transport);
+    }
+
+    /// Returns this node's backfill engine.
+    pub fn backfill(&self) -> &Backfill {
+        &self.worker.backfill
     }
 
     /// Accepts a shuffle message that another node sent through its `ShuffleTransport`. An error contains the

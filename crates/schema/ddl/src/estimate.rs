@@ -22,14 +22,14 @@ use ilmenite_catalog::{Catalog, IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, record_range};
 use ilmenite_sort::{RunSorter, SortCostEstimate, SortWorkload};
 use ilmenite_store::{KeyRange, KvBatch, Region, StoreRef};
-use ilmenite_table::{SizedKeyRange, cut_range};
+use ilmenite_table::{SizedKeyRange, cut_range_by_size};
 use sample::{RowCountSource, SampledEntries, TableSample};
 
-use crate::backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
-use crate::backfill::sizing::{MIN_INGEST_BYTES, ingest_target_bytes, merge_budget_bytes, sorters};
-use crate::backfill::{Backfill, StorageLocation};
 use crate::job::{BuildCost, Job, JobStore};
 use crate::throttle::BuildThrottler;
+use ilmenite_backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
+use ilmenite_backfill::sizing::{merge_resources, scan_bytes, sorters};
+use ilmenite_backfill::{Backfill, MAX_SHARED_RANGES, StorageLocation};
 
 /// The maximum time for which a build waits for its estimate.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -37,6 +37,10 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// higher limit for EXPLAIN.
 const COUNTED_FOR_BUILDS: u64 = 20_000;
 pub(crate) const COUNTED_ON_REQUEST: u64 = 2_000_000;
+
+/// The number of regions that are read at a time. Beyond this number, adjacent regions of a table or
+/// partition are combined.
+const PAGE_REGIONS: usize = 1024;
 
 /// The minimum number of sampled rows needed to reject an import for its estimated size.
 const TELLING_ROWS: usize = 256;
@@ -93,7 +97,8 @@ pub struct ImportEstimate {
     pub least_bytes: u64,
 }
 
-/// The size of a table or partition according to the store's region statistics.
+/// The size of a table or partition, or of several small partitions that share a subtask, according to the
+/// store's region statistics.
 struct TablePartSize {
     regions: Vec<Region>,
     stored: u64,
@@ -152,8 +157,11 @@ impl Estimator<'_> {
     async fn has_rows(&self, table: &TableInfo) -> Result<bool> {
         for id in table.physical_ids() {
             let (start, end) = record_range(id);
-            let regions = self.store.regions(&KeyRange::new(start, end)).await?;
-            if regions.iter().any(|region| region.approximate_keys > 0) {
+            let regions = self
+                .store
+                .first_regions(&KeyRange::new(start, end), PAGE_REGIONS)
+                .await?;
+            if regions.len() == PAGE_REGIONS || regions.iter().any(|region| region.approximate_keys > 0) {
                 return Ok(true);
             }
         }
@@ -302,14 +310,36 @@ impl Estimator<'_> {
     }
 
     async fn parts(&self, table: &TableInfo, workers: &AvailableWorkers) -> Result<Vec<TablePartSize>> {
-        let mut parts = Vec::new();
+        let mut tables = Vec::new();
         for id in table.physical_ids() {
             let (start, end) = record_range(id);
             let whole = KeyRange::new(start, end);
-            let regions = self.store.regions(&whole).await?;
+            tables.push((self.regions(whole.clone()).await?, whole));
+        }
+        let bytes = |regions: &[Region]| regions.iter().map(|region| region.approximate_bytes).sum::<u64>();
+        let target = scan_bytes(
+            tables.iter().map(|(regions, _)| bytes(regions)).sum(),
+            workers.slots,
+        );
+        let mut parts: Vec<TablePartSize> = Vec::new();
+        // The number and size of the partitions in the last part, if further partitions can join them.
+        let mut shared: Option<(usize, u64)> = None;
+        for (regions, whole) in tables {
             let stored = regions.iter().map(|region| region.approximate_keys).sum();
             let pieces: Vec<SizedKeyRange> = regions.iter().cloned().map(SizedKeyRange::of).collect();
-            let subtasks = cut_range(&whole, &pieces, workers.slots).len() as u64;
+            let subtasks = match regions.len() < PAGE_REGIONS / 2 {
+                true => cut_range_by_size(&whole, &pieces, target).len() as u64,
+                false => bytes(&regions).div_ceil(target).max(1),
+            };
+            let joined = shared.map(|(count, size)| (count + 1, size + bytes(&regions)));
+            shared = joined
+                .filter(|(count, size)| subtasks == 1 && *count <= MAX_SHARED_RANGES && *size <= target);
+            if let Some(last) = parts.last_mut().filter(|_| shared.is_some()) {
+                last.stored += stored;
+                last.regions.extend(regions);
+                continue;
+            }
+            shared = (subtasks == 1).then(|| (1, bytes(&regions)));
             parts.push(TablePartSize {
                 regions,
                 stored,
@@ -318,6 +348,35 @@ impl Estimator<'_> {
             });
         }
         Ok(parts)
+    }
+
+    /// Returns the regions of a range. If there are many, adjacent regions are combined.
+    async fn regions(&self, mut rest: KeyRange) -> Result<Vec<Region>> {
+        // The number of the store's regions in each combined region, and in the last one so far.
+        let (mut all, mut width, mut filled) = (Vec::<Region>::new(), 1, 1);
+        loop {
+            let page = self.store.first_regions(&rest, PAGE_REGIONS).await?;
+            let is_last = page.len() < PAGE_REGIONS;
+            for region in page {
+                rest.start = region.range.end.clone();
+                match all.last_mut().filter(|_| filled < width) {
+                    Some(last) => {
+                        extend_region(last, region);
+                        filled += 1;
+                    }
+                    None => {
+                        if all.len() == PAGE_REGIONS {
+                            (all, width) = (all.chunks(2).map(combined_region).collect(), 2 * width);
+                        }
+                        all.push(region);
+                        filled = 1;
+                    }
+                }
+            }
+            if is_last || rest.start.is_empty() || rest.is_empty() {
+                return Ok(all);
+            }
+        }
     }
 
     /// Fills the empty `sample`, and extrapolates the number and size of all rows and entries from it.
@@ -401,6 +460,8 @@ impl Estimator<'_> {
         for (at, index) in estimate.indexes.iter().enumerate() {
             estimate.cost.entries += index.entries;
             estimate.cost.bytes += index.bytes;
+            let prefixes = u64::from(index.name.is_some()) * index.entries * INDEX_PREFIX_LEN as u64;
+            let all_bytes = index.bytes.saturating_sub(prefixes);
             let is_of_all_parts = indexes.get(at).is_none_or(|index| index.is_global());
             // A local index is sorted separately for each partition, and any other index as a whole. Each
             // pair gives the fraction of the index's entries in one such sort, and the number of subtasks
@@ -415,25 +476,19 @@ impl Estimator<'_> {
             for (share, sorters) in alone {
                 let of_part = |n: u64| (n as f64 * share) as u64;
                 let entries = of_part(index.entries);
-                let prefixes = index
-                    .name
-                    .as_ref()
-                    .map_or(0, |_| entries * INDEX_PREFIX_LEN as u64);
-                let bytes = of_part(index.bytes).saturating_sub(prefixes);
-                let target = ingest_target_bytes(bytes, workers.slots, MIN_INGEST_BYTES);
+                let bytes = of_part(all_bytes);
                 let unsorted = SortWorkload {
                     entries,
                     bytes,
                     sorters,
                     sorter_bytes: sorter_bytes as usize,
                     in_memory_allowed: !job.statement.imports() && !job.always_writes_runs(),
-                    merger_bytes: slot_bytes as usize,
-                    ranges: bytes.div_ceil(target).max(1),
-                    reader_bytes: merge_budget_bytes(slot_bytes),
+                    merging: merge_resources(all_bytes, workers.slots, slot_bytes, through_storage),
                     stored_share: index.stored_share,
                 };
-                sorted += unsorted.forecast(&storage);
-                ranges += unsorted.ranges;
+                let forecast = unsorted.forecast(&storage);
+                sorted += forecast;
+                ranges += forecast.ranges.max(1);
             }
         }
         if let Some(layout) = &estimate.layout {
@@ -446,8 +501,8 @@ impl Estimator<'_> {
         estimate.threads = workers.threads.min(subtasks.max(ranges) as u32).max(1);
         if through_storage {
             (cost.objects, cost.requests) = (sorted.objects, sorted.requests);
-            // Each byte is uploaded once and downloaded once.
-            cost.object_bytes = 2 * sorted.stored_bytes;
+            // Each byte is uploaded once and downloaded once, and again in each merge pass.
+            cost.object_bytes = 2 * sorted.stored_bytes * u64::from(1 + sorted.passes);
         }
         let way = BuildStrategy {
             reads: subtasks,
@@ -467,7 +522,9 @@ impl Estimator<'_> {
             false => slot_bytes * u64::from(workers.threads_of_one),
         };
         estimate.memory_bytes = most_bytes.min(buffered);
-        estimate.disk_bytes = cost.bytes + if through_storage { 0 } else { sorted.stored_bytes };
+        // The inputs of a merge pass are deleted only after the pass.
+        let copies = u64::from(!through_storage) * (1 + u64::from(sorted.passes > 0));
+        estimate.disk_bytes = cost.bytes + copies * sorted.stored_bytes;
         Ok(())
     }
 
@@ -484,7 +541,11 @@ impl Estimator<'_> {
             sorters: Vec::new(),
         };
         for node in self.catalog.live_nodes().await? {
-            if (scope.is_empty() || *scope == node.service_scope) && (!only_here || node.local_id == here) {
+            let takes_part = match only_here {
+                true => node.local_id == here,
+                false => scope.is_empty() || *scope == node.service_scope,
+            };
+            if takes_part {
                 let threads = match job.reorg.concurrency {
                     0 => node.slots,
                     n => n.min(node.slots),
@@ -519,4 +580,18 @@ impl Estimator<'_> {
         (workers.slots, workers.threads) = (workers.slots.max(1), workers.threads.max(1));
         Ok(workers)
     }
+}
+
+fn extend_region(region: &mut Region, next: Region) {
+    region.range.end = next.range.end;
+    region.approximate_bytes += next.approximate_bytes;
+    region.approximate_keys += next.approximate_keys;
+}
+
+fn combined_region(adjacent: &[Region]) -> Region {
+    let mut all = adjacent[0].clone();
+    adjacent[1..]
+        .iter()
+        .for_each(|next| extend_region(&mut all, next.clone()));
+    all
 }

@@ -36,7 +36,7 @@ use ilmenite_types::Datum;
 
 use self::memory_store::{MemoryStore, SharedMemoryStore, State};
 use self::tables::{altered, datums, table};
-use crate::backfill::Reconciler;
+use ilmenite_backfill::Reconciler;
 use ilmenite_table::{IndexCodec, RowExtender, TableCodec};
 use ilmenite_table::{OldRow, Row, RowChange, RowOutcome, TableWriter, WriteOptions, note_range, split_note};
 

@@ -11,8 +11,8 @@ use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use serde::{Deserialize, Serialize};
 
-use crate::backfill::meta::{INGEST_STEP, READ_STEP};
 use crate::job::{BUILD_STEPS, BuildCost, Job, JobState};
+use ilmenite_backfill::meta::{INGEST_STEP, READ_STEP};
 
 const KEY: &[u8] = b"i/ddl/rates";
 /// The maximum number of builds in the history.

@@ -4,9 +4,9 @@ use ilmenite_alter::VerifyLevel;
 use ilmenite_sort::SortCostEstimate;
 
 use super::build_history::{BuildHistory, StepSeconds};
-use crate::backfill::meta::{INGEST_STEP, READ_STEP};
-use crate::backfill::shuffle::ShuffleNode;
 use crate::job::BuildCost;
+use ilmenite_backfill::meta::{INGEST_STEP, READ_STEP};
+use ilmenite_backfill::shuffle::ShuffleNode;
 
 /// The CPU time to scan one row, in nanoseconds. Rows are scanned for the build and again for verification.
 /// The constants in this file were measured on one machine, and except for tiny builds only their ratios
@@ -140,7 +140,10 @@ impl BuildStrategy {
         let ingesting = seconds(ingested, 2.0 * at_once(self.writers()));
         let merging = match self.sorted.merges {
             0 => 0.0,
-            merges => seconds(unpacked + sorted, at_once(merges)),
+            merges => {
+                let passes = self.sorted.passes.max(1);
+                f64::from(passes) * seconds(unpacked + sorted, at_once(merges / u64::from(passes)))
+            }
         };
         let reconciling = match self.is_unique {
             true => seconds(RECONCILED_SHARE * cost.load * ingested, 1.0),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
+use ilmenite_backfill::occupied_range;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
 use ilmenite_sort::after_key;
@@ -106,7 +107,7 @@ impl Estimator<'_> {
             if places == 0 {
                 continue;
             }
-            let occupied = self.backfill.occupied_range(&region.range, ts).await;
+            let occupied = occupied_range(self.store, &region.range, ts).await;
             let Some(mut rest) = occupied.map_err(|e| DdlError::Internal {
                 class: e.class,
                 message: e.message,

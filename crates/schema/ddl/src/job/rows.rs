@@ -18,6 +18,8 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{JobId, Result};
+use ilmenite_backfill::job_rows::{self, JOB_PREFIX, key_of};
+pub(crate) use ilmenite_backfill::job_rows::{job_key, source_key, storage_key};
 use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
 use ilmenite_store::rows::{
     self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
@@ -29,37 +31,18 @@ use serde::{Deserialize, Serialize};
 
 use super::Job;
 
-const JOB_PREFIX: &[u8] = b"i/ddl/job/";
 const HISTORY_PREFIX: &[u8] = b"i/ddl/history/";
-const STORAGE_PREFIX: &[u8] = b"i/ddl/storage/";
-const SOURCE_PREFIX: &[u8] = b"i/ddl/source/";
 pub(crate) const SAMPLES_PREFIX: &[u8] = b"i/ddl/samples/";
 const SWEEP_PREFIX: &[u8] = b"i/ddl/sweep/";
 const DROPPED_PREFIX: &[u8] = b"i/ddl/dropped/";
 pub(crate) const DELETE_RANGE_PREFIX: &[u8] = b"i/ddl/delete_range/";
 
-fn key_of(prefix: &[u8], id: JobId) -> Bytes {
-    [prefix, &(id as u64).to_be_bytes()].concat().into()
-}
-
-pub(crate) fn job_key(id: JobId) -> Bytes {
-    key_of(JOB_PREFIX, id)
-}
-
 pub(crate) fn history_key(id: JobId) -> Bytes {
     key_of(HISTORY_PREFIX, id)
 }
 
-pub(crate) fn storage_key(id: JobId) -> Bytes {
-    key_of(STORAGE_PREFIX, id)
-}
-
 pub(crate) fn samples_key(id: JobId) -> Bytes {
     key_of(SAMPLES_PREFIX, id)
-}
-
-pub(crate) fn source_key(id: JobId) -> Bytes {
-    key_of(SOURCE_PREFIX, id)
 }
 
 /// A key range that is unreachable, and can be deleted, once its job is in the history.
@@ -220,17 +203,11 @@ impl JobStore {
     }
 
     pub(crate) async fn storage_uri(&self, id: JobId) -> Result<Option<String>> {
-        self.text(&storage_key(id)).await
+        job_rows::storage_uri(&self.store, id).await
     }
 
     pub(crate) async fn source_uri(&self, id: JobId) -> Result<Option<String>> {
-        self.text(&source_key(id)).await
-    }
-
-    async fn text(&self, key: &[u8]) -> Result<Option<String>> {
-        let ts = self.store.timestamp().await?;
-        let raw = self.store.get(key, ts).await?;
-        Ok(raw.map(|raw| String::from_utf8_lossy(&raw).into_owned()))
+        job_rows::source_uri(&self.store, id).await
     }
 
     /// Writes the updated job if its row is unchanged since it was read. Returns `false` if the row has
@@ -262,11 +239,13 @@ impl JobStore {
         Ok(())
     }
 
-    /// Removes the record of a range whose data has been deleted. The record has no other writer, so no
+    /// Removes the records of ranges whose data has been deleted. The records have no other writer, so no
     /// precondition is needed.
-    pub(crate) async fn range_deleted(&self, range: &StoredMetadataRow<DeleteRange>) -> Result<()> {
+    pub(crate) async fn ranges_deleted(&self, ranges: &[&StoredMetadataRow<DeleteRange>]) -> Result<()> {
         let mut change = ConditionalWrite::default();
-        change.delete(range.key.clone());
+        for range in ranges {
+            change.delete(range.key.clone());
+        }
         let _ = change.commit(&self.store, CommitOptions::default()).await?;
         Ok(())
     }

@@ -12,11 +12,10 @@ use ilmenite_store::{KvBatch, StoreRef, Timestamp};
 use ilmenite_table::RepartitionCopier;
 use ilmenite_types::FieldFlags;
 
-use crate::backfill::{duplicate_under, file_groups};
 use crate::estimate::sample::{SAMPLE_BYTES, SAMPLE_ROWS};
 use crate::estimate::{Estimator, ImportEstimate};
-use crate::import::ImportRowSample;
 use crate::worker::dry_run::{ImportDryRun, dry_run_import};
+use ilmenite_backfill::{ImportRowSample, duplicate_under, file_groups};
 
 /// The number of keys looked up in one request to the store.
 const LOOKED_UP: usize = 256;

@@ -1,15 +1,12 @@
 //! Measures the actual cost of a build, which the job stores next to its estimate.
 
-use ilmenite_alter::DdlError;
-use ilmenite_codec::key::INDEX_PREFIX_LEN;
-use ilmenite_task::{Subtask, Task};
+use ilmenite_backfill::BackfillTotals;
+use ilmenite_backfill::meta::{BuildMeta, FINISH_KIND, READ_STEP};
+use ilmenite_backfill::shuffle::READ_LOST_STEP;
+use ilmenite_task::{StepProgress, Task};
 
 use super::Worker;
 use super::outcome::StepResult;
-use crate::backfill::meta::{
-    BuildMeta, COPIES, FINISH_KIND, IngestOutput, MERGE_STEP, MergeOutput, READ_STEP, ReadOutput,
-};
-use crate::backfill::shuffle::READ_LOST_STEP;
 use crate::estimate::build_history::BuildHistory;
 use crate::job::{BuildCost, Job};
 
@@ -23,59 +20,36 @@ impl Worker {
         &self,
         meta: &BuildMeta,
         task: &Task,
-        reads: &[ReadOutput],
-        ingests: &[IngestOutput],
+        totals: &BackfillTotals,
     ) -> StepResult<BuildCost> {
-        let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
-        // A build that sorts in the nodes' memory writes sorted runs only for key ranges that were lost from
-        // memory and rebuilt by a second scan.
-        let (runs_from, again) = match meta.layout {
-            Some(_) => (READ_LOST_STEP, self.outputs(task, READ_LOST_STEP).await?),
-            None => (READ_STEP, Vec::new()),
-        };
-        let merges: Vec<MergeOutput> = self.outputs(task, runs_from + MERGE_STEP).await?;
+        let steps = self.steps_of(task).await?;
         let mut cost = BuildCost {
-            rows: reads.iter().map(|read| read.rows).sum(),
+            rows: totals.rows,
+            row_bytes: steps.get(READ_STEP).map_or(0, |step| step.progress.bytes),
+            entries: totals.indexes.iter().map(|index| index.ingested.entries).sum(),
+            bytes: totals.indexes.iter().map(|index| index.ingested_bytes).sum(),
+            runs: totals.runs,
             is_shuffled: meta.layout.is_some(),
             ..BuildCost::default()
         };
-        let at_once = reads.iter().flat_map(|read| &read.indexes);
-        let at_once = at_once.map(|index| (index.index_id, index.ingested));
-        for (index, ingested) in at_once.chain(ingests.iter().map(|i| (i.index_id, i.ingested))) {
-            cost.entries += ingested.entries;
-            cost.bytes += ingested.bytes;
-            if index != COPIES {
-                cost.bytes += ingested.entries * INDEX_PREFIX_LEN as u64;
-            }
-        }
-        let runs = reads
-            .iter()
-            .chain(&again)
-            .flat_map(|read| &read.indexes)
-            .flat_map(|index| &index.runs);
-        cost.runs = runs.clone().count() as u64;
         if meta.use_cloud_storage {
-            let runs = runs.chain(merges.iter().flat_map(|merge| &merge.runs));
-            cost.objects = runs.map(|run| u64::from(run.parts) + 1).sum();
+            cost.objects = totals.objects;
+            cost.requests = steps.iter().map(|step| step.progress.object_requests).sum();
+            cost.object_bytes = steps.iter().map(|step| step.progress.object_bytes).sum();
         }
-        for subtask in &subtasks {
-            if subtask.step == READ_STEP {
-                cost.row_bytes += subtask.progress.bytes;
-            }
-            if meta.use_cloud_storage {
-                cost.requests += subtask.progress.object_requests;
-                cost.object_bytes += subtask.progress.object_bytes;
-            }
-        }
-        add_steps(&mut cost, task, &subtasks);
+        add_steps(&mut cost, task, &steps);
         Ok(cost)
+    }
+
+    async fn steps_of(&self, task: &Task) -> StepResult<Vec<StepProgress>> {
+        let status = self.tasks.get(task.id).await?;
+        Ok(status.map(|status| status.steps).unwrap_or_default())
     }
 
     /// Adds the step durations of a completed `finish` task to the job's actual cost.
     pub(super) async fn add_taken_by_finish(&self, job: &mut Job, task: &Task) -> StepResult<()> {
         if let Some(cost) = &mut job.taken {
-            let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
-            add_steps(cost, task, &subtasks);
+            add_steps(cost, task, &self.steps_of(task).await?);
         }
         Ok(())
     }
@@ -92,20 +66,17 @@ impl Worker {
 
 /// Adds each step's duration, from the start of its first subtask to the end of its last. All durations are
 /// discarded if any work was repeated, because they would not be representative.
-fn add_steps(cost: &mut BuildCost, task: &Task, subtasks: &[Subtask]) {
+fn add_steps(cost: &mut BuildCost, task: &Task, steps: &[StepProgress]) {
     let is_first = task.kind != FINISH_KIND;
     let is_known = is_first || cost.step_seconds.iter().any(|seconds| *seconds > 0.0);
-    let is_repeated = |subtask: &Subtask| subtask.attempt > 1 || subtask.step >= READ_LOST_STEP;
-    if !is_known || subtasks.iter().any(is_repeated) {
+    let has_lost_ranges = steps.iter().skip(READ_LOST_STEP).any(|step| step.subtasks > 0);
+    if !is_known || has_lost_ranges || steps.iter().any(|step| step.repeated > 0) {
         cost.step_seconds = Default::default();
         return;
     }
     let before = if is_first { 0 } else { BACKFILL_STEPS };
-    for (at, seconds) in cost.step_seconds[before..].iter_mut().enumerate() {
-        let of_step = || subtasks.iter().filter(|subtask| subtask.step == at);
-        let began = of_step().filter_map(|subtask| subtask.start_time_ms).min();
-        let ended = of_step().filter_map(|subtask| subtask.end_time_ms).max();
-        if let Some((began, ended)) = began.zip(ended) {
+    for (step, seconds) in steps.iter().zip(&mut cost.step_seconds[before..]) {
+        if let Some((began, ended)) = step.start_time_ms.zip(step.end_time_ms) {
             // Timings have millisecond resolution, and a step that ran must not be recorded as taking no
             // time.
             *seconds += ended.saturating_sub(began).max(1) as f64 / 1000.0;

@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use ilmenite_alter::{BuildFailure, Conflict, DdlError, VerifyLevel};
+use ilmenite_backfill::meta::{
+    BACKFILL_KIND, BuildMeta, COPIES, FINISH_KIND, RESOLVING_KIND, SHUFFLING_KIND, value,
+};
+use ilmenite_backfill::shuffle::ShuffleKind;
+use ilmenite_backfill::{BackfillTotals, FinishTotals};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{OwnerTerm, TableInfo, directory_of};
 use ilmenite_error::{Error, code};
@@ -10,18 +15,11 @@ use ilmenite_stats::IndexStatistics;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, EntryDigest, GcHold, Timestamp, Transaction};
 use ilmenite_task::{Task, TaskError, TaskSpec, TaskState, TaskStatus};
-use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::import::{begin_anew_without_writers, begins_anew_with_a_sort, note_read};
 use super::outcome::{StepAction, StepError, StepResult};
-use crate::backfill::distinct_counts::{DistinctCounts, KeyColumns};
-use crate::backfill::meta::{
-    BACKFILL_KIND, BuildMeta, COPIES, FINISH_KIND, FinishOutput, INGEST_STEP, IngestOutput, READ_STEP,
-    RESOLVING_KIND, ReadOutput, SHUFFLING_KIND, VERIFY_STEP, VerifyPart, parse, value,
-};
-use crate::backfill::shuffle::{READ_LOST_STEP, ShuffleKind};
 use crate::job::{Job, JobStage, JobState, ObjectSweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 
 /// The interval at which to check that the node to which a task is pinned is still alive.
@@ -82,7 +80,6 @@ impl Worker {
             // A job that builds indexes validates all other constraints during the build, so only its foreign
             // keys remain.
             only_foreign_keys: job.stage == JobStage::Validating && job.builds_indexes(),
-            partition: None,
         };
         Ok(value(&meta)?)
     }
@@ -207,7 +204,7 @@ impl Worker {
             }
             let mut id = Some(status.task.id);
             while let Some(task) = id {
-                match self.tasks.watch(task, interrupt, |_| {}).await {
+                match self.tasks.wait(task, interrupt).await {
                     Ok(task) if task.state.is_final() => id = None,
                     // The task was paused just before it was cancelled. Keep waiting for its final state.
                     Ok(_) => self.notify(),
@@ -272,7 +269,7 @@ impl Worker {
                 .set_concurrency(id, job.reorg.concurrency, term)
                 .await?;
         }
-        let task = match self.tasks.watch(id, interrupt, |_| {}).await {
+        let task = match self.tasks.wait(id, interrupt).await {
             Ok(task) => task,
             Err(_) if interrupt.is_cancelled() => return Err(StepError::Interrupted),
             Err(error) => return Err(error.into()),
@@ -353,18 +350,14 @@ impl Worker {
             }
             Err(error) => return Err(error),
         };
-        let meta: BuildMeta = parse(&task.meta)?;
-        let before = meta.steps_before();
-        let reads: Vec<ReadOutput> = self.outputs(&task, before + READ_STEP).await?;
-        let mut ingests: Vec<IngestOutput> = self.outputs(&task, before + INGEST_STEP).await?;
-        if ingests.iter().any(|ingest| ingest.lost.is_some()) {
-            ingests.extend(self.outputs(&task, READ_LOST_STEP + INGEST_STEP).await?);
-        }
-        next.row_count = reads.iter().map(|r| r.rows).sum();
-        note_read(next, &reads)?;
+        let meta = task.meta.parsed::<BuildMeta>().map_err(job_error)?;
+        let totals = BackfillTotals::read(&self.tasks.reader(&task), &task, &meta).await;
+        let totals = totals.map_err(job_error)?;
+        next.row_count = totals.rows;
+        note_read(next, &totals)?;
         let mut ingested = 0;
-        for &id in &meta.index_ids {
-            let (read, written) = totals(id, &reads, &ingests);
+        for index in &totals.indexes {
+            let (id, read, written) = (index.id, index.read, index.ingested);
             ingested += written.entries;
             if meta.verify != VerifyLevel::Off && read != written {
                 let detail = format!(
@@ -375,12 +368,12 @@ impl Worker {
                 return Err(DdlError::Inconsistent { table, index, detail }.into());
             }
         }
-        self.keep_distinct(&meta, next.row_count, &reads, &ingests).await;
+        self.keep_distinct(&meta, &totals).await;
         next.reorg.ingested = ingested;
         // The build's actual cost is not measured for an empty table, because it would be useless for later
         // estimates and measuring it would delay the client.
-        if meta.import.is_none() && !reads.is_empty() {
-            next.taken = Some(self.taken_by_backfill(&meta, &task, &reads, &ingests).await?);
+        if meta.import.is_none() && totals.read_subtasks > 0 {
+            next.taken = Some(self.taken_by_backfill(&meta, &task, &totals).await?);
         }
         let unique = meta.indexes().any(|i| i.unique);
         if unique && ingested > 0 {
@@ -398,33 +391,21 @@ impl Worker {
 
     /// Stores the distinct value counts of the new indexes as statistics. Errors are only logged, because
     /// missing statistics must not fail the job.
-    async fn keep_distinct(
-        &self,
-        meta: &BuildMeta,
-        rows: u64,
-        reads: &[ReadOutput],
-        ingests: &[IngestOutput],
-    ) {
-        for index in meta.indexes() {
-            let Some(columns) = KeyColumns::of(index) else {
+    async fn keep_distinct(&self, meta: &BuildMeta, totals: &BackfillTotals) {
+        for counted in &totals.indexes {
+            let Some(index) = meta.table.index_by_id(counted.id) else {
                 continue;
             };
-            let read = reads.iter().flat_map(|read| &read.indexes);
-            let read = read
-                .filter(|read| read.index_id == index.id)
-                .map(|read| &read.distinct);
-            let ingested = ingests.iter().filter(|output| output.index_id == index.id);
-            let ranges = read.chain(ingested.map(|output| &output.distinct));
             let parts = index.columns.iter();
             let known = IndexStatistics {
                 id: index.id,
                 columns: parts.map(|part| meta.table.columns[part.offset].id).collect(),
-                distinct: DistinctCounts::sum(&columns, ranges.collect()).counts,
+                distinct: counted.distinct(),
             };
             if known.distinct.is_empty() {
                 continue;
             }
-            let options = CommitOptions::default();
+            let (rows, options) = (totals.rows, CommitOptions::default());
             let kept = ilmenite_stats::add_index(&self.store, meta.table.id, rows, &known, options).await;
             if let Err(error) = kept {
                 tracing::warn!(job = meta.job_id, %error, "failed to store the statistics of a new index; the index will be published without them");
@@ -447,28 +428,23 @@ impl Worker {
         else {
             return Ok(StepAction::JobOnly);
         };
-        let meta: BuildMeta = parse(&task.meta)?;
-        let outputs: Vec<FinishOutput> = self.outputs(&task, VERIFY_STEP).await?;
+        let meta = task.meta.parsed::<BuildMeta>().map_err(job_error)?;
+        let totals = FinishTotals::read(&self.tasks.reader(&task), &task, &meta).await;
+        let totals = totals.map_err(job_error)?;
         next.verified.clear();
-        if outputs.iter().any(|output| output.met_writers) {
+        if totals.met_writers {
             begin_anew_without_writers(next, "concurrent transactions accessed the imported keys");
             return Ok(StepAction::JobOnly);
         }
-        for &id in &meta.index_ids {
-            let mut sides = [EntryDigest::default(); 2];
-            for output in &outputs {
-                for (index, digest) in &output.digests {
-                    if *index == id {
-                        sides[output.of_index as usize].merge(digest);
-                    }
-                }
-            }
-            let [table, index] = sides;
+        for (&id, &[table, index]) in meta.index_ids.iter().zip(&totals.digests) {
             let table = meta.import.as_ref().map_or(table, |import| import.found.made);
             if table != index && begins_anew_with_a_sort(next) {
                 return Ok(StepAction::JobOnly);
             } else if table != index {
-                let ts = self.verified_at(&task).await?;
+                let ts = match totals.ts {
+                    Some(ts) => ts,
+                    None => self.store.timestamp().await?,
+                };
                 return Err(self.inconsistency(&meta, id, ts, [table, index]).await.into());
             }
             next.verified
@@ -480,18 +456,6 @@ impl Worker {
         }
         self.add_taken_by_finish(next, &task).await?;
         Ok(StepAction::Publish)
-    }
-
-    /// Returns the snapshot timestamp that verification read at, or the current timestamp if it had nothing
-    /// to read.
-    async fn verified_at(&self, task: &Task) -> StepResult<Timestamp> {
-        let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
-        Ok(
-            match subtasks.iter().find(|subtask| subtask.step == VERIFY_STEP) {
-                Some(subtask) => parse::<VerifyPart>(&subtask.meta)?.ts,
-                None => self.store.timestamp().await?,
-            },
-        )
     }
 
     /// Builds the error for an index that did not match its table at `ts`, including the first inconsistent
@@ -525,21 +489,6 @@ impl Worker {
         }
     }
 
-    pub(super) async fn outputs<T: DeserializeOwned>(&self, task: &Task, step: usize) -> StepResult<Vec<T>> {
-        if task.step.is_none() {
-            return Ok(Vec::new());
-        }
-        let subtasks = self.tasks.subtasks(task.id).await.map_err(DdlError::from)?;
-        let mut outputs = Vec::new();
-        for subtask in subtasks.into_iter().filter(|s| s.step == step) {
-            let output = subtask
-                .output
-                .ok_or_else(|| DdlError::bug("a subtask succeeded without an output"))?;
-            outputs.push(parse(&output)?);
-        }
-        Ok(outputs)
-    }
-
     /// Returns the conflicting values that a failed build recorded in its tasks.
     pub(super) async fn collect_conflicts(&self, job: &Job) -> Vec<Conflict> {
         let Ok(tasks) = self.job_tasks(job).await else {
@@ -552,16 +501,9 @@ impl Worker {
     }
 }
 
-fn totals(id: i64, reads: &[ReadOutput], ingests: &[IngestOutput]) -> (EntryDigest, EntryDigest) {
-    let (mut read, mut written) = (EntryDigest::default(), EntryDigest::default());
-    for index in reads.iter().flat_map(|r| &r.indexes).filter(|i| i.index_id == id) {
-        read.merge(&index.entries);
-        written.merge(&index.ingested);
-    }
-    for output in ingests.iter().filter(|o| o.index_id == id) {
-        written.merge(&output.ingested);
-    }
-    (read, written)
+/// Converts an error from reading a task's results.
+pub(super) fn job_error(error: TaskError) -> DdlError {
+    task_failure(Some(error)).error
 }
 
 /// Returns the local id of the node whose disk has the job's source files, if no other node can read them.

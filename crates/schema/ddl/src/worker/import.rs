@@ -8,20 +8,18 @@ use ilmenite_table::row_handles;
 use super::Worker;
 use super::outcome::{StepError, StepResult};
 use super::step::Step;
-use crate::backfill::conflicts_table::{conflicts_table, last_captured_id};
-use crate::backfill::meta::ReadOutput;
-use crate::import::ImportDiagnostics;
 use crate::job::{Job, JobStage};
+use ilmenite_backfill::BackfillTotals;
+use ilmenite_backfill::conflicts_table::{conflicts_table, last_captured_id};
 
 /// Records the results of an import's read step in the job once all rows are ingested. The counts of skipped
 /// rows become the first warnings. Fails if more records were invalid than the import tolerates.
-pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
+pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
     let is_in_turn = job.reorg.concurrency == 1;
     let Some(import) = job.statement.import_mut() else {
         return Ok(());
     };
-    let mut remarks = ImportDiagnostics::default();
-    reads.iter().for_each(|read| remarks.add(&read.remarks));
+    let remarks = totals.remarks.clone();
     let (skipped, tolerated) = (remarks.skipped, import.tolerated_errors);
     if skipped > tolerated {
         let first = remarks.warnings.first().map_or("", |warning| &warning.message);
@@ -33,11 +31,11 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     }
     import.found.first_auto_id = remarks.first_auto_id;
     import.found.made = Default::default();
-    for index in reads.iter().flat_map(|read| &read.indexes) {
-        import.found.made.merge(&index.entries);
+    for index in &totals.indexes {
+        import.found.made.merge(&index.read);
     }
-    let conflicting: u64 = reads.iter().map(|read| read.conflicting).sum();
-    if conflicting > 0 && !is_in_turn && numbers_may_meet(reads) {
+    let conflicting = totals.conflicting;
+    if conflicting > 0 && !is_in_turn && numbers_may_meet(totals) {
         let reason = "explicit AUTO_INCREMENT values in some rows may collide with values generated concurrently \
              for other rows; import with thread = 1 to generate the values in file order";
         return Err(Error::import_cannot_read(reason).into());
@@ -45,7 +43,7 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
     let fate = match (import.conflicts_name(), import.on_duplicate) {
         (Some(name), _) => {
             import.found.captured = conflicting;
-            import.found.last_captured_id = last_captured_id(reads.len());
+            import.found.last_captured_id = last_captured_id(totals.read_subtasks as usize);
             format!("moved to {name} because of other")
         }
         (None, OnDuplicate::Replace) => "replaced by later".into(),
@@ -64,12 +62,9 @@ pub(super) fn note_read(job: &mut Job, reads: &[ReadOutput]) -> Result<()> {
 /// Returns whether an AUTO_INCREMENT value generated in one file part may equal an explicit value in another,
 /// since the parts are numbered concurrently. One of the two rows would then be discarded as a duplicate,
 /// although the files contain no duplicate.
-fn numbers_may_meet(reads: &[ReadOutput]) -> bool {
-    let parts = || reads.iter().map(|read| &read.remarks);
-    let given = parts().filter_map(|part| part.first_auto_id).min();
-    let own = parts().filter_map(|part| part.greatest_own_id).max();
-    let numbered = parts().filter(|part| part.first_auto_id.or(part.greatest_own_id).is_some());
-    numbered.count() > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
+fn numbers_may_meet(totals: &BackfillTotals) -> bool {
+    let (given, own) = (totals.least_auto_id, totals.remarks.greatest_own_id);
+    totals.numbered_subtasks > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
 }
 
 /// Restarts an import with a full sort if verification failed and presorted rows had bypassed the sort.

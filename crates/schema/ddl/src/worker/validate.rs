@@ -1,5 +1,6 @@
 //! Submits and monitors the task that validates a table's existing rows.
 
+use futures::TryStreamExt;
 use ilmenite_alter::VerifyLevel;
 use ilmenite_catalog::{OwnerTerm, TableInfo};
 use ilmenite_store::Transaction;
@@ -7,10 +8,11 @@ use ilmenite_store::rows::StoredMetadataRow;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
+use super::build::job_error;
 use super::outcome::{StepAction, StepResult};
-use crate::backfill::meta::{BuildMeta, parse};
 use crate::job::{Job, JobStage};
-use crate::validate::{VALIDATE_KIND, ValidateOutput};
+use ilmenite_backfill::meta::{BuildMeta, parse};
+use ilmenite_backfill::validate::{VALIDATE_KIND, ValidateOutput};
 
 impl Worker {
     pub(super) async fn submit_validation(
@@ -36,9 +38,12 @@ impl Worker {
         let Some(task) = self.watch_task(next, &key, term, interrupt).await? else {
             return Ok(StepAction::JobOnly);
         };
-        let outputs: Vec<ValidateOutput> = self.outputs(&task, 0).await?;
-        next.row_count = outputs.iter().map(|output| output.rows).sum();
-        let meta: BuildMeta = parse(&task.meta)?;
+        let (mut subtasks, mut rows) = (self.tasks.reader(&task).stream(0), 0);
+        while let Some(subtask) = subtasks.try_next().await? {
+            rows += parse::<ValidateOutput>(&subtask.output.unwrap_or_default())?.rows;
+        }
+        next.row_count = rows;
+        let meta = task.meta.parsed::<BuildMeta>().map_err(job_error)?;
         let has_rewritten = !meta.only_foreign_keys && ilmenite_table::rewrites_rows(&meta.table);
         Ok(match has_rewritten && meta.verify == VerifyLevel::Full {
             true => StepAction::StartFinish,

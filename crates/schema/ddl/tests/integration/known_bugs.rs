@@ -510,8 +510,7 @@ async fn sixty_four_indexes_in_one_alter_stay_within_the_memory_budget() {
     node.stop().await;
 }
 
-/// The run metadata stored in an ingest subtask must not grow with the run's contents. Otherwise the plan of
-/// a large index would not fit in one transaction.
+/// The row of an ingest subtask must not grow with the number or the contents of the runs that it reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn run_metadata_in_ingest_subtasks_stays_small() {
     let dir = data_directory();
@@ -539,12 +538,8 @@ async fn run_metadata_in_ingest_subtasks_stays_small() {
         assert!(Instant::now() < deadline, "nothing is ingested");
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
-    let runs = ingest.meta["runs"].as_array().unwrap();
-    assert!(!runs.is_empty());
-    for run in runs {
-        let bytes = run.to_string().len();
-        assert!(bytes < 600, "{bytes} bytes: {run}");
-    }
+    let text = ingest.meta.to_string();
+    assert!(text.len() < 600 && !text.contains(".run"), "{text}");
     lift_the_limit(&node, id).await;
     node.wait(id).await.unwrap();
     node.check("t").await;

@@ -5,8 +5,10 @@
 mod common;
 mod estimates;
 mod faults;
+mod history;
 mod jobs;
 mod known_bugs;
+mod merging;
 mod online;
 mod rewrite;
 mod throttling;

@@ -1,0 +1,62 @@
+//! Reads the rows of a job that its subtasks need. The `ddl` crate writes them.
+
+use bytes::Bytes;
+use ilmenite_alter::{JobId, Result};
+use ilmenite_store::{StoreRef, rows};
+use serde::Deserialize;
+
+pub const JOB_PREFIX: &[u8] = b"i/ddl/job/";
+const STORAGE_PREFIX: &[u8] = b"i/ddl/storage/";
+const SOURCE_PREFIX: &[u8] = b"i/ddl/source/";
+
+pub fn key_of(prefix: &[u8], id: JobId) -> Bytes {
+    [prefix, &(id as u64).to_be_bytes()].concat().into()
+}
+
+pub fn job_key(id: JobId) -> Bytes {
+    key_of(JOB_PREFIX, id)
+}
+
+pub fn storage_key(id: JobId) -> Bytes {
+    key_of(STORAGE_PREFIX, id)
+}
+
+pub fn source_key(id: JobId) -> Bytes {
+    key_of(SOURCE_PREFIX, id)
+}
+
+/// Returns the object storage URI of an active job, with its credentials.
+pub async fn storage_uri(store: &StoreRef, id: JobId) -> Result<Option<String>> {
+    text(store, &storage_key(id)).await
+}
+
+/// Returns the URI of an import's files, with its credentials.
+pub async fn source_uri(store: &StoreRef, id: JobId) -> Result<Option<String>> {
+    text(store, &source_key(id)).await
+}
+
+async fn text(store: &StoreRef, key: &[u8]) -> Result<Option<String>> {
+    let raw = store.get(key, store.timestamp().await?).await?;
+    Ok(raw.map(|raw| String::from_utf8_lossy(&raw).into_owned()))
+}
+
+/// The fields of a job's `ReorgMeta` that can change while its subtasks run.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct AdjustableSettings {
+    pub batch_size: u32,
+    pub max_write_speed: u64,
+}
+
+/// The part of a job's row that subtasks read.
+#[derive(Deserialize)]
+struct JobSettingsRow {
+    #[serde(default)]
+    reorg_meta: AdjustableSettings,
+}
+
+/// Returns the settings of a job, or `None` if it is no longer active.
+pub(crate) async fn settings(store: &StoreRef, id: JobId) -> Result<Option<AdjustableSettings>> {
+    let row = rows::read::<JobSettingsRow>(store, job_key(id)).await?;
+    Ok(row.map(|row| row.value.reorg_meta))
+}

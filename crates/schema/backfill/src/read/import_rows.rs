@@ -1,0 +1,174 @@
+//! Reads the rows of an import from their source: the existing table, the import files, or the runs saved by
+//! the read-keys step.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_alter::{DdlError, ImportInto};
+use ilmenite_codec::key::record_range;
+use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_task::{Progress, TaskError};
+
+use super::{ReadIndexContext, ReadPass, ReadState};
+use crate::conflict_resolution::SurvivingRowReader;
+use crate::import::{ImportDiagnostics, ImportPart, ImportRowSink};
+use crate::meta::{BackfillRowSource, cancelled, sort_error};
+use crate::ordered_ingest::OrderedIngest;
+use crate::validate::RangeValidator;
+
+impl ReadPass<'_> {
+    /// Reads and sorts the subtask's rows. `output.rows` counts only rows that are new to the table.
+    /// `budget_bytes` is the memory available for reading.
+    pub(super) async fn read_for_import(
+        &mut self,
+        import: &ImportInto,
+        budget_bytes: usize,
+        state: &mut ReadState,
+    ) -> Result<(), TaskError> {
+        let (of, output, progress) = (self.of, &mut state.output, &mut state.progress);
+        match &of.part.source {
+            BackfillRowSource::Table => {
+                self.expect(u64::MAX).await?;
+                if let Some(copying) = &mut self.copying {
+                    copying.rows_stay = import.found.in_place;
+                }
+                self.read(None, state).await?;
+            }
+            BackfillRowSource::Files(parts) => {
+                output.remarks = self.read_files(import, parts, progress).await?;
+                output.rows = progress.rows;
+            }
+            BackfillRowSource::AsRead(as_read) => {
+                self.expect(as_read.bytes).await?;
+                let remaining = SurvivingRowReader::open(
+                    of.engine,
+                    &of.storage,
+                    of.context,
+                    of.meta,
+                    as_read,
+                    budget_bytes,
+                );
+                let mut remaining = remaining.await?;
+                let mut rows = KvBatch::new();
+                while remaining.next_batch(&mut rows).await? {
+                    self.sort(&rows).await?;
+                    for (key, row) in remaining.captured.iter() {
+                        self.sorters[0].add(key, row).await.map_err(sort_error)?;
+                    }
+                    output.rows += u64::from(as_read.is_new) * rows.len() as u64;
+                    progress.rows += rows.len() as u64;
+                    progress.bytes += rows.bytes() as u64;
+                    self.of.report(*progress);
+                }
+                (output.remarks, output.conflicting) = (as_read.remarks.clone(), remaining.left_out);
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts ingesting presorted rows without a sort, if that is allowed and worthwhile for an input of
+    /// approximately `bytes` bytes.
+    async fn expect(&mut self, bytes: u64) -> Result<(), TaskError> {
+        if let Some(copying) = &mut self.copying {
+            copying.in_order =
+                OrderedIngest::begin(self.of.engine, self.of.context, self.of.meta, bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_files(
+        &mut self,
+        import: &ImportInto,
+        parts: &[(usize, usize)],
+        progress: &mut Progress,
+    ) -> Result<ImportDiagnostics, TaskError> {
+        let ReadIndexContext {
+            engine,
+            context,
+            meta,
+            ..
+        } = *self.of;
+        let find = |(file, part): &(usize, usize)| {
+            let file = import.files.get(*file)?;
+            Some((file, file.parts().nth(*part)?))
+        };
+        let parts: Option<Vec<_>> = parts.iter().map(find).collect();
+        let parts = parts.ok_or_else(|| {
+            DdlError::bug("the subtask refers to a file or file part that is not in the import")
+        })?;
+        let all_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
+        self.expect(all_bytes).await?;
+        let source = engine.row_source()?;
+        // Imported rows come from no range of the table, so the validator gets an empty range at the start of
+        // the table's rows. It then counts no preceding rows when it numbers a row for an error message.
+        let start = Bytes::from(record_range(meta.table.id).0);
+        let mut look = RangeValidator::new(engine, context, meta)?;
+        if let Some(look) = &mut look {
+            look.enter(KeyRange::new(start.clone(), start)).await?;
+        }
+        let mut importing = ImportRowSorter {
+            look,
+            pass: self,
+            progress,
+            all_bytes,
+            bytes: 0..0,
+            failure: None,
+        };
+        let mut remarks = ImportDiagnostics::default();
+        for (file, range) in parts {
+            importing.bytes = importing.bytes.end..importing.bytes.end + (range.end - range.start);
+            let uri = engine.source_uri(meta.job_id).await?;
+            let part = ImportPart {
+                import,
+                uri: &uri,
+                file,
+                range,
+                cancel: &context.cancel,
+            };
+            let made = source.read(part, &mut importing).await;
+            if let Some(failure) = importing.failure {
+                return Err(failure);
+            }
+            remarks.add(&made?);
+        }
+        Ok(remarks)
+    }
+}
+
+/// A sink that validates and sorts rows as they are parsed from import files.
+struct ImportRowSorter<'p, 'a> {
+    pass: &'p mut ReadPass<'a>,
+    look: Option<RangeValidator<'a>>,
+    progress: &'p mut Progress,
+    /// The total size of the subtask's file parts, and the byte range of the current part within that total.
+    all_bytes: u64,
+    bytes: std::ops::Range<u64>,
+    /// The original error that rejected the last batch. It is saved here because `take` can only return a
+    /// `DdlError`.
+    failure: Option<TaskError>,
+}
+
+#[async_trait]
+impl ImportRowSink for ImportRowSorter<'_, '_> {
+    async fn take(&mut self, rows: &mut KvBatch, share: f64) -> ilmenite_alter::Result<()> {
+        let sorted = async {
+            if self.pass.of.context.cancel.is_cancelled() {
+                return Err(cancelled());
+            }
+            if let Some(look) = &mut self.look {
+                look.at(rows).await?;
+            }
+            self.pass.sort(rows).await
+        };
+        let sorted = sorted.await;
+        let progress = &mut *self.progress;
+        progress.rows += rows.len() as u64;
+        progress.bytes = self.bytes.start + ((self.bytes.end - self.bytes.start) as f64 * share) as u64;
+        progress.rows_expected =
+            (progress.rows as f64 * self.all_bytes as f64 / progress.bytes.max(1) as f64) as u64;
+        self.pass.of.report(*progress);
+        sorted.map_err(|failure| {
+            self.failure = Some(failure);
+            DdlError::JobCancelled
+        })
+    }
+}

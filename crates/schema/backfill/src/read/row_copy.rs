@@ -1,0 +1,113 @@
+//! Copies whole rows, with all their index entries, into the destination table of an import or
+//! repartitioning.
+
+use ilmenite_alter::DdlError;
+use ilmenite_base::background;
+use ilmenite_codec::key::{decode_record_handle, decode_table_id};
+use ilmenite_sort::RunSorter;
+use ilmenite_store::KvBatch;
+use ilmenite_table::RepartitionCopier;
+use ilmenite_task::TaskError;
+
+use crate::conflict_resolution::{place, row_key};
+use crate::meta::sort_error;
+use crate::ordered_ingest::OrderedIngest;
+
+pub(super) struct RowCopyState<'a> {
+    copier: RepartitionCopier,
+    pub in_order: Option<OrderedIngest<'a>>,
+    /// Whether the rows already exist in the destination table, so that only their unique keys are needed,
+    /// for conflict detection.
+    pub rows_stay: bool,
+    /// The subtask's ordinal and the number of rows processed so far. Together they give a row's position in
+    /// the input.
+    ordinal: u32,
+    taken: u64,
+    /// A buffer for the key-value pairs generated from one row.
+    pairs: KvBatch,
+    /// A buffer for one batch of rows, encoded for the destination table.
+    rows: KvBatch,
+    key: Vec<u8>,
+}
+
+impl RowCopyState<'_> {
+    pub(super) fn new(copier: RepartitionCopier, ordinal: u32) -> Self {
+        RowCopyState {
+            copier,
+            in_order: None,
+            rows_stay: false,
+            ordinal,
+            taken: 0,
+            pairs: KvBatch::new(),
+            rows: KvBatch::new(),
+            key: Vec::new(),
+        }
+    }
+
+    /// Processes a batch of rows, keyed by record key. `sorters` is either a single sorter for all pairs or,
+    /// during conflict resolution, one sorter for unique keys and one for rows in input order.
+    pub(super) async fn take(&mut self, rows: &KvBatch, sorters: &mut [RunSorter]) -> Result<(), TaskError> {
+        match sorters {
+            [sorter] => self.copy(rows, sorter).await,
+            [keys, as_read] => self.keep(rows, keys, as_read).await,
+            _ => Err(DdlError::bug("a scan that copies rows has an unexpected number of sorters").into()),
+        }
+    }
+
+    /// Generates the destination key-value pairs of one row into `pairs`.
+    fn make(&mut self, key: &[u8], row: &[u8]) -> ilmenite_alter::Result<()> {
+        let (from, handle) = (
+            decode_table_id(key).unwrap_or_default(),
+            decode_record_handle(key)?,
+        );
+        self.pairs.clear();
+        match self.copier.copy(from, row, handle, &mut self.pairs)? {
+            true => Ok(()),
+            false => Err(self.copier.no_place(row, handle).into()),
+        }
+    }
+
+    async fn copy(&mut self, rows: &KvBatch, sorter: &mut RunSorter) -> Result<(), TaskError> {
+        self.rows.clear();
+        for (index, (key, row)) in rows.iter().enumerate() {
+            background::at(index);
+            self.make(key, row)?;
+            for (at, (key, value)) in self.pairs.iter().enumerate() {
+                match at == 0 && self.in_order.is_some() {
+                    true => self.rows.push(key, value),
+                    false => sorter.add(key, value).await.map_err(sort_error)?,
+                }
+            }
+        }
+        if let Some(in_order) = &mut self.in_order
+            && !in_order.take(&self.rows).await?
+        {
+            for (key, row) in self.rows.iter() {
+                sorter.add(key, row).await.map_err(sort_error)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn keep(
+        &mut self,
+        rows: &KvBatch,
+        keys: &mut RunSorter,
+        as_read: &mut RunSorter,
+    ) -> Result<(), TaskError> {
+        for (index, (key, row)) in rows.iter().enumerate() {
+            background::at(index);
+            self.make(key, row)?;
+            let place = place(self.ordinal, self.taken);
+            self.taken += 1;
+            for (key, _) in self.pairs.iter() {
+                keys.add(key, &place).await.map_err(sort_error)?;
+            }
+            if !self.rows_stay {
+                row_key(&place, key, &mut self.key);
+                as_read.add(&self.key, row).await.map_err(sort_error)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,199 @@
+//! Sends the entries of a read-index subtask to the nodes of a shuffle. The outbox fills one batch per key
+//! range and sends each batch when it is full.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use ilmenite_catalog::IndexId;
+use ilmenite_sort::ShuffleBatch;
+use ilmenite_store::EntryDigest;
+use ilmenite_task::{SubtaskContext, TaskError};
+use tokio::task::JoinSet;
+
+use super::ShuffleLayout;
+use super::inbox::ShuffleBatchLabel;
+use crate::Backfill;
+use crate::meta::cancelled;
+use crate::sizing::{PARCEL_SPARE_BYTES, PARCELS_IN_FLIGHT, parcel_bytes};
+
+/// The timeout for sending one batch. After a timeout, the subtask sends nothing more to that node.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The current batch and the send state of one key range.
+#[derive(Default)]
+struct RangeSendBuffer {
+    parcel: ShuffleBatch,
+    entries: u64,
+    sent: usize,
+    is_in_flight: bool,
+    is_lost: bool,
+}
+
+pub(crate) struct Outbox<'a> {
+    engine: &'a Backfill,
+    context: &'a SubtaskContext,
+    layout: &'a ShuffleLayout,
+    /// For each index, the positions of its ranges and the digest of all its entries.
+    indexes: Vec<(Range<usize>, EntryDigest)>,
+    ranges: Vec<RangeSendBuffer>,
+    parcel_bytes: usize,
+    in_flight: JoinSet<(usize, PushOutcome)>,
+}
+
+enum PushOutcome {
+    Taken,
+    Failed(String),
+    TimedOut,
+}
+
+impl<'a> Outbox<'a> {
+    pub(crate) fn new(
+        engine: &'a Backfill,
+        context: &'a SubtaskContext,
+        layout: &'a ShuffleLayout,
+        ids: &[IndexId],
+    ) -> Self {
+        let indexes = ids
+            .iter()
+            .map(|id| (layout.of_index(*id), EntryDigest::default()));
+        Outbox {
+            engine,
+            context,
+            layout,
+            indexes: indexes.collect(),
+            ranges: layout.ranges.iter().map(|_| RangeSendBuffer::default()).collect(),
+            parcel_bytes: parcel_bytes(layout.ranges.len()),
+            in_flight: JoinSet::new(),
+        }
+    }
+
+    /// Appends an index entry to the outgoing batch of its key range. `at` is the index's position among the
+    /// outbox's indexes. If that batch is full or not started yet, the entry is only counted and
+    /// `Some(range)` is returned. The caller must then pass the entry and the range to `send_and_push`.
+    #[inline]
+    pub(crate) fn push(&mut self, at: usize, key: &[u8], value: &[u8]) -> Option<usize> {
+        let (of_index, digest) = &mut self.indexes[at];
+        digest.add(key, value);
+        let range = self.layout.find(of_index, key);
+        let filling = &mut self.ranges[range];
+        filling.entries += 1;
+        if filling.parcel.entries() == 0 || !filling.parcel.has_room(key, value, self.parcel_bytes) {
+            return Some(range);
+        }
+        filling.parcel.push(key, value);
+        None
+    }
+
+    pub(crate) async fn send_and_push(
+        &mut self,
+        range: usize,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), TaskError> {
+        self.send(range).await?;
+        let parcel = &mut self.ranges[range].parcel;
+        *parcel = ShuffleBatch::with_capacity(self.parcel_bytes + PARCEL_SPARE_BYTES);
+        parcel.push(key, value);
+        Ok(())
+    }
+
+    /// Sends the remaining batches. Returns the digest of each index and the entry count of each range,
+    /// including entries that were not delivered.
+    pub(crate) async fn finish(mut self) -> Result<(Vec<EntryDigest>, Vec<u64>), TaskError> {
+        for range in 0..self.ranges.len() {
+            self.send(range).await?;
+        }
+        while !self.in_flight.is_empty() {
+            self.wait_for_one().await?;
+        }
+        let digests = self.indexes.iter().map(|(_, digest)| *digest);
+        Ok((
+            digests.collect(),
+            self.ranges.iter().map(|of| of.entries).collect(),
+        ))
+    }
+
+    async fn send(&mut self, range: usize) -> Result<(), TaskError> {
+        // Allow only one batch per range in flight, so that a range's batches arrive in order.
+        while self.ranges[range].is_in_flight || self.in_flight.len() >= PARCELS_IN_FLIGHT {
+            self.wait_for_one().await?;
+        }
+        let (filling, owner) = (&mut self.ranges[range], self.layout.owner_of(range));
+        let parcel = std::mem::take(&mut filling.parcel);
+        if parcel.entries() == 0 || filling.is_lost {
+            return Ok(());
+        }
+        let label = ShuffleBatchLabel {
+            node_id: owner.node_id.clone(),
+            task_id: self.context.task.id,
+            range,
+            ordinal: self.context.subtask.ordinal,
+            attempt: self.context.subtask.attempt,
+            number: filling.sent,
+        };
+        filling.sent += 1;
+        if owner.node_id == self.engine.catalog().node_id() {
+            let added = self.engine.inboxes.add(&label, parcel);
+            self.note(
+                range,
+                added.map_or_else(PushOutcome::Failed, |()| PushOutcome::Taken),
+            );
+            return Ok(());
+        }
+        filling.is_in_flight = true;
+        let (transport, address) = (self.engine.transport.get().cloned(), owner.status_address.clone());
+        let pushed = async move {
+            let transport = transport.ok_or("this node has no shuffle transport to other nodes")?;
+            transport.push(&address, label.put_on(parcel)?).await
+        };
+        self.in_flight.spawn(async move {
+            match tokio::time::timeout(PUSH_TIMEOUT, pushed).await {
+                Ok(Ok(())) => (range, PushOutcome::Taken),
+                Ok(Err(why)) => (range, PushOutcome::Failed(why)),
+                Err(_) => (range, PushOutcome::TimedOut),
+            }
+        });
+        Ok(())
+    }
+
+    async fn wait_for_one(&mut self) -> Result<(), TaskError> {
+        let joined = self
+            .context
+            .cancel
+            .run_until_cancelled(self.in_flight.join_next())
+            .await;
+        let ended = || {
+            ilmenite_alter::DdlError::bug("the background task that sends a shuffle batch ended unexpectedly")
+        };
+        let (range, outcome) = joined
+            .ok_or_else(cancelled)?
+            .and_then(Result::ok)
+            .ok_or_else(ended)?;
+        self.ranges[range].is_in_flight = false;
+        self.note(range, outcome);
+        Ok(())
+    }
+
+    fn note(&mut self, range: usize, outcome: PushOutcome) {
+        let owner = self.layout.owner_of(range);
+        let why = match outcome {
+            PushOutcome::Taken => return,
+            PushOutcome::Failed(why) => why,
+            PushOutcome::TimedOut => {
+                let of_owner = (0..self.ranges.len()).filter(|other| self.layout.owner_of(*other) == owner);
+                of_owner.for_each(|other| self.ranges[other].is_lost = true);
+                "the request timed out".into()
+            }
+        };
+        self.ranges[range].is_lost = true;
+        let (subtask, node) = (self.context.name(), &owner.status_address);
+        tracing::warn!(
+            subtask,
+            range,
+            node,
+            why,
+            "cannot deliver index entries to the owner of a shuffle range; the range will be rebuilt from \
+             the table"
+        );
+    }
+}

@@ -1,0 +1,145 @@
+//! Validates every existing row of a table against new constraints.
+//!
+//! First, every node enforces the constraint on new writes. The `validate` task then scans the rows at a
+//! later snapshot, range by range on all nodes, and checks each row. Later writes satisfy the constraint
+//! anyway, so if the task succeeds, every row satisfies it, and it can be relied on from the next schema
+//! version. The first violating row fails the job with MySQL's error, and the row's values are recorded for
+//! `information_schema.ddl_conflicts`.
+//!
+//! If rows lack a stored column that is computed from others (the shadow column of a type change, or a new
+//! generated column), the same scan rewrites them; see `rewrite`.
+//!
+//! If the job also builds indexes, validation happens during the backfill's scan ([`RangeValidator`]), so
+//! that rewritten rows are indexed without being read again.
+//!
+//! To add another kind of constraint:
+//!
+//! 1. Add a state to the table definition in which writers enforce the constraint. Set the state in
+//!    `schema::begin_alter`, clear it in `schema::rollback_alter`, and detect it in
+//!    `schema::goes_through_rows`, which makes the job run this validation.
+//! 2. Implement a [`RowCheck`], and create it from the same state in `checks_of`.
+//! 3. Publish the constraint in `schema::publish_alter`.
+
+mod foreign_keys;
+mod index_parts;
+mod new_checks;
+mod new_types;
+mod range_validator;
+mod rewrite;
+mod validate_task;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_alter::{DdlError, Result};
+use ilmenite_base::ErrorClass;
+use ilmenite_codec::HandleRef;
+use ilmenite_codec::key::decode_record_handle;
+use ilmenite_store::KvBatch;
+use ilmenite_task::TaskError;
+
+use crate::Backfill;
+use crate::meta::BuildMeta;
+
+pub(crate) use range_validator::RangeValidator;
+pub use validate_task::{VALIDATE_KIND, ValidateKind, ValidateOutput};
+
+/// A constraint that existing rows are validated against. A new instance is created for each range of the
+/// table.
+#[async_trait]
+pub(crate) trait RowCheck: Send {
+    /// Returns the first row of the batch that violates the constraint, if any. `first` is the 1-based number
+    /// of the batch's first row in the table, for error messages.
+    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError>;
+}
+
+/// Returns the checks that the table's rows must pass, based on the schema states of its columns and
+/// constraints.
+fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck>>> {
+    let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
+    if !meta.only_foreign_keys {
+        if let Some(types) = ilmenite_table::TypeChangeValidator::of(&meta.table)? {
+            checks.push(Box::new(new_types::NewTypesCheck::new(types)));
+        }
+        if let Some(parts) = index_parts::IndexPartsCheck::new(&meta.table)? {
+            checks.push(Box::new(parts));
+        }
+        if let Some(new) = ilmenite_table::CheckConstraintValidator::of(&meta.table)? {
+            checks.push(Box::new(new));
+        }
+    }
+    let all = meta
+        .import
+        .as_ref()
+        .is_some_and(|import| import.found.checks_foreign_keys);
+    if let Some(orphans) = ilmenite_table::OrphanRowFinder::of(&meta.table, all)? {
+        checks.push(Box::new(foreign_keys::ForeignKeysCheck::new(
+            orphans, engine, meta,
+        )));
+    }
+    Ok(checks)
+}
+
+/// A row that violates a constraint.
+pub(crate) struct Violation {
+    /// The position of the row in its batch.
+    pub at: usize,
+    pub error: DdlError,
+    /// The name of the violated constraint or of the affected column.
+    pub rule: String,
+    /// The violating values, formatted as text.
+    pub values: String,
+}
+
+impl Violation {
+    /// Turns the failure to compute a value of row `at` into a violation, if the row's values are the cause.
+    fn of_expression(at: usize, error: ilmenite_table::Error) -> Result<Option<Violation>, TaskError> {
+        match error {
+            ilmenite_table::Error::Expression(error) if error.class() == ErrorClass::User => {
+                Ok(Some(Violation {
+                    at,
+                    error: error.into(),
+                    rule: String::new(),
+                    values: String::new(),
+                }))
+            }
+            error => Err(DdlError::from(error).into()),
+        }
+    }
+}
+
+/// A batch of rows in storage format. Slices of the rows share the batch's buffer instead of copying it.
+pub(crate) struct StoredRowBatch {
+    data: Bytes,
+    /// For each row, the offsets in `data` of the start of its key, the start of its value and the end of its
+    /// value.
+    entries: Vec<(u32, u32, u32)>,
+}
+
+impl StoredRowBatch {
+    fn new(batch: KvBatch) -> Self {
+        let (data, entries) = batch.into_parts();
+        StoredRowBatch { data, entries }
+    }
+
+    fn into_batch(self) -> KvBatch {
+        KvBatch::from_parts(self.data, self.entries)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(crate) fn handle(&self, at: usize) -> Result<HandleRef<'_>> {
+        Ok(decode_record_handle(self.key(at))?)
+    }
+
+    pub(crate) fn row(&self, at: usize) -> Bytes {
+        let (_, start, end) = self.entries[at];
+        self.data.slice(start as usize..end as usize)
+    }
+
+    fn key(&self, at: usize) -> &[u8] {
+        let (start, end, _) = self.entries[at];
+        &self.data[start as usize..end as usize]
+    }
+}

@@ -1,0 +1,153 @@
+//! Validates and, if necessary, rewrites the rows of key ranges while the caller scans them.
+
+use ilmenite_alter::{BuildFailure, Conflict, DdlError};
+use ilmenite_codec::key::{record_key, record_range};
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
+use ilmenite_task::{SubtaskContext, TaskError};
+
+use super::rewrite::RowRewriter;
+use super::{RowCheck, StoredRowBatch, Violation, checks_of};
+use crate::Backfill;
+use crate::ingest_writer::IngestWriter;
+use crate::meta::{BuildMeta, cancelled, store_error};
+
+pub(crate) struct RangeValidator<'a> {
+    engine: &'a Backfill,
+    context: &'a SubtaskContext,
+    meta: &'a BuildMeta,
+    range: KeyRange,
+    rules: Vec<Box<dyn RowCheck>>,
+    rewriting: Option<RowRewriter>,
+    /// The ingest of the current range's rewritten rows.
+    ingesting: Option<IngestWriter<'a>>,
+    /// The number of rows of the current range that have been validated.
+    rows: u64,
+}
+
+impl<'a> RangeValidator<'a> {
+    /// Returns `None` if the rows need neither validation nor rewriting.
+    pub(crate) fn new(
+        engine: &'a Backfill,
+        context: &'a SubtaskContext,
+        meta: &'a BuildMeta,
+    ) -> Result<Option<Self>, TaskError> {
+        let (rules, rewriting) = (checks_of(engine, meta)?, RowRewriter::new(meta)?);
+        Ok(
+            (!rules.is_empty() || rewriting.is_some()).then_some(RangeValidator {
+                engine,
+                context,
+                meta,
+                range: KeyRange::default(),
+                rules,
+                rewriting,
+                ingesting: None,
+                rows: 0,
+            }),
+        )
+    }
+
+    /// Starts validating a range of rows.
+    pub(crate) async fn enter(&mut self, range: KeyRange) -> Result<(), TaskError> {
+        if self.rewriting.is_some() {
+            self.ingesting =
+                Some(IngestWriter::begin(self.engine, self.context, self.meta, range.clone()).await?);
+        }
+        (self.range, self.rows) = (range, 0);
+        Ok(())
+    }
+
+    /// Validates and rewrites the next batch of the range. On return, `batch` holds the rows in their
+    /// rewritten form.
+    pub(crate) async fn at(&mut self, batch: &mut KvBatch) -> Result<(), TaskError> {
+        let rows = StoredRowBatch::new(std::mem::take(batch));
+        if self.first_violation(&rows, 1).await?.is_some() {
+            return Err(self.failure(&rows).await?.into());
+        }
+        self.rows += rows.len() as u64;
+        *batch = rows.into_batch();
+        if let (Some(rewriting), Some(ingesting)) = (&mut self.rewriting, &mut self.ingesting) {
+            ingesting.write(&rewriting.written).await?;
+            rewriting.put_into(batch);
+        }
+        Ok(())
+    }
+
+    /// Completes the ingest of the rewritten rows. Call this at the end of a range, and before a checkpoint.
+    pub(crate) async fn leave(&mut self) -> Result<(), TaskError> {
+        match self.ingesting.take() {
+            Some(ingesting) => ingesting.finish().await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Runs all checks on the batch and returns the violation in the earliest row.
+    async fn first_violation(
+        &mut self,
+        rows: &StoredRowBatch,
+        first: u64,
+    ) -> Result<Option<Violation>, TaskError> {
+        let mut found: Option<Violation> = None;
+        let rules = self.rules.iter_mut().map(|rule| &mut **rule as &mut dyn RowCheck);
+        let rewriting = self.rewriting.as_mut();
+        let rewriting = rewriting.map(|rewriting| rewriting as &mut dyn RowCheck);
+        for check in rules.chain(rewriting) {
+            if let Some(violation) = check.check(rows, first).await?
+                && found.as_ref().is_none_or(|found| violation.at < found.at)
+            {
+                found = Some(violation);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Builds the job failure for a violation that was found in `rows`, the current batch.
+    async fn failure(&mut self, rows: &StoredRowBatch) -> Result<BuildFailure, TaskError> {
+        // Error messages number rows within the table, not the range, so the checks are repeated with the
+        // correct row number.
+        let first = 1 + self.rows_before().await? + self.rows;
+        let violation = self.first_violation(rows, first).await?;
+        let Some(Violation {
+            at,
+            error,
+            rule,
+            values,
+        }) = violation
+        else {
+            return Err(DdlError::bug("a row failed validation but passed when it was checked again").into());
+        };
+        let handle = rows.handle(at)?.to_owned();
+        Ok(BuildFailure {
+            error,
+            conflicts: vec![Conflict {
+                index: rule,
+                entry: values,
+                handles: vec![ilmenite_table::handle_text(&self.meta.table, &handle)],
+                keys: vec![record_key(self.meta.rows_id(&self.range), handle.as_ref())],
+            }],
+        })
+    }
+
+    /// Counts the rows of the table or partition that precede the range.
+    async fn rows_before(&mut self) -> Result<u64, TaskError> {
+        let (start, _) = record_range(self.meta.rows_id(&self.range));
+        let before = KeyRange::new(start, self.range.start.clone());
+        let options = ScanOptions {
+            key_only: true,
+            ..ilmenite_table::stored_scan_options()
+        };
+        let mut rows = 0;
+        let mut scan = self
+            .engine
+            .store()
+            .scan(before, self.meta.snapshot, options)
+            .map_err(store_error)?;
+        let mut batch = KvBatch::new();
+        while scan.next_batch(&mut batch).await.map_err(store_error)? {
+            if self.context.cancel.is_cancelled() {
+                return Err(cancelled());
+            }
+            rows += batch.len() as u64;
+        }
+        Ok(rows)
+    }
+}

@@ -1,0 +1,215 @@
+//! Runs a verify subtask. It computes a digest, either of the index entries that a range of rows should have
+//! or of the entries actually stored in a range of an index. If the job changed a column's type, it also
+//! checks that each rewritten value equals the conversion of the old value.
+
+use ilmenite_alter::DdlError;
+use ilmenite_codec::IndexEncoder;
+use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
+use ilmenite_store::{EntryDigest, IngestConflict, KeyRange, KvBatch, ScanOptions};
+use ilmenite_table::{Projection, RangeDigest, RepartitionCopier, RowExtender, ValueCheck, rewrites_rows};
+use ilmenite_task::{Progress, SubtaskContext, TaskError};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Backfill;
+use crate::checkpoint::{Checkpoints, ScanPosition, restore};
+use crate::conflict::add_duplicates;
+use crate::meta::{BuildMeta, COPIES, FinishOutput, VerifyPart, cancelled, parse, store_error, value};
+
+/// The number of rows or entries that one scan reads. A checkpoint is possible only between two scans.
+const SCAN_KEYS: usize = 2 << 20;
+
+#[derive(Default, Serialize, Deserialize)]
+struct VerifyCheckpoint {
+    position: ScanPosition,
+    /// The digests of the keys before the position, one for each index of the subtask's output.
+    digests: Vec<EntryDigest>,
+    progress: Progress,
+}
+
+/// The entries that a subtask computes its digests from.
+enum DigestSource {
+    /// The stored entries.
+    Entries,
+    /// The copies that the rows should have.
+    Copies(Box<RepartitionCopier>),
+    /// The index entries that the rows should have.
+    Rows(Box<RowExtender>, Vec<IndexEncoder>, Option<Projection>),
+}
+
+impl DigestSource {
+    fn new(meta: &BuildMeta, part: &VerifyPart) -> Result<DigestSource, DdlError> {
+        let ids = &meta.index_ids;
+        if part.index_id.is_some() {
+            return Ok(DigestSource::Entries);
+        } else if meta.copies_rows() {
+            let missing = || DdlError::bug("cannot verify copied rows: the task does not copy any");
+            return Ok(DigestSource::Copies(Box::new(
+                meta.copier()?.ok_or_else(missing)?,
+            )));
+        }
+        // The check of rewritten values reads columns that the indexes do not have.
+        let projection = match rewrites_rows(&meta.table) {
+            true => None,
+            false => Projection::for_indexes(&meta.table, ids)?,
+        };
+        Ok(DigestSource::Rows(
+            Box::new(meta.extension(ids)?),
+            meta.encoders(ids)?,
+            projection,
+        ))
+    }
+
+    async fn digests(
+        &mut self,
+        meta: &BuildMeta,
+        scan: RangeDigest<'_>,
+        seen: impl FnMut(&KvBatch) -> ilmenite_table::Result<()>,
+    ) -> ilmenite_table::Result<Vec<EntryDigest>> {
+        match self {
+            DigestSource::Entries => Ok(vec![scan.of_entries(|_, _| Ok(true), seen).await?]),
+            DigestSource::Copies(copier) => Ok(vec![scan.of_copies(copier, seen).await?]),
+            DigestSource::Rows(extension, encoders, projection) => {
+                let table = meta.rows_id(&scan.range);
+                encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
+                scan.of_rows(projection.as_ref(), extension, encoders, seen).await
+            }
+        }
+    }
+}
+
+pub(super) async fn run(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    meta: &BuildMeta,
+) -> Result<Value, TaskError> {
+    let part: VerifyPart = parse(&context.subtask.meta)?;
+    let ranges: Vec<KeyRange> = std::iter::once(&part.range).chain(&part.more).cloned().collect();
+    if meta.is_in_place() {
+        return Ok(value(
+            &read_back(engine, context, meta, ranges, part.rows).await?,
+        )?);
+    }
+    let (_, batch_rows) = engine.settings(meta.job_id).await?;
+    let mut source = DigestSource::new(meta, &part)?;
+    let (ids, mut values) = match part.index_id {
+        Some(id) => (vec![id], None),
+        None => {
+            let values = ValueCheck::of_rewritten_columns(&meta.table).map_err(DdlError::from)?;
+            let ids = if meta.copies_rows() {
+                vec![COPIES]
+            } else {
+                meta.index_ids.clone()
+            };
+            (ids, Some(values))
+        }
+    };
+    let mut state: VerifyCheckpoint = restore(context)?;
+    state.digests.resize(ids.len(), EntryDigest::default());
+    state.progress.rows_expected = part.rows;
+    let mut checkpoints = Checkpoints::new(engine, context);
+    while let Some(range) = state.position.rest_of(&ranges) {
+        let rows_before = state.progress.rows;
+        let seen = |batch: &KvBatch| {
+            if context.cancel.is_cancelled() {
+                return Err(ilmenite_store::Error::Cancelled.into());
+            }
+            if let Some(values) = &mut values {
+                values.check(batch)?;
+            }
+            state.position.pass(batch);
+            state.progress.rows += batch.len() as u64;
+            state.progress.bytes += batch.bytes() as u64;
+            context.progress(state.progress);
+            Ok(())
+        };
+        let scan = RangeDigest {
+            store: engine.store(),
+            range,
+            ts: part.ts,
+            options: ScanOptions {
+                limit: SCAN_KEYS,
+                ..ilmenite_table::scan_options(batch_rows)
+            },
+            limiter: None,
+        };
+        let digests = source.digests(meta, scan, seen).await.map_err(DdlError::from)?;
+        for (sum, digest) in state.digests.iter_mut().zip(digests) {
+            sum.merge(&digest);
+        }
+        if state.progress.rows - rows_before < SCAN_KEYS as u64 {
+            state.position.end_range();
+        }
+        if checkpoints.is_due() {
+            checkpoints.record(&state).await?;
+        }
+    }
+    Ok(value(&FinishOutput {
+        of_index: part.index_id.is_some(),
+        digests: ids.into_iter().zip(state.digests).collect(),
+        met_writers: false,
+    })?)
+}
+
+/// Reads back the unpublished rows that an import has ingested into a table in use, and checks whether other
+/// transactions have written the same keys. Fails with error 1062 if an existing row has one of the keys and
+/// the import does not resolve duplicates.
+async fn read_back(
+    engine: &Backfill,
+    context: &SubtaskContext,
+    meta: &BuildMeta,
+    ranges: Vec<KeyRange>,
+    rows_expected: u64,
+) -> Result<FinishOutput, TaskError> {
+    let (mut batch, mut clashes, mut digest) = (KvBatch::new(), Vec::new(), EntryDigest::default());
+    for range in ranges {
+        let opened = engine.pending_ingests()?.read_back(range, meta.snapshot);
+        let opened = context.cancel.run_until_cancelled(opened).await;
+        let mut ingested = opened.ok_or_else(cancelled)?.map_err(store_error)?;
+        while clashes.is_empty()
+            && ingested
+                .next_batch(&mut batch, &mut clashes)
+                .await
+                .map_err(store_error)?
+        {
+            if context.cancel.is_cancelled() {
+                return Err(cancelled());
+            }
+            batch.iter().for_each(|(key, value)| digest.add(key, value));
+            context.progress(Progress {
+                rows: digest.entries,
+                bytes: digest.bytes,
+                rows_expected,
+                ..Progress::default()
+            });
+            // Yield explicitly, because the store is in-process and its futures are always ready.
+            tokio::task::yield_now().await;
+        }
+    }
+    let met_writers = !clashes.is_empty();
+    let duplicate = |clash: IngestConflict| {
+        Some(Duplicate {
+            key: clash.key,
+            first: clash.committed?,
+            second: clash.ingested,
+        })
+    };
+    let samples = clashes.into_iter().filter_map(duplicate);
+    let duplicates = Duplicates {
+        samples: samples.take(MAX_DUPLICATE_SAMPLES).collect(),
+        ..Duplicates::default()
+    };
+    let resolves = meta.import.as_ref().is_some_and(|import| import.resolves());
+    let mut failure = None;
+    if !duplicates.samples.is_empty() && !resolves {
+        add_duplicates(meta, COPIES, &[], &duplicates, &mut failure)?;
+    }
+    match failure {
+        Some(failure) => Err(failure.into()),
+        None => Ok(FinishOutput {
+            of_index: true,
+            digests: vec![(COPIES, digest)],
+            met_writers,
+        }),
+    }
+}
