@@ -35,6 +35,8 @@ pub(super) struct BackslashEvidence {
     /// Whether an unquoted field consists of `\N`.
     pub has_null: bool,
     pub has_doubled: bool,
+    /// Whether a backslash precedes a line break.
+    pub joins_lines: bool,
 }
 
 impl BackslashEvidence {
@@ -66,6 +68,7 @@ impl BackslashEvidence {
             let is_json = quoted.is_some_and(|text| JSON_STARTS.iter().any(|start| text.starts_with(start)));
             let is_drive = matches!(before, [start @ .., b'C'..=b'H' | b'c'..=b'h', b':']
                 if bounds_field(start.last()) || is_quote(start.last()));
+            self.joins_lines |= matches!(after, [b'\r' | b'\n', ..]);
             match after {
                 [b'\\', ..] => self.has_doubled = true,
                 [b'N', rest @ ..]

@@ -82,6 +82,12 @@ impl CsvLayout {
                  header, and otherwise skip_rows = 0",
                 excerpt(sample.text[first.range.clone()].trim_ascii_end())
             ));
+        } else if options.skip_rows.is_none() && head.has_words_above_values(targets) {
+            layout.mapping.notices.push(format!(
+                "The first line '{}' has words where the other lines have numbers or dates, but was read as a \
+                 row; add WITH header if it is a header, and otherwise skip_rows = 0",
+                excerpt(sample.text[head.rows()[0].range.clone()].trim_ascii_end())
+            ));
         } else if options.header && !sample.is_whole {
             return Err(Error::of(
                 "no header was found at the start of the file; check skip_rows",
@@ -176,6 +182,27 @@ impl FileHead {
         &self.records[self
             .records
             .partition_point(|record| record.range.start < self.rows_start)..]
+    }
+
+    /// Returns whether the first row consists of words, although a string column has only numbers or dates in
+    /// the other rows. A column of another type would reject the word.
+    fn has_words_above_values(&self, targets: &ImportTargets) -> bool {
+        let [first, others @ ..] = self.rows() else {
+            return false;
+        };
+        let is_word = |at| !first.text(at).is_empty() && !looks_like_value(first.text(at));
+        let has_only_values = |at: usize| {
+            let field_type = targets.type_of(&ColumnMapping::default(), at);
+            let mut texts = others
+                .iter()
+                .map(|row| row.text(at))
+                .filter(|text| !text.is_empty());
+            field_type.is_some_and(|ty| ty.is_string())
+                && texts.clone().count() > 1
+                && texts.all(looks_like_value)
+        };
+        let mut fields = 0..first.width();
+        fields.clone().all(is_word) && fields.any(has_only_values)
     }
 
     /// Finds the record that names the most columns. Unless it is in the skipped lines, only titles may precede

@@ -213,7 +213,8 @@ impl RecordReader {
                 return Err(self.too_long());
             }
             if has_escapes || strays > StrayQuotes::Nested {
-                self.review(strays, has_escapes)?;
+                let is_cut = record.as_ref().is_some_and(|record| record.cut);
+                self.review(strays, has_escapes, is_cut)?;
             }
             return Ok(record);
         }
@@ -267,7 +268,7 @@ impl RecordReader {
     }
 
     /// Reports the stray quotes and escape sequences of the record that was just read.
-    fn review(&mut self, strays: StrayQuotes, has_escapes: bool) -> Result<()> {
+    fn review(&mut self, strays: StrayQuotes, has_escapes: bool, is_cut: bool) -> Result<()> {
         let Some(lenient) = &self.lenient else {
             return Ok(());
         };
@@ -281,6 +282,13 @@ impl RecordReader {
             return Err(Error(format!(
                 "'{}' has a backslash that is not an escape sequence; if backslashes are ordinary characters in \
                  this file, add WITH fields_escaped_by = '', and otherwise fields_escaped_by = '\\\\'",
+                self.excerpt()
+            )));
+        }
+        if is_cut && evidence.joins_lines && backslashes == Backslashes::Assumed {
+            return Err(Error(format!(
+                "'{}' has too many fields, because a backslash at the end of a line joins it with the next; if \
+                 backslashes are ordinary characters in this file, add WITH fields_escaped_by = ''",
                 self.excerpt()
             )));
         }

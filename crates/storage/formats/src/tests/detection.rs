@@ -119,6 +119,7 @@ fn backslashes_are_escapes_only_if_the_file_allows_it() {
         ("1,SALES\\rita\n", "1|SALES\\rita", "fields_escaped_by"),
         ("1,\"say \\\"hi\\\"\\n\"\n", "1|say \"hi\"\n", ""),
         ("1,a\\,b\n", "1|a,b", ""),
+        ("1,a\\\n2,\" \"\n", "error", "fields_escaped_by = ''"),
         ("1,\"a\\tb\\\\\"\n2,\\N\n", "1|a\tb\\ / 2|-", ""),
         ("1,a\n2,a\\tb\n", "1|a / 2|a\tb", "line 2: The backslash"),
     ];
@@ -166,6 +167,16 @@ fn header_and_titles_do_not_become_rows() {
             "line 3: A repetition",
         ),
         ("city,Oslo\n", "city|Oslo", "add WITH header"),
+        (
+            "town,zip\nOslo,0150\nRome,00184\n",
+            "town|zip / Oslo|0150 / Rome|00184",
+            "add WITH header",
+        ),
+        (
+            "Hull,HU1\nOslo,0150\nBath,BA1\n",
+            "Hull|HU1 / Oslo|0150 / Bath|BA1",
+            "",
+        ),
         (
             "Oslo,0150\nTotal,1\n",
             "Oslo|0150 / Total|1",
