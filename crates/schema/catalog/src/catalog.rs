@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ilmenite_base::{ErrorClass, Notifier, RetryPolicy, rng};
-use ilmenite_store::StoreRef;
+use ilmenite_store::{StoreRef, rows};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -28,11 +28,13 @@ use crate::node::{Addresses, NodeHealth, NodeThrottling, node_number, running_no
 use crate::node_state::LocalNodeState;
 use crate::owner::Ownership;
 use crate::pins::{Blocker, OpenTransaction, PinReleaseWatch};
+use crate::role::check_store_for_worker;
 use crate::schema_sync::{SchemaFollowerState, SyncRequests};
 use crate::wake::{TOPICS, Topic, WakeTransport, WakeupState};
-use crate::{SchemaVersion, SchemaView, keys};
+use crate::{NodeInfo, NodeRole, SchemaVersion, SchemaView, keys};
 
-/// The intervals at which a node polls for new schema versions, on an exclusive store and on a shared store.
+/// The intervals at which a node polls for new schema versions. The longer one applies if no other node waits
+/// for this one, as on an exclusive store or on a worker.
 const POLL_ALONE: Duration = Duration::from_secs(1);
 const POLL_AMONG_OTHERS: Duration = Duration::from_millis(50);
 /// The retry policy for joining the cluster when the catalog is opened.
@@ -48,6 +50,7 @@ const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub struct CatalogConfig {
     pub store: StoreRef,
+    pub role: NodeRole,
     /// The address that clients connect to, as `host:port`.
     pub address: String,
     pub status_address: String,
@@ -76,6 +79,7 @@ impl CatalogConfig {
     pub fn new(store: StoreRef) -> Self {
         CatalogConfig {
             store,
+            role: NodeRole::Sql,
             address: String::new(),
             status_address: String::new(),
             version: env!("CARGO_PKG_VERSION").into(),
@@ -100,6 +104,10 @@ pub struct Catalog {
     pub(crate) start_ms: u64,
     pub(crate) addresses: Mutex<Addresses>,
     pub(crate) service_scope: Mutex<String>,
+    /// The scope that `set_task_scope` has set, or an empty string.
+    pub(crate) task_scope: Mutex<String>,
+    /// See `set_starting`.
+    pub(crate) is_starting: watch::Sender<bool>,
     pub(crate) pace: Mutex<NodeThrottling>,
     pub(crate) health: Mutex<NodeHealth>,
     pub(crate) local: Arc<LocalNodeState>,
@@ -125,6 +133,8 @@ pub struct Catalog {
     pub(crate) is_behind: AtomicBool,
     /// The next time to retry loading unreadable table definitions.
     reread_at: Mutex<Instant>,
+    /// The next time at which the DDL owner deletes the rows of dead nodes.
+    cleanup_at: Mutex<Instant>,
     stop: CancellationToken,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -150,14 +160,23 @@ impl Pause {
 impl Catalog {
     /// Bootstraps the store if it is new, joins the cluster, loads all schemas, and makes one attempt to
     /// become the DDL owner. Must be called within a Tokio runtime, on which it spawns the background tasks.
+    ///
+    /// A worker only joins and loads the schemas. It fails with `NotBootstrapped` or `NotUpgraded` unless a
+    /// SQL node of the same version has opened the store before.
     pub async fn open(config: CatalogConfig) -> Result<Arc<Self>> {
         let store = config.store.clone();
-        bootstrap(&store).await?;
-        let now = store.timestamp().await?;
-        let running = running_nodes(&store, now).await?;
-        format::upgrade(&store, format::UPGRADES, &running).await?;
-        let number = node_number(&store).await?;
-        let start_ms = now.millis();
+        let number = match config.role {
+            NodeRole::Sql => {
+                bootstrap(&store).await?;
+                let running = running_nodes(&store, store.timestamp().await?).await?;
+                format::upgrade(&store, format::UPGRADES, &running).await?;
+                node_number(&store).await?
+            }
+            // A worker needs no number because it has no connections. Hundreds of workers can therefore start
+            // concurrently without conflicting on the counter.
+            NodeRole::Worker => check_store_for_worker(&store).await.map(|()| 0)?,
+        };
+        let start_ms = store.timestamp().await?.millis();
         let node_id = uuid::Builder::from_random_bytes(rng::bytes())
             .into_uuid()
             .to_string();
@@ -169,6 +188,8 @@ impl Catalog {
                 status: config.status_address.clone(),
             }),
             service_scope: Mutex::new(config.service_scope.clone()),
+            task_scope: Mutex::default(),
+            is_starting: watch::Sender::new(false),
             pace: Mutex::default(),
             health: Mutex::default(),
             local: Arc::new(LocalNodeState::new(node_id, config.clock.clone(), config.alone)),
@@ -187,6 +208,7 @@ impl Catalog {
             turn: tokio::sync::Mutex::default(),
             is_behind: AtomicBool::new(false),
             reread_at: Mutex::new(Instant::now()),
+            cleanup_at: Mutex::new(Instant::now()),
             stop: CancellationToken::new(),
             tasks: Mutex::default(),
             store,
@@ -277,37 +299,70 @@ impl Catalog {
         if let Err(e) = self.campaign().await {
             tracing::warn!(error = %e, "failed to check or elect the DDL owner; retrying");
         } else if let Some(term) = self.owner_term() {
-            if let Err(e) = self.remove_dead_nodes(term.guard()).await {
-                tracing::warn!(error = %e, "failed to remove dead nodes from the registry; retrying");
-            }
             if let Err(e) = self.clear_questions(&term).await {
                 tracing::warn!(error = %e, "failed to delete obsolete requests for nodes to confirm a schema version; retrying");
             }
-            if let Err(e) = self.remove_forgotten_calls().await {
-                tracing::warn!(error = %e, "failed to delete abandoned requests between nodes; retrying");
+            if self.is_cleanup_due() {
+                if let Err(e) = self.remove_dead_nodes(term.guard()).await {
+                    tracing::warn!(error = %e, "failed to remove dead nodes from the registry; retrying");
+                }
+                if let Err(e) = self.remove_forgotten_calls().await {
+                    tracing::warn!(error = %e, "failed to delete abandoned requests between nodes; retrying");
+                }
             }
         }
         Pause::of(self.campaign_interval())
     }
 
+    /// Returns whether it is time to delete the rows of dead nodes. This is rare, because it reads the row of
+    /// every node.
+    fn is_cleanup_due(&self) -> bool {
+        let mut due = self.cleanup_at.lock();
+        let is_due = *due <= Instant::now();
+        if is_due {
+            *due = Instant::now() + self.config.lease * 2;
+        }
+        is_due
+    }
+
     async fn peers_round(&self) -> Pause {
-        let looked = async {
-            if self.waking.reaches_others() {
-                let mut nodes = self.live_nodes().await?;
-                nodes.retain(|node| node.id != self.local.node_id && !node.status_address.is_empty());
-                self.waking
-                    .set_peers(nodes.into_iter().map(|node| (node.id, node.status_address)));
-            }
-            Ok::<_, Error>(())
-        };
-        if let Err(e) = looked.await {
+        if self.waking.reaches_others()
+            && let Err(e) = self.refresh_peers().await
+        {
             tracing::warn!(error = %e, "failed to refresh the list of nodes; retrying");
         }
-        Pause::of(self.config.lease / 3)
+        // A refresh reads every node's row, so it is less frequent in a large cluster. A node that joins still
+        // triggers one immediately.
+        const MANY_PEERS: usize = 32;
+        match self.peer_addresses().len() < MANY_PEERS {
+            true => Pause::of(self.config.lease / 3),
+            false => Pause::of(self.config.lease),
+        }
+    }
+
+    /// Reads the nodes to which this node sends wakeups. A worker's only peer is the DDL owner, because reads
+    /// and wakeups would otherwise grow with the square of the number of workers.
+    async fn refresh_peers(&self) -> Result<()> {
+        let owner = self.owner().await?.map(|owner| owner.node_id);
+        let mut nodes = match (self.role(), &owner) {
+            (NodeRole::Sql, _) => self.live_nodes().await?,
+            (NodeRole::Worker, Some(owner)) => {
+                let row = rows::read::<NodeInfo>(&self.store, keys::node(owner)).await?;
+                row.into_iter().map(|row| row.value).collect()
+            }
+            (NodeRole::Worker, None) => Vec::new(),
+        };
+        nodes.retain(|node| node.id != self.local.node_id && !node.status_address.is_empty());
+        let peers = nodes
+            .into_iter()
+            .map(|node| (node.id, node.status_address, node.role));
+        self.waking.set_peers(peers);
+        *self.waking.owner.lock() = owner;
+        Ok(())
     }
 
     async fn follow_round(&self, follower: &mut SchemaFollowerState) -> Pause {
-        let suits = if self.store.exclusive() {
+        let suits = if self.store.exclusive() || self.role() == NodeRole::Worker {
             POLL_ALONE
         } else {
             POLL_AMONG_OTHERS
@@ -393,9 +448,16 @@ impl Catalog {
         self.waking.notifier(topic)
     }
 
-    /// Sends a wakeup to all other nodes, without waiting for delivery.
+    /// Sends a wakeup to the other nodes, without waiting for delivery. A worker wakes only the owner.
     pub fn wake_others(&self, topic: Topic) {
         self.waking.others(topic);
+    }
+
+    /// Sends a wakeup to the DDL owner, unless this node is the owner.
+    pub fn wake_owner(&self, topic: Topic) {
+        if self.owner_term().is_none() {
+            self.waking.owner(topic);
+        }
     }
 
     /// Handles a wakeup from another node. `topics` is a bit mask of `Topic` values.

@@ -50,6 +50,16 @@ pub enum Error {
          running ({nodes}); stop them, then restart this node"
     )]
     OlderNodes { found: u32, known: u32, nodes: String },
+    #[error(
+        "a worker cannot join this cluster, because no server has initialized it; check --store, or start \
+         `ilmenite server` on the cluster first"
+    )]
+    NotBootstrapped,
+    #[error(
+        "a worker cannot join this cluster, because the store has format {found} and this version needs \
+         format {known}; upgrade the servers first"
+    )]
+    NotUpgraded { found: u32, known: u32 },
     #[error("cannot join the cluster: it already has the maximum of {0} nodes")]
     TooManyNodes(u16),
     #[error("invariant broken: {0}")]
@@ -65,6 +75,8 @@ impl Error {
             | Error::Damaged(_)
             | Error::OtherOwner
             | Error::OlderNodes { .. }
+            | Error::NotBootstrapped
+            | Error::NotUpgraded { .. }
             | Error::TooManyNodes(_) => ErrorClass::Permanent,
             Error::NotFound(_) | Error::Exhausted | Error::Unusable { .. } => ErrorClass::User,
             Error::Cancelled | Error::NotOwner => ErrorClass::Cancelled,

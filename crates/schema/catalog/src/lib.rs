@@ -14,7 +14,8 @@
 //! all of that state, so these modules refer to each other.
 //!
 //! - `node`, `owner`: node registration and leases, and the election of the DDL owner.
-//! - `schema_sync`: the owner's wait until every node uses a new schema version.
+//! - `role`: the difference between SQL nodes and workers.
+//! - `schema_sync`: the owner's wait until every SQL node uses a new schema version.
 //! - `auto_id`, `sequences`: AUTO_INCREMENT values, row ids and sequence values.
 //! - `settings`: global variables, accounts and SQL bindings.
 //! - `node_requests`: requests between nodes.
@@ -44,6 +45,7 @@ mod node_state;
 mod owner;
 pub mod pending_deletion;
 mod pins;
+mod role;
 mod schema_sync;
 mod sequences;
 mod settings;
@@ -64,6 +66,7 @@ pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodeThrottling, directory_of}
 pub use node_requests::{CallHandler, CallResponse};
 pub use owner::{OwnerInfo, OwnerTerm};
 pub use pins::{Blocker, OpenTransaction, UsedTable};
+pub use role::NodeRole;
 pub use settings::{Settings, SettingsMark};
 pub use user_locks::UserLock;
 pub use view::SchemaView;

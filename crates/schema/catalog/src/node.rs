@@ -25,7 +25,7 @@ use crate::error::{Error, Result};
 use crate::meta::MetaReader;
 use crate::metrics::METRICS;
 use crate::wake::Topic;
-use crate::{Catalog, SchemaVersion, format, keys};
+use crate::{Catalog, NodeRole, SchemaVersion, format, keys};
 
 /// A random id that distinguishes this process's node rows from those of other processes.
 #[expect(
@@ -79,11 +79,13 @@ pub(crate) async fn node_number(store: &StoreRef) -> Result<u16> {
 pub struct NodeInfo {
     /// The node's id, which is new on every start.
     pub id: String,
-    /// A small number that is unique among the nodes, starting at 1. It is 0 if the node has exclusive use of
-    /// the store.
+    #[serde(default)]
+    pub role: NodeRole,
+    /// A small number that is unique among the SQL nodes, starting at 1. It is 0 for a worker, and for a node
+    /// that has exclusive use of the store.
     #[serde(default)]
     pub number: u16,
-    /// The address that clients connect to, as `host:port`.
+    /// The address that clients connect to, as `host:port`. For a worker, it is the status address.
     pub address: String,
     pub status_address: String,
     pub version: String,
@@ -93,8 +95,8 @@ pub struct NodeInfo {
     pub local_id: String,
     /// The number of subtasks that the node can run concurrently.
     pub slots: u32,
-    /// Whether the node's software version can receive index entries from other nodes and sort them in memory
-    /// during an index build.
+    /// Whether the node can receive index entries from other nodes and sort them in memory during an index
+    /// build. A worker cannot, because the entries would be lost when it leaves.
     #[serde(default)]
     pub shuffles: bool,
     /// The node's start time, in milliseconds since the Unix epoch according to the store's clock.
@@ -296,7 +298,8 @@ impl Catalog {
     fn node_row(&self, lease_end: Timestamp) -> NodeInfo {
         let addresses = self.addresses.lock().clone();
         NodeInfo {
-            shuffles: true,
+            role: self.role(),
+            shuffles: self.role() == NodeRole::Sql,
             id: self.local.node_id.clone(),
             number: self.number,
             address: addresses.mysql,

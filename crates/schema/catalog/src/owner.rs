@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
 use crate::metrics::METRICS;
-use crate::{Catalog, NodeInfo, keys};
+use crate::wake::Topic;
+use crate::{Catalog, NodeInfo, NodeRole, keys};
 
 /// The stored row that names the DDL owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,9 +130,9 @@ impl Catalog {
         (self.config.lease / 3).min(Duration::from_secs(1))
     }
 
-    /// Checks which node is the DDL owner, and takes over if there is no live owner.
+    /// Checks which node is the DDL owner, and takes over if there is no live owner. A worker never does.
     pub(crate) async fn campaign(&self) -> Result<()> {
-        if !self.is_live() {
+        if self.role() == NodeRole::Worker || !self.is_live() {
             return Ok(());
         }
         let ts = self.store.timestamp().await?;
@@ -201,6 +202,8 @@ impl Catalog {
                  retry later");
         }
         self.owner.set(Some(term));
+        // The other nodes must learn where to send the wakeups that are meant for the owner.
+        self.wake_others(Topic::Nodes);
         Ok(())
     }
 

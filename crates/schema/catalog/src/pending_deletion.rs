@@ -27,21 +27,34 @@ struct PendingDeletion {
     since: Timestamp,
 }
 
-/// Records that `range`, which no table uses any more, is pending deletion. Returns whether it may be deleted
-/// now. `id` identifies the deletion and must be the same on every retry.
-pub async fn may_delete(store: &StoreRef, id: &[u8], range: &KeyRange) -> Result<bool, RowError> {
-    let key = Bytes::from([PREFIX, id].concat());
-    let since = match rows::read::<PendingDeletion>(store, key.clone()).await? {
-        Some(said) => said.value.since,
-        None => {
-            let (range, since) = (range.clone(), store.timestamp().await?);
-            let mut change = ConditionalWrite::default();
-            change.put(key, encode(&PendingDeletion { range, since })?);
-            let _ = change.commit(store, CommitOptions::default()).await?;
-            since
-        }
-    };
-    Ok(oldest_reader(store).await?.is_none_or(|ts| ts > since))
+/// Records in one transaction that the ranges, which no table uses any more, are pending deletion. Returns
+/// for each range whether it may be deleted now. Each range comes with an id, which must be the same on every
+/// retry.
+pub async fn may_delete(store: &StoreRef, ranges: &[(&[u8], &KeyRange)]) -> Result<Vec<bool>, RowError> {
+    let keys: Vec<Bytes> = ranges
+        .iter()
+        .map(|(id, _)| [PREFIX, *id].concat().into())
+        .collect();
+    let now = store.timestamp().await?;
+    let recorded = store.batch_get(&keys, now).await?;
+    let is_any_new = recorded.iter().any(Option::is_none);
+    let (mut change, mut times) = (ConditionalWrite::default(), Vec::new());
+    for ((key, (_, range)), raw) in keys.into_iter().zip(ranges).zip(recorded) {
+        times.push(match raw {
+            Some(raw) => rows::decode::<PendingDeletion>(&key, &raw)?.since,
+            None => {
+                let range = KeyRange::clone(range);
+                change.put(key, encode(&PendingDeletion { range, since: now })?);
+                now
+            }
+        });
+    }
+    if is_any_new {
+        let _ = change.commit(store, CommitOptions::default()).await?;
+    }
+    let oldest = oldest_reader(store).await?;
+    let is_unread = |since: Timestamp| oldest.is_none_or(|ts| ts > since);
+    Ok(times.into_iter().map(is_unread).collect())
 }
 
 /// Returns the timestamp of the oldest snapshot that a backup or an export holds.

@@ -1,9 +1,10 @@
-//! Waits until every node has loaded a schema version and no transaction uses an older version of the changed
-//! tables.
+//! Waits until every SQL node has loaded a schema version and no transaction uses an older version of the
+//! changed tables.
 //!
 //! The DDL owner checks its own node in memory. For other nodes it writes a sync request to `i/mdl/<slot>`.
 //! Each node writes a report to `i/sync/<job>/<node>`, which either confirms the version or lists the
-//! blocking transactions. The owner waits for an unresponsive node only until that node's lease expires.
+//! blocking transactions. The owner waits for an unresponsive node only until that node's lease expires. It
+//! does not wait for workers at all (see `role`).
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::node::nodes_at;
 use crate::owner::OwnerTerm;
 use crate::pins::PinHolder;
 use crate::wake::Topic;
-use crate::{Blocker, Catalog, SchemaVersion, TableId, keys};
+use crate::{Blocker, Catalog, NodeRole, SchemaVersion, TableId, keys};
 
 /// The interval at which the DDL owner checks whether other nodes have confirmed a schema version.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(20);
@@ -147,7 +148,7 @@ impl SyncRequests {
 }
 
 impl Catalog {
-    /// Waits, after a job step, until every node has loaded `version` and no transaction uses an older
+    /// Waits, after a job step, until every SQL node has loaded `version` and no transaction uses an older
     /// version of any of `table_ids`.
     ///
     /// `on_blocked` receives the full list of blockers as soon as the wait is blocked, and again whenever the
@@ -338,7 +339,9 @@ impl Catalog {
         // version before it serves any statement.
         let ts = self.store.timestamp().await?;
         let mut others = nodes_at(&self.store, ts).await?;
-        others.retain(|node| node.id != self.local.node_id && node.is_live_at(ts));
+        others.retain(|node| {
+            node.role == NodeRole::Sql && node.id != self.local.node_id && node.is_live_at(ts)
+        });
         if others.is_empty() {
             return Ok(Vec::new());
         }
@@ -491,6 +494,10 @@ impl Catalog {
     /// sync requests. Returns whether local transactions still block a request.
     pub(crate) async fn follow(&self, follower: &mut SchemaFollowerState) -> Result<bool> {
         if !self.is_live() {
+            return Ok(false);
+        }
+        if self.role() == NodeRole::Worker {
+            self.refresh().await?;
             return Ok(false);
         }
         let incarnation = self.local.lease.incarnation();

@@ -20,6 +20,7 @@ mod sequences;
 mod tidb_compatibility;
 mod version_wait;
 mod views;
+mod workers;
 
 /// A store in a temporary directory that is deleted on drop.
 struct TestStore {

@@ -14,6 +14,8 @@ use ilmenite_base::Notifier;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::role::NodeRole;
+
 /// The timeout for sending one wakeup.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The fallback polling interval, which covers lost wakeups.
@@ -22,7 +24,7 @@ const SAFETY_NET: Duration = Duration::from_millis(500);
 /// The kind of change that a wakeup announces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Topic {
-    /// A node joined, left or changed its address.
+    /// A node joined, left, changed its address or became the DDL owner.
     Nodes = 1,
     /// A new schema version, a request from the DDL owner to confirm a schema version, or a changed setting.
     Schema = 2,
@@ -44,6 +46,8 @@ pub(crate) const TOPICS: [Topic; 6] = [
     Topic::Tasks,
     Topic::Calls,
 ];
+/// The topics that concern a worker.
+const WORKER_TOPICS: [Topic; 3] = [Topic::Nodes, Topic::Schema, Topic::Tasks];
 /// The bit in `Peer::pending` that is set while a call to the node is in flight.
 const BUSY: u8 = 128;
 
@@ -57,6 +61,7 @@ pub trait WakeTransport: Send + Sync + 'static {
 /// Another node, with the topics that have not been sent to it yet.
 struct Peer {
     status_address: String,
+    role: NodeRole,
     pending: AtomicU8,
 }
 
@@ -66,6 +71,8 @@ pub(crate) struct WakeupState {
     transport: Mutex<Option<Arc<dyn WakeTransport>>>,
     /// The other nodes, by node id.
     peers: Mutex<BTreeMap<String, Arc<Peer>>>,
+    /// The node id of the DDL owner as of the last refresh of the peer list.
+    pub owner: Mutex<Option<String>>,
     /// A signal that triggers an immediate refresh of the peer list.
     pub look_at_peers_now: Arc<Notify>,
     /// A signal that triggers an immediate check for requests from other nodes.
@@ -128,8 +135,23 @@ impl WakeupState {
         peers.values().map(|peer| peer.status_address.clone()).collect()
     }
 
-    /// Sends a wakeup to all other nodes, without waiting for delivery.
+    /// Sends a wakeup to the peers that the topic concerns, without waiting for delivery.
     pub(crate) fn others(&self, topic: Topic) {
+        self.send(topic, |_, peer| {
+            peer.role == NodeRole::Sql || WORKER_TOPICS.contains(&topic)
+        });
+    }
+
+    /// Sends a wakeup to the DDL owner, or to all SQL nodes if the owner is not among the peers.
+    pub(crate) fn owner(&self, topic: Topic) {
+        let owner = self.owner.lock().clone();
+        match owner.filter(|owner| self.peers.lock().contains_key(owner)) {
+            Some(owner) => self.send(topic, |id, _| id == owner),
+            None => self.send(topic, |_, peer| peer.role == NodeRole::Sql),
+        }
+    }
+
+    fn send(&self, topic: Topic, is_addressee: impl Fn(&str, &Peer) -> bool) {
         let peers = self.peers.lock();
         if peers.is_empty() {
             return;
@@ -137,7 +159,7 @@ impl WakeupState {
         let Some(transport) = self.transport.lock().clone() else {
             return;
         };
-        for peer in peers.values() {
+        for (_, peer) in peers.iter().filter(|(id, peer)| is_addressee(id, peer)) {
             if peer.pending.fetch_or(topic as u8 | BUSY, Ordering::AcqRel) & BUSY == 0 {
                 tokio::spawn(peer.clone().tell(transport.clone()));
             }
@@ -149,15 +171,16 @@ impl WakeupState {
         self.transport.lock().is_some()
     }
 
-    /// Replaces the peer list with the given pairs of node id and status address.
-    pub(crate) fn set_peers(&self, nodes: impl Iterator<Item = (String, String)>) {
+    /// Replaces the peer list with the given node ids, status addresses and roles.
+    pub(crate) fn set_peers(&self, nodes: impl Iterator<Item = (String, String, NodeRole)>) {
         let mut peers = self.peers.lock();
         let mut known = std::mem::take(&mut *peers);
-        for (id, status_address) in nodes {
+        for (id, status_address, role) in nodes {
             let peer = match known.remove(&id) {
                 Some(peer) if peer.status_address == status_address => peer,
                 _ => Arc::new(Peer {
                     status_address,
+                    role,
                     pending: AtomicU8::new(0),
                 }),
             };
@@ -239,6 +262,7 @@ mod tests {
         });
         let peer = Arc::new(Peer {
             status_address: "a:1".into(),
+            role: NodeRole::Sql,
             pending: AtomicU8::new(0),
         });
         notify(&peer, &transport, Topic::Jobs);

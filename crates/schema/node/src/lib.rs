@@ -1,8 +1,9 @@
 //! Assembles a node: the services that run without any client connection.
 //!
 //! A node consists of the catalog with its lease, the task framework, the DDL worker and backups, all on one
-//! store. Servers add SQL sessions on top. Simulations and tests open the same node on their own stores and
-//! object stores. The `identity` module provides the cluster's id and secrets, and the id of the node's local
+//! store. Servers add SQL sessions on top. `ilmenite worker` runs the same node with `NodeRole::Worker`, so
+//! that it never becomes the DDL owner. Simulations and tests open nodes on their own stores and object
+//! stores. The `identity` module provides the cluster's id and secrets, and the id of the node's local
 //! directory.
 
 // Hash iteration order is random, and a simulation must be reproducible from its seed.
@@ -47,6 +48,8 @@ pub struct NodeConfig {
     pub retry: RetryPolicy,
     /// The fallback polling interval, which covers lost wakeups.
     pub poll: Duration,
+    /// See `TasksConfig::heartbeat`.
+    pub heartbeat: Duration,
     /// Whether subtasks run on background threads or on the caller's runtime.
     pub place: SubtaskPlacement,
     /// How long a paused index build retains its snapshot. After a longer pause, the build must restart.
@@ -70,6 +73,7 @@ impl NodeConfig {
             row_source: None,
             retry: DEFAULT_RETRY,
             poll: Duration::from_secs(1),
+            heartbeat: Duration::from_secs(1),
             place: SubtaskPlacement::default(),
             pause_hold: Self::PAUSE_HOLD,
             more_kinds: Vec::new(),
@@ -139,6 +143,7 @@ impl Node {
                     slots,
                     retry: config.retry,
                     poll: config.poll,
+                    heartbeat: config.heartbeat,
                     place: config.place,
                 },
                 kinds,

@@ -11,8 +11,8 @@ use ilmenite_table::{all_notes, note_owner, note_range};
 use ilmenite_task::Task;
 
 use super::Worker;
-use crate::backfill::StorageLocation;
 use crate::job::{delete_range_job, hold_job};
+use ilmenite_backfill::StorageLocation;
 
 /// The interval between periodic scans for orphaned data.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
@@ -25,6 +25,9 @@ const HOLDS_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between full listings of the ranges to delete, which find ranges whose notification was
 /// missed. A listing scans the tombstones of all recent jobs, so it is too expensive to run after each job.
 const RANGES_INTERVAL: Duration = Duration::from_secs(30);
+/// The number of ranges whose deletion is recorded in one transaction. A dropped local index has one range
+/// for each partition.
+const RANGES_PER_BATCH: usize = 512;
 
 impl Worker {
     /// Deletes scheduled key ranges until the worker stops. It also removes orphaned data at the start of
@@ -190,23 +193,30 @@ impl Worker {
         if !ranges.is_empty() && self.rows.job(id).await?.is_some() {
             return Ok(false);
         }
-        let mut due = Vec::new();
-        for stored in &ranges {
-            if pending_deletion::may_delete(&self.store, &stored.key, &stored.value.range).await? {
-                due.push(stored);
-            }
-        }
-        let of_keys = due.iter().map(|stored| stored.value.range.clone()).collect();
-        self.store.delete_ranges(of_keys).await?;
-        for stored in &due {
-            self.rows.range_deleted(stored).await?;
+        let mut deleted = 0;
+        for batch in ranges.chunks(RANGES_PER_BATCH) {
+            let with_ids = batch.iter().map(|stored| (&stored.key[..], &stored.value.range));
+            let with_ids: Vec<_> = with_ids.collect();
+            let mut allowed = pending_deletion::may_delete(&self.store, &with_ids)
+                .await?
+                .into_iter();
+            let mut due: Vec<_> = batch.iter().collect();
+            due.retain(|_| allowed.next() == Some(true));
+            let Some(first) = due.first() else {
+                continue;
+            };
+            let of_keys = due.iter().map(|stored| stored.value.range.clone()).collect();
+            self.store.delete_ranges(of_keys).await?;
+            self.rows.ranges_deleted(&due).await?;
             tracing::info!(
                 job = id,
-                what = stored.value.what,
-                "deleted an obsolete key range"
+                ranges = due.len(),
+                first = first.value.what,
+                "deleted obsolete key ranges"
             );
+            deleted += due.len();
         }
-        Ok(due.len() == ranges.len())
+        Ok(deleted == ranges.len())
     }
 
     /// Removes the data that belongs to no active job or existing table: sort files, statistics, and the keys
