@@ -1,30 +1,26 @@
 //! Runs schema changes as durable DDL jobs: the job queue, the owner's state machine, online ADD INDEX (built
-//! on the `task` and `sort` crates), verification and rollback.
+//! on the `backfill` crate), verification and rollback.
 //!
 //! - `ddl`, `view`: the public API, which submits, controls and lists jobs.
 //! - `job`: the durable record of one schema change. `credentials` renews the credentials in its URIs.
 //! - `worker`: advances each job step by step on the DDL owner.
 //! - `estimate` predicts the cost of a build, and `preview` performs the dry runs for EXPLAIN.
-//! - `backfill`: index builds and their correctness argument. Index maintenance by concurrent DML is in
-//!   `ilmenite_table`.
-//! - `import`: IMPORT INTO, which loads a table from a [`RowSource`].
-//! - `validate`: checks existing rows against a new constraint or column type.
 //! - `window`, `throttle`: the time window in which builds may run, and their throttling.
-//! - `events`: job events for the webhook.
+//! - `events`: job events for the webhook. `history` deletes old finished jobs.
 //! - `progress`, `samples`: a build's progress and ETA, and its throughput history.
 //!
-//! Statements, errors and the pure transformations of table definitions are in `ilmenite_alter`. This crate
-//! does not depend on sessions or on the MySQL protocol.
+//! Statements, errors and the pure transformations of table definitions are in `ilmenite_alter`. The tasks that
+//! build indexes, import rows and validate them are in `ilmenite_backfill`. This crate does not depend on
+//! sessions or on the MySQL protocol.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
-mod backfill;
 mod credentials;
 mod ddl;
 mod estimate;
 mod events;
-mod import;
+mod history;
 mod job;
 #[cfg(test)]
 mod model_check;
@@ -32,18 +28,19 @@ mod preview;
 mod progress;
 mod samples;
 mod throttle;
-mod validate;
 mod view;
 mod window;
 mod worker;
 
-pub use backfill::shuffle::ShuffleTransport;
-pub use backfill::{Backfill, BackfillConfig, OpenStorage, StorageLocation, sizing};
 pub use ddl::{Ddl, DdlConfig, task_kinds};
 pub use estimate::sample::RowCountSource;
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use events::DelayTracker;
-pub use import::{ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, READING_BYTES, RowSource};
+pub use ilmenite_backfill::shuffle::ShuffleTransport;
+pub use ilmenite_backfill::{
+    Backfill, BackfillConfig, ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, OpenStorage,
+    READING_BYTES, RowSource, StorageLocation, sizing,
+};
 pub use job::{
     BuildCost, DeleteRange, EventKind, Job, JobEvent, JobStage, JobState, JobType, ReorgMeta, VerifiedIndex,
 };
