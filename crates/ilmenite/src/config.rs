@@ -1,8 +1,9 @@
-//! Settings of `ilmenite server` and `ilmenite store`. In increasing order of precedence, they come from the
+//! Settings of `ilmenite server`, `worker` and `store`. In increasing order of precedence, they come from the
 //! defaults, the TOML file, `ILMENITE_…` environment variables and flags.
 
 #[cfg(test)]
 mod tests;
+mod worker;
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +19,7 @@ use crate::default_collation::DefaultCollation;
 use crate::logging::LogFormat;
 use crate::shipping::LogShippingArgs;
 use crate::units::ByteSize;
+pub(crate) use worker::{WorkerArgs, WorkerSettings};
 
 /// The smallest allowed `--memory-limit`. An idle server with an empty store uses about half of it.
 const MEMORY_LIMIT_LEAST: u64 = 256 << 20;
@@ -94,13 +96,13 @@ pub(crate) struct ServerArgs {
     #[arg(help_heading = "Storage")]
     pub default_collation: Option<DefaultCollation>,
 
-    /// Directory for the spill files of sorts and large queries [default: the store's directory; with a
-    /// tikv:// store, ilmenite-PORT in the system's temporary directory]
+    /// Directory for the spill files of large queries and transactions [default: the store's directory; with
+    /// a tikv:// store, ilmenite-PORT in the system's temporary directory]
     #[arg(long, env = "ILMENITE_TEMP_DIR", value_name = "DIR", help_heading = "Storage")]
     pub temp_dir: Option<PathBuf>,
 
-    /// Maximum total size of the spill files of all statements and cursors. A statement that exceeds the
-    /// quota fails [default: limited only by free disk space]
+    /// Maximum total size of the spill files of all statements, transactions and cursors. A statement that
+    /// exceeds the quota fails [default: limited only by free disk space]
     #[arg(
         long,
         env = "ILMENITE_TMP_STORAGE_QUOTA",
@@ -198,12 +200,12 @@ pub(crate) struct ServerArgs {
     pub slots: Option<u32>,
 
     /// PEM file with the TLS certificate chain [default: a self-signed certificate generated at startup]
-    #[arg(long, env = "ILMENITE_TLS_CERT", value_name = "FILE", requires = "tls_key")]
+    #[arg(long, env = "ILMENITE_TLS_CERT", value_name = "FILE")]
     #[arg(help_heading = "Security")]
     pub tls_cert: Option<PathBuf>,
 
     /// PEM file with the private key for --tls-cert
-    #[arg(long, env = "ILMENITE_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
+    #[arg(long, env = "ILMENITE_TLS_KEY", value_name = "FILE")]
     #[arg(help_heading = "Security")]
     pub tls_key: Option<PathBuf>,
 
@@ -371,7 +373,7 @@ impl ServerArgs {
             Some(path) => read_file::<ServerArgs>(path)?,
             None => Default::default(),
         };
-        Ok(ServerArgs {
+        let merged = ServerArgs {
             given: given(matches, &written),
             drain_ms: self.drain_ms,
             node_lease_ms: self.node_lease_ms,
@@ -402,7 +404,17 @@ impl ServerArgs {
             init_file: self.init_file.or(file.init_file),
             log_level: self.log_level.or(file.log_level),
             log_format: self.log_format.or(file.log_format),
-        })
+        };
+        merged.check()?;
+        Ok(merged)
+    }
+
+    /// Checks the rules that span several settings, which may come from different sources.
+    fn check(&self) -> Result<(), String> {
+        match self.tls_cert.is_some() == self.tls_key.is_some() {
+            true => Ok(()),
+            false => Err("--tls-cert and --tls-key must be specified together".into()),
+        }
     }
 
     pub(crate) fn store(&self) -> &str {

@@ -110,7 +110,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
     if args.open {
         show_in_browser(&format!("http://{}/", node.server.status_address()));
     }
-    let interrupted = crate::serve::told_to_stop()?;
+    let interrupted = crate::startup::told_to_stop()?;
     let demo = Demo::new(&node, args.rows);
     let shown = async {
         demo.run(&uri, args.target_p99).await?;

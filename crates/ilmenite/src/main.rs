@@ -1,6 +1,7 @@
 //! The `ilmenite` executable: parses the command line and runs one subcommand.
 //!
-//! - `serve` runs a SQL node, and `store` runs a standalone store. Both take their settings from `config`.
+//! - `serve` runs a SQL node, `worker` a node that only runs subtasks, and `store` a standalone store. They
+//!   take their settings from `config`. `startup` has the steps that both kinds of node take.
 //! - `shipping` opens the embedded store, with optional log shipping, and implements `restore-store`.
 //! - `client` contains the subcommands that connect to a running server over the MySQL protocol.
 //! - `check` compares tables with their indexes by reading directly from TiKV.
@@ -27,9 +28,11 @@ mod reload;
 mod restart;
 mod serve;
 mod shipping;
+mod startup;
 mod store;
 mod systemd;
 mod units;
+mod worker;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -64,6 +67,16 @@ enum Command {
     /// by --config. Flags override environment variables, which override the file. Sizes and durations take
     /// units, such as 2GiB or 10s. SIGHUP reloads the TLS files and the log level.
     Server(Box<config::ServerArgs>),
+    /// Run a node that executes index builds, imports, backups and ANALYZE, and serves no SQL
+    ///
+    /// A worker joins a cluster that a server has initialized, and takes subtasks of running jobs
+    /// immediately. On SIGTERM it hands its subtasks back and exits with code 0. Index builds and imports use
+    /// workers only if the variable tidb_cloud_storage_uri is set.
+    ///
+    /// Every flag can also be set in an environment variable or, under its long name, in the TOML file given
+    /// by --config. Flags override environment variables, which override the file. Sizes and durations take
+    /// units, such as 2GiB or 10s. SIGHUP reloads the TLS files and the log level.
+    Worker(Box<config::WorkerArgs>),
     /// Run a store that several SQL nodes can share over the PD and TiKV protocols
     ///
     /// The store is a single process on one port and is not replicated. Every flag can also be set in an
@@ -163,6 +176,10 @@ fn main() -> ExitCode {
                 Err(e) => return invalid_usage(&e),
             }
         }
+        Command::Worker(args) => match runtime.block_on(async { configure_worker(*args) }) {
+            Ok(settings) => runtime.block_on(worker::run(settings)),
+            Err(e) => return invalid_usage(&e),
+        },
         Command::Check(args) => {
             let checked = runtime.block_on(check::run(args));
             runtime.shutdown_background();
@@ -214,6 +231,16 @@ fn configure_store(flags: config::StoreArgs) -> Result<config::StoreArgs, String
     let log = logging::init(args.log_level(), args.log_format())?;
     reload::reload_on_sighup(log, move || Ok(flags.clone().with_file()?.log_level().to_owned()))?;
     Ok(args)
+}
+
+/// Does the same as `configure_server` for `ilmenite worker`.
+fn configure_worker(flags: config::WorkerArgs) -> Result<config::WorkerSettings, String> {
+    let settings = flags.clone().with_file()?;
+    let log = logging::init(settings.node.log_level(), settings.node.log_format())?;
+    reload::reload_on_sighup(log, move || {
+        Ok(flags.clone().with_file()?.node.log_level().to_owned())
+    })?;
+    Ok(settings)
 }
 
 fn man_pages(dir: &Path) -> Result<(), String> {

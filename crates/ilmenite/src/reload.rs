@@ -1,4 +1,4 @@
-//! Handles SIGHUP in `ilmenite server` and `ilmenite store`: reloads the TLS files and the log level.
+//! Handles SIGHUP in `ilmenite server`, `worker` and `store`: reloads the TLS files and the log level.
 
 use tokio::signal::unix::{SignalKind, signal};
 

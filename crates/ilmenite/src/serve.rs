@@ -4,29 +4,27 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::background::{self, Priority};
+use ilmenite_base::background::Priority;
 use ilmenite_base::lanes::Lanes;
 use ilmenite_base::memory;
+use ilmenite_catalog::NodeRole;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_frontend::Session;
-use ilmenite_server::{ListenConfig, Server, ServerConfig};
-use ilmenite_session::{NodeServices, NodeServicesConfig};
+use ilmenite_server::{Server, ServerConfig};
+use ilmenite_session::NodeServices;
 use ilmenite_store::StoreRef;
-use ilmenite_tikv::{TikvOptions, TikvStore};
+use ilmenite_tikv::TikvOptions;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{ServerArgs, Switch};
 use crate::shipping::InProcessStore;
+use crate::startup::{self, CheckedInputs, STOP, told_to_stop};
 use crate::units::ByteSize;
 use crate::{exposure, file_permissions, systemd};
 
 /// The default grace period for running statements after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(4);
-/// The shutdown timeout, chosen so that the process exits within 10 s of SIGTERM. Work that is still running
-/// is aborted as in a crash: no acknowledged write is lost, and jobs resume at the next start.
-const STOP: Duration = Duration::from_secs(9);
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
     let mut told_to_stop = std::pin::pin!(told_to_stop()?);
@@ -62,22 +60,6 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
     ended.map_or(Ok(()), |ended| Err(ended.act()))
 }
 
-/// Installs handlers for SIGTERM and SIGINT, and returns a future that completes when either signal arrives.
-pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
-            _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
-        }
-        systemd::notify_stopping();
-    })
-}
-
-/// The default memory limit, as a percentage of the machine's or cgroup's memory. The rest is left for the
-/// page cache and for allocator overhead.
-const MEMORY_PERCENT: u64 = 80;
 /// The store's block cache and its locks may each use at most 1/8 of the process's memory limit.
 const STORE_SHARE: u64 = 8;
 
@@ -138,43 +120,9 @@ impl Drop for StatementRuntimes {
     }
 }
 
-/// The inputs of a node that are read and checked before its store is opened, so that a mistake in them
-/// neither creates nor upgrades a store.
-struct CheckedInputs {
-    listen: ListenConfig,
-    metrics_token: Option<String>,
-    /// The path and the contents of `--init-file`.
-    init_file: Option<(PathBuf, Vec<u8>)>,
-}
-
-impl CheckedInputs {
-    async fn read(args: &ServerArgs) -> Result<CheckedInputs, String> {
-        let metrics_token = args.metrics_token()?;
-        let listen = args.listen_config()?;
-        listen.check_tls().map_err(|e| e.to_string())?;
-        // A standby listens only after it takes over. Until then, its leader may use the same addresses.
-        if !args.shipping.is_standby() {
-            listen.check_addresses().await.map_err(|e| e.to_string())?;
-        }
-        let read = |path: &PathBuf| match std::fs::read(path) {
-            Ok(text) => Ok((path.clone(), text)),
-            Err(e) => Err(format!("--init-file {}: {e}", path.display())),
-        };
-        Ok(CheckedInputs {
-            listen,
-            metrics_token,
-            init_file: args.init_file.as_ref().map(read).transpose()?,
-        })
-    }
-}
-
 impl Node {
     pub(crate) async fn start(args: &ServerArgs) -> Result<Node, String> {
-        background::start_steward();
-        let share = || Some(memory::machine_bytes()? / 100 * MEMORY_PERCENT);
-        if let Some(bytes) = args.memory_limit.map(|size| size.0).or_else(share) {
-            memory::set_limit(bytes, crate::allocator::give_back);
-        }
+        startup::prepare_process(args);
         let inputs = CheckedInputs::read(args).await?;
         let url = args.store();
         let mut own = None;
@@ -196,7 +144,8 @@ impl Node {
             }
         };
         let started = async {
-            let engine = open_engine(args, &inputs.listen, store.clone(), data_dir).await?;
+            let engine =
+                startup::open_engine(args, NodeRole::Sql, &inputs.listen, store.clone(), data_dir).await?;
             if let Some(own) = &own {
                 let namer = crate::partition_names::namer(Some(&engine.catalog));
                 own.store.name_partitions_with(namer);
@@ -239,50 +188,6 @@ impl Node {
         }
         tracing::info!("stopped");
     }
-}
-
-/// Starts the SQL engine on `store`. `data_dir` is the node's directory for temporary files.
-async fn open_engine(
-    args: &ServerArgs,
-    listen: &ListenConfig,
-    store: StoreRef,
-    data_dir: PathBuf,
-) -> Result<Arc<NodeServices>, String> {
-    if let Some(collation) = args.default_collation {
-        collation.apply_to_new_store(&store).await?;
-    }
-    let url = args.store();
-    let mut config = NodeServicesConfig::new(store, data_dir);
-    config.address = format!("{}:{}", listen.host, listen.port);
-    config.spill_quota_bytes = args.tmp_storage_quota.map(|size| size.0);
-    config.given.clone_from(&args.given);
-    config.own_files.extend(args.tls_key.clone());
-    config.own_files.extend(args.metrics_token_file.clone());
-    config
-        .own_files
-        .extend((!url.contains("://")).then(|| url.into()));
-    config.service_scope = args.service_scope.clone().unwrap_or_default();
-    config.lease = args.node_lease_ms.map_or(config.lease, Duration::from_millis);
-    if let Some(slots) = args.slots {
-        config.slots = slots;
-    }
-    if let Some(dir) = &args.secure_file_priv {
-        let real = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
-        let real = real.map_err(|e| format!("--secure-file-priv {}: {e}", dir.display()))?;
-        config
-            .fixed
-            .push(("secure_file_priv", real.display().to_string()));
-    }
-    for (variable, file) in [
-        ("socket", &listen.socket),
-        ("ssl_cert", &args.tls_cert),
-        ("ssl_key", &args.tls_key),
-        ("ssl_ca", &args.tls_ca),
-    ] {
-        let file = file.iter().map(|file| (variable, file.display().to_string()));
-        config.fixed.extend(file);
-    }
-    ilmenite_frontend::open(config).await.map_err(|e| e.to_string())
 }
 
 /// Runs `--init-file`, and then starts accepting clients.
@@ -355,14 +260,7 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
              cannot be set on a node that connects to {url}"
         ));
     }
-    let options = TikvOptions {
-        tls: args.security.files()?,
-        build_resource_group: args.build_resource_group.clone().unwrap_or_default(),
-        ..TikvOptions::default()
-    };
-    let store = TikvStore::connect(url, options)
-        .await
-        .map_err(|e| e.to_string())?;
+    let store = startup::connect(args, TikvOptions::default()).await?;
     let (temp_dir, made) = match &args.temp_dir {
         Some(dir) => (dir.clone(), std::fs::create_dir_all(dir)),
         None => {
@@ -378,5 +276,5 @@ async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), St
         }
     };
     made.map_err(|e| format!("--temp-dir {}: {e}", temp_dir.display()))?;
-    Ok((Arc::new(store), temp_dir))
+    Ok((store, temp_dir))
 }

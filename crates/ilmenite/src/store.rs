@@ -9,8 +9,8 @@ use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_tikv_server::{Server, ServerOptions};
 
 use crate::config::{StoreArgs, Switch};
-use crate::serve::told_to_stop;
 use crate::shipping::InProcessStore;
+use crate::startup::told_to_stop;
 use crate::units::ByteSize;
 use crate::{exposure, systemd};
 

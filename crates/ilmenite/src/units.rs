@@ -29,6 +29,7 @@ impl FromStr for ByteSize {
 pub(crate) struct Period<const UNIT_MS: u64>(pub Duration);
 
 pub(crate) type DurationOrMillis = Period<1>;
+pub(crate) type DurationOrSeconds = Period<1000>;
 pub(crate) type DurationOrHours = Period<3_600_000>;
 
 impl<const UNIT_MS: u64> FromStr for Period<UNIT_MS> {

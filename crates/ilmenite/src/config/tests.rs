@@ -104,20 +104,67 @@ fn flags_win_over_the_file_and_unknown_settings_are_refused() {
     assert!(alone.files().unwrap_err().contains("must be specified together"));
 }
 
+/// Returns a packaged configuration file with its examples enabled.
+fn uncommented(text: &str) -> String {
+    let lines = text.lines().map(|line| match line.strip_prefix('#') {
+        Some(example) if !example.starts_with(' ') => example,
+        _ => line,
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 /// The packaged file shows settings as commented lines, which must be valid once they are uncommented.
 #[test]
 fn packaged_configuration_is_valid_with_and_without_its_examples() {
     let text = include_str!("../../../../packaging/server.toml");
     let packaged: ServerArgs = toml::from_str(text).unwrap();
     assert!(packaged.default_collation.is_some() && packaged.host.is_none());
-    let uncommented: Vec<&str> = text
-        .lines()
-        .map(|line| match line.strip_prefix('#') {
-            Some(example) if !example.starts_with(' ') => example,
-            _ => line,
-        })
-        .collect();
-    let examples: ServerArgs = toml::from_str(&uncommented.join("\n")).unwrap();
+    let examples: ServerArgs = toml::from_str(&uncommented(text)).unwrap();
     assert_eq!(examples.memory_limit, Some(ByteSize(8 << 30)));
     assert!(examples.shipping.is_asked_for());
+}
+
+#[test]
+fn tls_certificate_and_key_are_required_together_from_any_source() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("c.toml");
+    let server = ServerArgs {
+        config: Some(path.clone()),
+        ..Default::default()
+    };
+    let worker = WorkerArgs {
+        config: Some(path.clone()),
+        ..Default::default()
+    };
+    for name in ["tls-key", "tls-cert"] {
+        std::fs::write(&path, format!("store = 'tikv://h:1'\n{name} = 'a.pem'")).unwrap();
+        assert!(server.clone().with_file(None).unwrap_err().contains("together"));
+        assert!(worker.clone().with_file().unwrap_err().contains("together"));
+    }
+    let with_key = ServerArgs {
+        tls_key: Some("a.key".into()),
+        ..server
+    };
+    let listen = with_key.with_file(None).unwrap().listen_config().unwrap();
+    assert_eq!(listen.tls.certificate, Some(("a.pem".into(), "a.key".into())));
+}
+
+#[test]
+fn worker_reads_the_packaged_configuration_and_flags_override_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("worker.toml");
+    std::fs::write(
+        &path,
+        uncommented(include_str!("../../../../packaging/worker.toml")),
+    )
+    .unwrap();
+    let flags = WorkerArgs {
+        config: Some(path),
+        slots: Some(3),
+        ..Default::default()
+    };
+    let WorkerSettings { node, exit_when_idle } = flags.with_file().unwrap();
+    assert_eq!((node.slots, node.status_port), (Some(3), Some(10081)));
+    assert_eq!(exit_when_idle, Some(std::time::Duration::from_secs(300)));
+    assert!(node.security.files().unwrap().is_some());
 }

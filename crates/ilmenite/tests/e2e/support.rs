@@ -13,6 +13,7 @@ pub(crate) mod raw_client;
 pub(crate) mod s3;
 pub(crate) mod sysbench;
 pub(crate) mod tidb;
+mod worker;
 
 use std::fs::{File, OpenOptions};
 use std::future::Future;
@@ -113,6 +114,8 @@ pub(crate) struct Server {
     dir: TempDir,
     /// The value of `--store`, or `None` for an embedded store in the temporary directory.
     store: Option<String>,
+    /// Whether the process is `ilmenite worker`, which has only a status address.
+    is_worker: bool,
     args: Vec<String>,
     /// The value of `TZ`, or `None` for the machine's time zone.
     zone: Option<String>,
@@ -182,6 +185,7 @@ impl Server {
         Server {
             dir,
             store,
+            is_worker: false,
             args,
             zone: None,
             working_dir: None,
@@ -266,6 +270,14 @@ impl Server {
     /// Returns the command that `restart` runs.
     pub(crate) fn command(&self) -> Command {
         let mut command = binary();
+        if self.is_worker {
+            command
+                .args(["worker", "--store"])
+                .args(&self.store)
+                .args(&self.args);
+            command.env("TMPDIR", self.dir());
+            return command;
+        }
         command.arg("server").arg("--store");
         match &self.store {
             Some(url) => command.arg(url).arg("--temp-dir").arg(self.data_dir()),
@@ -450,12 +462,13 @@ impl Drop for Server {
 fn ready_addresses(log: &str) -> Option<(SocketAddr, SocketAddr)> {
     // Consider only complete lines, because the last one may be partly written.
     let mut lines = log.split_inclusive('\n').filter(|l| l.ends_with('\n'));
-    let line = lines.rfind(|l| l.contains("server is ready for connections"))?;
+    let line = lines.rfind(|l| l.contains("server is ready for") || l.contains("worker is ready for"))?;
     let field = |name: &str| {
         let rest = line.split_once(&format!("[{name}="))?.1;
         rest.split_once(']')?.0.trim_matches('"').parse().ok()
     };
-    Some((field("address")?, field("status_address")?))
+    let status_address = field("status_address")?;
+    Some((field("address").unwrap_or(status_address), status_address))
 }
 
 pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {

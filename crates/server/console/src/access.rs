@@ -36,7 +36,7 @@ const SCRAPED: [&str; 2] = ["/metrics", "/status"];
 
 /// Rejects unknown host names, and unencrypted requests from other machines. It applies to every route.
 pub(crate) async fn check_host_and_tls(
-    State(console): State<Arc<Console>>,
+    State(host_names): State<Arc<[String]>>,
     Extension(peer): Extension<Peer>,
     request: Request,
     next: Next,
@@ -48,7 +48,7 @@ pub(crate) async fn check_host_and_tls(
         None => String::new(),
         Some(host) => host.to_str().unwrap_or_default().to_owned(),
     };
-    if !is_own_name(&host, &console.host_names) {
+    if !is_own_name(&host, &host_names) {
         let message =
             "Unknown host name. Use the server's IP address, or start it with --advertise-address NAME.\n";
         return (StatusCode::MISDIRECTED_REQUEST, message).into_response();
@@ -112,6 +112,20 @@ pub(crate) async fn require_monitoring_access(
         Some(refusal) => return refusal,
     }
     next.run(request).await
+}
+
+/// Guards the monitoring routes of a worker, which accepts no logins. Remote clients need the metrics token.
+pub(crate) async fn require_token_unless_local(
+    State(token): State<Option<Arc<str>>>,
+    Extension(peer): Extension<Peer>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if peer.address.is_loopback() || is_scraper(token.as_deref(), &request) {
+        return next.run(request).await;
+    }
+    let message = "A worker accepts only the bearer token of its --metrics-token-file.\n";
+    (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, "Bearer")], message).into_response()
 }
 
 /// Returns the response that rejects a request, unless the request logs in to an account with PROCESS.
@@ -195,7 +209,7 @@ fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
 }
 
 /// Returns the hosts that are names and not IP addresses.
-pub(crate) fn host_names(hosts: Vec<String>) -> Vec<String> {
+pub(crate) fn host_names(hosts: Vec<String>) -> Arc<[String]> {
     hosts
         .into_iter()
         .filter(|host| host.parse::<IpAddr>().is_err())
@@ -255,6 +269,36 @@ mod tests {
             assert!(!opens(Some("hush"), "/metrics", wrong), "{wrong}");
             assert!(!opens(None, "/metrics", wrong), "{wrong}");
         }
+    }
+
+    /// Returns the status code of a request to a worker's `/metrics` that appears to come from `address`.
+    async fn worker_status(address: [u8; 4], token: Option<&str>, sent: &str) -> String {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let (address, token) = (address.into(), token.map(Arc::<str>::from));
+        let routes = axum::Router::new()
+            .route("/metrics", axum::routing::get(|| async { "" }))
+            .layer(axum::middleware::from_fn_with_state(
+                token,
+                require_token_unless_local,
+            ))
+            .layer(Extension(Peer { address, tls: None }));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connected = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await;
+        let (mut stream, mut response) = (connected.unwrap(), String::new());
+        tokio::spawn(async move { axum::serve(listener, routes).await });
+        let request = format!("GET /metrics HTTP/1.0\r\nAuthorization: {sent}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream.read_to_string(&mut response).await.unwrap();
+        response.split(' ').nth(1).unwrap().to_owned()
+    }
+
+    #[tokio::test]
+    async fn worker_requires_the_metrics_token_from_other_machines() {
+        let (local, remote) = ([127, 0, 0, 1], [192, 0, 2, 1]);
+        assert_eq!(worker_status(local, None, "none").await, "200");
+        assert_eq!(worker_status(remote, Some("hush"), "Bearer hush").await, "200");
+        assert_eq!(worker_status(remote, Some("hush"), "Bearer other").await, "401");
+        assert_eq!(worker_status(remote, None, "Bearer hush").await, "401");
     }
 
     #[test]

@@ -63,8 +63,8 @@ pub struct ConsoleConfig {
 /// Builds the router for the pages, the API and the `monitoring` routes, with their access checks. Every
 /// request must have a [`Peer`] extension.
 pub fn router(config: ConsoleConfig, monitoring: Router) -> Router {
+    let host_names = access::host_names(config.hosts);
     let console = Arc::new(Console {
-        host_names: access::host_names(config.hosts),
         metrics_token: config.metrics_token,
         client: SqlClient::new(config.engine, config.statements),
         sessions: SessionStore::default(),
@@ -77,8 +77,18 @@ pub fn router(config: ConsoleConfig, monitoring: Router) -> Router {
             console.clone(),
             access::require_monitoring_access,
         ))
-        .merge(pages::pages().merge(api::routes()).with_state(console.clone()))
+        .merge(pages::pages().merge(api::routes()).with_state(console))
         .layer(DefaultBodyLimit::max(access::BODY_BYTES_MAX))
         .layer(map_response(access::add_security_headers))
-        .layer(from_fn_with_state(console, access::check_host_and_tls))
+        .layer(from_fn_with_state(host_names, access::check_host_and_tls))
+}
+
+/// Adds access checks to the `monitoring` routes of a worker, which has no pages and no API. The other
+/// arguments are those of [`ConsoleConfig`]. Every request must have a [`Peer`] extension.
+pub fn worker_router(hosts: Vec<String>, metrics_token: Option<String>, monitoring: Router) -> Router {
+    let (host_names, token) = (access::host_names(hosts), metrics_token.map(Arc::<str>::from));
+    monitoring
+        .layer(from_fn_with_state(token, access::require_token_unless_local))
+        .layer(map_response(access::add_security_headers))
+        .layer(from_fn_with_state(host_names, access::check_host_and_tls))
 }

@@ -30,8 +30,6 @@ pub struct Peer {
 
 /// The state that all requests share.
 pub(crate) struct Console {
-    /// The server's host names. IP addresses are always accepted.
-    pub host_names: Vec<String>,
     pub metrics_token: Option<String>,
     pub client: SqlClient,
     pub sessions: SessionStore,

@@ -9,7 +9,7 @@
 //! - `connection` runs the command loop, for the codes in `command`. `reply`, `sink`, `values` and `cursor`
 //!   encode the responses, and `idle_timer` enforces `wait_timeout`.
 //! - `status_listener`, `status`, `health`, `metrics` and `job_routes` serve the status port. `peers` and
-//!   `shuffle` carry requests between nodes.
+//!   `shuffle` carry requests between nodes. `worker_server` opens the status port of a worker.
 //! - `webhook` sends schema change events to an external URL.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.
@@ -43,6 +43,8 @@ mod stream;
 mod tls;
 mod values;
 mod webhook;
+mod worker_server;
 
 pub use listeners::{ListenConfig, ServerError};
 pub use server::{Server, ServerConfig};
+pub use worker_server::{WorkerServer, WorkerServerConfig};

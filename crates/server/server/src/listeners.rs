@@ -68,8 +68,14 @@ impl ListenConfig {
     }
 }
 
-pub(crate) async fn listen_on_tcp(host: &str, port: u16) -> Result<TcpListener, ServerError> {
-    with_bound_socket(host, port, |socket| socket.listen(BACKLOG)).await
+/// Listens on a TCP port. Returns the listener and its address, which has the actual port if `port` is 0.
+pub(crate) async fn listen_on_tcp(host: &str, port: u16) -> Result<(TcpListener, SocketAddr), ServerError> {
+    with_bound_socket(host, port, |socket| {
+        let listener = socket.listen(BACKLOG)?;
+        let address = listener.local_addr()?;
+        Ok((listener, address))
+    })
+    .await
 }
 
 /// Binds a socket to the first usable address of `host`, and passes it to `then`.

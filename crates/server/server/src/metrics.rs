@@ -1,13 +1,17 @@
 //! Collects the metrics for `/metrics`: those that the crates register for the process, and those that are
 //! derived from the node's status variables. The derived metrics exist from the start, with the value 0.
+//! They describe clients, so a worker does not have them.
 
+use ilmenite_catalog::NodeRole;
 use ilmenite_session::{Counter, ERROR_COUNTERS, NodeServices};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry, Result, TextEncoder};
 
 /// Returns all metrics in Prometheus's text format.
 pub(crate) fn render(engine: &NodeServices) -> Result<String> {
     let mut families = prometheus::gather();
-    families.extend(derived_metrics(engine)?.gather());
+    if engine.catalog.role() == NodeRole::Sql {
+        families.extend(derived_metrics(engine)?.gather());
+    }
     TextEncoder::new().encode_to_string(&families)
 }
 

@@ -9,7 +9,6 @@ use ilmenite_base::lanes::Lanes;
 use ilmenite_console::ConsoleConfig;
 use ilmenite_session::NodeServices;
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -55,15 +54,8 @@ impl Server {
         Box::pin(async move {
             let listen = config.listen;
             let tls = Acceptors::new(listen.tls, tls::acceptor).map_err(ServerError::Tls)?;
-            let listener = listen_on_tcp(&listen.host, listen.port).await?;
-            let status_listener = listen_on_tcp(&listen.host, listen.status_port).await?;
-            let of = |listener: &TcpListener| {
-                listener.local_addr().map_err(|source| ServerError::Bind {
-                    address: listen.host.clone(),
-                    source,
-                })
-            };
-            let (address, status_address) = (of(&listener)?, of(&status_listener)?);
+            let (listener, address) = listen_on_tcp(&listen.host, listen.port).await?;
+            let (status_listener, status_address) = listen_on_tcp(&listen.host, listen.status_port).await?;
             let (socket_listener, socket_file) = match &listen.socket {
                 Some(path) => Some(listen_on_socket(path).await?),
                 None => None,
@@ -104,10 +96,7 @@ impl Server {
             );
             // A node with exclusive access to its store has no other nodes to contact.
             if !engine.store.exclusive() {
-                let transport = HttpWake::new(engine.secret().to_owned()).map_err(ServerError::Wake)?;
-                engine.catalog.set_wake_transport(Arc::new(transport));
-                let transport = HttpShuffle::new(&engine).map_err(ServerError::Wake)?;
-                engine.ddl.shuffle_by(Arc::new(transport));
+                register_transports(&engine)?;
             }
             tracing::info!(%address, %status_address, "server is ready for connections");
             Ok(Server {
@@ -150,6 +139,15 @@ impl Server {
             let _ = tokio::time::timeout(Duration::from_secs(1), self.connections.wait()).await;
         }
     }
+}
+
+/// Lets the node send wakeups and shuffled index entries to other nodes.
+pub(crate) fn register_transports(engine: &NodeServices) -> Result<(), ServerError> {
+    let transport = HttpWake::new(engine.secret().to_owned()).map_err(ServerError::Wake)?;
+    engine.catalog.set_wake_transport(Arc::new(transport));
+    let transport = HttpShuffle::new(engine).map_err(ServerError::Wake)?;
+    engine.ddl.shuffle_by(Arc::new(transport));
+    Ok(())
 }
 
 async fn accept(

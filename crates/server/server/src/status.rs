@@ -12,6 +12,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use ilmenite_console::ConsoleConfig;
 use ilmenite_session::NodeServices;
+use tokio_util::sync::CancellationToken;
 
 use crate::peers::is_of_a_node;
 use crate::status_listener::{RequestPeer, StatusListener, with_peer};
@@ -19,22 +20,45 @@ use crate::{health, job_routes, shuffle};
 
 pub(crate) async fn serve(door: StatusListener, config: ConsoleConfig) {
     let (engine, stop) = (config.engine.clone(), config.stop.clone());
-    let figures = Router::new()
+    let monitoring = monitoring_routes().merge(job_routes::routes());
+    let console = ilmenite_console::router(config, monitoring.with_state(engine.clone()));
+    let shuffle = Router::new()
+        .route(shuffle::PATH, post(shuffle::receive))
+        .with_state(shuffle::ShuffleEndpoint::new(engine.clone()));
+    let routes = console.layer(map_request(with_peer)).merge(shuffle);
+    serve_routes(door, routes, engine, stop).await;
+}
+
+/// Serves the status port of a worker, which has no console, no job routes and no `/shuffle`.
+pub(crate) async fn serve_for_worker(
+    door: StatusListener,
+    engine: Arc<NodeServices>,
+    hosts: Vec<String>,
+    metrics_token: Option<String>,
+    stop: CancellationToken,
+) {
+    let monitoring = monitoring_routes().with_state(engine.clone());
+    let routes = ilmenite_console::worker_router(hosts, metrics_token, monitoring);
+    serve_routes(door, routes.layer(map_request(with_peer)), engine, stop).await;
+}
+
+fn monitoring_routes() -> Router<Arc<NodeServices>> {
+    Router::new()
         .route("/status", get(status))
         .route("/metrics", get(metrics))
-        .merge(job_routes::routes())
-        .with_state(engine.clone());
-    let health = health::routes(engine.clone());
-    let of_nodes = Router::new()
-        .route(shuffle::PATH, post(shuffle::receive))
-        .with_state(shuffle::ShuffleEndpoint::new(engine.clone()))
+}
+
+/// Serves `routes`, the health checks and `/wake` until `stop` fires.
+async fn serve_routes(
+    door: StatusListener,
+    routes: Router,
+    engine: Arc<NodeServices>,
+    stop: CancellationToken,
+) {
+    let wake = Router::new()
         .route("/wake/{topics}", post(woken))
-        .with_state(engine);
-    let console = ilmenite_console::router(config, figures);
-    let app = console
-        .layer(map_request(with_peer))
-        .merge(of_nodes)
-        .merge(health);
+        .with_state(engine.clone());
+    let app = routes.merge(wake).merge(health::routes(engine));
     let served = axum::serve(door, app.into_make_service_with_connect_info::<RequestPeer>())
         .with_graceful_shutdown(async move { stop.cancelled().await })
         .await;

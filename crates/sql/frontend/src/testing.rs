@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_auth::{Grants, UserPrivileges};
+use ilmenite_catalog::NodeRole;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_error::Result;
@@ -44,8 +45,13 @@ impl Node {
 
     /// Starts a node on `store`, which other nodes may share.
     pub(crate) async fn open_on(store: StoreRef, directory: tempfile::TempDir) -> Node {
+        Node::open_as(NodeRole::Sql, store, directory).await
+    }
+
+    pub(crate) async fn open_as(role: NodeRole, store: StoreRef, directory: tempfile::TempDir) -> Node {
         let temp_dir = std::env::temp_dir().canonicalize().unwrap();
         let config = NodeServicesConfig {
+            role,
             slots: 2,
             fixed: vec![("secure_file_priv", temp_dir.display().to_string())],
             ..NodeServicesConfig::new(store, directory.path().join("scratch"))

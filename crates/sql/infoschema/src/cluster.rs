@@ -2,6 +2,7 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use ilmenite_catalog::NodeRole;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_plan::Privilege;
@@ -42,7 +43,8 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             DISK_FREE_BYTES bigint unsigned
             STORE_SECONDS double
             OBJECT_RETRIES bigint unsigned
-            STATEMENTS_PER_SECOND bigint unsigned",
+            STATEMENTS_PER_SECOND bigint unsigned
+            ROLE varchar(16)",
         source: VirtualRowSource::Store(nodes),
     },
     VirtualTableDefinition {
@@ -61,7 +63,8 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
     },
 ];
 
-/// Returns the configuration of every node. A node that does not respond gets a single row that reports this.
+/// Returns the configuration of every SQL node. A node that does not respond gets a single row that reports
+/// this.
 fn config<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
         ctx.check(Privilege::Process, "", "")?;
@@ -118,8 +121,11 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
             let seconds = |micros: Option<u64>| micros.map_or(Datum::Null, |n| Datum::Double(n as f64 / 1e6));
             let uptime_seconds = now_ms.saturating_sub(node.start_ms) / 1000;
             vec![
-                // `tidb` is TiDB's type name for a SQL node.
-                Datum::text("tidb"),
+                Datum::text(match node.role {
+                    // `tidb` is TiDB's type name for a SQL node.
+                    NodeRole::Sql => "tidb",
+                    NodeRole::Worker => "worker",
+                }),
                 Datum::text(node.address),
                 Datum::text(node.status_address),
                 Datum::text(node.version),
@@ -154,6 +160,7 @@ fn nodes<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Res
                 seconds(health.store_micros),
                 Datum::UInt(health.object_retries),
                 maybe_uint(health.statements_per_second),
+                Datum::text(node.role.as_str()),
             ]
         });
         Ok(rows.collect())

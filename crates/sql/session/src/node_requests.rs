@@ -6,7 +6,7 @@ use std::future::Future;
 use std::sync::{Arc, Weak};
 
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{CallHandler, CallResponse, NodeInfo, TableId};
+use ilmenite_catalog::{CallHandler, CallResponse, NodeInfo, NodeRole, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StopReason;
 use ilmenite_plan::Privilege;
@@ -234,8 +234,9 @@ impl SessionContext {
         Ok(all)
     }
 
-    /// Sends a request to all other nodes, and returns their responses and this node's `own` response, each
-    /// with the node's address. `None` means that the node did not respond.
+    /// Sends a request to all other SQL nodes, and returns their responses and this node's `own` response,
+    /// each with the node's address. `None` means that the node did not respond. Workers are not asked,
+    /// because they have no sessions and a statement must not wait for a worker that has died.
     pub async fn ask_all<T: DeserializeOwned>(
         &self,
         own: T,
@@ -248,7 +249,7 @@ impl SessionContext {
         }
         let others = async {
             let mut nodes = catalog.live_nodes().await?;
-            nodes.retain(|node| node.id != catalog.node_id());
+            nodes.retain(|node| node.role == NodeRole::Sql && node.id != catalog.node_id());
             let answers = self.engine.ask(&nodes, &question).await?;
             Ok::<_, Error>((nodes, answers))
         };
@@ -260,7 +261,7 @@ impl SessionContext {
         Ok(all)
     }
 
-    /// Waits until a stored change to accounts, variables or bindings is in effect on all nodes. Adds a
+    /// Waits until a stored change to accounts, variables or bindings is in effect on all SQL nodes. Adds a
     /// warning if that takes too long.
     pub async fn spread_settings(&mut self) -> Result<()> {
         self.engine.load_settings().await?;

@@ -1,4 +1,6 @@
 //! The services that all sessions of a node share, including their startup, background tasks and shutdown.
+//!
+//! A worker opens the same services, because imports and ANALYZE need them, but it has no sessions.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -10,7 +12,7 @@ use ahash::AHashMap;
 use futures::future::BoxFuture;
 use ilmenite_auth::{Account, Accounts, FailedLogins, FastAuthCache, Login, LoginThrottle, decoy};
 use ilmenite_base::{ErrorClass, clock, memory, open_file_limit};
-use ilmenite_catalog::{Catalog, CatalogConfig, Settings, SettingsMark, TableId, directory_of};
+use ilmenite_catalog::{Catalog, CatalogConfig, NodeRole, Settings, SettingsMark, TableId, directory_of};
 use ilmenite_ddl::{BuildCost, Ddl, ThrottleLimits};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{SpillDir, StopReason, TableCache};
@@ -72,6 +74,8 @@ pub struct NodeSetting {
 /// The startup configuration of a node.
 pub struct NodeServicesConfig {
     pub store: StoreRef,
+    /// The node's role. A worker runs no subtask until the caller calls `Catalog::set_starting(false)`.
+    pub role: NodeRole,
     /// The directory for spill files, and for sort files when no object storage is configured.
     pub data_dir: PathBuf,
     /// The maximum total size of the spill files of all running statements.
@@ -97,6 +101,7 @@ impl NodeServicesConfig {
         let slots = ilmenite_base::cpu::count() as u32;
         NodeServicesConfig {
             store,
+            role: NodeRole::Sql,
             data_dir,
             spill_quota_bytes: None,
             own_files: Vec::new(),
@@ -186,6 +191,7 @@ impl NodeServices {
             let reserve_bytes = config.store.reserve_at(&spill_dir);
             let spill_dir = SpillDir::new(spill_dir, config.spill_quota_bytes, reserve_bytes);
             let catalog = CatalogConfig {
+                role: config.role,
                 address: config.address,
                 version: SERVER_VERSION.into(),
                 service_scope: config.service_scope,
@@ -244,31 +250,41 @@ impl NodeServices {
                 stop: CancellationToken::new(),
             });
             engine.load_settings().await?;
-            if engine.accounts().is_empty() {
-                let root = Account::root();
-                Account::store(
-                    &engine.catalog,
-                    None,
-                    vec![(root.user.clone(), root.host.clone(), Some(root))],
-                )
-                .await?;
-                engine.load_settings().await?;
-            }
-            if !engine.store.exclusive() {
-                let answerer = NodeServices::answerer(Arc::downgrade(&engine));
-                engine.catalog.answer_calls(answerer);
+            if config.role == NodeRole::Sql {
+                engine.start_sql_services().await?;
             }
             tokio::spawn(Self::keep_settings(Arc::downgrade(&engine), engine.stop.clone()));
             tokio::spawn(engine.ddl.clone().keep_pace());
-            let sampling = engine.ddl.clone().keep_samples();
-            tokio::spawn(engine.stop.clone().run_until_cancelled_owned(sampling));
-            tokio::spawn(auto_analyze::run(Arc::downgrade(&engine), engine.stop.clone()));
             tokio::spawn(crate::memory_watchdog::watch(
                 Arc::downgrade(&engine),
                 engine.stop.clone(),
             ));
             Ok(engine)
         })
+    }
+
+    /// Creates the first account of a new store, and starts the background tasks that a worker does not run.
+    async fn start_sql_services(self: &Arc<Self>) -> Result<()> {
+        if self.accounts().is_empty() {
+            let root = Account::root();
+            let accounts = vec![(root.user.clone(), root.host.clone(), Some(root))];
+            Account::store(&self.catalog, None, accounts).await?;
+            self.load_settings().await?;
+        }
+        if !self.store.exclusive() {
+            let answerer = NodeServices::answerer(Arc::downgrade(self));
+            self.catalog.answer_calls(answerer);
+        }
+        let sampling = self.ddl.clone().keep_samples();
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(sampling));
+        let globals = self.globals.clone();
+        let pruning = self.ddl.clone().limit_history(move || {
+            let days = globals.number("ilmenite_ddl_history_days");
+            (days > 0).then(|| Duration::from_secs(days * 24 * 3600))
+        });
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(pruning));
+        tokio::spawn(auto_analyze::run(Arc::downgrade(self), self.stop.clone()));
+        Ok(())
     }
 
     /// Loads the global variables, accounts and plan bindings from the store and applies them.
@@ -321,8 +337,10 @@ impl NodeServices {
     }
 
     /// Passes global variables on to the components that do not read them directly: the index build memory
-    /// budget, build throttling and the statement summary.
+    /// budget, build throttling, the service scope of tasks and the statement summary.
     fn apply_settings(&self) {
+        let task_scope = self.globals.get("ilmenite_task_service_scope");
+        self.catalog.set_task_scope(&task_scope);
         // Index builds get at most half of the server's memory regardless of the setting, but this cap is
         // never below the minimum that a build needs.
         let most = memory::limit().map_or(u64::MAX, |limit| (limit / 2).max(LEAST_BUILD_BYTES));
@@ -340,6 +358,16 @@ impl NodeServices {
         );
     }
 
+    /// Calls `load_settings`. A worker first checks whether a setting has changed, because hundreds of
+    /// workers would otherwise keep reading all accounts.
+    async fn reload_settings(&self) -> Result<()> {
+        let is_worker = self.catalog.role() == NodeRole::Worker;
+        if is_worker && self.catalog.settings_mark().await? == self.accounts_mark() {
+            return Ok(());
+        }
+        self.load_settings().await
+    }
+
     async fn keep_settings(this: std::sync::Weak<Self>, stop: CancellationToken) {
         let Some(mut changed) = this.upgrade().map(|e| e.catalog.settings_changed()) else {
             return;
@@ -352,7 +380,7 @@ impl NodeServices {
                 _ = tokio::time::sleep(SETTINGS_POLL) => {}
             }
             let Some(engine) = this.upgrade() else { return };
-            if let Err(e) = engine.load_settings().await {
+            if let Err(e) = engine.reload_settings().await {
                 tracing::warn!(error = %e, "cannot reload global variables and accounts from the store; will retry");
             }
             match engine.user_locks.settle().await {
@@ -365,6 +393,9 @@ impl NodeServices {
                 Err(e) => {
                     tracing::warn!(error = %e, "cannot remove abandoned named locks (GET_LOCK); will retry")
                 }
+            }
+            if engine.catalog.role() == NodeRole::Worker {
+                continue;
             }
             polls += 1;
             if polls % ABANDONED_POLLS == 0
@@ -535,6 +566,7 @@ impl NodeServices {
             "connections": self.registry.count(),
             "uptime_seconds": self.uptime().as_secs(),
             "node_id": node.id,
+            "role": node.role.as_str(),
             "address": node.address,
             "service_scope": node.service_scope,
             "is_live": self.catalog.is_live(),
@@ -568,6 +600,7 @@ async fn start_node(
     globals: &Arc<Globals>,
 ) -> Result<(Node, Arc<Importer>, ImportServices)> {
     let catalog = Catalog::open(config.catalog.clone()).await?;
+    catalog.set_starting(catalog.role() == NodeRole::Worker);
     // Load the global variables first, because an import job can resume as soon as the node has started.
     let stored = stored_variables(&catalog).await?;
     globals.load_stored(stored.iter().map(|(name, value)| (name.as_str(), value.as_str())));

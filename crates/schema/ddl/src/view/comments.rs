@@ -64,6 +64,9 @@ pub(super) fn comments(
         }
         if !job.reorg.target_scope.is_empty() {
             parts.push(format!("service_scope={}", job.reorg.target_scope));
+            if !job.reorg.use_cloud_storage && (job.builds_indexes() || job.statement.imports()) {
+                parts.push("the sort ignores the scope because it uses no object storage".into());
+            }
         }
         match job.reorg.verify {
             VerifyLevel::Full => {}

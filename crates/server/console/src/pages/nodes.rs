@@ -51,7 +51,7 @@ impl Page for Nodes {
                                 @for node in nodes.rows() {
                                     tr {
                                         td { strong.whole { (node.text("INSTANCE")) } }
-                                        td { @if node.text("IS_OWNER") == "YES" { "DDL owner" } }
+                                        td { (role(node)) }
                                         td.number { (node.text("SCHEMA_VERSION")) }
                                         td.number.less { (node.text("SLOTS")) }
                                         td.less { (node.text("SERVICE_SCOPE")) }
@@ -72,6 +72,16 @@ impl Page for Nodes {
 
     fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
         RefreshRate::Fast
+    }
+}
+
+fn role(node: Row<'_>) -> &'static str {
+    if node.text("IS_OWNER") == "YES" {
+        "DDL owner"
+    } else if node.text("ROLE") == "worker" {
+        "Worker"
+    } else {
+        "SQL node"
     }
 }
 

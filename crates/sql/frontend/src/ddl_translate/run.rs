@@ -227,7 +227,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
             "off" => VerifyLevel::Off,
             _ => VerifyLevel::Full,
         },
-        service_scope: ctx.engine.catalog.service_scope(),
+        service_scope: ctx.engine.catalog.task_scope(),
         session: Some(ctx.txn.session_id()),
         submitted_by: format!("{}@{}", ctx.user, ctx.host),
         by_administrator: ctx.is_administrator(),

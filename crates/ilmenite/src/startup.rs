@@ -1,0 +1,136 @@
+//! The startup steps that `ilmenite server` and `ilmenite worker` share, and the handling of stop signals.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ilmenite_base::{background, memory};
+use ilmenite_catalog::NodeRole;
+use ilmenite_server::ListenConfig;
+use ilmenite_session::{NodeServices, NodeServicesConfig};
+use ilmenite_store::StoreRef;
+use ilmenite_tikv::{TikvOptions, TikvStore};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::config::ServerArgs;
+use crate::systemd;
+
+/// The shutdown timeout, chosen so that the process exits within 10 s of SIGTERM. Work that is still running
+/// is aborted as in a crash: no acknowledged write is lost, and jobs resume at the next start.
+pub(crate) const STOP: Duration = Duration::from_secs(9);
+/// The default memory limit, as a percentage of the machine's or cgroup's memory. The rest is left for the
+/// page cache and for allocator overhead.
+const MEMORY_PERCENT: u64 = 80;
+
+/// Installs handlers for SIGTERM and SIGINT, and returns a future that completes when either signal arrives.
+pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
+    let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
+            _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
+        }
+        systemd::notify_stopping();
+    })
+}
+
+/// Starts the watchdog of the background threads, and sets the memory limit of the process.
+pub(crate) fn prepare_process(args: &ServerArgs) {
+    background::start_steward();
+    let share = || Some(memory::machine_bytes()? / 100 * MEMORY_PERCENT);
+    if let Some(bytes) = args.memory_limit.map(|size| size.0).or_else(share) {
+        memory::set_limit(bytes, crate::allocator::give_back);
+    }
+}
+
+/// The inputs of a node that are read and checked before its store is opened, so that a mistake in them
+/// neither creates nor upgrades a store.
+pub(crate) struct CheckedInputs {
+    pub listen: ListenConfig,
+    pub metrics_token: Option<String>,
+    /// The path and the contents of `--init-file`.
+    pub init_file: Option<(PathBuf, Vec<u8>)>,
+}
+
+impl CheckedInputs {
+    pub(crate) async fn read(args: &ServerArgs) -> Result<CheckedInputs, String> {
+        let metrics_token = args.metrics_token()?;
+        let listen = args.listen_config()?;
+        listen.check_tls().map_err(|e| e.to_string())?;
+        // A standby listens only after it takes over. Until then, its leader may use the same addresses.
+        if !args.shipping.is_standby() {
+            listen.check_addresses().await.map_err(|e| e.to_string())?;
+        }
+        let read = |path: &PathBuf| match std::fs::read(path) {
+            Ok(text) => Ok((path.clone(), text)),
+            Err(e) => Err(format!("--init-file {}: {e}", path.display())),
+        };
+        Ok(CheckedInputs {
+            listen,
+            metrics_token,
+            init_file: args.init_file.as_ref().map(read).transpose()?,
+        })
+    }
+}
+
+/// Connects to the `tikv://` store of `args`. The connection settings of `args` override those of `options`.
+pub(crate) async fn connect(args: &ServerArgs, options: TikvOptions) -> Result<StoreRef, String> {
+    let options = TikvOptions {
+        tls: args.security.files()?,
+        build_resource_group: args.build_resource_group.clone().unwrap_or_default(),
+        ..options
+    };
+    let store = TikvStore::connect(args.store(), options).await;
+    Ok(Arc::new(store.map_err(|e| e.to_string())?))
+}
+
+/// Starts the node's services on `store`. `data_dir` is the node's directory for temporary files.
+pub(crate) async fn open_engine(
+    args: &ServerArgs,
+    role: NodeRole,
+    listen: &ListenConfig,
+    store: StoreRef,
+    data_dir: PathBuf,
+) -> Result<Arc<NodeServices>, String> {
+    if let Some(collation) = args.default_collation {
+        collation.apply_to_new_store(&store).await?;
+    }
+    let url = args.store();
+    let mut config = NodeServicesConfig::new(store, data_dir);
+    config.role = role;
+    let port = match role {
+        NodeRole::Sql => listen.port,
+        NodeRole::Worker => listen.status_port,
+    };
+    config.address = format!("{}:{port}", listen.host);
+    config.spill_quota_bytes = args.tmp_storage_quota.map(|size| size.0);
+    config.given.clone_from(&args.given);
+    config.own_files.extend(args.tls_key.clone());
+    config.own_files.extend(args.metrics_token_file.clone());
+    config
+        .own_files
+        .extend((!url.contains("://")).then(|| url.into()));
+    config.service_scope = args.service_scope.clone().unwrap_or_default();
+    config.lease = args.node_lease_ms.map_or(config.lease, Duration::from_millis);
+    if let Some(slots) = args.slots {
+        config.slots = slots;
+    }
+    if let Some(dir) = &args.secure_file_priv {
+        let real = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
+        let real = real.map_err(|e| format!("--secure-file-priv {}: {e}", dir.display()))?;
+        config
+            .fixed
+            .push(("secure_file_priv", real.display().to_string()));
+    }
+    for (variable, file) in [
+        ("socket", &listen.socket),
+        ("ssl_cert", &args.tls_cert),
+        ("ssl_key", &args.tls_key),
+        ("ssl_ca", &args.tls_ca),
+    ] {
+        let file = file.iter().map(|file| (variable, file.display().to_string()));
+        config.fixed.extend(file);
+    }
+    ilmenite_frontend::open(config).await.map_err(|e| e.to_string())
+}
