@@ -33,6 +33,14 @@ groups:
           summary: "Subtasks on {{ $labels.instance }} are being retried frequently"
           description: "information_schema.ddl_subtasks shows the error that causes the retries."
 
+      - alert: IlmeniteNoWorker
+        expr: max by (service_scope) (ilmenite_task_backlog_subtasks{state="pending"}) > 0 unless max by (service_scope) (ilmenite_task_backlog_subtasks{state="running"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "No node runs the subtasks of the service scope '{{ $labels.service_scope }}'"
+          description: "Start a worker with this --service-scope, or check the autoscaler. ADMIN SHOW DDL JOBS shows the waiting jobs."
+
       - alert: IlmeniteBuildsWaitForMemory
         expr: ilmenite_sort_memory_waiters > 0
         for: 30m
