@@ -96,7 +96,7 @@ pub async fn nodes_come_back(sim: &Arc<Sim>) {
         let nodes = sim.nodes();
         let owned = nodes.iter().any(|node| node.catalog.owner_term().is_some());
         let is_back = |node: &Arc<Node>| node.catalog.is_live() && !node.catalog.view().has_unreadable();
-        if owned && nodes.iter().all(is_back) {
+        if owned && nodes.iter().chain(&sim.workers()).all(is_back) {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -134,7 +134,7 @@ fn statement(job: &Job) -> String {
     )
 }
 
-fn outline(job: &Job) -> String {
+pub(crate) fn outline(job: &Job) -> String {
     format!(
         "job {} <{}> is {} at {:?}, error {:?}, retry {:?}, pause reason {:?}",
         job.id,
@@ -240,15 +240,13 @@ fn leftovers(sim: &Sim) -> Vec<String> {
         "i/ddl/job/",
         "i/ddl/delete_range/",
         "i/ddl/storage/",
-        "i/task/t/",
-        "i/task/s/",
-        "i/task/o/",
-        "i/task/key/",
+        "i/task/",
         "i/note/",
         "i/mdl/",
         "i/sync/",
     ] {
-        let rows = sim.world.pairs(prefix.as_bytes());
+        let mut rows = sim.world.pairs(prefix.as_bytes());
+        rows.retain(|(key, _)| key != "i/task/id");
         if !rows.is_empty() {
             let keys: Vec<_> = rows
                 .iter()

@@ -15,6 +15,8 @@
 //! - `nemesis.rs` injects faults, and `newer_version.rs` simulates a newer Ilmenite version that shares the
 //!   store.
 //! - `check.rs` checks the invariants, and `mutation.rs` defines deliberate bugs that the checks must detect.
+//! - `scale.rs` simulates one very large build. `data_model.rs` and `modelled_keys.rs` replace its data, and
+//!   `heap.rs` measures each node's memory.
 //!
 //! Determinism relies on these rules:
 //! - Everything runs on one thread, with Tokio's paused clock, which advances to the next timer whenever all
@@ -27,10 +29,13 @@
 pub mod bucket;
 pub mod bucket_state;
 pub mod check;
+pub mod data_model;
 pub mod dml;
+pub mod heap;
 pub mod jobs;
 pub mod link;
 pub mod log;
+mod modelled_keys;
 pub mod mutation;
 pub mod nemesis;
 pub mod network;
@@ -39,6 +44,7 @@ pub mod node;
 pub mod oracle;
 pub mod recover;
 pub mod run;
+pub mod scale;
 pub mod settings;
 pub mod sim;
 pub mod store;

@@ -11,11 +11,13 @@ use ilmenite_store::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::heap;
+
 /// The timeout for a request to an unreachable target.
 const CUT_PATIENCE: Duration = Duration::from_millis(700);
 
 /// The node number used by observers that access the stores from outside the cluster.
-pub const OUTSIDE: usize = 999;
+pub const OUTSIDE: usize = 99_999;
 
 #[derive(Debug, Default, Clone, Copy)]
 struct State {
@@ -29,9 +31,57 @@ struct State {
     garbled: Option<Timestamp>,
 }
 
+/// The load that a node has put on the key-value store.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct StoreUsage {
+    pub requests: u64,
+    /// The number of keys that requests have read, skipped or written. A request without keys counts as one.
+    pub operations: u64,
+    pub rows_read: u64,
+    /// The number of deleted rows that scans have passed.
+    pub rows_skipped: u64,
+    pub rows_written: u64,
+    pub regions: u64,
+}
+
+impl StoreUsage {
+    fn combined(&self, other: &StoreUsage, combine: fn(u64, u64) -> u64) -> StoreUsage {
+        StoreUsage {
+            requests: combine(self.requests, other.requests),
+            operations: combine(self.operations, other.operations),
+            rows_read: combine(self.rows_read, other.rows_read),
+            rows_skipped: combine(self.rows_skipped, other.rows_skipped),
+            rows_written: combine(self.rows_written, other.rows_written),
+            regions: combine(self.regions, other.regions),
+        }
+    }
+
+    pub fn plus(&self, other: &StoreUsage) -> StoreUsage {
+        self.combined(other, |one, other| one + other)
+    }
+
+    pub fn since(&self, earlier: &StoreUsage) -> StoreUsage {
+        self.combined(earlier, |later, earlier| later - earlier)
+    }
+
+    pub(crate) fn count_request(&mut self) {
+        self.requests += 1;
+        self.operations += 1;
+    }
+
+    /// Counts the keys of a request that has already been counted.
+    pub(crate) fn count_keys(&mut self, read: usize, skipped: usize, written: usize) {
+        self.rows_read += read as u64;
+        self.rows_skipped += skipped as u64;
+        self.rows_written += written as u64;
+        self.operations += (read + skipped + written).saturating_sub(1) as u64;
+    }
+}
+
 #[derive(Debug)]
 pub struct Link {
     pub node: usize,
+    pub(crate) usage: Mutex<StoreUsage>,
     state: Mutex<State>,
     changed: Notifier,
     clock: NodeClock,
@@ -48,6 +98,7 @@ impl Link {
     pub fn new(node: usize) -> Self {
         Link {
             node,
+            usage: Mutex::default(),
             state: Mutex::default(),
             changed: Notifier::new(),
             clock: NodeClock {
@@ -55,6 +106,10 @@ impl Link {
                 stood: Mutex::default(),
             },
         }
+    }
+
+    pub fn usage(&self) -> StoreUsage {
+        *self.usage.lock()
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -118,6 +173,9 @@ impl Link {
 
     /// Waits until the node is running. Blocks while the node is frozen, and never returns if it was killed.
     pub async fn running(&self) {
+        if self.node != OUTSIDE {
+            heap::attribute_task(self.node);
+        }
         loop {
             let mut changed = self.changed.subscribe();
             let state = *self.state.lock();

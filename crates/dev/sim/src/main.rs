@@ -1,4 +1,5 @@
-//! The simulator's command line. Runs one seed with its event log, or many seeds on all cores.
+//! The simulator's command line. Runs one seed with its event log, many seeds on all cores, or
+//! one very large index build.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -6,16 +7,21 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use clap::Parser;
+use clap::{Args, Parser, Subcommand};
+use ilmenite_sim::heap::MeteredAllocator;
 use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::run::{Report, Trace, run_seed};
+use ilmenite_sim::scale::{Growth, ScaleSettings, run_scale};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: MeteredAllocator = MeteredAllocator;
 
 /// Runs deterministic cluster simulations with fault injection.
 #[derive(Debug, Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// Run this seed twice to check determinism, and print its event log if it fails.
     #[arg(long)]
     seed: Option<u64>,
@@ -39,21 +45,76 @@ struct Arguments {
     trace: bool,
 }
 
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Simulate very large index builds with modelled data, and report how their costs scale.
+    Scale(ScaleArguments),
+}
+
+#[derive(Debug, Args)]
+struct ScaleArguments {
+    /// Sizes of the index in GB. Each size is compared with the first.
+    #[arg(long, value_delimiter = ',', default_values_t = [2_000, 200_000])]
+    #[arg(value_parser = clap::value_parser!(u64).range(10..=10_000_000))]
+    gigabytes: Vec<u64>,
+    /// Number of workers.
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(3..=10_000))]
+    workers: u16,
+    /// Seed of the network delays and of the nodes' random choices.
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match arguments.seed {
-        Some(seed) => one(&arguments, seed),
-        None => many(&arguments),
+    match (&arguments.command, arguments.seed) {
+        (Some(Command::Scale(of_scale)), _) => scale(of_scale),
+        (None, Some(seed)) => one(&arguments, seed),
+        (None, None) => many(&arguments),
     }
+}
+
+fn log_to_stderr() {
+    tracing_subscriber::fmt()
+        .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
+        .with_writer(std::io::stderr)
+        .without_time()
+        .init();
+}
+
+fn scale(arguments: &ScaleArguments) -> ExitCode {
+    log_to_stderr();
+    let (mut first, mut scales) = (None, true);
+    for gigabytes in &arguments.gigabytes {
+        let began = Instant::now();
+        let report = match run_scale(ScaleSettings {
+            seed: arguments.seed,
+            index_bytes: gigabytes * 1_000_000_000,
+            workers: arguments.workers.into(),
+        }) {
+            Ok(report) => report,
+            Err(violations) => {
+                println!(
+                    "the simulated build of {gigabytes} GB FAILED:\n{}",
+                    violations.join("\n")
+                );
+                return ExitCode::FAILURE;
+            }
+        };
+        println!("{report}  simulated in {:.1?}", began.elapsed());
+        if let Some(first) = &first {
+            let growth = Growth::between(first, &report);
+            println!("  {growth}");
+            scales &= growth.is_within_limit();
+        }
+        first.get_or_insert(report);
+    }
+    exit(scales)
 }
 
 fn one(arguments: &Arguments, seed: u64) -> ExitCode {
     if arguments.trace {
-        tracing_subscriber::fmt()
-            .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-            .with_writer(std::io::stderr)
-            .without_time()
-            .init();
+        log_to_stderr();
     }
     let trace = if arguments.trace { Trace::Echo } else { Trace::Keep };
     let began = Instant::now();

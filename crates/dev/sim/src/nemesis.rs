@@ -1,10 +1,11 @@
-//! Injects faults: node crashes, freezes, network partitions, clock jumps, region splits and merges, and
-//! object store failures.
+//! Injects faults: node crashes, graceful stops, joining workers, freezes, network partitions, clock jumps,
+//! region splits and merges, and object store failures.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ilmenite_catalog::NodeRole;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
@@ -15,6 +16,9 @@ use crate::newer_version;
 use crate::node::Node;
 use crate::sim::Sim;
 use crate::store_state::LOCK_TTL;
+
+/// The number of workers above which no more join.
+const MAX_WORKERS: usize = 4;
 
 /// Injects random faults for the configured duration, and then waits until all faults have ended.
 pub async fn run(sim: Arc<Sim>, seed: u64) {
@@ -42,13 +46,19 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
             under_way.spawn(newer_version::visit(sim.clone(), number, lasts, adds));
             continue;
         }
+        if troubles.membership_changes && rng.random_bool(0.25) {
+            let joins = sim.workers().len() < MAX_WORKERS && rng.random_bool(0.5);
+            let leaving = (!joins).then_some(node);
+            under_way.spawn(change_membership(sim.clone(), leaving, ms(&mut rng, 0..4000)));
+            continue;
+        }
         match rng.random_range(0..10) {
             0 | 1 if troubles.crashes => {
                 sim.kill(&node);
                 let (sim, after) = (sim.clone(), ms(&mut rng, 0..4000));
                 under_way.spawn(async move {
                     tokio::time::sleep(after).await;
-                    sim.start_node().await;
+                    sim.start(node.catalog.role()).await;
                 });
             }
             2 | 3 if troubles.freezes => {
@@ -96,10 +106,27 @@ async fn victim(sim: &Sim, rng: &mut StdRng) -> Option<Arc<Node>> {
     let wants_owner = rng.random_bool(0.4);
     let node = sim.any_node(rng)?;
     if !wants_owner {
+        let mut workers = sim.workers();
+        if !workers.is_empty() && rng.random_bool(0.5) {
+            return Some(workers.swap_remove(rng.random_range(0..workers.len())));
+        }
         return Some(node);
     }
     let owner = sim.nodes().into_iter().find(|n| n.catalog.owner_term().is_some());
     owner.or(Some(node))
+}
+
+/// Stops the node `leaving`, or starts a worker if there is none. A SQL node is replaced after `downtime`.
+async fn change_membership(sim: Arc<Sim>, leaving: Option<Arc<Node>>, downtime: Duration) {
+    let Some(node) = leaving else {
+        sim.start(NodeRole::Worker).await;
+        return;
+    };
+    sim.stop(&node).await;
+    if node.catalog.role() == NodeRole::Sql {
+        tokio::time::sleep(downtime).await;
+        sim.start(NodeRole::Sql).await;
+    }
 }
 
 async fn freeze(sim: Arc<Sim>, node: Arc<Node>, lasts: Duration, clock_stands: bool) {

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_catalog::{Catalog, CatalogConfig};
+use ilmenite_backfill::BackfillTuning;
+use ilmenite_catalog::{Catalog, CatalogConfig, NodeRole};
 use ilmenite_ddl::{Ddl, StorageLocation};
 use ilmenite_node::NodeConfig;
 use ilmenite_objstore::ObjectStorage;
@@ -18,9 +19,9 @@ use crate::bucket::SimObjects;
 use crate::bucket_state::SCRATCH;
 use crate::link::{Link, LinkClock};
 use crate::mutation::Mutation;
-use crate::network::SimShuffle;
+use crate::network::{Listener, SimNetwork};
 use crate::store::SimStore;
-use crate::task_kinds::{self, PlannerSizeOverrides};
+use crate::task_kinds;
 use crate::world::World;
 
 /// The configuration shared by all nodes of a simulation.
@@ -30,9 +31,16 @@ pub struct NodeSettings {
     /// The interval at which the task framework and DDL workers poll when they receive no notification.
     pub poll: Duration,
     pub follow: Duration,
+    /// The longest interval between two progress reports of a node that runs subtasks.
+    pub heartbeat: Duration,
+    /// Whether nodes wake each other. Otherwise they notice each other's changes only when they poll.
+    pub wakeups: bool,
     pub slots: u32,
     pub memory_bytes: u64,
-    pub sizes: PlannerSizeOverrides,
+    /// The service scope of the nodes that serve no SQL.
+    pub worker_scope: &'static str,
+    /// Lower thresholds, with which small tables reach checkpoints, merge passes and several ingests.
+    pub tuning: BackfillTuning,
     pub mutation: Option<Mutation>,
 }
 
@@ -45,12 +53,14 @@ pub struct Node {
     pub ddl: Arc<Ddl>,
     /// The token that is cancelled when the node is killed, which disconnects its clients.
     pub killed: CancellationToken,
+    pub(crate) services: ilmenite_node::Node,
 }
 
 impl Node {
     pub async fn open(
         world: &Arc<World>,
         number: usize,
+        role: NodeRole,
         settings: NodeSettings,
     ) -> Result<Node, ilmenite_catalog::Error> {
         let link = Arc::new(Link::new(number));
@@ -60,8 +70,12 @@ impl Node {
             quiet: false,
         });
         let mut config = CatalogConfig::new(store.clone());
-        config.address = format!("n{number}");
-        config.status_address = format!("n{number}");
+        let address = format!("n{number}");
+        (config.address, config.status_address) = (address.clone(), address.clone());
+        config.role = role;
+        if role == NodeRole::Worker {
+            config.service_scope = settings.worker_scope.into();
+        }
         config.slots = settings.slots;
         config.lease = settings.lease;
         config.poll = Some(settings.follow);
@@ -82,34 +96,36 @@ impl Node {
             Ok(ObjectStorage::with_backend(Arc::new(backend), &name))
         };
         let (world_of_kinds, link_of_kinds) = (world.clone(), link.clone());
-        let wrap = move |kinds| {
-            task_kinds::wrap(
-                kinds,
-                settings.sizes,
-                settings.mutation,
-                &world_of_kinds,
-                &link_of_kinds,
-            )
-        };
+        let wrap = move |kinds| task_kinds::wrap(kinds, settings.mutation, &world_of_kinds, &link_of_kinds);
         let memory = MemoryBudget::new(settings.memory_bytes);
-        let node = ilmenite_node::Node::open(NodeConfig {
+        let services = ilmenite_node::Node::open(NodeConfig {
             open_storage: Some(Arc::new(open_storage)),
             poll: settings.poll,
+            heartbeat: settings.heartbeat,
             place: SubtaskPlacement::Runtime,
             wrap_kinds: Some(Box::new(wrap)),
             cluster_id: Some("sim".into()),
             ..NodeConfig::new(config, PathBuf::from("/simulated"), memory)
         })
         .await?;
-        let ilmenite_node::Node {
-            catalog, tasks, ddl, ..
-        } = node;
-        let listener = (Arc::downgrade(&ddl), link.clone());
-        world.listeners.lock().insert(format!("n{number}"), listener);
-        ddl.shuffle_by(Arc::new(SimShuffle {
+        let (catalog, ddl) = (services.catalog.clone(), services.ddl.clone());
+        ddl.backfill().set_tuning(settings.tuning);
+        let listener = Listener {
+            ddl: Arc::downgrade(&ddl),
+            catalog: Arc::downgrade(&catalog),
+            link: link.clone(),
+        };
+        world.listeners.lock().insert(address.clone(), listener);
+        let network = Arc::new(SimNetwork {
             world: world.clone(),
             link: link.clone(),
-        }));
+        });
+        ddl.shuffle_by(network.clone());
+        if settings.wakeups {
+            catalog.set_wake_transport(network);
+            // This announces the node to the others, as a server does after binding its ports.
+            catalog.set_addresses(&address, &address);
+        }
         world
             .log
             .note(|| format!("n{number} is up: {}", catalog.node_id()));
@@ -118,9 +134,10 @@ impl Node {
             link,
             store,
             catalog,
-            tasks,
+            tasks: services.tasks.clone(),
             ddl,
             killed: CancellationToken::new(),
+            services,
         })
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ilmenite_alter::{JobRequest, JobSettings};
 use ilmenite_base::SimulatedEnvironment;
+use ilmenite_catalog::NodeRole;
 use ilmenite_store::{Transaction, TxnMode};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -176,7 +177,10 @@ pub async fn verdict(sim: &Arc<Sim>) {
 /// Starts the nodes, creates the tables and inserts the initial rows.
 pub async fn setup(sim: &Arc<Sim>, rng: &mut StdRng) {
     for _ in 0..sim.settings.nodes {
-        sim.start_node().await;
+        sim.start(NodeRole::Sql).await;
+    }
+    for _ in 0..sim.settings.workers {
+        sim.start(NodeRole::Worker).await;
     }
     let nodes = sim.nodes();
     let node = &nodes[0];

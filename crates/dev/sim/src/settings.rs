@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use ilmenite_alter::VerifyLevel;
+use ilmenite_backfill::BackfillTuning;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::mutation::Mutation;
 use crate::node::NodeSettings;
-use crate::task_kinds::PlannerSizeOverrides;
 use crate::world::SimFaultRates;
 
 /// The kinds of fault that are enabled for a run, in addition to the per-request faults in `SimFaultRates`.
@@ -29,6 +29,8 @@ pub struct EnabledFaults {
     pub garbled_rows: bool,
     /// Enables a simulated newer Ilmenite version that writes table definitions which no node can read.
     pub newer_program: bool,
+    /// Enables graceful stops of nodes, and workers that join the cluster.
+    pub membership_changes: bool,
 }
 
 /// The workload of the DML clients.
@@ -48,7 +50,9 @@ pub struct DmlSettings {
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
     pub seed: u64,
+    /// The initial numbers of SQL nodes and of workers.
     pub nodes: usize,
+    pub workers: usize,
     pub node: NodeSettings,
     pub tables: usize,
     /// Whether tables start out partitioned. Rows then move between partitions, and clients repartition the
@@ -81,6 +85,11 @@ impl Settings {
         settings.nodes = nodes;
         settings.node.lease = Duration::from_secs(6);
         settings.node.slots = 2;
+        // A throttled build lasts only if it has several ingests, because its first write does not wait.
+        settings.node.tuning = BackfillTuning {
+            range_bytes: Some(1500),
+            ..BackfillTuning::default()
+        };
         settings.tables = 1;
         settings.divided = false;
         settings.rows_first = rows;
@@ -114,6 +123,7 @@ impl Settings {
             listing_lag: often(0.2),
             garbled_rows: false,
             newer_program: false,
+            membership_changes: !quiet && !seed.is_multiple_of(3),
         };
         let rates = if quiet {
             SimFaultRates::default()
@@ -136,13 +146,17 @@ impl Settings {
         let mut settings = Settings {
             seed,
             nodes,
+            workers: if seed % 3 == 1 { 2 } else { 0 },
             node: NodeSettings {
                 lease: Duration::from_secs([3, 6, 15][rng.random_range(0..3)]),
                 poll: Duration::from_secs(1),
                 follow: Duration::from_millis([100, 250][rng.random_range(0..2)]),
+                heartbeat: Duration::from_secs(1),
+                wakeups: seed / 4 % 2 == 1,
+                worker_scope: "",
                 slots: rng.random_range(1..=3),
                 memory_bytes: [12 << 20, 64 << 20][rng.random_range(0..2)],
-                sizes: PlannerSizeOverrides::default(),
+                tuning: BackfillTuning::default(),
                 mutation,
             },
             tables: rng.random_range(1..=2),
@@ -174,9 +188,10 @@ impl Settings {
         };
         // Draw newly added settings from the RNG last. The earlier draws then stay the same, so seeds that
         // exposed a bug keep their behaviour.
-        settings.node.sizes = PlannerSizeOverrides {
-            merge_budget_bytes: [None, Some(1 << 10)][rng.random_range(0..2)],
-            range_bytes_min: [None, Some(200)][rng.random_range(0..2)],
+        settings.node.tuning = BackfillTuning {
+            max_fan_in: [None, Some(4)][rng.random_range(0..2)],
+            range_bytes: [None, Some(1500)][rng.random_range(0..2)],
+            checkpoint_interval: [None, Some(Duration::from_millis(2))][rng.random_range(0..2)],
         };
         // Derive these faults from the seed's value instead of drawing them from the RNG, so that seeds
         // without these faults keep their behaviour.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
+use ilmenite_catalog::NodeRole;
 use ilmenite_store::StoreRef;
 use parking_lot::Mutex;
 use rand::Rng;
@@ -15,6 +17,9 @@ use crate::oracle::{DdlClientActivity, Oracle};
 use crate::settings::Settings;
 use crate::store::SimStore;
 use crate::world::World;
+
+/// The time that a node gets to hand its work back when it is stopped.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Sim {
     pub settings: Settings,
@@ -60,13 +65,28 @@ impl Sim {
         format!("t{number}")
     }
 
-    /// Returns the nodes that have not been killed.
-    pub fn nodes(&self) -> Vec<Arc<Node>> {
-        self.nodes.lock().clone()
+    fn with_role(&self, role: NodeRole) -> Vec<Arc<Node>> {
+        let nodes = self.nodes.lock();
+        nodes
+            .iter()
+            .filter(|node| node.catalog.role() == role)
+            .cloned()
+            .collect()
     }
 
+    /// Returns the SQL nodes that have not been killed or stopped.
+    pub fn nodes(&self) -> Vec<Arc<Node>> {
+        self.with_role(NodeRole::Sql)
+    }
+
+    /// Returns the workers that have not been killed or stopped.
+    pub fn workers(&self) -> Vec<Arc<Node>> {
+        self.with_role(NodeRole::Worker)
+    }
+
+    /// Returns a random SQL node.
     pub fn any_node(&self, rng: &mut StdRng) -> Option<Arc<Node>> {
-        let nodes = self.nodes.lock();
+        let nodes = self.nodes();
         if nodes.is_empty() {
             return None;
         }
@@ -74,17 +94,20 @@ impl Sim {
     }
 
     /// Starts a node with a new node number, retrying until it starts successfully.
-    pub async fn start_node(self: &Arc<Self>) -> Arc<Node> {
+    pub async fn start(self: &Arc<Self>, role: NodeRole) -> Arc<Node> {
         let number = {
             let mut next = self.next_node.lock();
             *next += 1;
             *next - 1
         };
         loop {
-            match Node::open(&self.world, number, self.settings.node).await {
+            match Node::open(&self.world, number, role, self.settings.node).await {
                 Ok(node) => {
                     let node = Arc::new(node);
-                    self.world.add_catalog(number, &node.catalog, &node.link);
+                    // Schema changes do not wait for workers, so a worker may be several versions behind.
+                    if role == NodeRole::Sql {
+                        self.world.add_catalog(number, &node.catalog, &node.link);
+                    }
                     self.nodes.lock().push(node.clone());
                     return node;
                 }
@@ -92,7 +115,7 @@ impl Sim {
                     self.world
                         .log
                         .note(|| format!("n{number} failed to start: {error}"));
-                    tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+                    tokio::time::sleep(Duration::from_millis(200)).await;
                 }
             }
         }
@@ -107,5 +130,16 @@ impl Sim {
         node.killed.cancel();
         self.nodes.lock().retain(|n| n.number != node.number);
         self.world.abandon_all(node.number);
+    }
+
+    /// Stops a node, like SIGTERM. The node hands its work back and leaves the cluster, and then its process
+    /// ends.
+    pub async fn stop(&self, node: &Arc<Node>) {
+        self.world
+            .log
+            .event(&[312, node.number as u64], || format!("STOP n{}", node.number));
+        self.nodes.lock().retain(|n| n.number != node.number);
+        node.services.shutdown(STOP_TIMEOUT).await;
+        self.kill(node);
     }
 }

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
-    CommitRequest, Error, GcHold, Ingest, IngestSummary, KeyRange, KvBatch, LockRequest, Region, Result,
-    Scan, ScanOptions, Store, Timestamp,
+    CommitRequest, Error, FallibleIter, GcHold, Ingest, IngestSummary, KeyRange, KvBatch, LockRequest,
+    Region, Result, Scan, ScanOptions, Store, Timestamp,
 };
 use tokio::time::Instant;
 
 use crate::link::{Link, Target};
-use crate::store_state::{LOCK_TTL, SimLockOutcome};
+use crate::store_state::{LOCK_TTL, SimLockOutcome, copied};
 use crate::trace_format::{shown, value_shown};
 use crate::world::{SimCommitFault, World};
 
@@ -70,6 +70,7 @@ impl SimStore {
             return Ok(());
         }
         let rates = self.world.rates();
+        self.link.usage.lock().count_request();
         self.world.travel(rates.slow).await;
         if !self.link.reach(Target::Store).await {
             self.event(op, 1, || "cut off".into());
@@ -143,6 +144,7 @@ impl SimStore {
             .iter()
             .map(|m| (m.key.clone(), m.value.clone()))
             .collect();
+        self.link.usage.lock().count_keys(0, 0, writes.len());
         let now_ms = self.now_ms();
         let result = self.world.core.lock().commit(request, self.world.broken, now_ms);
         self.world.released.notify();
@@ -230,19 +232,25 @@ impl Store for SimStore {
     }
 
     async fn get(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
-        self.read(Op::Get, ts, |world| {
+        let value = self.read(Op::Get, ts, |world| {
+            self.link.usage.lock().count_keys(1, 0, 0);
             let core = world.core.lock();
             core.arrives(&self.link, self.world.broken, key, core.memory.read(key, ts)?)
-        })
-        .await
+        });
+        Ok(value.await?.as_ref().map(copied))
     }
 
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
-        self.read(Op::BatchGet, ts, |world| {
+        let values = self.read(Op::BatchGet, ts, |world| -> Vec<Option<Bytes>> {
+            self.link.usage.lock().count_keys(keys.len(), 0, 0);
             let core = world.core.lock();
             keys.iter().map(|key| core.memory.read(key, ts)).collect()
-        })
-        .await
+        });
+        Ok(values
+            .await?
+            .iter()
+            .map(|value| value.as_ref().map(copied))
+            .collect())
     }
 
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
@@ -312,11 +320,12 @@ impl Store for SimStore {
         }
     }
 
-    fn keys_leaving_lock_records(&self, start_ts: Timestamp) -> Vec<Bytes> {
-        match self.world.broken.hides_lock_records {
+    fn keys_leaving_lock_records(&self, start_ts: Timestamp) -> Result<FallibleIter<'static, Bytes>> {
+        let keys = match self.world.broken.hides_lock_records {
             true => Vec::new(),
             false => self.world.core.lock().memory.keys_leaving_lock_records(start_ts),
-        }
+        };
+        Ok(Box::new(keys.into_iter().map(Ok)))
     }
 
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
@@ -373,8 +382,16 @@ impl Store for SimStore {
     }
 
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {
+        self.first_regions(range, usize::MAX).await
+    }
+
+    async fn first_regions(&self, range: &KeyRange, limit: usize) -> Result<Vec<Region>> {
         self.read(Op::Regions, Timestamp::MAX, |world| {
-            world.core.lock().regions(range)
+            let modelled = world.model.get().and_then(|model| model.regions(range, limit));
+            let mut regions = modelled.unwrap_or_else(|| world.core.lock().regions(range));
+            regions.truncate(limit.max(1));
+            self.link.usage.lock().regions += regions.len() as u64;
+            regions
         })
         .await
     }
@@ -455,9 +472,10 @@ impl Scan for SimScan {
         let pairs = self
             .store
             .read(Op::Scan, ts, |world| {
-                let mut core = world.core.lock();
-                let pairs = core.scan(&range, ts, options).into_iter();
-                let seen = pairs.map(|(key, value)| {
+                let core = world.core.lock();
+                let (pairs, skipped) = core.scan(&range, ts, options);
+                self.store.link.usage.lock().count_keys(pairs.len(), skipped, 0);
+                let seen = pairs.into_iter().map(|(key, value)| {
                     let value = core.arrives(&self.store.link, world.broken, &key, value);
                     (key, value)
                 });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_catalog::{TableId, TableInfo, TableRef};
-use ilmenite_store::memory::{LockRefusal, MemoryStoreModel};
+use ilmenite_store::memory::{LockRefusal, MemoryStoreModel, Versions};
 use ilmenite_store::{
     Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, Mutation, Region, Result, ScanOptions,
     Timestamp,
@@ -67,8 +67,6 @@ pub struct SimStoreState {
     pub row_history: BTreeMap<Bytes, Vec<(Timestamp, Option<Bytes>)>>,
     /// The table definitions that each open transaction has pinned, by start timestamp.
     pub pinned: BTreeMap<Timestamp, Vec<TableRef>>,
-    /// The number of deleted rows that scans have skipped. `None` disables counting.
-    pub passed: Option<u64>,
     /// The definition history of each table, oldest first. `None` means that the table was dropped, or that a
     /// newer Ilmenite version made its definition unreadable.
     tables: BTreeMap<TableId, Vec<Option<TableInfo>>>,
@@ -185,13 +183,24 @@ impl SimStoreState {
         before.find(|value| value.as_ref().is_none_or(is_readable))?
     }
 
-    pub fn scan(&mut self, range: &KeyRange, ts: Timestamp, options: ScanOptions) -> Vec<(Bytes, Bytes)> {
-        if let Some(passed) = &mut self.passed {
-            let onward = self.memory.data.range(range.start.clone()..);
-            let keys = onward.map(|(key, _)| key).take_while(|key| range.contains(key));
-            *passed += keys.filter(|key| self.memory.read(key, ts).is_none()).count() as u64;
-        }
-        self.memory.scan(range, ts, options)
+    /// Returns one batch of a scan, and the number of deleted rows that the scan passed to find it.
+    pub fn scan(
+        &self,
+        range: &KeyRange,
+        ts: Timestamp,
+        options: ScanOptions,
+    ) -> (Vec<(Bytes, Bytes)>, usize) {
+        let pairs = self.memory.scan(range, ts, options);
+        let passed = match pairs.last() {
+            Some((last, _)) if options.reverse => KeyRange::new(last.clone(), range.end.clone()),
+            Some((last, _)) => KeyRange::new(range.start.clone(), last.clone()),
+            None => range.clone(),
+        };
+        let onward = self.memory.data.range(passed.start.clone()..);
+        let keys = onward.take_while(|(key, _)| passed.contains(key));
+        let is_deleted = |versions: &Versions| versions.first().is_some_and(|(_, value)| value.is_none());
+        let skipped = keys.filter(|(_, versions)| is_deleted(versions)).count();
+        (pairs, skipped)
     }
 
     /// Allocates a timestamp that is greater than all earlier timestamps and not behind the store's clock.
@@ -233,6 +242,9 @@ impl SimStoreState {
         }
         let commit_ts = self.timestamp(now_ms);
         let mut request = request;
+        for mutation in &mut request.mutations {
+            (mutation.key, mutation.value) = (copied(&mutation.key), mutation.value.as_ref().map(copied));
+        }
         if broken.ignores_preconditions {
             request.preconditions.clear();
         }
@@ -362,12 +374,8 @@ impl SimStoreState {
 
     pub fn regions(&self, range: &KeyRange) -> Vec<Region> {
         let mut starts = vec![range.start.clone()];
-        starts.extend(
-            self.boundaries
-                .iter()
-                .filter(|b| range.contains(b) && **b > range.start)
-                .cloned(),
-        );
+        let later = self.boundaries.iter().filter(|b| **b > range.start);
+        starts.extend(later.take_while(|b| range.contains(b)).cloned());
         let ends = starts.iter().skip(1).cloned().chain([range.end.clone()]);
         let regions = starts.iter().cloned().zip(ends).zip(1..);
         regions
@@ -396,6 +404,11 @@ impl SimStoreState {
         self.safe_point = self.safe_point.max(safe_point);
         self.memory.collect_garbage(self.safe_point);
     }
+}
+
+/// Copies bytes that pass between a node and the store, so that each side's memory is measured separately.
+pub(crate) fn copied(bytes: &Bytes) -> Bytes {
+    Bytes::copy_from_slice(bytes)
 }
 
 fn is_row(key: &[u8]) -> bool {

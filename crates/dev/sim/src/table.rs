@@ -226,6 +226,15 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
     }))
 }
 
+/// Builds the statement of `create_table` for a table with `count` partitions.
+pub fn create_partitioned_table(name: &str, count: u64) -> DdlStatement {
+    let mut statement = create_table(name, true);
+    if let DdlStatement::CreateTable(create) = &mut statement {
+        create.table.partition = Some(Box::new(hash(count)));
+    }
+    statement
+}
+
 /// Builds an index definition. Each element of `columns` has the form `column`, `column(n)` or `=expression`.
 pub fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
     let part = |text: &&str| {

@@ -1,30 +1,18 @@
-//! Wraps the real task kinds before they are registered with the task framework. The wrapper lowers the
-//! planners' size thresholds so that small tables produce many subtasks, and injects deliberate bugs on
-//! request.
+//! Wraps the real task kinds before they are registered with the task framework. The wrapper injects
+//! deliberate bugs on request. For a modelled build, it replaces the running of subtasks.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use ilmenite_task::{Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
+use ilmenite_task::{Cleanup, GatherInput, Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
 use serde_json::{Value, json};
 
 use crate::link::Link;
 use crate::mutation::Mutation;
 use crate::world::World;
 
-/// Overrides for the size parameters that task planners use.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct PlannerSizeOverrides {
-    /// The memory per task slot that the planner assumes for merging sorted runs. A small value forces a
-    /// merge-sort step.
-    pub merge_budget_bytes: Option<u64>,
-    /// The minimum size of an ingest subtask, in bytes.
-    pub range_bytes_min: Option<u64>,
-}
-
 pub fn wrap(
     kinds: Vec<Arc<dyn TaskKind>>,
-    sizes: PlannerSizeOverrides,
     mutation: Option<Mutation>,
     world: &Arc<World>,
     link: &Arc<Link>,
@@ -32,7 +20,6 @@ pub fn wrap(
     let wrap = |inner| -> Arc<dyn TaskKind> {
         Arc::new(SimTaskKind {
             inner,
-            sizes,
             mutation,
             world: world.clone(),
             link: link.clone(),
@@ -43,7 +30,6 @@ pub fn wrap(
 
 struct SimTaskKind {
     inner: Arc<dyn TaskKind>,
-    sizes: PlannerSizeOverrides,
     mutation: Option<Mutation>,
     world: Arc<World>,
     link: Arc<Link>,
@@ -65,27 +51,29 @@ impl TaskKind for SimTaskKind {
         self.inner.steps()
     }
 
+    fn ends_with_its_node(&self) -> bool {
+        self.inner.ends_with_its_node()
+    }
+
+    fn gives_way(&self) -> bool {
+        self.inner.gives_way()
+    }
+
+    fn may_overlap(&self, task: &Task, step: usize) -> bool {
+        self.inner.may_overlap(task, step)
+    }
+
     fn best_node<'m>(&self, meta: &'m Value) -> Option<&'m str> {
         self.inner.best_node(meta)
     }
 
-    async fn gather(&self, task: &Task, step: usize) -> Result<Value, TaskError> {
-        let mut facts = match self.inner.gather(task, step).await {
-            Err(_) if self.breaks(Mutation::ErrorIsEmpty) && self.steps()[step] == "read-index" => {
-                json!({ "range": null, "pieces": [] })
+    async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
+        match self.inner.gather(input).await {
+            Err(_) if self.breaks(Mutation::ErrorIsEmpty) && self.steps()[input.step] == "read-index" => {
+                Ok(json!({ "subtasks": [], "reason": "", "next": null, "waits": false }))
             }
-            facts => facts?,
-        };
-        let told = match self.steps()[step] {
-            _ if facts.is_null() => ("", None),
-            "merge-sort" | "merge-lost" => ("budget_bytes", self.sizes.merge_budget_bytes),
-            "write&ingest" | "ingest-lost" => ("range_bytes_min", self.sizes.range_bytes_min),
-            _ => ("", None),
-        };
-        if let (name, Some(bytes)) = told {
-            facts[name] = bytes.into();
+            facts => facts,
         }
-        Ok(facts)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -105,27 +93,30 @@ impl TaskKind for SimTaskKind {
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let step = self.steps()[context.subtask.step];
-        let inputs: Vec<String> = match context.subtask.meta.get("runs") {
-            Some(Value::Array(runs)) if matches!(step, "merge-sort" | "write&ingest") => runs
-                .iter()
-                .filter_map(|run| Some(run.get("path")?.as_str()?.to_owned()))
-                .collect(),
-            _ => Vec::new(),
-        };
-        let output = self.inner.run(context).await;
-        if self.breaks(Mutation::InputsDeletedEarly) && output.is_ok() {
+        if let Some(model) = self.world.model.get() {
+            return model.run(step, context, &self.link, &self.world.core).await;
+        }
+        let read_runs = format!("/{}/0/", context.task.id);
+        let output = self.inner.run(context).await?;
+        if self.breaks(Mutation::InputsDeletedEarly) && matches!(step, "merge-sort" | "write&ingest") {
             self.link.running().await;
-            for path in &inputs {
-                self.world.objects.lock().objects.remove(path);
-            }
+            let is_input = |path: &str| {
+                path.split_once("/sim")
+                    .is_some_and(|(_, rest)| rest.starts_with(&read_runs))
+            };
+            self.world
+                .objects
+                .lock()
+                .objects
+                .retain(|path, _| !is_input(path));
             // Delay the subtask's result, so that its deleted input files are missing for a while before its
             // output is recorded.
             self.world.travel(1.0).await;
         }
-        output
+        Ok(output)
     }
 
-    async fn clean_up(&self, task: &Task) -> Result<(), TaskError> {
+    async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
         self.inner.clean_up(task).await
     }
 }

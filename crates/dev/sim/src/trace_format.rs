@@ -29,6 +29,11 @@ pub(crate) fn shown(key: &[u8]) -> String {
         "i/task/t/",
         "i/task/s/",
         "i/task/o/",
+        "i/task/m/",
+        "i/task/p/",
+        "i/task/g/",
+        "i/task/q/",
+        "i/task/x/",
     ] {
         let Some(rest) = key.strip_prefix(prefix.as_bytes()) else {
             continue;

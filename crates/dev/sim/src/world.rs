@@ -2,7 +2,7 @@
 //! rates and the event log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::bucket_state::BucketState;
+use crate::data_model::DataModel;
+use crate::heap::UnmeteredMutex;
 use crate::link::Link;
 use crate::log::Log;
 use crate::network::Listeners;
@@ -54,11 +56,13 @@ pub struct World {
     pub chance: Mutex<StdRng>,
     pub rates: Mutex<SimFaultRates>,
     pub broken: InjectedStoreBugs,
-    pub core: Mutex<SimStoreState>,
+    pub core: UnmeteredMutex<SimStoreState>,
+    /// The model that replaces the data and the subtasks of a very large build.
+    pub model: OnceLock<DataModel>,
     pub oracle: Arc<Oracle>,
     /// The notifier that wakes lock waiters when locks are released.
     pub released: Notifier,
-    pub objects: Mutex<BucketState>,
+    pub objects: UnmeteredMutex<BucketState>,
     pub listeners: Mutex<Listeners>,
     /// The offset of the nodes' wall clocks, in milliseconds.
     pub wall_off_ms: Arc<Mutex<i64>>,
@@ -101,10 +105,11 @@ impl World {
             chance: Mutex::new(StdRng::seed_from_u64(seed ^ 0x05ee_d0fc_4a05)),
             rates: Mutex::default(),
             broken,
-            core: Mutex::new(SimStoreState::new(seed)),
+            core: UnmeteredMutex::new(SimStoreState::new(seed)),
+            model: OnceLock::new(),
             oracle: Arc::default(),
             released: Notifier::new(),
-            objects: Mutex::default(),
+            objects: UnmeteredMutex::default(),
             listeners: Mutex::default(),
             wall_off_ms: Arc::default(),
             planned: Mutex::default(),

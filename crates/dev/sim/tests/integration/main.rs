@@ -1,8 +1,16 @@
 //! Runs the simulator with random seeds and with scripted scenarios.
 
 mod many_jobs;
+mod many_partitions;
 mod newer_version;
 mod partitions;
+mod scale;
 mod scenarios;
 mod seeds;
 mod shuffle;
+mod workers;
+
+use ilmenite_sim::heap::MeteredAllocator;
+
+#[global_allocator]
+static ALLOCATOR: MeteredAllocator = MeteredAllocator;

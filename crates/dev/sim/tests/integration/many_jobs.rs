@@ -16,9 +16,15 @@ use rand::rngs::StdRng;
 /// skipped per round. The median excludes periodic background scans, which affect only a few rounds.
 async fn rounds(sim: &Arc<Sim>, count: usize) -> u64 {
     let (nodes, name) = (sim.nodes(), TableName::new("test", "x"));
+    let skipped = || {
+        nodes
+            .iter()
+            .map(|node| node.link.usage().rows_skipped)
+            .sum::<u64>()
+    };
     let mut passed: Vec<u64> = Vec::new();
     for node in nodes.iter().cycle().take(count) {
-        sim.world.core.lock().passed = Some(0);
+        let before = skipped();
         let statements = [
             table::create_table("x", false),
             DdlStatement::TruncateTable { table: name.clone() },
@@ -33,7 +39,7 @@ async fn rounds(sim: &Arc<Sim>, count: usize) -> u64 {
                 .await
                 .expect("submitted");
         }
-        passed.extend(sim.world.core.lock().passed.take());
+        passed.push(skipped() - before);
     }
     passed.sort_unstable();
     passed[count / 2]

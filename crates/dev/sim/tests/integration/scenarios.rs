@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_alter::{AlterAction, DdlError};
+use ilmenite_catalog::NodeRole;
 use ilmenite_ddl::{Job, JobStage, JobState};
 use ilmenite_sim::bucket_state::BucketFault;
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
@@ -128,6 +129,9 @@ fn lost_or_delayed_commits_do_not_fail_a_job() {
         "i/sync/",
         "i/task/t/",
         "i/task/s/",
+        "i/task/o/",
+        "i/task/q/",
+        "i/task/n/",
         "i/ddl/job/",
         "i/node/",
     ] {
@@ -614,7 +618,7 @@ fn reingested_entries_are_not_reported_as_duplicates() {
             tokio::time::sleep(Duration::from_millis(700)).await;
             let victim = sim.nodes().into_iter().next().expect("a node");
             sim.kill(&victim);
-            sim.start_node().await;
+            sim.start(NodeRole::Sql).await;
         }
         *sim.world.rates.lock() = Default::default();
         synced(&sim, id).await;
