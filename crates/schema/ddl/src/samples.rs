@@ -18,6 +18,9 @@ use crate::job::{SAMPLES_PREFIX, samples_key};
 use crate::progress::JobProgress;
 
 const LOOK: Duration = Duration::from_secs(2);
+/// The number of nodes for which a build is measured at every `LOOK`. A measurement reads a few rows per
+/// node.
+const NODES_PER_LOOK: usize = 4;
 const SAMPLES_MAX: usize = 120;
 const ERROR_BYTES_MAX: usize = 256;
 
@@ -86,6 +89,12 @@ impl JobSamples {
         }
     }
 
+    /// Returns the number of sampling passes that may be skipped after a measurement. A large cluster is
+    /// measured less often, but at least once for each stored sample.
+    fn passes_to_skip(&self, nodes: usize) -> usize {
+        (nodes / NODES_PER_LOOK).clamp(1, 1 << self.halvings) - 1
+    }
+
     fn add(&mut self, sample: JobSample) {
         let whole_ms = (LOOK.as_millis() as u64) << self.halvings;
         // The last sample is extended only if it is contiguous with the new one, so never across a pause.
@@ -106,8 +115,15 @@ impl JobSamples {
     }
 }
 
-/// The time and the progress of each build at one sampling pass.
-type ProgressSnapshot = BTreeMap<JobId, (u64, JobProgress)>;
+/// The last measurement of a build.
+#[derive(Clone)]
+struct Measurement {
+    time_ms: u64,
+    progress: JobProgress,
+    passes_to_skip: usize,
+}
+
+type ProgressSnapshot = BTreeMap<JobId, Measurement>;
 
 impl Ddl {
     /// Returns a job's samples, or `None` if the job had no build or the build was too short to be sampled.
@@ -144,12 +160,19 @@ impl Ddl {
         let ids: Vec<JobId> = self.worker.live.lock().keys().copied().collect();
         let mut look = ProgressSnapshot::new();
         for job_id in ids {
+            if let Some(mut skipped) = last.get(&job_id).filter(|last| last.passes_to_skip > 0).cloned() {
+                skipped.passes_to_skip -= 1;
+                look.insert(job_id, skipped);
+                continue;
+            }
             let Some((Some(now), retry)) = self.job(job_id).await?.map(|job| (job.progress, job.retry))
             else {
                 continue;
             };
             let end_ms = self.worker.store.timestamp().await?.millis();
-            if let Some((start_ms, before)) = last.get(&job_id) {
+            let mut passes_to_skip = 0;
+            if let Some(last) = last.get(&job_id) {
+                let before = &last.progress;
                 let paces = self.worker.pacer.paces().await?;
                 let mut samples = self.samples_of(job_id).await?.unwrap_or(JobSamples {
                     job_id,
@@ -167,7 +190,7 @@ impl Ddl {
                     samples.note(allowed, end_ms, now.percent);
                 }
                 samples.add(JobSample {
-                    start_ms: *start_ms,
+                    start_ms: last.time_ms,
                     end_ms,
                     phase: now.phase.into(),
                     percent: now.percent,
@@ -179,6 +202,7 @@ impl Ddl {
                         message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
                     }),
                 });
+                passes_to_skip = samples.passes_to_skip(paces.len());
                 let mut change = ConditionalWrite::default();
                 change.put(samples_key(job_id), encode(&samples)?);
                 // Samples are only informational, so losing them in a crash or to another owner's write is
@@ -189,7 +213,12 @@ impl Ddl {
                 };
                 let _ = change.commit(&self.worker.store, options).await?;
             }
-            look.insert(job_id, (end_ms, now));
+            let measurement = Measurement {
+                time_ms: end_ms,
+                progress: now,
+                passes_to_skip,
+            };
+            look.insert(job_id, measurement);
         }
         Ok(look)
     }
@@ -230,4 +259,18 @@ fn last_change_of_the_build_limits_is_recorded() {
     all.note(BuildLimits { nodes: 2, ..first }, 4000, 20.0);
     all.note(BuildLimits { nodes: 2, ..first }, 6000, 40.0);
     assert_eq!(all.changed, Some((4000, 20.0)));
+}
+
+#[cfg(test)]
+#[test]
+fn only_long_builds_on_large_clusters_are_measured_less_often() {
+    let skipped = |halvings, nodes| {
+        let samples = JobSamples {
+            halvings,
+            ..JobSamples::default()
+        };
+        samples.passes_to_skip(nodes)
+    };
+    assert_eq!([skipped(0, 200), skipped(10, 1), skipped(10, 7)], [0; 3]);
+    assert_eq!([skipped(2, 200), skipped(10, 200)], [3, 49]);
 }
