@@ -57,6 +57,7 @@ pub use typing::compare::comparison;
 pub use window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
 
 // The kernel items that callers need in order to evaluate expressions and to use their results.
+pub use ilmenite_kernel::arith::{ArithOp, NumberKind};
 pub use ilmenite_kernel::assign::convert_for_column;
 pub use ilmenite_kernel::assign::fast_path::FastTextConverter;
 pub use ilmenite_kernel::blocking_calls::RecordedCalls;

@@ -3,6 +3,8 @@
 //! When the groups exceed the statement's memory quota, the groups that already exist are completed in
 //! memory. Rows of any other group are spilled to partitions by the hash of their key, and each partition is
 //! aggregated afterwards. The `distinct` module spills the value sets of DISTINCT aggregates.
+//!
+//! If the aggregation is pushed down, its input consists of the coprocessor's partial groups instead of rows.
 
 mod distinct;
 
@@ -11,14 +13,17 @@ use std::hash::{BuildHasher, Hasher};
 use ahash::{AHashMap, RandomState};
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{AggregateState, Comparer, EvalContext, Expr, append_group_key};
-use ilmenite_plan::{Aggregate, EvalRequirements};
+use ilmenite_expr::{AggregateCall, AggregateState, Comparer, EvalContext, Expr, append_group_key};
+use ilmenite_plan::{Aggregate, AggregatePushdown, EvalRequirements, Node};
 use ilmenite_types::Datum;
 
 use super::runtime::{Executor, MemoryGuard, Runtime, row_bytes};
 use super::spill::{SpillReader, SpillWriter};
 use crate::build::build;
+use crate::profile::profiled;
+use crate::pushdown::PushedScan;
 use crate::result::Row;
+use crate::scan::BudgetedScan;
 use crate::statement::{LONG_BYTES, compute_aside};
 
 const PARTS: usize = 16;
@@ -34,8 +39,10 @@ struct Group {
 }
 
 pub(crate) struct AggregateExecutor<'p> {
+    operator: &'p Node,
     node: &'p Aggregate,
-    input: Option<Box<dyn Executor + 'p>>,
+    /// Whether each input row ends with a partial result and a count for each call.
+    is_partial: bool,
     comparers: Vec<Comparer>,
     needs: EvalRequirements,
     done: std::vec::IntoIter<Group>,
@@ -60,9 +67,10 @@ struct AggregationPass {
 }
 
 impl<'p> AggregateExecutor<'p> {
-    pub(crate) fn new(node: &'p Aggregate) -> Result<Self> {
-        Ok(AggregateExecutor {
-            input: Some(build(&node.input)?),
+    pub(crate) fn new(operator: &'p Node, node: &'p Aggregate) -> Self {
+        AggregateExecutor {
+            operator,
+            is_partial: false,
             comparers: node
                 .keys
                 .iter()
@@ -74,7 +82,7 @@ impl<'p> AggregateExecutor<'p> {
             memory: None,
             aside: Vec::new(),
             started: false,
-        })
+        }
     }
 
     fn new_round(depth: u32) -> AggregationPass {
@@ -154,6 +162,9 @@ impl<'p> AggregateExecutor<'p> {
         };
         let Group { states, .. } = &mut round.groups[at];
         let calls = &self.node.calls;
+        if self.is_partial {
+            return add_partials(states, calls, &row, eval);
+        }
         for (nth, (state, call)) in states.iter_mut().zip(calls).enumerate() {
             if let Some(values) = &mut round.values
                 && distinct::may_spill(call)
@@ -196,18 +207,57 @@ impl<'p> AggregateExecutor<'p> {
         Ok(())
     }
 
+    async fn add_all(
+        &mut self,
+        round: &mut AggregationPass,
+        mut input: Box<dyn Executor + '_>,
+        memory: &mut MemoryGuard,
+        rt: &Runtime<'_>,
+    ) -> Result<()> {
+        let mut batch = Vec::new();
+        while input.next(rt, &mut batch).await? {
+            rt.env.statement.turn().await?;
+            for (at, row) in batch.drain(..).enumerate() {
+                rt.env.statement.turn_at(at).await?;
+                self.add(round, row, memory, rt).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Aggregates the coprocessor's partial groups, unless the planned index scans end within their budget.
+    async fn add_pushed(
+        &mut self,
+        round: &mut AggregationPass,
+        pushed: AggregatePushdown,
+        memory: &mut MemoryGuard,
+        rt: &Runtime<'_>,
+    ) -> Result<()> {
+        let node = self.node;
+        if let Some(entries) = pushed.index_budget {
+            let mut budget = entries + 1;
+            for (branch, scan) in Vec::from_iter(node.scans()) {
+                let input = profiled(Box::new(BudgetedScan::new(scan, &mut budget)), branch);
+                self.add_all(round, input, memory, rt).await?;
+            }
+            if budget > 0 {
+                return Ok(());
+            }
+            *round = Self::new_round(0);
+            memory.reset();
+        }
+        self.is_partial = true;
+        let input = profiled(Box::new(PushedScan::new(pushed.partial)), &node.input);
+        self.add_all(round, input, memory, rt).await
+    }
+
     async fn first_round(&mut self, rt: &Runtime<'_>) -> Result<()> {
         let mut memory = MemoryGuard::new(rt);
         let mut round = Self::new_round(0);
-        let mut batch = Vec::new();
-        if let Some(mut input) = self.input.take() {
-            while input.next(rt, &mut batch).await? {
-                rt.env.statement.turn().await?;
-                for (at, row) in batch.drain(..).enumerate() {
-                    rt.env.statement.turn_at(at).await?;
-                    self.add(&mut round, row, &mut memory, rt).await?;
-                }
-            }
+        let input = &self.node.input;
+        match rt.pushed_aggregate(self.operator) {
+            Some(pushed) => Box::pin(self.add_pushed(&mut round, pushed, &mut memory, rt)).await?,
+            None => self.add_all(&mut round, build(input)?, &mut memory, rt).await?,
         }
         if self.node.keys.is_empty() && round.groups.is_empty() {
             // Without GROUP BY, an empty input still produces one group.
@@ -238,6 +288,25 @@ impl<'p> AggregateExecutor<'p> {
         self.end(round, rt).await?;
         Ok(true)
     }
+}
+
+/// Adds the partial results at the end of `row` to the states of its group.
+fn add_partials(
+    states: &mut [AggregateState],
+    calls: &[AggregateCall],
+    row: &[Datum],
+    eval: &EvalContext,
+) -> Result<()> {
+    let partials = row[row.len() - 2 * calls.len()..].chunks_exact(2);
+    for ((state, call), partial) in states.iter_mut().zip(calls).zip(partials) {
+        // Only COUNT and AVG come with a count. For SUM, any positive number will do.
+        let count = match partial[1] {
+            Datum::Int(count) => count as u64,
+            _ => 1,
+        };
+        state.add_partial(call, &partial[0], count, eval)?;
+    }
+    Ok(())
 }
 
 /// Builds the output row of a group after all its input rows have been aggregated.

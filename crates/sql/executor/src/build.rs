@@ -1,12 +1,15 @@
 //! Builds the operator for each kind of plan node. Operators call back into this module to build their
 //! inputs, often lazily, so it forms a dependency cycle with them.
 
+use async_trait::async_trait;
 use ilmenite_error::Result;
 use ilmenite_plan::{Node, NodeKind};
 
-use crate::profile::{ProfiledExecutor, operator_of};
+use crate::profile::profiled;
+use crate::pushdown::PushedScan;
 use crate::recursive_cte::{RecursiveExecutor, WorkingTableScan};
-use crate::runtime::Executor;
+use crate::result::Row;
+use crate::runtime::{Executor, Runtime};
 use crate::{agg, basic_operators, cte, deduplication, join, scan, set_operations, sort, vectorized, window};
 
 /// Builds the executor for `node`, using vectorized execution if the node is eligible.
@@ -42,16 +45,19 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
         }
         NodeKind::Join(node) => join::build(node)?,
         NodeKind::SemiJoin(node) => Box::new(join::SemiJoinExecutor::new(node)?),
-        NodeKind::Aggregate(node) => Box::new(agg::AggregateExecutor::new(node)?),
+        NodeKind::Aggregate(aggregate) => Box::new(agg::AggregateExecutor::new(node, aggregate)),
         NodeKind::Window(node) => Box::new(window::WindowExecutor::new(node)?),
         NodeKind::Project { input, exprs } => Box::new(basic_operators::Project::new(build(input)?, exprs)),
         NodeKind::Distinct { input, keys } => Box::new(deduplication::Distinct::new(build(input)?, keys)),
-        NodeKind::Sort { input, keys, limit } => {
-            Box::new(sort::SortExecutor::new(build(input)?, keys, limit.as_ref()))
-        }
-        NodeKind::Limit { input, limit } => {
-            Box::new(basic_operators::LimitExecutor::new(build(input)?, limit))
-        }
+        NodeKind::Sort { input, keys, limit } => Box::new(sort::SortExecutor::new(
+            build_limited(node, input)?,
+            keys,
+            limit.as_ref(),
+        )),
+        NodeKind::Limit { input, limit } => Box::new(basic_operators::LimitExecutor::new(
+            build_limited(node, input)?,
+            limit,
+        )),
         NodeKind::Leading {
             input,
             keys,
@@ -72,8 +78,43 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
             Box::new(set_operations::UnionExecutor::new(node))
         }
     };
-    Ok(match operator_of(node) {
-        None => executor,
-        Some(operator) => Box::new(ProfiledExecutor::new(executor, operator)),
+    Ok(profiled(executor, node))
+}
+
+/// Builds the executor for the `input` of a limit or a sort, which may be pushed down into the scan below it.
+fn build_limited<'p>(limit: &'p Node, input: &'p Node) -> Result<Box<dyn Executor + 'p>> {
+    let Some((projection, table)) = limit.limited_scan() else {
+        return build(input);
+    };
+    let scan = Box::new(LimitedScan {
+        limit,
+        table,
+        chosen: None,
+    });
+    Ok(match projection {
+        Some(exprs) => profiled(Box::new(basic_operators::Project::new(scan, exprs)), input),
+        None => scan,
     })
+}
+
+/// A scan below a limit or a top-N. It decides on push-down at its first call, because that depends on the
+/// transaction and the parameters.
+struct LimitedScan<'p> {
+    limit: &'p Node,
+    table: &'p Node,
+    chosen: Option<Box<dyn Executor + 'p>>,
+}
+
+#[async_trait]
+impl Executor for LimitedScan<'_> {
+    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        let chosen = match &mut self.chosen {
+            Some(chosen) => chosen,
+            unset => unset.insert(match rt.pushed_limit(self.limit) {
+                Some(pushdown) => profiled(Box::new(PushedScan::new(pushdown)), self.table),
+                None => build(self.table)?,
+            }),
+        };
+        chosen.next(rt, out).await
+    }
 }

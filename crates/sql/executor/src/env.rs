@@ -50,6 +50,8 @@ pub struct Settings {
     pub columns_min_rows: u64,
     /// The maximum number of cores that one statement may use.
     pub executor_concurrency: usize,
+    /// Whether queries may use the store's coprocessor.
+    pub pushdown: bool,
 }
 
 /// Provides the table definitions that the transaction has pinned.

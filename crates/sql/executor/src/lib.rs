@@ -9,6 +9,7 @@
 //! - Row-based operators: `scan`, `index_intersection` (index intersection), `join`, `agg`, `sort`, `window`,
 //!   `set_operations`, `deduplication` (DISTINCT), `cte`, `recursive_cte` and `basic_operators`.
 //! - Vectorized execution: `vectorized` runs plan fragments that read many rows, in parallel on all cores.
+//! - Push-down: `pushdown` runs the scans that the store's coprocessor filters and aggregates.
 //! - Spilling: `spill` writes rows to temporary files, `spill_partitions` hash-partitions them for joins and
 //!   set operations, and `window_partition` gives window functions random access to them.
 //! - Statements: `query` sends rows to the client, `attempt` runs one attempt of a statement that writes or
@@ -36,12 +37,14 @@ mod join;
 mod load;
 mod profile;
 mod progress;
+mod pushdown;
 mod query;
 mod read_tracking;
 mod recursive_cte;
 mod result;
 mod retry;
 mod row_locks;
+mod row_queue;
 mod runtime;
 mod scan;
 mod set_operations;

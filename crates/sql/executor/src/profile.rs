@@ -117,20 +117,22 @@ impl OperatorCounters {
     }
 }
 
-/// Wraps an executor and records its rows, time and spilled bytes.
-pub(crate) struct ProfiledExecutor<'p> {
-    inner: Box<dyn Executor + 'p>,
-    operator: Arc<OperatorCounters>,
+/// Attributes the output of `executor` to `node`, if the statement is being profiled.
+pub(crate) fn profiled<'p>(executor: Box<dyn Executor + 'p>, node: &Node) -> Box<dyn Executor + 'p> {
+    let Some(operator) = operator_of(node) else {
+        return executor;
+    };
+    operator.begin(1);
+    Box::new(ProfiledExecutor {
+        inner: executor,
+        operator,
+    })
 }
 
-impl<'p> ProfiledExecutor<'p> {
-    pub(crate) fn new(
-        inner: Box<dyn Executor + 'p>,
-        operator: Arc<OperatorCounters>,
-    ) -> ProfiledExecutor<'p> {
-        operator.begin(1);
-        ProfiledExecutor { inner, operator }
-    }
+/// Wraps an executor and records its rows, time and spilled bytes.
+struct ProfiledExecutor<'p> {
+    inner: Box<dyn Executor + 'p>,
+    operator: Arc<OperatorCounters>,
 }
 
 #[async_trait]

@@ -82,6 +82,7 @@ pub fn send<'a>(
             subqueries: &runner,
             reads: reads.as_ref(),
             correlated_locks: None,
+            is_plain_read: plan.lock.is_none(),
         };
         let mut executor = build(&plan.root)?;
         let mut window = ResultLimit::of(plan, env, eval)?;

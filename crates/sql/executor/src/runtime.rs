@@ -83,6 +83,8 @@ pub(crate) struct Runtime<'a> {
     /// The tracker that every scan must report its reads to, if the transaction validates them.
     pub reads: Option<&'a ReadTracker>,
     pub correlated_locks: Option<&'a CorrelatedLocks>,
+    /// Whether the statement is a query that takes no locks. Only such a statement is pushed down.
+    pub is_plain_read: bool,
 }
 
 impl Runtime<'_> {
@@ -456,6 +458,7 @@ impl<'a> SubqueryRunner<'a> {
             subqueries: self,
             reads: rt.reads,
             correlated_locks: rt.correlated_locks,
+            is_plain_read: rt.is_plain_read,
         };
         let root = &plan.plan.root;
         match &plan.wanted {

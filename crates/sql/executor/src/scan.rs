@@ -1,16 +1,17 @@
 //! Row-based table access: point lookups, range scans and index scans.
 
+mod operators;
+
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_codec::key;
 use ilmenite_store::{KeyRange, KvBatch, Scan, ScanOptions};
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
-use super::runtime::{Executor, MemoryGuard, Runtime, detach, holds};
+use super::runtime::{MemoryGuard, Runtime, detach, holds};
 use crate::index_intersection::IntersectedRowKeys;
 use crate::read_tracking::ScanRecorder;
 use crate::result::Row;
@@ -18,11 +19,12 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
 use ilmenite_plan::{AccessPath, BytesRange, EntryReader, SkipScanSpec, TableScan};
 use ilmenite_table::RowExtender;
+pub(crate) use operators::{BudgetedScan, TableExecutor};
 
 /// The initial number of rows that an index scan fetches per request. It starts small and grows to
 /// `MAX_FETCH`, because a LIMIT often ends the scan early.
-const FIRST_FETCH: usize = 32;
-const MAX_FETCH: usize = 2048;
+pub(crate) const FIRST_FETCH: usize = 32;
+pub(crate) const MAX_FETCH: usize = 2048;
 /// The maximum number of keys in one batched point lookup.
 const POINTS_AT_ONCE: usize = 1024;
 /// The memory overhead of one stored key in bytes, excluding the key itself.
@@ -391,7 +393,7 @@ impl<'p> TableAccess<'p> {
     }
 
     /// Fetches the table rows for record keys that were found in an index.
-    async fn fetch(
+    pub(crate) async fn fetch(
         &mut self,
         keys: &[Bytes],
         left: Option<&[Datum]>,
@@ -446,6 +448,8 @@ pub(crate) struct TableScanCursor {
     /// The number of key-value pairs that the scan may still read under a pushed-down LIMIT. A LIMIT is
     /// pushed down only if no filter discards rows.
     remaining: u64,
+    /// Whether the caller discards the scan's result if `remaining` reaches zero.
+    is_budgeted: bool,
     left: Option<Row>,
     options: ScanOptions,
 }
@@ -484,6 +488,7 @@ impl TableScanCursor {
             seen,
             fetch: FIRST_FETCH,
             remaining,
+            is_budgeted: false,
             left,
             options,
         }
@@ -533,7 +538,7 @@ impl TableScanCursor {
         out.clear();
         while out.is_empty() {
             rt.env.statement.turn().await?;
-            if self.remaining == 0 && self.pending.is_empty() {
+            if self.remaining == 0 && (self.pending.is_empty() || self.is_budgeted) {
                 return Ok(false);
             }
             if self.points {
@@ -603,35 +608,5 @@ impl TableScanCursor {
             }
         }
         Ok(true)
-    }
-}
-
-/// The operator for a standalone table or index scan.
-pub(crate) struct TableExecutor<'p> {
-    access: TableAccess<'p>,
-    position: Option<TableScanCursor>,
-}
-
-impl<'p> TableExecutor<'p> {
-    pub(crate) fn new(scan: &'p Arc<TableScan>) -> Self {
-        TableExecutor {
-            access: TableAccess::reading(scan),
-            position: None,
-        }
-    }
-}
-
-#[async_trait]
-impl Executor for TableExecutor<'_> {
-    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
-        if self.position.is_none() {
-            let ranges = self.access.ranges_for(&[], rt).await?;
-            self.access.candidates = IntersectedRowKeys::of(self.access.scan, rt).await?.map(Box::new);
-            self.position = Some(TableScanCursor::new(&self.access, ranges, None));
-        }
-        match &mut self.position {
-            Some(position) => position.next(&mut self.access, rt, out).await,
-            None => Ok(false),
-        }
     }
 }

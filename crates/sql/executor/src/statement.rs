@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 use ilmenite_base::lanes::{self, Lane};
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_base::{clock, off_the_runtime};
+use ilmenite_catalog::TableId;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::PlannedStatement;
 use ilmenite_types::Datum;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
@@ -47,6 +49,8 @@ pub struct StatementContext {
     /// allocated on first use.
     rows_read: OnceLock<Arc<AtomicU64>>,
     plan: OnceLock<Weak<RunningPlan>>,
+    /// The tables for which push-down was allowed when their scans started, for EXPLAIN FOR CONNECTION.
+    pushdown_tables: Mutex<Vec<TableId>>,
     began: Instant,
     /// The start of the current time slice, in microseconds since `began`.
     turn_began_us: AtomicU64,
@@ -152,6 +156,18 @@ impl StatementContext {
         self.plan.get()?.upgrade()
     }
 
+    pub(crate) fn allow_pushdown(&self, table: TableId) {
+        let mut tables = self.pushdown_tables.lock();
+        if !tables.contains(&table) {
+            tables.push(table);
+        }
+    }
+
+    /// Returns whether the statement has started to read the table with push-down allowed.
+    pub fn has_allowed_pushdown(&self, table: TableId) -> bool {
+        self.pushdown_tables.lock().contains(&table)
+    }
+
     pub fn new(text: Arc<str>, memory: Arc<MemoryTracker>) -> Self {
         StatementContext {
             now: now(),
@@ -162,6 +178,7 @@ impl StatementContext {
             progress: Progress::default(),
             rows_read: OnceLock::new(),
             plan: OnceLock::new(),
+            pushdown_tables: Mutex::default(),
             began: Instant::now(),
             turn_began_us: AtomicU64::new(0),
             turns: AtomicU32::new(0),

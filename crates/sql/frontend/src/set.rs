@@ -314,6 +314,7 @@ const OF_HINTS: &[&str] = &[
     "div_precision_increment",
     "foreign_key_checks",
     "group_concat_max_len",
+    "ilmenite_enable_pushdown",
     "ilmenite_vectorized_min_rows",
     "innodb_lock_wait_timeout",
     "lock_wait_timeout",

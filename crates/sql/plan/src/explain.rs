@@ -6,13 +6,14 @@ mod scan;
 
 use std::fmt::Write;
 
+use ilmenite_catalog::TableInfo;
 use ilmenite_expr::{EvalContext, Expr};
 
 use crate::expr_format::{expr_text, list_text};
 use crate::{
-    Aggregate, Candidate, CteScan, EvalRequirements, InsertSource, Join, JoinKind, JoinMethod, Limit, Node,
-    NodeId, NodeKind, PlannedStatement, PlannedStatementKind, SemiJoin, SetKind, SetOp, SortKey,
-    SubqueryPlan, SubqueryResultMode, Union, VirtualScan,
+    Aggregate, AggregatePushdown, Candidate, CteScan, EvalRequirements, InsertSource, Join, JoinKind,
+    JoinMethod, Limit, Node, NodeId, NodeKind, PlannedStatement, PlannedStatementKind, Pushdown, Reduction,
+    SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, SubqueryResultMode, TableScan, Union, VirtualScan,
 };
 
 #[derive(Debug, Clone)]
@@ -27,8 +28,15 @@ pub struct ExplainRow {
     pub candidates: Vec<Candidate>,
 }
 
-/// Returns the EXPLAIN rows for a planned statement.
-pub fn explain(planned: &PlannedStatement, eval: &EvalContext) -> Vec<ExplainRow> {
+/// Returns the EXPLAIN rows for a planned statement. `may_push_down` reports whether the session and its
+/// transaction allow a non-locking query to read a table through the coprocessor.
+pub fn explain(
+    planned: &PlannedStatement,
+    eval: &EvalContext,
+    may_push_down: &dyn Fn(&TableInfo) -> bool,
+) -> Vec<ExplainRow> {
+    let is_plain_read = !planned.locks_within()
+        && matches!(&planned.kind, PlannedStatementKind::Query { plan, .. } if plan.lock.is_none());
     // A DML statement has a root operator, such as `Insert`, above the plan that produces its input rows.
     let (statement, input) = match &planned.kind {
         PlannedStatementKind::Query { plan, .. } => (None, Some(&plan.root)),
@@ -46,6 +54,8 @@ pub fn explain(planned: &PlannedStatement, eval: &EvalContext) -> Vec<ExplainRow
         subqueries: planned.subqueries(),
         ctes: Vec::new(),
         in_exprs: Vec::new(),
+        may_push_down: is_plain_read.then_some(may_push_down),
+        reduced: None,
     };
     let mut place = TreePrefix::default();
     if let Some(statement) = statement {
@@ -114,7 +124,7 @@ impl<'n> Operator<'n> {
         }
     }
 
-    /// Marks the operator as a storage-layer task, which is shown as `cop[tikv]`.
+    /// Marks the operator as running in the store's coprocessor.
     fn in_store(mut self) -> Self {
         self.task = "cop[tikv]";
         self
@@ -142,6 +152,11 @@ struct ExplainWriter<'a> {
     /// The subqueries encountered in expressions so far, in order. Their plans are also printed after the
     /// statement's plan.
     in_exprs: Vec<usize>,
+    /// Reports whether a table's scans may be pushed down. It is `None` where no scan is.
+    may_push_down: Option<&'a dyn Fn(&TableInfo) -> bool>,
+    /// The pushed-down form of the next scan to be written, if an operator above that scan is pushed down
+    /// with it, and the row for that operator's part in the coprocessor.
+    reduced: Option<(Pushdown, Option<Operator<'static>>)>,
 }
 
 impl ExplainWriter<'_> {
@@ -231,7 +246,7 @@ impl ExplainWriter<'_> {
             }
             NodeKind::Join(join) => self.join(join, rows, place),
             NodeKind::SemiJoin(semi) => self.semi_join(semi, rows, place),
-            NodeKind::Aggregate(aggregate) => self.aggregate(aggregate, rows, place),
+            NodeKind::Aggregate(aggregate) => self.aggregate(node, aggregate, place),
             NodeKind::Window(window) => {
                 let calls: Vec<String> = window.calls.iter().map(ToString::to_string).collect();
                 let operator = Operator::new("Window", rows).info(calls.join(", "));
@@ -252,6 +267,7 @@ impl ExplainWriter<'_> {
             NodeKind::Sort { input, keys, limit } => {
                 let name = if limit.is_some() { "TopN" } else { "Sort" };
                 let info = sort_text(keys, limit.as_ref());
+                self.push_limit(node, keys);
                 self.over(Operator::new(name, rows).info(info), input, place);
             }
             // Omit the limit, because the `TopN` row already shows it.
@@ -259,6 +275,7 @@ impl ExplainWriter<'_> {
                 self.node(input, place);
             }
             NodeKind::Limit { input, limit } => {
+                self.push_limit(node, &[]);
                 self.over(Operator::new("Limit", rows).info(limit_text(limit)), input, place);
             }
             NodeKind::Leading {
@@ -374,14 +391,61 @@ impl ExplainWriter<'_> {
         self.node(root, &TreePrefix::default().input(true));
     }
 
-    fn aggregate(&mut self, aggregate: &Aggregate, rows: f64, place: &TreePrefix) {
+    fn may_push_down(&self, scan: &TableScan) -> bool {
+        self.may_push_down.is_some_and(|may| may(&scan.table))
+    }
+
+    /// Writes an input whose scans are never pushed down.
+    fn local_node(&mut self, node: &Node, place: &TreePrefix) {
+        let may_push_down = self.may_push_down.take();
+        self.node(node, place);
+        self.may_push_down = may_push_down;
+    }
+
+    /// Notes the pushed-down form of the scan below a limit, or below a top-N by `keys`.
+    fn push_limit(&mut self, node: &Node, keys: &[SortKey]) {
+        let table = node.limited_scan().map(|(_, table)| &table.kind);
+        if matches!(table, Some(NodeKind::Table(scan)) if self.may_push_down(scan))
+            && let Some(pushdown) = Pushdown::of_limit(node, self.eval)
+        {
+            let top_n = match pushdown.reduction {
+                Reduction::TopN(rows) => {
+                    let info = format!("{}, offset:0, count:{rows}", sort_text(keys, None));
+                    Some(Operator::new("TopN", node.rows.min(rows as f64)).info(info))
+                }
+                _ => None,
+            };
+            self.reduced = Some((pushdown, top_n));
+        }
+    }
+
+    fn aggregate(&mut self, node: &Node, aggregate: &Aggregate, place: &TreePrefix) {
         let grouped = !aggregate.keys.is_empty();
         let keys = grouped.then(|| format!("group by:{}", list_text(&aggregate.keys)));
         let calls = aggregate.calls.iter().map(|call| format!("funcs:{call}"));
         let info: Vec<String> = keys.into_iter().chain(calls).collect();
         let name = if grouped { "HashAgg" } else { "StreamAgg" };
-        let operator = Operator::new(name, rows).info(info.join(", "));
-        self.over(operator, &aggregate.input, place);
+        let info = info.join(", ");
+        let operator = |info: &str| Operator::new(name, node.rows).info(info);
+        let scan = aggregate
+            .scans()
+            .next()
+            .filter(|(_, scan)| self.may_push_down(scan));
+        match scan.and_then(|_| AggregatePushdown::of(node, self.eval)) {
+            None => self.over(operator(&info), &aggregate.input, place),
+            Some(AggregatePushdown {
+                index_budget: Some(entries),
+                ..
+            }) => {
+                let info = format!("{info}, pushed down to a table scan after {entries} index entries");
+                let below = self.parent(place, operator(&info));
+                self.local_node(&aggregate.input, &below);
+            }
+            Some(AggregatePushdown { partial, .. }) => {
+                self.reduced = Some((partial, Some(operator(&info))));
+                self.over(operator(&info), &aggregate.input, place);
+            }
+        }
     }
 
     fn set_operation(&mut self, set: &SetOp, rows: f64, place: &TreePrefix) {
@@ -461,7 +525,10 @@ impl ExplainWriter<'_> {
             JoinMethod::Apply { subquery, .. } => self.subqueries.get(*subquery).map(|s| &s.plan.root),
             _ => None,
         };
-        self.node(right.unwrap_or(&join.right), &place.input(true));
+        match join.method {
+            JoinMethod::Index => self.local_node(&join.right, &place.input(true)),
+            _ => self.node(right.unwrap_or(&join.right), &place.input(true)),
+        }
     }
 }
 

@@ -15,6 +15,7 @@
 //! - [`expr_analysis`] finds what an expression needs for its evaluation.
 //! - `custom_plan` decides when a cached plan should be replaced by one for the actual parameter values,
 //!   using `selectivity`. `full_scan_fallback` lets an index join switch to a table scan.
+//! - `pushdown` decides at execution time what the store's coprocessor evaluates.
 //! - `explain` and `expr_format` format a plan for EXPLAIN, and `digest` computes plan digests.
 //!
 //! # Row layout
@@ -41,6 +42,7 @@ mod lock_mode;
 mod node;
 mod partition_pruning;
 mod privilege;
+mod pushdown;
 mod scan_decoders;
 mod selectivity;
 mod spans;
@@ -62,6 +64,7 @@ pub use lock_mode::{LockMode, LockWait};
 pub use node::*;
 pub use partition_pruning::{PartitionedScan, ids_of, named_partitions};
 pub use privilege::{Privilege, PrivilegeChecker, PrivilegeExtent};
+pub use pushdown::{AggregatePushdown, Pushdown, Reduction, RowKeyBuilder};
 pub use scan_decoders::{EntryReader, ScanDecoders};
 pub use selectivity::part_within;
 pub use statement::{PlannedStatement, PlannedStatementKind, UsedVariables, WildcardExpansion};

@@ -476,6 +476,9 @@ pub struct Aggregate {
     /// The expressions that are neither grouped nor aggregated. Each takes its value from the first row of
     /// the group.
     pub firsts: Vec<Expr>,
+    /// A table scan that returns the same rows as the index scans of `input`, in another order. It runs only
+    /// if the whole aggregation is pushed down into it. See [`AggregatePushdown`](crate::AggregatePushdown).
+    pub fallback_scan: Option<Arc<TableScan>>,
 }
 
 /// The window operator, which appends the results of its window functions to each row. Its input must be

@@ -24,6 +24,11 @@ pub trait PlanContext: PrivilegeChecker {
         OptimizerSwitches::default()
     }
 
+    /// Returns whether the store has a coprocessor, whether or not the session currently uses it.
+    fn has_coprocessor(&self) -> bool {
+        false
+    }
+
     /// Looks up a table, and returns error 1049 (unknown database) or 1146 (unknown table) if it does not
     /// exist. `in_view` is set for names inside a view definition, which cannot refer to the session's
     /// temporary tables.

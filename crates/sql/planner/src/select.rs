@@ -27,7 +27,9 @@ use ilmenite_plan::QueryPlan;
 use sqlparser::ast::{ObjectName, Select};
 
 use crate::binder::from::split_name;
+use crate::binder::join_tree::FromTree;
 use crate::binder::{Binder, FlattenableQuery};
+use crate::physical::access::attach_fallback_scan;
 use crate::physical::node_builders::filter;
 use crate::query::TrailingClauses;
 
@@ -75,11 +77,20 @@ impl Binder<'_> {
         if clauses.one_by_one() {
             self.sort_by_indexed(level, clauses.order.iter_mut().map(|(key, _)| key))?;
         }
+        let fallback_scan = match clauses.tree {
+            Some(FromTree::Source(source)) if clauses.grouped && clauses.keys.is_empty() => {
+                self.fallback_scan(level, source, &clauses.conditions)?
+            }
+            _ => None,
+        };
         let (mut node, ordered) = self.read(level, &mut clauses, &tail)?;
         self.last_joinable = joinable;
         let mut width = self.blocks[level].width;
         if let Some(determined) = determined {
             (node, width) = self.group(level, node, &mut clauses, determined)?;
+        }
+        if let Some(scan) = fallback_scan {
+            attach_fallback_scan(&mut node, scan);
         }
         node = filter(node, std::mem::take(&mut clauses.having));
         if !clauses.windows.is_empty() {

@@ -90,13 +90,14 @@ impl SessionContext {
         let vars = SessionVars::new(&engine.globals);
         let memory = Arc::new(MemoryTracker::new(connection_id));
         memory.set_quota(vars.mem_quota_query_bytes);
+        let statement = Arc::new(StatementContext::new(Arc::from(""), memory.clone()));
         let txn = SessionTxn::new(
             engine.store.clone(),
             engine.catalog.clone(),
             engine.written_rows.clone(),
             engine.row_locks.clone(),
             engine.user_locks.clone(),
-            memory.clone(),
+            (statement.clone(), engine.spill_dir.clone()),
             &user,
         );
         let users = names(&user, &host, &privileges);
@@ -124,7 +125,7 @@ impl SessionContext {
             plan: None,
             planning_nanos: AtomicU64::new(0),
             digest: 0,
-            statement: Arc::new(StatementContext::new(Arc::from(""), memory.clone())),
+            statement,
             memory,
             engine,
         }
@@ -162,6 +163,7 @@ impl SessionContext {
     /// interruption of the previous statement does not affect them.
     pub fn renew_statement(&mut self, text: Arc<str>) {
         self.statement = Arc::new(StatementContext::new(text, self.memory.clone()));
+        self.txn.current_statement = self.statement.clone();
         *self.planning_nanos.get_mut() = 0;
     }
 
@@ -219,6 +221,7 @@ impl SessionContext {
                 cte_max_recursion_depth: self.vars.cte_max_recursion_depth,
                 columns_min_rows: self.vars.columns_min_rows,
                 executor_concurrency: self.vars.executor_concurrency,
+                pushdown: self.vars.pushdown,
             },
         }
     }

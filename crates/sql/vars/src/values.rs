@@ -107,6 +107,8 @@ pub struct TypedVars {
     pub columns_min_rows: u64,
     /// The value of `tidb_executor_concurrency`.
     pub executor_concurrency: usize,
+    /// The value of `ilmenite_enable_pushdown`.
+    pub pushdown: bool,
     pub group_concat_max_len: u64,
     pub max_allowed_packet: u64,
     pub wait_timeout: Duration,
@@ -168,6 +170,7 @@ impl TypedVars {
                 false => u64::MAX,
             },
             executor_concurrency: number("tidb_executor_concurrency") as usize,
+            pushdown: flag("ilmenite_enable_pushdown"),
             group_concat_max_len: number("group_concat_max_len"),
             max_allowed_packet: number("max_allowed_packet"),
             wait_timeout: Duration::from_secs(number("wait_timeout")),

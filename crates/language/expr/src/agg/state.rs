@@ -234,6 +234,38 @@ impl AggregateState {
         self.plain.merge(other.plain, call, ctx)
     }
 
+    /// Adds a partial result of COUNT, MIN, MAX, or an exact SUM or AVG, that was computed elsewhere over
+    /// `count` values. For AVG, `partial` is their sum. COUNT uses only `count`.
+    pub fn add_partial(
+        &mut self,
+        call: &AggregateCall,
+        partial: &Datum,
+        count: u64,
+        ctx: &EvalContext,
+    ) -> Result<()> {
+        let other = match (&self.plain, partial) {
+            (Accumulator::Count(_), _) => Accumulator::Count(count as i64),
+            (_, Datum::Null) => return Ok(()),
+            (Accumulator::Value(_), _) => Accumulator::Value(Some(partial.clone())),
+            (Accumulator::SumInt { .. }, Datum::Decimal(sum)) => {
+                let sum = value::round_decimal(sum, 0).to_unscaled();
+                let sum = sum.ok_or_else(|| Error::value_out_of_range("DECIMAL", call))?;
+                Accumulator::SumInt { sum, count }
+            }
+            // The digits of an average depend on the scale of the sum, which must be that of the values.
+            (Accumulator::SumDecimal { .. }, Datum::Decimal(sum)) => Accumulator::SumDecimal {
+                sum: value::round_decimal(sum, call.args[0].field_type().decimal.max(0)),
+                count,
+            },
+            _ => {
+                return Err(Error::bug(format!(
+                    "{call} cannot be computed from partial results"
+                )));
+            }
+        };
+        self.plain.merge(other, call, ctx)
+    }
+
     /// Returns the approximate heap memory used, in bytes.
     pub fn memory_bytes(&self) -> usize {
         let plain = match &self.plain {

@@ -18,9 +18,9 @@ use super::scan::TableSource;
 use super::semi_join::SemiStep;
 use super::stream::{Pipeline, Source, Step, Stream};
 use super::{adaptive_join, eligibility};
-use crate::build::build;
+use crate::build::{build, build_rows};
 use crate::index_intersection::IntersectedRowKeys;
-use crate::runtime::{MemoryGuard, Runtime};
+use crate::runtime::{Executor, MemoryGuard, Runtime};
 
 /// Builds and starts the pipeline for a plan fragment, and returns the stream of its rows.
 pub(super) async fn stream(node: &Node, rt: &Runtime<'_>) -> Result<Stream> {
@@ -43,13 +43,19 @@ fn pipeline<'f>(
             let (batches, memory) = rows_of(node, needed, &[], rt).await?;
             return Ok(Pipeline::of_kept(batches, Some(memory)));
         }
+        if rt.pushed_aggregate(node).is_some() {
+            // The coprocessor does the work for each row, and only its partial groups remain to be merged.
+            let (batches, memory) = batches_of(build_rows(node)?, rt).await?;
+            return Ok(Pipeline::of_kept(batches, Some(memory)));
+        }
         // Subqueries in vectorized expressions are uncorrelated, so they are evaluated once for all rows.
         let subqueries = EvalRequirements::of(node.exprs()).subqueries;
         rt.subqueries.prepare(rt, &subqueries, &[]).await?;
         let made = match &node.kind {
             NodeKind::Table(scan) => {
                 let source = TableSource::new(scan.clone(), needed, IntersectedRowKeys::of(scan, rt).await?);
-                Pipeline::of(Source::Table(Box::new(source.filtered_by(filters, node))))
+                let source = source.filtered_by(filters, node).pushed_down(rt);
+                Pipeline::of(Source::Table(Box::new(source)))
             }
             NodeKind::Filter { input, conditions } => {
                 let below = needed.and(conditions);
@@ -156,9 +162,13 @@ async fn rows_of(
     if eligibility::runs_in_columns(node) {
         return all_of(pipeline(node, needed, filters, rt).await?, u64::MAX, rt).await;
     }
+    batches_of(build(node)?, rt).await
+}
+
+/// Materializes all rows of a row-based operator.
+async fn batches_of(mut rows: Box<dyn Executor + '_>, rt: &Runtime<'_>) -> Result<(Vec<Batch>, MemoryGuard)> {
     let mut memory = MemoryGuard::new(rt);
     let mut pieces = Vec::new();
-    let mut rows = build(node)?;
     let mut batch = Vec::new();
     while rows.next(rt, &mut batch).await? {
         rt.env.statement.turn().await?;

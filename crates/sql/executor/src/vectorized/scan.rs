@@ -8,7 +8,7 @@ use ilmenite_codec::StoredRows;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::vectorized::{Batch, rows_where};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_plan::{AccessPath, EntryReader, Node, Slot, TableScan};
+use ilmenite_plan::{AccessPath, EntryReader, Node, Pushdown, Reduction, Slot, TableScan};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_table::stored_scan_options;
 use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
@@ -19,6 +19,7 @@ use super::join::gathered;
 use super::runtime_filter::RuntimeFilter;
 use crate::index_intersection::IntersectedRowKeys;
 use crate::profile::{OperatorCounters, operator_of};
+use crate::pushdown::row_keys;
 use crate::read_tracking::ReadTracker;
 use crate::runtime::{ReadView, Runtime};
 use crate::scan::TableAccess;
@@ -52,6 +53,8 @@ pub(super) struct TableSource {
     runtime_filters: Vec<RuntimeFilter>,
     /// The profiling counters that record the rows dropped by runtime filters.
     operator: Option<Arc<OperatorCounters>>,
+    /// The scan's pushed-down form. If it is set, morsels are read through the coprocessor.
+    pub(super) pushdown: Option<Pushdown>,
 }
 
 /// The store, snapshot timestamp and evaluation context for reading rows.
@@ -88,6 +91,7 @@ impl TableSource {
             bounding: Vec::new(),
             runtime_filters: Vec::new(),
             operator: None,
+            pushdown: None,
         }
     }
 
@@ -99,6 +103,17 @@ impl TableSource {
             operator: operator_of(node),
             ..self
         }
+    }
+
+    /// Pushes a standalone scan down to the coprocessor, if that is possible.
+    pub(super) fn pushed_down(self, rt: &Runtime<'_>) -> TableSource {
+        let is_joined = |slot| {
+            self.runtime_filters
+                .iter()
+                .any(|filter| filter.slots.contains(&slot))
+        };
+        let pushdown = rt.pushed_scan(&self.scan, &|slot| self.needed.has(slot) || is_joined(slot));
+        TableSource { pushdown, ..self }
     }
 
     /// Attaches the runtime filters that select the rows matching the join keys, for an index join that scans
@@ -196,8 +211,43 @@ impl TableSource {
         }
     }
 
-    /// Fetches the table rows for index entries. The rows are looked up in record key order but returned in
-    /// index order.
+    /// Converts and filters `rows` rows that the coprocessor has returned, as flat `values`, for the morsel
+    /// that begins at the key `start`.
+    pub(super) async fn read_page(
+        &self,
+        pushdown: &Pushdown,
+        (rows, values): (usize, &mut (impl Iterator<Item = Datum> + Send)),
+        start: &[u8],
+        reading: &ScanReadContext,
+        statement: &StatementContext,
+    ) -> Result<Batch> {
+        let eval = &reading.eval;
+        if let Reduction::Lookup(_) = pushdown.reduction {
+            let keys = row_keys(pushdown, (0..rows).map(|_| pushdown.row(values)), start, eval)?;
+            let keys = keys.into_iter().map(KeyRange::point).zip(0..).collect();
+            return Ok(self.fetch_rows(keys, rows, reading, statement).await?.0);
+        }
+        let mut columns: Vec<Vec<Datum>> = pushdown.slots.iter().map(|_| Vec::with_capacity(rows)).collect();
+        for _ in 0..rows {
+            let row = columns.iter_mut().zip(values.by_ref());
+            row.for_each(|(column, value)| column.push(value));
+        }
+        let mut batch = Batch::new(rows, self.scan.width);
+        for (slot, column) in pushdown.slots.iter().zip(columns) {
+            batch.columns[*slot] = Some(Arc::new(Column::of_datums(column)));
+        }
+        let mut kept = rows_where(&pushdown.local, &batch, all(rows), eval)?;
+        if kept.len() < rows {
+            batch = batch.take(&kept);
+        }
+        for filter in &self.runtime_filters {
+            self.leave_out(filter, &mut batch, &mut kept, eval)?;
+        }
+        self.forget_others(&mut batch);
+        Ok(batch)
+    }
+
+    /// Filters index entries, and fetches the table rows for them.
     async fn fetch(
         &self,
         reader: &EntryReader,
@@ -221,11 +271,23 @@ impl TableSource {
                 keys.push((KeyRange::point(key), at));
             }
         }
+        self.fetch_rows(keys, entries.len(), reading, statement).await
+    }
+
+    /// Fetches the rows for record keys, each of which comes with the position of its entry among `entries`
+    /// index entries. The rows are looked up in record key order but returned in index order.
+    async fn fetch_rows(
+        &self,
+        mut keys: Vec<(KeyRange, u32)>,
+        entries: usize,
+        reading: &ScanReadContext,
+        statement: &StatementContext,
+    ) -> Result<(Batch, Vec<u32>)> {
         keys.sort_unstable_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         let mut ranges: VecDeque<KeyRange> = keys.iter().map(|(range, _)| range.clone()).collect();
         reading.record(&self.scan, ranges.iter().cloned());
         let mut keys = keys.into_iter();
-        let mut places = vec![NO_ROW; entries.len()];
+        let mut places = vec![NO_ROW; entries];
         let mut pieces = Vec::new();
         let mut memory = statement.memory.holder();
         while !ranges.is_empty() {

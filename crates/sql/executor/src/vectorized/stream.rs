@@ -11,7 +11,7 @@ use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::Expr;
 use ilmenite_expr::vectorized::{Batch, rows_where};
-use ilmenite_plan::{Node, Slot};
+use ilmenite_plan::{Node, Pushdown, Slot};
 use ilmenite_store::{KeyRange, KvBatch};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -24,6 +24,7 @@ use super::output_queue::{self, MorselOutput, MorselReceiver, MorselSender};
 use super::scan::{ScanReadContext, TableSource, all};
 use super::semi_join::SemiStep;
 use crate::profile::{OperatorCounters, operator_of};
+use crate::pushdown::run_options;
 use crate::runtime::{MemoryGuard, Runtime};
 use crate::statement::StatementContext;
 
@@ -101,6 +102,10 @@ enum Morsel {
 
 /// The maximum number of morsels per worker that are running or waiting to be consumed.
 const MORSELS_AHEAD: usize = 4;
+
+/// The maximum number of rows in a batch from the coprocessor. It also bounds the rows that are fetched for
+/// one batch of index entries.
+const PUSHED_ROWS: usize = 2048;
 
 /// A process-wide semaphore that limits the parallel workers of all pipelines to the number of cores minus
 /// one. Each pipeline's first worker needs no permit and is not counted.
@@ -289,25 +294,10 @@ impl SharedPipelineState {
             parts,
         };
         match (&*self.pipeline.source, morsel) {
-            (Source::Table(table), Morsel::Range(range)) => {
-                let options = table.scan_options();
-                let ScanReadContext { store, ts, .. } = &self.reading;
-                self.reading.record(&table.scan, [range.clone()]);
-                let mut scan = store.scan(range, *ts, options)?;
-                loop {
-                    // Preallocate the full size to avoid repeated copying as the batch grows.
-                    let bytes = options.batch_bytes;
-                    let mut stored = KvBatch::with_capacity(bytes / 64, bytes + bytes / 8);
-                    if !scan.next_batch(&mut stored).await? {
-                        break;
-                    }
-                    statement.turn().await?;
-                    let began = Instant::now();
-                    let (batch, _) = table.read(stored, &self.reading, statement).await?;
-                    count(&self.pipeline.counted, batch.rows, began);
-                    self.pass(0, batch, &mut out).await?;
-                }
-            }
+            (Source::Table(table), Morsel::Range(range)) => match &table.pushdown {
+                Some(pushdown) => self.scan_pushed(table, pushdown, range, &mut out).await?,
+                None => self.scan(table, range, &mut out).await?,
+            },
             (Source::Batches(kept), Morsel::Batch(at)) => {
                 count(&self.pipeline.counted, kept.batches[at].rows, Instant::now());
                 self.pass(0, kept.batches[at].clone(), &mut out).await?;
@@ -318,6 +308,58 @@ impl SharedPipelineState {
             Some(groups) => parts.give(Ok(MorselOutput::Groups(groups))).await,
             None => Ok(()),
         }
+    }
+
+    async fn scan(&self, table: &TableSource, range: KeyRange, out: &mut MorselSink<'_>) -> Result<()> {
+        let options = table.scan_options();
+        let ScanReadContext { store, ts, .. } = &self.reading;
+        self.reading.record(&table.scan, [range.clone()]);
+        let mut scan = store.scan(range, *ts, options)?;
+        loop {
+            // Preallocate the full size to avoid repeated copying as the batch grows.
+            let bytes = options.batch_bytes;
+            let mut stored = KvBatch::with_capacity(bytes / 64, bytes + bytes / 8);
+            if !scan.next_batch(&mut stored).await? {
+                return Ok(());
+            }
+            out.statement.turn().await?;
+            let began = Instant::now();
+            let (batch, _) = table.read(stored, &self.reading, out.statement).await?;
+            count(&self.pipeline.counted, batch.rows, began);
+            self.pass(0, batch, out).await?;
+        }
+    }
+
+    async fn scan_pushed(
+        &self,
+        table: &TableSource,
+        pushdown: &Pushdown,
+        range: KeyRange,
+        out: &mut MorselSink<'_>,
+    ) -> Result<()> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        let ScanReadContext { store, ts, eval, .. } = &self.reading;
+        let start = range.start.clone();
+        let mut stream = pushdown.program.run(store, vec![range], *ts, run_options(eval));
+        let mut values = Vec::new();
+        while let Some(page) = stream.next(&mut values).await? {
+            out.statement.count_rows_read(page.scanned_rows as usize);
+            out.statement.turn().await?;
+            let mut values = values.drain(..);
+            for first in (0..page.rows).step_by(PUSHED_ROWS) {
+                let began = Instant::now();
+                let rows = (PUSHED_ROWS.min(page.rows - first), &mut values);
+                let batch = table
+                    .read_page(pushdown, rows, &start, &self.reading, out.statement)
+                    .await?;
+                count(&self.pipeline.counted, batch.rows, began);
+                self.pass(0, batch, out).await?;
+                out.statement.turn().await?;
+            }
+        }
+        Ok(())
     }
 
     /// Passes a batch through the pipeline's steps, starting at index `step`.

@@ -129,7 +129,7 @@ async fn explain_inner(
     };
     let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
     check_views_shown(ctx, &tables)?;
-    let mut rows = ilmenite_plan::explain(&planned, &eval);
+    let mut rows = ilmenite_plan::explain(&planned, &eval, &|table| ctx.would_push_down(table));
     if may_copy(ctx, statement, params) && Box::pin(BulkCopy::of(ctx, &planned)).await?.is_some() {
         rows[0].info = TRIED.into();
     }
@@ -171,12 +171,16 @@ fn of_connection(ctx: &SessionContext, id: u64) -> Result<Vec<ExplainRow>> {
     if entry.user != ctx.user {
         ctx.check(Privilege::Process, "", "")?;
     }
-    let Some(running) = entry.statement().and_then(|statement| statement.running_plan()) else {
+    let running = entry
+        .statement()
+        .and_then(|statement| Some((statement.running_plan()?, statement)));
+    let Some((running, statement)) = running else {
         return Ok(Vec::new());
     };
     Ok(ilmenite_plan::explain(
         (*running.plan).as_ref(),
         &eval_context(ctx, false, &running.params),
+        &|table| statement.has_allowed_pushdown(table.id),
     ))
 }
 

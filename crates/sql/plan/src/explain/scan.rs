@@ -2,14 +2,24 @@
 //! lookups.
 
 use std::fmt::Write;
+use std::sync::Arc;
+
+use ilmenite_expr::Expr;
 
 use super::{ExplainWriter, Operator, TreePrefix};
 use crate::expr_analysis::is_fixed;
 use crate::expr_format::list_text;
-use crate::{AccessPath, TableScan};
+use crate::{AccessPath, Pushdown, Reduction, TableScan};
 
 impl ExplainWriter<'_> {
-    pub(super) fn table(&mut self, scan: &TableScan, rows: f64, place: &TreePrefix) {
+    pub(super) fn table(&mut self, scan: &Arc<TableScan>, rows: f64, place: &TreePrefix) {
+        let (pushdown, reduction) = match self.reduced.take() {
+            Some((pushdown, reduction)) => (Some(pushdown), reduction),
+            None if self.may_push_down(scan) => (Pushdown::of_scan(scan, &|_| true, self.eval), None),
+            None => (None, None),
+        };
+        // An aggregation may have replaced the planned index scan with a table scan.
+        let scan: &TableScan = pushdown.as_ref().map_or(scan, |pushdown| &pushdown.scan);
         let mut table = format!("table:{}", scan.alias);
         if let Some(partitions) = &scan.partitions {
             let _ = write!(
@@ -18,59 +28,78 @@ impl ExplainWriter<'_> {
                 partitions.describe(&scan.table, self.eval)
             );
         }
-        let (point, covering) = match &scan.path {
-            AccessPath::Table { point, .. } => return self.by_rows(scan, *point, table, rows, place),
-            AccessPath::Index { point, covering, .. } => (*point, *covering),
+        let (access, kind) = match scan.path {
+            AccessPath::Table { .. } => (table.clone(), kind_of(scan, "TableFullScan", "TableRangeScan")),
+            AccessPath::Index { .. } => (
+                by_index(scan, &table),
+                kind_of(scan, "IndexFullScan", "IndexRangeScan"),
+            ),
         };
-        let access = by_index(scan, &table);
-        if point {
-            let below = self.selection(place, &scan.filter, rows);
-            self.leaf(
-                &below,
-                Operator::new(point_name(scan), scan.scan_rows).access(access),
-            );
-            return;
+        if scan.path.is_point() {
+            return self.point(scan, access, rows, place);
         }
-        let scanned = Operator::new(kind_of(scan, "IndexFullScan", "IndexRangeScan"), scan.scan_rows)
-            .in_store()
+        let scanned = Operator::new(kind, scan.scan_rows)
             .access(access)
             .info(self.details(scan));
-        if covering {
-            let below = self.selection(place, &scan.filter, rows);
-            self.reader("IndexReader", "index", scanned, &below);
+        let is_lookup = matches!(scan.path, AccessPath::Index { covering: false, .. });
+        let conditions = if is_lookup {
+            &scan.index_filter
         } else {
-            self.lookup(scan, scanned, table, rows, place);
+            &scan.filter
+        };
+        let (local, operators) = match &pushdown {
+            Some(pushdown) => (&pushdown.local, in_store(pushdown, reduction, scanned, rows)),
+            None => (conditions, vec![scanned]),
+        };
+        if is_lookup {
+            let selection = selection_of(local, rows).into_iter();
+            return self.lookup(scan, selection.chain(operators).collect(), table, rows, place);
         }
+        let (name, what) = match scan.path {
+            AccessPath::Table { .. } => ("TableReader", "data"),
+            AccessPath::Index { .. } => ("IndexReader", "index"),
+        };
+        let reader = Operator::new(name, operators[0].rows).info(format!("{what}:{}", operators[0].name));
+        let above = selection_of(local, rows).into_iter().chain([reader]);
+        self.chain(above.chain(operators), "", place);
     }
 
-    fn by_rows(&mut self, scan: &TableScan, point: bool, table: String, rows: f64, place: &TreePrefix) {
+    fn point(&mut self, scan: &TableScan, access: String, rows: f64, place: &TreePrefix) {
         let below = self.selection(place, &scan.filter, rows);
-        if point {
+        let mut operator = Operator::new(point_name(scan), scan.scan_rows).access(access);
+        if let AccessPath::Table { .. } = scan.path {
             let ranges = self.ranges(scan);
-            let info = format!("handle:{}", ranges.trim_start_matches("range:"));
-            let operator = Operator::new(point_name(scan), scan.scan_rows);
-            self.leaf(&below, operator.access(table).info(info));
-            return;
+            operator = operator.info(format!("handle:{}", ranges.trim_start_matches("range:")));
         }
-        let scanned = Operator::new(kind_of(scan, "TableFullScan", "TableRangeScan"), scan.scan_rows)
-            .in_store()
-            .access(table)
-            .info(self.details(scan));
-        self.reader("TableReader", "data", scanned, &below);
+        self.leaf(&below, operator);
     }
 
-    fn reader(&mut self, name: &str, what: &str, scanned: Operator<'_>, place: &TreePrefix) {
-        let reader = Operator::new(name, scanned.rows).info(format!("{what}:{}", scanned.name));
-        let below = self.parent(place, reader);
-        self.leaf(&below, scanned);
+    /// Writes each operator as the input of the previous one. The first name gets the suffix `side`.
+    fn chain<'n>(
+        &mut self,
+        operators: impl IntoIterator<Item = Operator<'n>>,
+        side: &str,
+        place: &TreePrefix,
+    ) {
+        let (mut place, mut side) = (place.clone(), side);
+        for operator in operators {
+            let name = format!("{}{}", operator.name, std::mem::take(&mut side));
+            place = self.parent(
+                &place,
+                Operator {
+                    name: &name,
+                    ..operator
+                },
+            );
+        }
     }
 
-    /// Writes an index lookup: the index scan (build side), followed by the fetch of the matching rows (probe
-    /// side).
+    /// Writes an index lookup: the operators of the index scan (build side), followed by the fetch of the
+    /// matching rows (probe side).
     fn lookup(
         &mut self,
         scan: &TableScan,
-        scanned: Operator<'_>,
+        on_index: Vec<Operator<'_>>,
         table: String,
         rows: f64,
         place: &TreePrefix,
@@ -80,37 +109,20 @@ impl ExplainWriter<'_> {
             false => Operator::new("IndexMerge", rows).info("type: intersection"),
         };
         self.leaf(place, operator);
-        let filtered = |name, conditions| Operator::new(name, rows).in_store().info(list_text(conditions));
         let build = place.input(false);
-        if scan.index_filter.is_empty() {
-            let name = format!("{}(Build)", scanned.name);
-            self.leaf(
-                &build,
-                Operator {
-                    name: &name,
-                    ..scanned
-                },
-            );
-        } else {
-            let below = self.parent(&build, filtered("Selection(Build)", &scan.index_filter));
-            self.leaf(&below, scanned);
-        }
+        self.chain(on_index, "(Build)", &build);
         for other in &scan.intersected {
-            let scanned = Operator::new("IndexRangeScan(Build)", other.scan_rows).in_store();
+            let scanned = Operator::new("IndexRangeScan(Build)", other.scan_rows);
             self.leaf(
                 &build,
                 scanned.access(by_index(other, &table)).info(self.details(other)),
             );
         }
-        let probe = place.input(true);
-        let (fetch, below) = if scan.filter.is_empty() {
-            ("TableRowIDScan(Probe)", probe)
-        } else {
-            let below = self.parent(&probe, filtered("Selection(Probe)", &scan.filter));
-            ("TableRowIDScan", below)
-        };
-        let fetch = Operator::new(fetch, rows).in_store().access(table);
-        self.leaf(&below, fetch.info("keep order:false"));
+        let fetch = Operator::new("TableRowIDScan", rows)
+            .access(table)
+            .info("keep order:false");
+        let on_rows = selection_of(&scan.filter, rows).into_iter().chain([fetch]);
+        self.chain(on_rows, "(Probe)", &place.input(true));
     }
 
     /// Returns the operator info for a scan: its key ranges and its `keep order` setting.
@@ -143,6 +155,31 @@ impl ExplainWriter<'_> {
             Err(_) => "range: decided by values".into(),
         }
     }
+}
+
+fn selection_of<'e>(conditions: impl IntoIterator<Item = &'e Expr>, rows: f64) -> Option<Operator<'static>> {
+    let mut conditions = conditions.into_iter().peekable();
+    conditions.peek()?;
+    Some(Operator::new("Selection", rows).info(list_text(conditions)))
+}
+
+/// Returns the operators that the coprocessor runs, from the last one down to the scan. `reduction` is the
+/// pushed-down top-N or aggregation.
+fn in_store<'n>(
+    pushdown: &Pushdown,
+    reduction: Option<Operator<'n>>,
+    scanned: Operator<'n>,
+    rows: f64,
+) -> Vec<Operator<'n>> {
+    let reduction = match pushdown.reduction {
+        Reduction::Limit(Some(count)) => {
+            Some(Operator::new("Limit", rows.min(count as f64)).info(format!("offset:0, count:{count}")))
+        }
+        _ => reduction,
+    };
+    let selection = selection_of(pushdown.pushed(), rows);
+    let operators = reduction.into_iter().chain(selection).chain([scanned]);
+    operators.map(Operator::in_store).collect()
 }
 
 /// Returns the access object text for an index scan: the table, the index and the index's columns.

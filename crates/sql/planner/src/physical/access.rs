@@ -1,6 +1,7 @@
 //! Access path selection: chooses whether a table is read by its clustered key or by a secondary index, and
 //! with which key ranges.
 
+mod fallback_scan;
 mod index_intersection;
 mod index_merge;
 mod key;
@@ -24,6 +25,7 @@ use super::range_analysis::{RangeMatch, match_condition};
 use crate::binder::{Binder, QueryBlock, Source};
 use crate::condition::is_volatile;
 use crate::optimizer_switch::Optimization;
+pub(crate) use fallback_scan::attach_fallback_scan;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_table::Partitioner;

@@ -205,6 +205,7 @@ fn in_two_steps(
         keys: keys.into_iter().map(|(_, key)| key).collect(),
         calls: first_step,
         firsts: Vec::new(),
+        fallback_scan: None,
     };
     *left = project(Node::new(groups, NodeKind::Aggregate(Box::new(partial))), row);
     Ok(project(

@@ -182,6 +182,7 @@ impl Binder<'_> {
             keys: grouped_by,
             calls,
             firsts,
+            fallback_scan: None,
         };
         let width = key_count + call_count + aggregate.firsts.len();
         let groups = self.aggregated(level, aggregate, rows)?;

@@ -16,6 +16,7 @@
 //! parameters 5, 'a'              the values of the ? parameters, or - for none
 //! mode keep                      plain, keep (plan for caching) or describe
 //! file dev/bench/tpch/q01.sql        runs the statements in a file, relative to crates/
+//! coprocessor on                 whether the store has a coprocessor (default off)
 //! show keys                      prints the key ranges of a query's table instead of its plan
 //! ```
 
@@ -51,6 +52,7 @@ pub(crate) struct MockPlanContext {
     params: Vec<Datum>,
     mode: PlanMode,
     shows_keys: bool,
+    has_coprocessor: bool,
 }
 
 impl Default for MockPlanContext {
@@ -66,6 +68,7 @@ impl Default for MockPlanContext {
             params: Vec::new(),
             mode: PlanMode::default(),
             shows_keys: false,
+            has_coprocessor: false,
         }
     }
 }
@@ -123,6 +126,7 @@ impl MockPlanContext {
                     ..PlanMode::default()
                 }
             }
+            "coprocessor" => self.has_coprocessor = rest == "on",
             "show" => self.shows_keys = rest == "keys",
             other => panic!("{other} is no setting"),
         }
@@ -198,7 +202,7 @@ impl MockPlanContext {
                 if self.shows_keys {
                     return plan_text::keys(&planned, &eval);
                 }
-                Ok(plan_text::planned(&planned, &eval))
+                Ok(plan_text::planned(&planned, &eval, self.has_coprocessor))
             }
             Statement::LoadData(load) => {
                 let (plan, variables) = plan_load(self.env(&eval(true)), load)?;
@@ -208,7 +212,7 @@ impl MockPlanContext {
                 let eval = eval(false);
                 let plans = list.iter().map(|expr| {
                     let planned = plan_expression(self.env(&eval), expr)?;
-                    Ok(plan_text::planned(&planned, &eval))
+                    Ok(plan_text::planned(&planned, &eval, self.has_coprocessor))
                 });
                 plans.collect()
             }
@@ -275,6 +279,10 @@ impl PrivilegeChecker for MockPlanContext {
 }
 
 impl PlanContext for MockPlanContext {
+    fn has_coprocessor(&self) -> bool {
+        self.has_coprocessor
+    }
+
     fn rights_in_views(&self) -> &dyn PrivilegeChecker {
         self
     }

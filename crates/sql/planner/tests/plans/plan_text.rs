@@ -11,8 +11,8 @@ use ilmenite_plan::{
     PlannedStatement, PlannedStatementKind, QueryPlan, ResolvedTable, TableScan, UsedVariables, explain,
 };
 
-pub(crate) fn planned(planned: &PlannedStatement, eval: &EvalContext) -> String {
-    let mut text = rows(&explain(planned, eval));
+pub(crate) fn planned(planned: &PlannedStatement, eval: &EvalContext, pushes_down: bool) -> String {
+    let mut text = rows(&explain(planned, eval, &|_| pushes_down));
     match &planned.kind {
         PlannedStatementKind::Query { plan, .. } => query_extras(plan, &mut text),
         PlannedStatementKind::Insert(plan) => {

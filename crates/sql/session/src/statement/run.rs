@@ -26,7 +26,11 @@ pub async fn run_planned(
 ) -> Result<StatementOutcome> {
     ctx.vars.guards.check(planned)?;
     if let Some(profile) = Profile::current() {
-        profile.set_plan(ilmenite_plan::explain(planned, eval));
+        let env = ctx.statement_env();
+        let txn = work.view(env.store).txn;
+        profile.set_plan(ilmenite_plan::explain(planned, eval, &|table| {
+            env.may_push_down(table, txn)
+        }));
     }
     let rows = SubqueryRows::new(planned.subqueries().len());
     let subqueries = rows.clone() as Arc<dyn Subqueries>;

@@ -437,6 +437,10 @@ impl PlanContext for PlanView<'_> {
         self.ctx.vars.switches
     }
 
+    fn has_coprocessor(&self) -> bool {
+        self.ctx.engine.store.coprocessor().is_some()
+    }
+
     fn database(&self) -> Option<&str> {
         self.database
     }
