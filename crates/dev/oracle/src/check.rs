@@ -1,6 +1,8 @@
 //! Implements the test oracles. Each oracle compares a statement's result with another result that must be
 //! equivalent.
 
+mod pushdown;
+
 use std::collections::BTreeMap;
 
 use mysql_async::Value;
@@ -10,6 +12,7 @@ use crate::compare::{ComparisonMode, difference, fault};
 use crate::generator::DEFAULT_SETTINGS;
 use crate::server::Server;
 use crate::tree::{Style, Tree};
+use pushdown::PushdownCounts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OracleKind {
@@ -38,6 +41,8 @@ pub(crate) enum OracleKind {
     /// query must see the first write exactly as it does after commit, and all access paths must agree. The
     /// second write must be invisible after it is rolled back to a savepoint.
     Uncommitted,
+    /// Runs a query with coprocessor push-down on and off. The results must be identical.
+    Pushdown,
 }
 
 /// A test case: the setup statements, the statements under test, and the oracle that checks them.
@@ -98,6 +103,7 @@ pub(crate) struct CaseRunner {
     pub(crate) is_uneven: bool,
     /// The style in which a test case's statement is rendered as SQL for the reference servers.
     pub(crate) style: Style,
+    pub(crate) pushdown: PushdownCounts,
     database: String,
     /// The CREATE statements of the objects that exist in the database, or `None` if they are unknown.
     made: Option<Vec<String>>,
@@ -126,6 +132,7 @@ impl CaseRunner {
             peers_error: None,
             is_peer_gone: false,
             is_uneven: false,
+            pushdown: PushdownCounts::default(),
             database: database.to_owned(),
             made: None,
             style: Style::Plain,
@@ -239,6 +246,10 @@ impl CaseRunner {
             OracleKind::Deleted => look.deleted(&texts).await,
             OracleKind::Checked => look.checked(&texts[0]).await,
             OracleKind::Altered => look.altered(&texts).await,
+            OracleKind::Pushdown => {
+                let kind = look.pushdown(&subject[0], &mut self.pushdown).await;
+                kind.unwrap_or_else(Some)
+            }
             OracleKind::Uncommitted => {
                 let kind = look.uncommitted(&subject[0], &texts[1..]).await;
                 look.ours.run("ROLLBACK").await;

@@ -14,6 +14,7 @@ mod functions;
 mod generated_columns;
 mod idioms;
 mod query;
+mod scans;
 mod schema;
 mod settings;
 mod temporal;

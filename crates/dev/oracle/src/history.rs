@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::client::{Client, ServerEndpoint};
-use crate::server::Server;
+use crate::server::{Server, StoreKind};
 use server_pair::{ComparedServers, HistoryStopReason};
 use statements::Generator;
 use steps::History;
@@ -28,20 +28,10 @@ const HISTORIES_PER_SERVER: usize = 20;
 /// machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The store used by the server under test.
-#[derive(Debug, Clone)]
-pub enum HistoryStore {
-    Embedded,
-    /// A newly started `ilmenite store` process.
-    Process,
-    /// A running cluster, such as `tikv://127.0.0.1:2379`.
-    Cluster(String),
-}
-
 pub struct HistorySettings {
     /// The path of the `ilmenite` binary.
     pub server: PathBuf,
-    pub store: HistoryStore,
+    pub store: StoreKind,
     /// The path of the reference server's `mysqld` binary. If it is `None`, the reference is a second
     /// Ilmenite on the embedded store. That setup finds bugs in stores, concurrency, dumps, backups and undo,
     /// but not in SQL semantics.
@@ -74,7 +64,7 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
     let backups = tempfile::tempdir().map_err(|e| format!("cannot create a temporary directory: {e}"))?;
     let tally = RefCell::new(HistoryStats::default());
     for first in settings.seeds.clone().step_by(HISTORIES_PER_SERVER) {
-        let servers = start(program, &settings.store).await?;
+        let servers = Server::start(program, &settings.store, 2).await?;
         // Pick the addresses for the two connections to the server under test. In a cluster, they belong to
         // different nodes.
         let nodes = [servers.len().saturating_sub(2), servers.len() - 1].map(|at| servers[at].place.clone());
@@ -100,17 +90,6 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
         println!("{count:>8} explained: {reason}");
     }
     Ok(tally.differences)
-}
-
-async fn start(program: &Path, store: &HistoryStore) -> Result<Vec<Server>, String> {
-    Ok(match store {
-        HistoryStore::Embedded => vec![Server::ilmenite(program).await?],
-        HistoryStore::Process => Server::cluster(program, 2).await?,
-        HistoryStore::Cluster(url) => vec![
-            Server::on_store(program, url).await?,
-            Server::on_store(program, url).await?,
-        ],
-    })
 }
 
 async fn run_one(

@@ -4,7 +4,8 @@
 //! - [`generator`] generates tables, queries and DML from a seed, as trees of SQL text ([`tree`]).
 //! - [`round`] chooses the next test case, and [`check`] runs it. A case compares Ilmenite with MySQL or
 //!   MariaDB, or with itself: with different indexes or join orders, as a prepared statement, partitioned
-//!   three ways by a predicate, through a DELETE, or before and after an ALTER or a commit.
+//!   three ways by a predicate, through a DELETE, before and after an ALTER or a commit, or with
+//!   coprocessor push-down on and off.
 //! - [`compare`] decides whether two outcomes are equivalent. [`arbiter`] consults additional servers about a
 //!   difference, and [`known_differences`] lists accepted differences that no server confirms.
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
@@ -38,7 +39,8 @@ mod tree;
 mod type_pairs;
 
 pub use collation_order::letters;
-pub use history::{HistorySettings, HistoryStore, histories};
+pub use history::{HistorySettings, histories};
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};
+pub use server::StoreKind;
 pub use type_pairs::pairs;

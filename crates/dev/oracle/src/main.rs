@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ilmenite_oracle::{ComparisonTarget, HistorySettings, HistoryStore, Settings, Theme};
+use ilmenite_oracle::{ComparisonTarget, HistorySettings, Settings, StoreKind, Theme};
 
 /// Finds wrong results by running each random statement in two ways that must agree.
 #[derive(Debug, Parser)]
@@ -52,20 +52,20 @@ struct Arguments {
     /// with --peer, or by default with a second Ilmenite.
     #[arg(long, value_name = "COUNT")]
     histories: Option<u64>,
-    /// The store for --histories: embedded, process (a new `ilmenite store`), or the tikv:// URL of a test
-    /// cluster.
-    #[arg(long, default_value = "embedded", requires = "histories", value_parser = history_store)]
-    store: HistoryStore,
+    /// The store of the server under test: embedded, process (a new `ilmenite store`), or the tikv:// URL of
+    /// a test cluster. The default is process for beside-pushdown, and otherwise embedded.
+    #[arg(long, conflicts_with_all = ["letters", "pairs"], value_parser = store_kind)]
+    store: Option<StoreKind>,
     /// The server binary to test. The default is `ilmenite` in this program's directory.
     #[arg(long)]
     server: Option<PathBuf>,
 }
 
-fn history_store(text: &str) -> Result<HistoryStore, String> {
+fn store_kind(text: &str) -> Result<StoreKind, String> {
     match text {
-        "embedded" => Ok(HistoryStore::Embedded),
-        "process" => Ok(HistoryStore::Process),
-        url if url.starts_with("tikv://") => Ok(HistoryStore::Cluster(url.into())),
+        "embedded" => Ok(StoreKind::Embedded),
+        "process" => Ok(StoreKind::Process),
+        url if url.starts_with("tikv://") => Ok(StoreKind::Cluster(url.into())),
         _ => Err("expected embedded, process or a tikv:// URL".into()),
     }
 }
@@ -86,6 +86,10 @@ async fn main() -> ExitCode {
     }
     let settings = Settings {
         server,
+        store: arguments.store.unwrap_or(match arguments.family {
+            ComparisonTarget::BesidePushdown => StoreKind::Process,
+            _ => StoreKind::Embedded,
+        }),
         family: arguments.family,
         peer: arguments.peer,
         arbiters: arguments.arbiters,
@@ -111,7 +115,7 @@ async fn main() -> ExitCode {
             let first = settings.seeds[0];
             let found = ilmenite_oracle::histories(HistorySettings {
                 server: settings.server,
-                store: arguments.store,
+                store: settings.store,
                 mysqld: settings.peer,
                 seeds: first..first.saturating_add(count),
             })

@@ -51,6 +51,8 @@ pub(crate) struct Round {
     misleads: bool,
     /// The pending statements that populate the newest table.
     filling: VecDeque<Tree>,
+    /// Whether queries are compared with push-down on and off, rather than with equivalent queries.
+    pub(crate) switches_pushdown: bool,
 }
 
 impl Round {
@@ -88,6 +90,7 @@ impl Round {
             statements_left: STATEMENTS,
             misleads: dialect == Dialect::Ilmenite && seed.is_multiple_of(3),
             filling: VecDeque::new(),
+            switches_pushdown: false,
         }
     }
 
@@ -174,6 +177,13 @@ impl Round {
         if self.dialect != Dialect::Ilmenite {
             let made = self.maker.statement();
             return Some(self.query(OracleKind::Peer, made, None));
+        }
+        if self.switches_pushdown && self.maker.chance.percent(95) {
+            let query = match self.maker.chance.percent(75) {
+                true => self.maker.scan_query(),
+                false => self.maker.statement().tree,
+            };
+            return Some(self.case(OracleKind::Pushdown, exact, vec![query]));
         }
         Some(self.beside_itself(exact))
     }

@@ -11,7 +11,7 @@ use crate::generator::Dialect;
 use crate::known_differences::KnownDifferences;
 use crate::reduce::Reducer;
 use crate::round::{COUNTER, Round, Theme, script};
-use crate::server::{Server, processor_time};
+use crate::server::{Server, StoreKind, processor_time};
 use crate::tree::{Style, Tree};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -23,12 +23,15 @@ pub enum ComparisonTarget {
     /// Compare a single Ilmenite node, which is periodically killed and restarted, with a three-node cluster
     /// that receives the statements round-robin.
     BesideNodes,
+    /// Compare each query with coprocessor push-down on and off, on one server with a remote store.
+    BesidePushdown,
 }
 
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// The path of the server binary under test.
     pub server: PathBuf,
+    pub store: StoreKind,
     pub family: ComparisonTarget,
     /// The reference server's binary, for `BesideMysql`. The default is the installed server.
     pub peer: Option<PathBuf>,
@@ -93,10 +96,11 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
         settings.without.push(COUNTER.to_owned());
     }
     let began = Instant::now();
-    let mut ilmenite = Server::ilmenite(&settings.server).await?;
     // The servers run until they are dropped.
+    let mut own_store = Server::start(&settings.server, &settings.store, 1).await?;
+    let mut ilmenite = own_store.pop().ok_or("no server was started")?;
     let (mut servers, dialect) = match settings.family {
-        ComparisonTarget::BesideItself => (Vec::new(), Dialect::Ilmenite),
+        ComparisonTarget::BesideItself | ComparisonTarget::BesidePushdown => (Vec::new(), Dialect::Ilmenite),
         ComparisonTarget::BesideMysql => {
             let (server, dialect) = Server::peer(settings.peer.as_deref()).await?;
             (vec![server], dialect)
@@ -152,35 +156,67 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
                 ilmenite.log()
             );
         }
-        if is_gone || rounds.is_multiple_of(ROUNDS_A_START) {
+        let is_embedded = matches!(settings.store, StoreKind::Embedded);
+        if is_gone || (is_embedded && rounds.is_multiple_of(ROUNDS_A_START)) {
             ilmenite.restart().await?;
             stand.ours.move_to(ilmenite.place.clone());
         }
     }
-    for server in servers.iter_mut().chain([&mut ilmenite]) {
+    if settings.family == ComparisonTarget::BesidePushdown && findings.scripts.is_empty() {
+        check_coverage(&stand, &ilmenite).await?;
+    }
+    for server in [&mut ilmenite]
+        .into_iter()
+        .chain(&mut servers)
+        .chain(&mut own_store)
+    {
         server.kill().await?;
     }
-    println!(
-        "{rounds} seeds from {}, {} checks in {:.0?} ({:.0?} of CPU time); failed statements by error \
-         code: {:?}",
-        settings.seeds.first().unwrap_or(&0),
-        findings.statements,
-        began.elapsed(),
-        processor_time().unwrap_or_default(),
-        stand.refused
-    );
-    for (explanation, times) in &findings.explained {
-        println!("{times:6} {explanation}");
-    }
-    println!(
-        "{:6} unexplained differences with {} distinct statement shapes",
-        findings.differences,
-        findings.shapes.len()
-    );
+    findings.print(rounds, began, &stand);
     Ok(findings.scripts)
 }
 
+/// Fails unless many of the compared queries were pushed down, according to both EXPLAIN and the server's
+/// request counters. Otherwise the run has compared local execution with itself.
+async fn check_coverage(stand: &CaseRunner, server: &Server) -> Result<(), String> {
+    let counts = &stand.pushdown;
+    let requests = server
+        .metric("ilmenite_tikv_requests_total{method=\"Coprocessor\"")
+        .await?;
+    let fallbacks = server.metric("ilmenite_tikv_coprocessor_fallbacks_total").await?;
+    let summary = format!(
+        "{} of {} compared queries were pushed down, with {requests} coprocessor requests, of which the node \
+         evaluated {fallbacks}: {:?}",
+        counts.pushed, counts.compared, counts.operators
+    );
+    if counts.pushed * 4 <= counts.compared || (requests - fallbacks) * 2.0 < counts.pushed as f64 {
+        return Err(format!("only {summary}; does the store have a coprocessor?"));
+    }
+    println!("{summary}");
+    Ok(())
+}
+
 impl Findings {
+    fn print(&self, rounds: u64, began: Instant, stand: &CaseRunner) {
+        println!(
+            "{rounds} seeds from {}, {} checks in {:.0?} ({:.0?} of CPU time); failed statements by error \
+             code: {:?}",
+            self.settings.seeds.first().unwrap_or(&0),
+            self.statements,
+            began.elapsed(),
+            processor_time().unwrap_or_default(),
+            stand.refused
+        );
+        for (explanation, times) in &self.explained {
+            println!("{times:6} {explanation}");
+        }
+        println!(
+            "{:6} unexplained differences with {} distinct statement shapes",
+            self.differences,
+            self.shapes.len()
+        );
+    }
+
     async fn round(
         &mut self,
         stand: &mut CaseRunner,
@@ -189,6 +225,7 @@ impl Findings {
     ) -> Result<(), String> {
         self.kinds.clear();
         let mut round = Round::new(seed, self.dialect, self.settings.theme, &self.settings.without);
+        round.switches_pushdown = self.settings.family == ComparisonTarget::BesidePushdown;
         let greeting = round.greeting(Dialect::Ilmenite);
         let peer = match self.settings.family {
             ComparisonTarget::BesideMysql => self.dialect,
@@ -331,6 +368,7 @@ impl Findings {
             ComparisonTarget::BesideItself => "beside-itself",
             ComparisonTarget::BesideMysql => "beside-mysql",
             ComparisonTarget::BesideNodes => "beside-nodes",
+            ComparisonTarget::BesidePushdown => "beside-pushdown",
         };
         let theme = self
             .settings

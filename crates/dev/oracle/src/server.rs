@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use crate::client::{Client, Outcome, ServerEndpoint};
@@ -14,6 +16,16 @@ use crate::generator::Dialect;
 
 /// The startup timeout. It is long enough for debug builds on a busy machine.
 const START: Duration = Duration::from_secs(90);
+
+/// The store used by the server under test.
+#[derive(Debug, Clone)]
+pub enum StoreKind {
+    Embedded,
+    /// A newly started `ilmenite store` process.
+    Process,
+    /// A running cluster, such as `tikv://127.0.0.1:2379`.
+    Cluster(String),
+}
 
 pub(crate) struct Server {
     dir: TempDir,
@@ -97,8 +109,28 @@ impl Server {
         Ok(servers)
     }
 
+    /// Starts the servers for a store. The SQL nodes are the last elements of the result. There are `nodes`
+    /// of them, or one on the embedded store.
+    pub(crate) async fn start(
+        program: &Path,
+        store: &StoreKind,
+        nodes: usize,
+    ) -> Result<Vec<Server>, String> {
+        match store {
+            StoreKind::Embedded => Ok(vec![Server::ilmenite(program).await?]),
+            StoreKind::Process => Server::cluster(program, nodes).await,
+            StoreKind::Cluster(url) => {
+                let mut servers = Vec::new();
+                for _ in 0..nodes {
+                    servers.push(Server::on_store(program, url).await?);
+                }
+                Ok(servers)
+            }
+        }
+    }
+
     /// Starts a SQL node connected to a running store.
-    pub(crate) async fn on_store(program: &Path, url: &str) -> Result<Server, String> {
+    async fn on_store(program: &Path, url: &str) -> Result<Server, String> {
         Server::node(program, directory()?, &["--store", url]).await
     }
 
@@ -222,6 +254,34 @@ impl Server {
 
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
+    }
+
+    /// Returns the sum of the samples on a SQL node's `/metrics` page whose names begin with `prefix`.
+    pub(crate) async fn metric(&self, prefix: &str) -> Result<f64, String> {
+        let log = self.log();
+        let address = log
+            .rsplit_once("[status_address=")
+            .and_then(|(_, rest)| rest.split_once(']'));
+        let address = address
+            .ok_or("the server has not logged its status address")?
+            .0
+            .trim_matches('"');
+        let mut page = String::new();
+        let read = async {
+            let mut stream = TcpStream::connect(address).await?;
+            stream
+                .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+                .await?;
+            stream.read_to_string(&mut page).await
+        };
+        let read = tokio::time::timeout(START, read)
+            .await
+            .unwrap_or_else(|e| Err(e.into()));
+        read.map_err(|e| format!("cannot read the metrics at {address}: {e}"))?;
+        let samples = page.lines().filter(|line| line.starts_with(prefix));
+        Ok(samples
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
+            .sum())
     }
 
     /// Waits for the server's startup log line and reads the listening address from it.

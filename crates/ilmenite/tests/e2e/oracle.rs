@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ilmenite_oracle::{ComparisonTarget, HistorySettings, HistoryStore, Settings};
+use ilmenite_oracle::{ComparisonTarget, HistorySettings, Settings, StoreKind};
 use ilmenite_testkit::rounds;
 
 use crate::support::share_machine;
@@ -11,29 +11,44 @@ use crate::support::share_machine;
 /// The time limit for the sample. Seeds that are not reached by then are skipped.
 const PATIENCE: Duration = Duration::from_secs(900);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn equivalent_queries_return_the_same_results() {
+async fn check_queries(family: ComparisonTarget, store: StoreKind, rounds: u64) {
     share_machine();
     let settings = Settings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
-        family: ComparisonTarget::BesideItself,
+        store,
+        family,
         peer: None,
         arbiters: Vec::new(),
         disputed: false,
         seeds: vec![1],
-        rounds: rounds(3, 20),
+        rounds,
         patience: PATIENCE,
         theme: None,
         without: Vec::new(),
         verbose: false,
     };
-    let found = ilmenite_oracle::run(settings).await.expect("the server comes up");
+    let found = ilmenite_oracle::run(settings).await.expect("the run completes");
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn equivalent_queries_return_the_same_results() {
+    check_queries(ComparisonTarget::BesideItself, StoreKind::Embedded, rounds(3, 20)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queries_return_the_same_results_with_pushdown_on_and_off() {
+    check_queries(
+        ComparisonTarget::BesidePushdown,
+        StoreKind::Process,
+        rounds(2, 20),
+    )
+    .await;
 }
 
 /// Runs random sequences of schema changes and transactions, and compares the results with a reference
 /// database: the MySQL server binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite.
-async fn check_histories(store: HistoryStore, seeds: std::ops::Range<u64>) {
+async fn check_histories(store: StoreKind, seeds: std::ops::Range<u64>) {
     share_machine();
     let settings = HistorySettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
@@ -49,10 +64,10 @@ async fn check_histories(store: HistoryStore, seeds: std::ops::Range<u64>) {
 
 #[tokio::test]
 async fn histories_on_the_embedded_store_match_the_reference() {
-    check_histories(HistoryStore::Embedded, 1..1 + rounds(4, 40)).await;
+    check_histories(StoreKind::Embedded, 1..1 + rounds(4, 40)).await;
 }
 
 #[tokio::test]
 async fn histories_on_a_store_process_match_the_reference() {
-    check_histories(HistoryStore::Process, 41..41 + rounds(2, 12)).await;
+    check_histories(StoreKind::Process, 41..41 + rounds(2, 12)).await;
 }
