@@ -251,7 +251,7 @@ pub struct Job {
     /// The assignment of key ranges to nodes for an in-memory shuffle. The cost estimate computes it, and
     /// this field carries it to the backfill task, in whose record it is persisted.
     #[serde(skip)]
-    pub(crate) layout: Option<crate::backfill::shuffle::ShuffleLayout>,
+    pub(crate) layout: Option<ilmenite_backfill::shuffle::ShuffleLayout>,
     /// The entry count and checksum with which each new index passed verification.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedIndex>,

@@ -61,7 +61,7 @@ pub(crate) struct Worker {
     pub store: StoreRef,
     pub catalog: Arc<Catalog>,
     pub tasks: Arc<Tasks>,
-    pub backfill: Arc<crate::backfill::Backfill>,
+    pub backfill: Arc<ilmenite_backfill::Backfill>,
     pub pacer: Arc<crate::throttle::BuildThrottler>,
     pub rows: JobStore,
     pub retry: RetryPolicy,
