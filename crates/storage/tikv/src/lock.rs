@@ -55,8 +55,9 @@ enum LockResponseKind {
     Locked(Vec<Option<Bytes>>),
     /// Other transactions hold these locks.
     Held(Vec<LockInfo>),
-    /// The lock holder rolled back while the request waited. TiKV does not pass a released lock to a waiter,
-    /// so the request must be retried.
+    /// The lock was released while the request waited, and its holder either rolled back or had committed
+    /// before `for_update_ts`. TiKV does not pass a released lock to a waiter, so the request must be
+    /// retried.
     Released(Bytes, Timestamp),
 }
 
@@ -67,8 +68,9 @@ fn answer(
 ) -> Result<LockResponseKind> {
     let mut locks = Vec::new();
     for e in response.errors {
-        let released =
-            |c: &&WriteConflict| c.reason() == Reason::PessimisticRetry && c.conflict_commit_ts == 0;
+        let released = |c: &&WriteConflict| {
+            c.reason() == Reason::PessimisticRetry && c.conflict_commit_ts <= for_update_ts.0
+        };
         if let Some(woken) = e.conflict.as_ref().filter(released) {
             return Ok(LockResponseKind::Released(
                 woken.key.clone(),
