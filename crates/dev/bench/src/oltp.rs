@@ -15,7 +15,7 @@ const DATABASE: &str = "oltp";
 const INSERT_DATABASE: &str = "oltp_insert";
 /// sysbench's name for its first table.
 const TABLE: &str = "sbtest1";
-/// The duration of the unmeasured run that warms the data and plan caches.
+/// The maximum duration of the unmeasured run that warms the data and plan caches.
 const WARM_UP_SECONDS: u64 = 3;
 
 #[derive(Debug, Clone)]
@@ -57,10 +57,12 @@ async fn prepare_inserts(address: Address) -> Result<(), String> {
     mysql::run(&mut conn, &format!("ALTER TABLE {table} ADD INDEX k_1 (k)")).await
 }
 
+/// Runs one workload. `is_warm` specifies that the server has already run it, and needs no warm-up.
 pub(crate) async fn run(
     address: Address,
     mix: Oltp,
     options: &OltpOptions,
+    is_warm: bool,
 ) -> Result<SysbenchResult, String> {
     let database = match mix {
         Oltp::Insert => {
@@ -69,7 +71,10 @@ pub(crate) async fn run(
         }
         _ => DATABASE,
     };
-    sysbench(address, database, mix, options, WARM_UP_SECONDS).await?;
+    if !is_warm {
+        let seconds = WARM_UP_SECONDS.min(options.seconds);
+        sysbench(address, database, mix, options, seconds).await?;
+    }
     sysbench(address, database, mix, options, options.seconds).await
 }
 

@@ -1,8 +1,8 @@
 //! The database systems under comparison, behind the common `Peer` trait.
 
 mod ilmenite;
+mod innodb;
 mod limit;
-mod mariadb;
 pub(crate) mod mysql;
 mod postgres;
 
@@ -13,11 +13,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use crate::process::say;
+use crate::machine;
+use crate::process::{self, say};
 use crate::workload::Index;
 pub(crate) use ilmenite::{Engine, Ilmenite, IlmeniteOptions};
+pub(crate) use innodb::{Flavor, InnoDb, MYSQL_SMALL_BUFFER};
 pub(crate) use limit::Limit;
-pub(crate) use mariadb::MariaDb;
 pub(crate) use postgres::{BLOCKING, CONCURRENTLY, Postgres};
 
 /// The database and table used for index builds.
@@ -27,6 +28,27 @@ pub(crate) const TABLE: &str = "sbtest1";
 pub(crate) const START: Duration = Duration::from_secs(60);
 /// The timeout for a single statement.
 pub(crate) const STATEMENT: Duration = Duration::from_secs(4 * 3600);
+/// The timeout for downloading and installing a server.
+const INSTALL: Duration = Duration::from_secs(1800);
+
+/// The memory and threads that Ilmenite has, which the other systems get too.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Resources {
+    pub cache_bytes: u64,
+    pub sort_bytes: u64,
+    /// The number of threads of an index build.
+    pub threads: usize,
+}
+
+impl Resources {
+    pub(crate) fn new(cache_bytes: u64, sort_bytes: u64) -> Resources {
+        Resources {
+            cache_bytes,
+            sort_bytes,
+            threads: machine::cores(),
+        }
+    }
+}
 
 /// The measurements of one index build.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -80,6 +102,14 @@ pub(crate) async fn clear(peers: Vec<Box<dyn Peer>>, base: tempfile::TempDir) {
     if let Err(e) = base.close() {
         say(&format!("the servers' data could not be removed: {e}"));
     }
+}
+
+/// Runs one of the repository's scripts that install a server from conda-forge, and returns the path of the
+/// server's program.
+async fn install(script: &str) -> Result<PathBuf, String> {
+    let script = format!("scripts/{script}");
+    let command = tokio::process::Command::new(machine::root().join(&script));
+    Ok(process::run(&script, command, INSTALL).await?.trim_end().into())
 }
 
 /// Creates a subdirectory of `base`. `owner` is set for a server that runs as a different user.

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::peers::{BLOCKING, CONCURRENTLY};
+use crate::peers::{BLOCKING, CONCURRENTLY, MYSQL_SMALL_BUFFER};
 use crate::results::{ADD_INDEX, Record};
 
 /// Prints to standard output. Unlike `println!`, returns an error if the pipe is closed.
@@ -62,7 +62,9 @@ pub(crate) fn figure(value: f64) -> String {
 }
 
 /// The systems used as baselines for ratios when they have results, each with its column title.
-const BASELINES: [(&str, &str); 4] = [
+const BASELINES: [(&str, &str); 6] = [
+    ("mysql", "× mysql"),
+    (MYSQL_SMALL_BUFFER, "× mysql-64m"),
     ("mariadb", "× mariadb"),
     // PostgreSQL is named plain `postgres` in workloads that do not distinguish blocking from concurrent
     // index builds, such as the bulk load.

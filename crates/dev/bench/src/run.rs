@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::machine::{self, Machine};
 use crate::oltp::{self, OltpOptions};
-use crate::peers::{self, Ilmenite, IlmeniteOptions, Limit, MariaDb, Peer, Postgres};
+use crate::peers::{self, Flavor, Ilmenite, IlmeniteOptions, InnoDb, Limit, Peer, Postgres, Resources};
 use crate::process::{self, say};
 use crate::report;
 use crate::results::{self, ADD_INDEX, BULK_LOAD, OLTP, Record};
@@ -93,19 +93,24 @@ impl Bench<'_> {
     /// Starts the servers of all selected systems.
     async fn start(&mut self, base: &Path) -> Result<(), String> {
         let args = self.args;
-        if args.wants_any_of("mariadb") {
-            match MariaDb::start(base, &args.mariadb_settings).await? {
-                Some(peer) => self.peers.push(Box::new(peer)),
-                None => say("mariadb: skipped because it is not installed (Debian package mariadb-server)"),
+        let resources = Resources::new(args.cache_bytes, args.budget_bytes);
+        for (flavor, settings) in [
+            (Flavor::MySql, &args.mysql_settings),
+            (Flavor::MariaDb, &args.mariadb_settings),
+        ] {
+            if args.wants_any_of(flavor.name())
+                && let Some(peer) = InnoDb::start(flavor, base, resources, settings).await?
+            {
+                self.peers.push(Box::new(peer));
             }
         }
         if args.wants_any_of("postgres") && args.load {
             say("postgres: skipped because --load requires the MySQL protocol");
-        } else if args.wants_any_of("postgres") {
-            match Postgres::start(base, &args.postgres_locale, &args.postgres_settings).await? {
-                Some(peer) => self.peers.push(Box::new(peer)),
-                None => say("postgres: skipped because it is not installed (Debian package postgresql)"),
-            }
+        } else if args.wants_any_of("postgres")
+            && let Some(peer) =
+                Postgres::start(base, resources, &args.postgres_locale, &args.postgres_settings).await?
+        {
+            self.peers.push(Box::new(peer));
         }
         // The lower-bound baseline (`bench limit`) needs an Ilmenite server too, because it builds on a copy
         // of that server's data.
@@ -271,7 +276,8 @@ impl Bench<'_> {
                     return Ok(false);
                 };
                 let options = self.oltp_options()?;
-                let figures = oltp::run(address, mix, &options).await?;
+                let is_warm = self.samples.contains_key(&(workload, at));
+                let figures = oltp::run(address, mix, &options, is_warm).await?;
                 let samples = self.samples.entry((workload, at)).or_default();
                 samples.values.push(figures.transactions_per_s);
                 samples.add_figures([

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use crate::machine::{self, Machine};
-use crate::peers::{self, Engine, Ilmenite, IlmeniteOptions, MariaDb, Peer};
+use crate::peers::{self, Engine, Flavor, Ilmenite, IlmeniteOptions, InnoDb, Peer, Resources};
 use crate::process::{self, say};
 use crate::results::{self, Record, TPCH};
 use crate::stats::{Summary, spread};
@@ -54,7 +54,7 @@ pub(crate) struct TpchArgs {
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
 
-    /// Size of Ilmenite's block cache in bytes
+    /// Size of Ilmenite's block cache and of MariaDB's buffer pool, in bytes
     #[arg(long, default_value_t = 1 << 30)]
     cache_bytes: u64,
 
@@ -270,18 +270,18 @@ async fn start(
     peers: &mut Vec<Box<dyn Peer>>,
 ) -> Result<Vec<Participant>, String> {
     let wants = |name: &str| args.systems.is_empty() || args.systems.iter().any(|wanted| wanted == name);
-    if wants("mariadb") {
-        match MariaDb::start(base, &args.mariadb_settings).await? {
-            Some(peer) => peers.push(Box::new(peer)),
-            None => say("mariadb: skipped because it is not installed (Debian package mariadb-server)"),
-        }
+    let resources = Resources::new(args.cache_bytes, 1 << 30);
+    if wants("mariadb")
+        && let Some(peer) = InnoDb::start(Flavor::MariaDb, base, resources, &args.mariadb_settings).await?
+    {
+        peers.push(Box::new(peer));
     }
     if wants("ilmenite") {
         let options = IlmeniteOptions {
             binary: run::find_binary(args.binary.as_ref())?,
             engine: Engine::Embedded,
             cache_bytes: args.cache_bytes,
-            budget_bytes: 1 << 30,
+            budget_bytes: resources.sort_bytes,
             memory_limit: args.memory_limit,
             s3_uri: None,
             variables: args.ilmenite_settings.clone(),

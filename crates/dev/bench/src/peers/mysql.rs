@@ -1,4 +1,4 @@
-//! MySQL protocol helpers shared by the MariaDB and Ilmenite systems.
+//! MySQL protocol helpers shared by the MySQL, MariaDB and Ilmenite systems.
 
 use futures::StreamExt;
 use mysql_async::prelude::Queryable;

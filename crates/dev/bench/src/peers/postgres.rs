@@ -1,5 +1,4 @@
-//! Runs PostgreSQL, as installed by Debian's `postgresql` package, as a benchmark system. Statements are sent
-//! through `psql`.
+//! Runs PostgreSQL from conda-forge as a benchmark system. Statements are sent through `psql`.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -11,24 +10,15 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use super::{
-    BuildMeasurement, DATABASE, Owner, Peer, START, STATEMENT, TABLE, find_user, make_dir, mysql, timed,
+    BuildMeasurement, DATABASE, Owner, Peer, Resources, START, STATEMENT, TABLE, find_user, install,
+    make_dir, mysql, timed,
 };
-use crate::process::{self, Server};
+use crate::process::{self, Server, say};
 use crate::workload::Index;
 use crate::{data, machine};
 
-/// The PostgreSQL settings, which are those of the comparison that Ilmenite's performance targets are based
-/// on. They provide memory for a parallel index build, keep full durability, and prevent WAL size from
-/// forcing a checkpoint during a build.
-const SETTINGS: [&str; 6] = [
-    "shared_buffers=1GB",
-    "maintenance_work_mem=1GB",
-    "max_parallel_maintenance_workers=2",
-    "fsync=on",
-    "max_wal_size=16GB",
-    "checkpoint_timeout=30min",
-];
 const INIT: Duration = Duration::from_secs(120);
+const DEFAULT_WORKER_PROCESSES: usize = 8;
 pub(crate) const BLOCKING: &str = "postgres-blocking";
 pub(crate) const CONCURRENTLY: &str = "postgres-concurrently";
 
@@ -37,47 +27,50 @@ pub(crate) struct Postgres {
     port: u16,
     bin: PathBuf,
     locale: String,
-    extra: Vec<String>,
+    settings: Vec<String>,
 }
 
-/// Finds the `bin` directory of the newest installed PostgreSQL version.
-fn find_bin() -> Option<PathBuf> {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").ok();
-    let mut bins: Vec<(u32, PathBuf)> = versions
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(|entry| {
-            let version = entry.file_name().to_str()?.parse().ok()?;
-            Some((version, entry.path().join("bin")))
-        })
-        .filter(|(_, bin)| bin.join("postgres").is_file())
-        .collect();
-    bins.sort();
-    let packaged = bins.pop().map(|(_, bin)| bin);
-    packaged.or_else(|| {
-        let program = process::installed("postgres", &[])?;
-        Some(program.parent()?.to_path_buf())
-    })
+/// Returns the server settings. They keep full durability, and prevent the size of the WAL from forcing a
+/// checkpoint during a build.
+fn settings(resources: Resources) -> Vec<String> {
+    // The session's own process sorts too, so a build can have one process more than Ilmenite has threads.
+    let workers = resources.threads;
+    vec![
+        format!("shared_buffers={}kB", resources.cache_bytes >> 10),
+        format!("maintenance_work_mem={}kB", resources.sort_bytes >> 10),
+        format!("max_parallel_maintenance_workers={workers}"),
+        format!("max_parallel_workers={workers}"),
+        format!("max_worker_processes={}", workers + DEFAULT_WORKER_PROCESSES),
+        // By default, the number of workers grows only with the logarithm of the table's size.
+        "min_parallel_table_scan_size=0".into(),
+        "fsync=on".into(),
+        "max_wal_size=16GB".into(),
+        "checkpoint_timeout=30min".into(),
+    ]
 }
 
 impl Postgres {
-    /// Starts PostgreSQL. Returns `None` if it is not installed.
+    /// Starts PostgreSQL. Returns `None`, and prints the reason, if it cannot be installed.
     pub(crate) async fn start(
         base: &Path,
+        resources: Resources,
         locale: &str,
         extra: &[String],
     ) -> Result<Option<Postgres>, String> {
-        let Some(bin) = find_bin() else {
-            return Ok(None);
+        let bin = match install("postgres").await {
+            Ok(program) => program.with_file_name(""),
+            Err(reason) => {
+                say(&format!("postgres: skipped because {reason}"));
+                return Ok(None);
+            }
         };
         // PostgreSQL refuses to run as root.
         let owner = match rustix::process::geteuid().is_root() {
             true => {
                 let passwd =
                     std::fs::read_to_string("/etc/passwd").map_err(|e| format!("/etc/passwd: {e}"))?;
-                let owner = find_user(&passwd, "postgres");
-                Some(owner.ok_or("PostgreSQL cannot run as root, and the user 'postgres' does not exist")?)
+                let owner = find_user(&passwd, "nobody");
+                Some(owner.ok_or("PostgreSQL cannot run as root, and the user 'nobody' does not exist")?)
             }
             false => None,
         };
@@ -101,12 +94,9 @@ impl Postgres {
             .arg("-k")
             .arg(&dir)
             .current_dir(&dir);
-        for setting in SETTINGS
-            .iter()
-            .map(ToString::to_string)
-            .chain(extra.iter().cloned())
-        {
-            command.args(["-c", &setting]);
+        let settings = [&settings(resources), extra].concat();
+        for setting in &settings {
+            command.args(["-c", setting]);
         }
         let log = dir.join("log");
         let server = Server::spawn("postgres", command, log)?;
@@ -115,7 +105,7 @@ impl Postgres {
             port,
             bin,
             locale: locale.into(),
-            extra: extra.to_vec(),
+            settings,
         };
         let ask = {
             let (bin, port) = (peer.bin.clone(), peer.port);
@@ -223,9 +213,8 @@ impl Peer for Postgres {
     }
 
     fn settings(&self) -> Vec<String> {
-        let mut all: Vec<String> = SETTINGS.iter().map(ToString::to_string).collect();
+        let mut all = self.settings.clone();
         all.push(format!("initdb --locale={}", self.locale));
-        all.extend(self.extra.iter().cloned());
         all
     }
 

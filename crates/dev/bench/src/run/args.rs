@@ -22,9 +22,9 @@ pub(crate) struct RunArgs {
     #[arg(long, value_delimiter = ',', default_value = "k,c,unique,three")]
     pub workloads: Vec<Workload>,
 
-    /// Systems to run, by name or name prefix: mariadb, postgres-blocking, postgres-concurrently, limit-sort,
-    /// limit-full, ilmenite-{none,file,s3}-{sort,full}, or ilmenite-store-… with --engine store [default:
-    /// all]
+    /// Systems to run, by name or name prefix: mysql, mysql-64m, mariadb, postgres-blocking,
+    /// postgres-concurrently, limit-sort, limit-full, ilmenite-{none,file,s3}-{sort,full}, or
+    /// ilmenite-store-… with --engine store [default: all]
     #[arg(long, value_delimiter = ',')]
     pub systems: Vec<String>,
 
@@ -36,11 +36,11 @@ pub(crate) struct RunArgs {
     #[arg(long, value_enum, default_value = "embedded")]
     pub engine: Engine,
 
-    /// Block cache size in bytes, for Ilmenite and the `limit` baseline
+    /// Size of each system's block cache or buffer pool, in bytes
     #[arg(long, default_value_t = 1 << 30)]
     pub cache_bytes: u64,
 
-    /// Value of `ilmenite_ddl_memory_budget`, in bytes
+    /// Value of `ilmenite_ddl_memory_budget`, and the other systems' sort memory, in bytes
     #[arg(long, default_value_t = 1 << 30)]
     pub budget_bytes: u64,
 
@@ -68,6 +68,10 @@ pub(crate) struct RunArgs {
     #[arg(long, default_value_t = 1_000_000)]
     pub oltp_rows: u64,
 
+    /// Additional MySQL setting, as `name=value`
+    #[arg(long = "mysql-set", value_name = "SETTING")]
+    pub mysql_settings: Vec<String>,
+
     /// Additional MariaDB setting, as `name=value`
     #[arg(long = "mariadb-set", value_name = "SETTING")]
     pub mariadb_settings: Vec<String>,
@@ -76,9 +80,8 @@ pub(crate) struct RunArgs {
     #[arg(long = "postgres-set", value_name = "SETTING")]
     pub postgres_settings: Vec<String>,
 
-    /// PostgreSQL's locale. The C locale compares strings bytewise, like the other systems in this benchmark,
-    /// and is faster
-    #[arg(long, default_value = "C.UTF-8")]
+    /// PostgreSQL's locale. The C locale compares strings bytewise, like the other systems in this benchmark
+    #[arg(long, default_value = "C")]
     pub postgres_locale: String,
 
     /// Directory for the servers' temporary data [default: the system's temporary directory]
