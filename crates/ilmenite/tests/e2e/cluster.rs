@@ -2,8 +2,12 @@
 //! owner, all nodes run subtasks, and the cluster survives the loss of any node.
 
 mod isolation;
+mod large_transactions;
 mod locking_writers;
+mod projection;
+mod pushdown;
 mod shuffle;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

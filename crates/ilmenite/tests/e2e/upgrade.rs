@@ -1,8 +1,11 @@
 //! Tests that data directories, backups and shipped logs written by older versions still open, and that their
 //! unfinished jobs finish. `input/README.md` describes the fixtures.
 
+mod history;
 // These tests need Linux, because the jobs stored in their archived data directory refer to files through
 // `/proc/self/cwd`.
+#[cfg(target_os = "linux")]
+mod paused_builds;
 #[cfg(target_os = "linux")]
 mod released;
 

@@ -283,12 +283,6 @@ impl TableWriter {
         if self.building {
             txn.keep_in_memory();
         }
-        if options.foreign_keys && !self.table.foreign_keys.is_empty() {
-            // Make the transaction keep its locks however large it grows. The foreign key checks of later
-            // rows lock their parent rows, and those locks must block concurrent changes to the parents until
-            // the commit.
-            txn.keep_locks();
-        }
         if self.table.ends_with_transaction {
             let (start, end) = table_range(self.table.id);
             txn.keep_private(KeyRange::new(start, end));

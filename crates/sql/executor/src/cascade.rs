@@ -539,8 +539,10 @@ impl WriteContext<'_> {
                 return Err(error);
             }
         }
-        if !self.eval.ignores() {
-            txn.stage_large().await?;
+        // Under IGNORE the cascade may be rolled back to a savepoint, which staging would invalidate.
+        match self.eval.ignores() {
+            true => txn.spill_large().await?,
+            false => txn.stage_large().await?,
         }
         Ok(())
     }

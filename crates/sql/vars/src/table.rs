@@ -144,6 +144,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     fixed("hostname", Text, ""),
     session("identity", uint(0, u64::MAX), "0").computed(),
     both("ilmenite_ddl_async", Bool, "OFF"),
+    global("ilmenite_ddl_history_days", uint(0, 36_500), "0"),
     both("ilmenite_ddl_manual_recovery", Bool, "OFF"),
     global("ilmenite_ddl_max_time_percent", uint(1, 100), "100"),
     global(
@@ -163,8 +164,10 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("ilmenite_ddl_verify", Enum(&["full", "sort", "off"]), "full"),
     global("ilmenite_ddl_webhook_url", WebhookUrl, ""),
     both("ilmenite_ddl_window", Window, ""),
+    both("ilmenite_enable_pushdown", Bool, "ON"),
     both("ilmenite_load_import_min_bytes", uint(0, I64_MAX), "33554432"),
     both("ilmenite_slow_statement_ms", uint(0, I64_MAX), "300"),
+    global("ilmenite_task_service_scope", Text, ""),
     both("ilmenite_vectorized_min_rows", uint(0, I64_MAX), "10000"),
     both("information_schema_stats_expiry", uint(0, 31_536_000), "86400").holds(),
     global("init_connect", Text, ""),
@@ -393,8 +396,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     both("tidb_ddl_reorg_worker_cnt", uint(1, 256), "4"),
     both("tidb_disable_txn_auto_retry", Bool, "ON").no_effect(),
     both("tidb_distsql_scan_concurrency", uint(1, 256), "15").no_effect(),
-    // No effect, because a transaction that is too large for memory switches to bulk mode automatically if
-    // the store supports it.
+    // No effect, because a transaction that is too large for memory moves its writes to disk automatically.
     both("tidb_dml_type", Enum(&["standard", "bulk"]), "standard").no_effect(),
     both(
         "tidb_enable_clustered_index",

@@ -284,7 +284,7 @@ impl Store for EmbeddedStore {
         Ok(())
     }
 
-    fn stage(&self, start_ts: Timestamp, _whole: bool) -> Option<Box<dyn StagedWrites>> {
+    fn stage(&self, start_ts: Timestamp) -> Option<Box<dyn StagedWrites>> {
         Some(Box::new(EmbeddedStage::new(self.core.clone(), start_ts)))
     }
 

@@ -172,7 +172,7 @@ async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
     let ts = store.begin_timestamp().await.unwrap();
     match rng.random_range(0..8) {
         0 | 1 => {
-            let mut stage = store.stage(ts, false).unwrap();
+            let mut stage = store.stage(ts).unwrap();
             let small = stage.write(mutations(&more)).await.unwrap();
             // Wait so that the replica sees the staged writes before they are committed or rolled back.
             store.run_gc().unwrap();

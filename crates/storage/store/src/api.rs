@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, KvBatch, PendingIngests, RangeRead, Result};
+use crate::{Coprocessor, Error, FallibleIter, KvBatch, PendingIngests, RangeRead, Result, SpillSupport};
 
 /// An MVCC timestamp in TiDB's format: `(milliseconds since 1970 << 18) | logical counter`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -293,6 +293,12 @@ pub trait Ingest: Send {
     /// with `Error::IngestOrder`.
     async fn write(&mut self, batch: &KvBatch) -> Result<()>;
     async fn finish(self: Box<Self>) -> Result<IngestSummary>;
+
+    /// Works like `finish`, except that the pairs may become durable only with the store's next commit. Many
+    /// small ingests then share one sync.
+    async fn finish_deferred(self: Box<Self>) -> Result<IngestSummary> {
+        self.finish().await
+    }
 }
 
 /// The staged writes of a transaction that is too large for memory. They are written to the store before the
@@ -307,16 +313,9 @@ pub trait StagedWrites: Send + Sync {
     /// back.
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>>;
 
-    /// Returns whether the transaction can hold locks while it stages writes. If not, the first `write`
-    /// releases the locks, checks that the locked keys are unchanged since the transaction began, and the
-    /// transaction becomes optimistic.
-    fn allows_locks(&self) -> bool {
-        true
-    }
-
     /// Preserves the locks on these keys when the keys are staged later, so that they are still held if those
     /// writes are undone.
-    fn keep_locks(&mut self, _keys: &[Bytes]) {}
+    fn keep_locks(&mut self, keys: &[Bytes]);
 
     /// Returns the number of `write` calls so far.
     fn written(&self) -> usize;
@@ -447,6 +446,12 @@ pub trait Store: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Returns the interface that evaluates requests next to the data, or `None` if the engine runs in this
+    /// process or its servers have no coprocessor.
+    fn coprocessor(&self) -> Option<&dyn Coprocessor> {
+        None
+    }
+
     /// Returns all versions of `key` committed at or after `since`, newest first. A `None` value means that
     /// the key was deleted.
     async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>>;
@@ -480,19 +485,32 @@ pub trait Store: Send + Sync + 'static {
     /// A Lock record can make readers skip a version that is later ingested at an earlier timestamp (see
     /// [`crate::lock_records`]). A transaction must therefore write these keys if a job may be ingesting
     /// them.
-    fn keys_leaving_lock_records(&self, _start_ts: Timestamp) -> Vec<Bytes> {
-        Vec::new()
+    fn keys_leaving_lock_records(&self, _start_ts: Timestamp) -> Result<FallibleIter<'static, Bytes>> {
+        Ok(Box::new(std::iter::empty()))
     }
 
-    /// Returns a staging area where the transaction can spill writes before it commits, or `None` if the
-    /// writes must stay in memory. `whole` promises that the transaction will never call
-    /// `StagedWrites::undo_to`.
-    fn stage(&self, _start_ts: Timestamp, _whole: bool) -> Option<Box<dyn StagedWrites>> {
+    /// Returns a staging area where a large transaction can store writes before it commits, if the engine has
+    /// one.
+    fn stage(&self, _start_ts: Timestamp) -> Option<Box<dyn StagedWrites>> {
+        None
+    }
+
+    /// Returns the interface for large transactions that spill to the node's disk, if the engine uses that
+    /// method instead of `stage`.
+    fn spill_support(&self) -> Option<&dyn SpillSupport> {
         None
     }
 
     /// Returns the contiguous regions that cover `range`, in key order. There is always at least one.
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>>;
+
+    /// Returns the first `limit` of the regions that cover `range`, so that a caller can go through a large
+    /// range in pages. The next page starts at the end of the last region.
+    async fn first_regions(&self, range: &KeyRange, limit: usize) -> Result<Vec<Region>> {
+        let mut regions = self.regions(range).await?;
+        regions.truncate(limit.max(1));
+        Ok(regions)
+    }
 
     /// Returns a timestamp for `ingest`, which also has the guarantees of `timestamp`. No transaction will
     /// later write a record at this timestamp.

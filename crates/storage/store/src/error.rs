@@ -65,6 +65,12 @@ pub enum Error {
     OutOfMemory(MemoryExhausted),
     #[error("out of space: {0}")]
     DiskFull(String),
+    #[error(
+        "Out Of Quota For Local Temporary Space! Temporary files of all statements, transactions and cursors \
+         are limited to {limit} bytes. Narrow the query, split the transaction, raise tidb_mem_quota_query \
+         so that less is spilled, or start the server with a higher --tmp-storage-quota"
+    )]
+    SpillQuotaExceeded { limit: u64 },
     #[error("the data directory {path} is in use by another process")]
     Locked { path: String },
     #[error("damaged data: {path}: {detail}")]
@@ -113,7 +119,9 @@ impl Error {
             // client's COMMIT is not retried, and the error is reported to the client.
             | Error::Undetermined(_) => ErrorClass::Transient,
             Error::KeyExists { .. } | Error::TooLarge { .. } | Error::Invalid(_) => ErrorClass::User,
-            Error::DiskFull(_) | Error::OutOfMemory(_) => ErrorClass::Resource,
+            Error::DiskFull(_) | Error::SpillQuotaExceeded { .. } | Error::OutOfMemory(_) => {
+                ErrorClass::Resource
+            }
             Error::Cancelled | Error::Aborted(_) => ErrorClass::Cancelled,
             Error::Bug(_) | Error::IngestOrder(_) => ErrorClass::Bug,
             Error::PreconditionFailed { .. }

@@ -164,7 +164,7 @@ async fn cache_is_cleared_before_a_large_transaction_appears_committed() {
     write_often(&s, 2, 1).await;
     let large = s.begin_timestamp().await.unwrap();
     let piece = vec![mutation(&key(0), Some("new"), Check::Unchanged)];
-    s.stage(large, true).unwrap().write(piece).await.unwrap();
+    s.stage(large).unwrap().write(piece).await.unwrap();
     let (keyspace, _) = filled(&s);
     let commit_ts = s.begin_timestamp().await.unwrap();
 
@@ -236,7 +236,7 @@ async fn commit_conflicts_with_a_staged_write_that_is_not_in_the_cache() {
     write_often(&s, 2, 1).await;
     let large = s.begin_timestamp().await.unwrap();
     let piece = vec![mutation(&key(0), Some("new"), Check::Unchanged)];
-    let mut stage = s.stage(large, true).unwrap();
+    let mut stage = s.stage(large).unwrap();
     stage.write(piece).await.unwrap();
     filled(&s);
     let start_ts = s.begin_timestamp().await.unwrap();

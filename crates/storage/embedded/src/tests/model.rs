@@ -202,7 +202,7 @@ async fn write_large(
     commits: bool,
 ) {
     let start_ts = s.begin_timestamp().await.unwrap();
-    let mut stage = s.stage(start_ts, false).unwrap();
+    let mut stage = s.stage(start_ts).unwrap();
     // For each `StagedWrites::write` call, the writes that were stored and the mutations that stay in memory
     // until the commit.
     let mut written: Vec<(Writes, Vec<Mutation>)> = Vec::new();

@@ -13,11 +13,7 @@ pub(super) async fn stage(
     pairs: &[(&str, Option<&str>)],
 ) -> Result<()> {
     let mutations = pairs.iter().map(|(k, v)| mutation(k, *v, Check::Unchanged));
-    let kept = s
-        .stage(start_ts, false)
-        .unwrap()
-        .write(mutations.collect())
-        .await?;
+    let kept = s.stage(start_ts).unwrap().write(mutations.collect()).await?;
     assert!(kept.is_empty());
     Ok(())
 }
@@ -68,7 +64,7 @@ async fn staging_does_not_retain_the_input_buffer() {
         check: Check::Unchanged,
     };
     let large = s.begin_timestamp().await.unwrap();
-    s.stage(large, true).unwrap().write(vec![written]).await.unwrap();
+    s.stage(large).unwrap().write(vec![written]).await.unwrap();
     let committed = commit(&s, large).await;
     assert_eq!(s.get(b"pA1", committed).await.unwrap(), Some(b("value")));
     assert!(batch.is_unique());
@@ -179,7 +175,7 @@ async fn commit_detaches_an_undone_piece_that_was_already_swept() {
     let dir = tempfile::tempdir().unwrap();
     let s = super::gc::open_gc(&dir);
     let large = s.begin_timestamp().await.unwrap();
-    let mut pieces = s.stage(large, false).unwrap();
+    let mut pieces = s.stage(large).unwrap();
     let piece = |key: &str| vec![mutation(key, Some("v"), Check::Unchanged)];
     pieces.write(piece("pA1")).await.unwrap();
     pieces.undo_to(0);

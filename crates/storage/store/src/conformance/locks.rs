@@ -320,7 +320,8 @@ pub async fn lock_records_hide_ingests_only_if_the_engine_reports_them(s: &Store
     ];
     let holder = begin(s).await;
     lock(s, holder, &["pA-held"], LONG).await.unwrap();
-    let has_records = s.keys_leaving_lock_records(holder) == [b("pA-held")];
+    let leaving = s.keys_leaving_lock_records(holder).unwrap();
+    let has_records = leaving.map(|key| key.unwrap()).eq([b("pA-held")]);
     let check = async |key: &str, on_tikv: Option<&str>| {
         let expected = if has_records { on_tikv } else { Some("new") };
         let ts = s.timestamp().await.unwrap();
