@@ -281,7 +281,7 @@ impl Server {
         let samples = page.lines().filter(|line| line.starts_with(prefix));
         Ok(samples
             .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
-            .sum())
+            .fold(0.0, |sum, sample| sum + sample))
     }
 
     /// Waits for the server's startup log line and reads the listening address from it.
