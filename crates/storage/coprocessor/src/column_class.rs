@@ -11,10 +11,10 @@ use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 use crate::tipb;
 
 /// The collation id of `binary`, which is also that of all types other than strings.
-pub(crate) const BINARY_COLLATION: i32 = 63;
+pub(crate) const BINARY_COLLATION: i32 = -63;
 
 /// The collations whose sort keys equal TiKV's for every character. A request gives the id negated, because
-/// TiKV compares bytes for any positive id.
+/// for any positive id TiKV compares bytes, and LIKE matches UTF-8 characters.
 ///
 /// `utf8mb4_0900_ai_ci` is absent because TiKV 8.5 indexes past the end of its weight table for U+2CEA1,
 /// which would crash the store.
