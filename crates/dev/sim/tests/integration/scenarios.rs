@@ -434,6 +434,12 @@ fn a_job_that_is_paused_and_resumed_in_the_queue_keeps_its_place() {
             assert!(before.is_some(), "the first has ended too soon for this");
             assert_eq!(job.stage, JobStage::Begin, "out of turn");
         }
+        let unthrottled = ilmenite_alter::JobChange {
+            concurrency: None,
+            batch_size: None,
+            max_write_speed_bytes: Some(0),
+        };
+        node.ddl.alter(first, unthrottled).await.expect("altered");
         synced(&sim, first).await;
         synced(&sim, second).await;
     });

@@ -93,16 +93,17 @@ fn same_seed_produces_the_same_events() {
 fn deliberate_bugs_are_detected() {
     for mutation in Mutation::ALL {
         let known = match mutation {
-            Mutation::NoReconcile => 18,
-            Mutation::NoLeaseCheck | Mutation::ErrorIsEmpty => 11,
+            Mutation::NoReconcile => 5,
+            Mutation::NoLeaseCheck => 15,
+            Mutation::ErrorIsEmpty => 11,
             Mutation::GapInRanges => 1,
             Mutation::LockRecordsLeft => 5,
-            Mutation::GoesOnWriting => 4,
+            Mutation::NoFencing | Mutation::GoesOnWriting => 4,
             Mutation::EntriesLeft => 27,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
             // moment. A scripted scenario in `partitions.rs` covers it instead.
             Mutation::MovesForgotten => continue,
-            Mutation::NoFencing | Mutation::InputsDeletedEarly => 0,
+            Mutation::InputsDeletedEarly => 0,
         };
         let found = first_to_fail(mutation, known..known + 1).or_else(|| first_to_fail(mutation, 0..600));
         assert!(found.is_some(), "{mutation:?} was not found");
