@@ -98,7 +98,8 @@ fn deliberate_bugs_are_detected() {
             Mutation::ErrorIsEmpty => 11,
             Mutation::GapInRanges => 1,
             Mutation::LockRecordsLeft => 5,
-            Mutation::NoFencing | Mutation::GoesOnWriting => 4,
+            Mutation::NoFencing => 4,
+            Mutation::GoesOnWriting => 24,
             Mutation::EntriesLeft => 27,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
             // moment. A scripted scenario in `partitions.rs` covers it instead.
