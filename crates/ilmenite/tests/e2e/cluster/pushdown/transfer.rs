@@ -54,11 +54,15 @@ async fn check_transfer(indexes: &str, partitions: &str) {
     .await;
     let values = "i, i, i % 2, CONCAT('name-', i), i / 100, '2020-01-01' + INTERVAL i % 2000 DAY, \
                   IF(i % 2000, 'common', 'rare'), REPEAT('x', 120)";
-    run(
-        &mut pair.on,
-        &format!("INSERT INTO t SELECT {values} FROM {}", numbers(ROWS)),
-    )
-    .await;
+    // Insert in parts, because one large commit can time out on a busy machine.
+    for from in (0..ROWS).step_by(2000) {
+        let part = format!("(SELECT i + {from} AS i FROM {}) part", numbers(2000));
+        run(
+            &mut pair.on,
+            &format!("INSERT INTO t SELECT {values} FROM {part}"),
+        )
+        .await;
+    }
     run(&mut pair.on, "ANALYZE TABLE t").await;
     let before = received(&pair).await;
     run(&mut pair.off, "SELECT MAX(pad) FROM t").await;
