@@ -131,7 +131,8 @@ impl ScanPlanner<'_> {
                     None => cursor.totals.push(*size),
                 }
             }
-            if !(is_first && is_last) {
+            // A second reading is not needed if no target has keys.
+            if !(is_last && (is_first || cursor.totals.is_empty())) {
                 if is_last {
                     (cursor.is_measured, cursor.target) = (true, 0);
                 }
