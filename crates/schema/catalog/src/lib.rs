@@ -43,6 +43,7 @@ mod node;
 mod node_requests;
 mod node_state;
 mod owner;
+mod participation;
 pub mod pending_deletion;
 mod pins;
 mod role;

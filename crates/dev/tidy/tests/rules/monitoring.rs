@@ -7,7 +7,14 @@ use ilmenite_tidy::{files, read, root};
 use serde_json::Value;
 
 /// The functions in `ilmenite_base::metrics` that register a metric.
-const MAKERS: [&str; 5] = ["counter", "counters", "gauge", "histogram", "histograms"];
+const MAKERS: [&str; 6] = [
+    "counter",
+    "counters",
+    "gauge",
+    "gauges",
+    "histogram",
+    "histograms",
+];
 /// The labels that Prometheus adds automatically.
 const ADDED: [&str; 2] = ["instance", "le"];
 

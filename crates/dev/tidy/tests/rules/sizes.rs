@@ -39,11 +39,6 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
         "a list of independent cases",
     ),
     (
-        "crates/dev/sim/tests/integration/scenarios.rs",
-        606,
-        "a list of independent cases",
-    ),
-    (
         "crates/schema/task/tests/integration/framework.rs",
         674,
         "a list of independent cases",
