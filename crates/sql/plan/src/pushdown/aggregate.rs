@@ -25,6 +25,9 @@ const MIN_BUDGET: u64 = 64;
 /// Partial aggregation is skipped if statistics predict more groups than this for each input row, because the
 /// groups would then be larger than the rows.
 const MAX_GROUPS_PER_ROW: f64 = 0.5;
+/// Fewer estimated groups than this are always pushed down. They cost little, and a store's row count may lag
+/// so far that a table seems to have no more rows than groups.
+const FEW_GROUPS: f64 = 1000.0;
 
 /// The pushed-down input of an aggregation.
 pub struct AggregatePushdown {
@@ -44,7 +47,7 @@ impl AggregatePushdown {
         if let NodeKind::Table(scan) = &aggregate.input.kind {
             let has_many_groups = !aggregate.keys.is_empty()
                 && scan.statistics.is_some()
-                && node.rows > MAX_GROUPS_PER_ROW * aggregate.input.rows;
+                && node.rows > FEW_GROUPS.max(MAX_GROUPS_PER_ROW * aggregate.input.rows);
             if has_many_groups {
                 return None;
             }
