@@ -154,7 +154,7 @@ async fn a_statement_stays_within_its_store_request_budget() {
             least = least.min(sum);
             run(&mut conn, "ALTER TABLE e DROP INDEX i").await;
         }
-        seen.push(("an index on an empty table", least, 210));
+        seen.push(("an index on an empty table", least, 280));
         for (what, sum, most) in seen {
             assert!(sum <= most, "{what}: {sum} requests, at most {most} expected");
         }

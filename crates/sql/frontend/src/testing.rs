@@ -162,10 +162,10 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         true => ctx.warnings.keep(),
         false => ctx.warnings.clear(),
     }
-    // The statement context is reused so that a test can kill the statement from another task. While a test
-    // holds a reference to the context, the context cannot be modified, so the SQL text is not recorded.
-    if let Some(statement) = Arc::get_mut(&mut ctx.statement) {
-        statement.text = parsed.text.clone();
+    // The session and its transaction each hold the statement context. A further reference belongs to a test
+    // that will kill the statement from another task, so the context is reused and the SQL text not recorded.
+    if Arc::strong_count(&ctx.statement) == 2 && ctx.statement.stop_reason().is_none() {
+        ctx.renew_statement(parsed.text.clone());
     }
     let done = |()| StatementOutcome::default();
     captured.outcome = match &parsed.statement {

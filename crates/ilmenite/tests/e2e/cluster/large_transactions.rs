@@ -89,9 +89,7 @@ fn random_statement(rng: &mut StdRng) -> String {
         5 => format!("DELETE FROM {{t}} WHERE id BETWEEN {n} AND {n} + 3"),
         // The next two statements fail after they have written many rows.
         6 => "UPDATE {t} SET k = 0, u = LEAST(u, 57) ORDER BY id".into(),
-        7 => format!(
-            "INSERT INTO {{c}} SELECT id + 5000, id, 0, body FROM {{t}} UNION ALL SELECT 0, -1, 0, ''"
-        ),
+        7 => "INSERT INTO {c} SELECT id + 5000, id, 0, body FROM {t} UNION ALL SELECT 0, -1, 0, ''".into(),
         8 => format!("REPLACE INTO {{c}} SELECT id, id, k, body FROM {{t}} WHERE id % {m} > 0"),
         9 => "UPDATE {t} p JOIN {c} c ON c.k = p.id SET p.k = p.k + 1, c.u = c.u + p.k".into(),
         10 => format!("DELETE c FROM {{c}} c JOIN {{t}} p ON p.id = c.k WHERE p.k % {m} = 0"),

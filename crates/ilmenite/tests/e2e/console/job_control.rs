@@ -19,12 +19,13 @@ async fn failing_build_pauses_when_manual_recovery_is_enabled() {
     .await;
     run(
         &mut conn,
-        "CREATE TABLE w (a INT, b INT) PARTITION BY HASH (a) PARTITIONS 2",
+        "CREATE TABLE w (a INT, b INT) PARTITION BY HASH (a) PARTITIONS 130",
     )
     .await;
-    run(&mut conn, "INSERT INTO w VALUES (0, 7), (1, 7)").await;
+    let rows: Vec<String> = (0..130).map(|a| format!("({a}, 7)")).collect();
+    run(&mut conn, &format!("INSERT INTO w VALUES {}", rows.join(", "))).await;
     std::fs::remove_dir_all(s3.bucket_dir()).expect("the bucket is removed");
-    // A global index over several partitions is sorted through object storage even if the table is tiny.
+    // One subtask reads at most 128 partitions, so this global index is sorted through object storage.
     let build = "ALTER TABLE w ADD INDEX i (b) GLOBAL";
 
     run(
