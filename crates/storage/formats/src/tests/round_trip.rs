@@ -88,8 +88,8 @@ impl Style {
     }
 }
 
-/// Returns the columns of a random table, its rows, and a file of them.
-fn random_file(rng: &mut StdRng) -> (String, Rows, Vec<u8>) {
+/// Returns the columns of a random table, its rows, a file of them, and the file's separator.
+fn random_file(rng: &mut StdRng) -> (String, Rows, Vec<u8>, &'static str) {
     let style = Style {
         separator: [",", ";", "\t", "|"].choose(rng).unwrap(),
         line_end: ["\n", "\r\n", "\r"].choose(rng).unwrap(),
@@ -136,17 +136,17 @@ fn random_file(rng: &mut StdRng) -> (String, Rows, Vec<u8>) {
         1 => marked.into_bytes(),
         _ => text.into_bytes(),
     };
-    (format!("id:int{columns}"), rows, file)
+    (format!("id:int{columns}"), rows, file, style.separator)
 }
 
-/// Only backslashes can make such a file ambiguous. It must then be refused or get a notice that names the
-/// option, and the option must give the right rows.
+/// Only backslashes, or a second separator that fits every row, can make such a file ambiguous. It must then be
+/// refused or get a notice that names the option, and the option must give the right rows.
 #[test]
 fn random_files_without_escapes_are_read_without_options() {
     let rng = &mut StdRng::seed_from_u64(ilmenite_testkit::seed());
     let (rounds, mut ambiguous) = (ilmenite_testkit::rounds(600, 30_000), 0);
     for round in 0..rounds {
-        let (columns, rows, file) = random_file(rng);
+        let (columns, rows, file, separator) = random_file(rng);
         let chunk_bytes = rng.random_range(1..200);
         let read = |options: &ImportOptions| read_csv(&file, &table(&columns), options, chunk_bytes);
         let context = format!("round {round}, {columns}: {:?}", String::from_utf8_lossy(&file));
@@ -155,8 +155,13 @@ fn random_files_without_escapes_are_read_without_options() {
             Ok(contents) => contents.notices.concat(),
             Err(error) => error.0,
         };
-        assert!(messages.contains("fields_escaped_by"), "{messages}\n{context}");
+        let names_separator = messages.contains("fit as the separator");
+        assert!(
+            names_separator || messages.contains("fields_escaped_by"),
+            "{messages}\n{context}"
+        );
         let options = ImportOptions {
+            separator: names_separator.then(|| separator.into()),
             escape: Some(String::new()),
             ..ImportOptions::default()
         };
