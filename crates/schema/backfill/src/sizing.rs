@@ -42,7 +42,7 @@ const MAX_SUBTASKS: u64 = 16_384;
 const SUBTASKS_PER_SLOT: u64 = 4;
 const BALANCED_SUBTASKS_PER_SLOT: u64 = 10;
 const BALANCED_BYTES: u64 = 128 << 20;
-/// Whatever the number of slots, `n * n` times this size is split into at least `n` subtasks, so that workers
+/// For any number of slots, `n * n` times this size is split into at least `n` subtasks, so that workers
 /// that join later find work.
 const ELASTIC_BYTES: u64 = 4 << 20;
 

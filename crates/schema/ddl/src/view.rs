@@ -18,7 +18,7 @@ use comments::{comments, public_comments};
 /// The maximum number of a job's dropped tables that are inspected for its comment, because each table costs
 /// requests to the store.
 const KEPT_TABLES_LOOKED_AT: usize = 16;
-/// The number of subtasks per step that are listed whatever their state. It bounds the cost of the listing.
+/// The number of subtasks per step that are listed in any state. It bounds the cost of the listing.
 const LISTED_SUBTASKS: usize = 4096;
 
 /// One row of ADMIN SHOW DDL JOBS. Times are store timestamps, and are `None` until the event has happened.

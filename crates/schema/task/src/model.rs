@@ -149,7 +149,7 @@ pub struct Task {
     pub concurrency: u32,
     /// The service scope of the nodes that may run the task, or empty for all nodes.
     pub service_scope: String,
-    /// If set, only the node with this `local_id` may run the task, whatever its service scope, because the
+    /// If set, only the node with this `local_id` may run the task, in any service scope, because the
     /// task's files are on that node's disk.
     #[serde(default)]
     pub only_at: Option<String>,

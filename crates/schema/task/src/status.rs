@@ -211,7 +211,7 @@ impl TaskSnapshot {
 }
 
 /// Returns the completed fraction of a step in which `done` subtasks are done. The number of passes is not
-/// known in advance, so each pass except the last counts as half of what remains.
+/// known in advance, so each pass except the last counts as half of the remaining work.
 fn fraction(task: &Task, step: usize, done: f64) -> f64 {
     let (schedule, planned) = (&task.schedule, task.planned(step));
     if task.step != Some(step) {

@@ -15,7 +15,7 @@
 //! - [`expr_analysis`] finds what an expression needs for its evaluation.
 //! - `custom_plan` decides when a cached plan should be replaced by one for the actual parameter values,
 //!   using `selectivity`. `full_scan_fallback` lets an index join switch to a table scan.
-//! - `pushdown` decides at execution time what the store's coprocessor evaluates.
+//! - `pushdown` chooses at execution time the operators that the store's coprocessor evaluates.
 //! - `explain` and `expr_format` format a plan for EXPLAIN, and `digest` computes plan digests.
 //!
 //! # Row layout

@@ -1,4 +1,4 @@
-//! Starts `ilmenite worker` processes and reads what they have done.
+//! Starts `ilmenite worker` processes and reads their subtask counters.
 
 use super::Server;
 

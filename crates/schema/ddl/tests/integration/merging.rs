@@ -330,7 +330,7 @@ async fn interrupted_subtasks_resume_from_their_checkpoints_within_a_tiny_budget
     }
     assert!(fixture.node.memory.status().peak_bytes <= 6 << 20);
 
-    // The duplicate is in the first and the last run, and verification cannot be what finds it.
+    // The duplicate is in the first and the last run, and must be found without verification.
     fixture.settings.verify = VerifyLevel::Off;
     let last = format!("{:06}{}", 0, "x".repeat(600));
     fixture.node.alter("t", vec![drop_index("u")]).await.unwrap();
