@@ -110,8 +110,9 @@ async fn progress_that_could_not_be_written_is_written_later() {
     let kept = async || {
         let task = tasks.get(id).await.unwrap()?.task;
         let subtasks = tasks.subtasks(&task, 1).await.unwrap();
-        let subtask = subtasks.first()?;
-        assert_eq!(subtask.attempt, 1, "it was begun anew");
+        // The attempt is 0 until the subtask has been claimed.
+        let subtask = subtasks.first().filter(|subtask| subtask.attempt > 0)?;
+        assert_eq!(subtask.attempt, 1, "the subtask was restarted");
         Some((subtask.progress.rows, subtask.checkpoint.as_ref()?.as_u64()?))
     };
     let until = async |what: &str, at_least: u64| {
