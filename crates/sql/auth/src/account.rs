@@ -2,6 +2,7 @@
 //! account.
 
 pub(crate) mod password;
+mod sha_crypt;
 pub(crate) mod snapshot;
 
 use std::cmp::Reverse;
@@ -26,6 +27,7 @@ use crate::tls_requirement::Requirement;
 use crate::wildcard;
 
 pub(crate) use password::{FailedLogins, PasswordRules};
+use sha_crypt::ShaCryptHash;
 
 pub const NATIVE: &str = "mysql_native_password";
 pub const CACHING_SHA2: &str = "caching_sha2_password";
@@ -43,7 +45,8 @@ pub enum Credential {
     #[serde(rename = "mysql_native_password")]
     Native { hash: String },
     /// The salt and the salted, iterated SHA-256 of the password, both in base64. Both are empty if the
-    /// account has no password.
+    /// account has no password. For an account that was copied from MySQL, only the salt is empty, and `hash`
+    /// is in MySQL's format.
     #[serde(rename = "caching_sha2_password")]
     CachingSha2 { salt: String, hash: String },
 }
@@ -78,6 +81,14 @@ impl Credential {
         }
     }
 
+    /// Returns the credential for a `caching_sha2_password` hash in MySQL's format, if it is valid.
+    pub fn of_mysql_sha2(hash: &str) -> Option<Credential> {
+        ShaCryptHash::parse(hash).map(|_| Credential::CachingSha2 {
+            salt: String::new(),
+            hash: hash.to_owned(),
+        })
+    }
+
     pub fn plugin(&self) -> &'static str {
         match self {
             Credential::Native { .. } => NATIVE,
@@ -101,6 +112,9 @@ impl Credential {
                 stage2.is_some_and(|stage2| same(&Sha1::digest(Sha1::digest(password)), &stage2))
             }
             Credential::CachingSha2 { .. } if password.len() > PASSWORD_BYTES_MAX => false,
+            Credential::CachingSha2 { salt, hash } if salt.is_empty() && hash.starts_with('$') => {
+                ShaCryptHash::parse(hash).is_some_and(|hash| same(&hash.digest_of(password), hash.digest))
+            }
             Credential::CachingSha2 { salt, hash } => match (STANDARD.decode(salt), STANDARD.decode(hash)) {
                 (Ok(salt), Ok(hash)) => same(&stretch(password, &salt), &hash),
                 _ => false,
@@ -112,7 +126,7 @@ impl Credential {
     pub fn text(&self) -> String {
         match self {
             Credential::Native { hash } => hash.clone(),
-            Credential::CachingSha2 { hash, .. } if hash.is_empty() => String::new(),
+            Credential::CachingSha2 { hash, .. } if hash.is_empty() || hash.starts_with('$') => hash.clone(),
             Credential::CachingSha2 { salt, hash } => format!("$sha256${ROUNDS}${salt}${hash}"),
         }
     }

@@ -265,6 +265,7 @@ fn credential_of_hash(plugin: &str, hash: &str) -> Result<Credential> {
                 hash: hash.to_ascii_uppercase(),
             })
         }
+        CACHING_SHA2 if hash.starts_with("$A$") => Credential::of_mysql_sha2(hash).ok_or_else(wrong),
         CACHING_SHA2 => {
             let parts: Vec<&str> = hash.split('$').collect();
             let rounds = Credential::CachingSha2 {
