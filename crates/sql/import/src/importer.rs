@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use ilmenite_alter::{ImportInto, JobWarning};
+use ilmenite_alter::{DdlError, ImportInto, JobWarning};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Catalog, TableInfo};
 use ilmenite_ddl::{ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, RowSource};
@@ -20,6 +20,7 @@ use ilmenite_vars::{Globals, Scope, SessionVars};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::{ConversionContext, ExpressionServices, resolve_target};
+use crate::external::{EXTERNAL_SCHEME, RecordConverter, RecordSource, RecordSources};
 use crate::file_reader::ImportFileReader;
 use crate::preview::ImportFilePreview;
 use crate::records::{RecordChunk, Records, record_limit};
@@ -74,6 +75,7 @@ pub struct Importer {
     catalog: Arc<Catalog>,
     globals: Arc<Globals>,
     services: Box<dyn ExpressionServices>,
+    sources: RecordSources,
 }
 
 #[async_trait]
@@ -83,6 +85,11 @@ impl RowSource for Importer {
         part: ImportPart<'_>,
         rows: &mut dyn ImportRowSink,
     ) -> ilmenite_alter::Result<ImportDiagnostics> {
+        if part.uri.starts_with(EXTERNAL_SCHEME) {
+            let converting = self.convert_external(&part, rows);
+            let converted = part.cancel.run_until_cancelled(converting).await;
+            return Ok(converted.ok_or(DdlError::JobCancelled)??);
+        }
         let text = ImportFileReader::open(part.uri, part.file, part.range, part.cancel).await?;
         Ok(self
             .convert(part.import, text, ImportRowRequest::All(rows))
@@ -96,6 +103,48 @@ impl Importer {
             catalog,
             globals,
             services,
+            sources: RecordSources::default(),
+        }
+    }
+
+    /// Makes imports from `uri` read from `source`, until the caller drops it.
+    pub fn register(&self, uri: String, source: &Arc<dyn RecordSource>) {
+        self.sources.register(uri, source);
+    }
+
+    /// Converts one part of a [`RecordSource`] into rows.
+    async fn convert_external(
+        &self,
+        part: &ImportPart<'_>,
+        rows: &mut dyn ImportRowSink,
+    ) -> Result<ImportDiagnostics> {
+        let source = self.sources.find(part.uri).await?;
+        let number = part.file.name.parse::<usize>();
+        let number = number.map_err(|_| Error::bug("a part of a migration's import has no number"))?;
+        let settings = ImportReadSettings::of_job(part.import)?;
+        let context = ConversionContext::new(&*self.services, settings, SessionVars::new(&self.globals));
+        let (plan, eval) = context.plan(&self.catalog, part.import).await?;
+        let syntax = syntax_of(&context.settings.load, &plan)?;
+        let input = LoadInput {
+            reader: RecordReader::new(syntax, plan.items.len(), 0, MAX_RECORD_BYTES),
+            rules: FieldRules::Plain,
+            place: part.import.source.clone(),
+        };
+        let mut converter = RecordConverter {
+            stored: StoredRows::new(self.numbering(&context), input, &plan, &eval, 0)?,
+            batch: KvBatch::new(),
+            rows,
+        };
+        source.read(number, &mut converter).await?;
+        Ok(diagnostics(&converter.stored, &eval))
+    }
+
+    fn numbering(&self, context: &ConversionContext<'_>) -> RowNumbering<'_> {
+        RowNumbering {
+            catalog: &self.catalog,
+            increment: context.vars.auto_increment_increment,
+            offset: context.vars.auto_increment_offset,
+            insert_id: None,
         }
     }
 
@@ -259,12 +308,7 @@ impl Importer {
         if let Some(preview) = wanted.preview() {
             preview.describe_columns(&plan);
         }
-        let numbering = RowNumbering {
-            catalog: &self.catalog,
-            increment: context.vars.auto_increment_increment,
-            offset: context.vars.auto_increment_offset,
-            insert_id: None,
-        };
+        let numbering = self.numbering(context);
         let mut stored = StoredRows::new(numbering, input, &plan, &eval, import.tolerated_errors)?;
         // Detect a file that supplies some AUTO_INCREMENT values and omits others, because the generated
         // values then depend on the order in which its rows are read.

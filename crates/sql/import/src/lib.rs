@@ -11,6 +11,8 @@
 //!    decodes them. The executor's LOAD DATA code then builds the rows, with a plan from `context`.
 //!    `targets` connects the file's column names with the table's.
 //!
+//! `external` supplies records that come from a migration instead of from files.
+//!
 //! For EXPLAIN, `preview` describes how the first file is read, and `inference` derives a table from it.
 
 #![warn(unreachable_pub)]
@@ -18,6 +20,7 @@
 mod context;
 mod decompress;
 mod detection;
+mod external;
 mod file_reader;
 mod files;
 mod importer;
@@ -31,6 +34,7 @@ mod targets;
 
 pub use context::ExpressionServices;
 pub use detection::{extension, format_of_content};
+pub use external::{EXTERNAL_SCHEME, RecordSink, RecordSource};
 pub use files::{find_files, local_path};
 pub use importer::{Importer, gives_numbers};
 pub use inference::infer_columns;
