@@ -40,6 +40,9 @@ const SECRET_PARAMETERS: [&str; 7] = [
 /// The beginnings of storage URIs.
 const SCHEMES: [&str; 6] = ["s3:/", "gcs:/", "gs:/", "azure:/", "azblob:/", "file:/"];
 
+/// The start of the URL of a migration's source. Like `SCHEMES`, it also matches if a slash is missing.
+const MYSQL_SCHEME: &str = "mysql:/";
+
 /// The maximum length of an unknown parameter name that is shown. Secret keys are longer.
 const MAX_NAME_BYTES: usize = 28;
 
@@ -72,6 +75,14 @@ pub fn redact_uri(uri: &str) -> String {
 /// Redacts text that may contain a storage URI or a part of one, such as the rest of a statement after a
 /// syntax error. The end of the URI is unknown, so text that follows it may be redacted too.
 pub fn redact_text(text: &str) -> String {
+    // The password in a MySQL URL may contain any character, so everything up to the last `@` is removed.
+    let text = match text.to_ascii_lowercase().find(MYSQL_SCHEME) {
+        Some(start) => {
+            let host = text.rfind('@').filter(|at| *at > start).unwrap_or(text.len());
+            &format!("{}{MYSQL_SCHEME}/{REDACTED}{}", &text[..start], &text[host..])
+        }
+        None => text,
+    };
     let is_start = |at: &usize| has_storage_scheme(&text.as_bytes()[*at..]);
     let (before, uri) = text.split_at((0..text.len()).find(is_start).unwrap_or(text.len()));
     match names_secret(before) {
@@ -224,6 +235,11 @@ mod tests {
             let text = redact_text(&format!("TOO '{uri}' LAST_BACKUP = 1"));
             assert!(text.starts_with("TOO '") && !text.contains("hush"), "{text}");
         }
+        assert_eq!(
+            redact_text("FORM 'mysql://u:hu?s@h@db:1' x"),
+            "FORM 'mysql://xxxxxx@db:1' x"
+        );
+        assert_eq!(redact_text("'MySQL:/u:hush"), "'mysql://xxxxxx");
         assert_eq!(redact_text("&secret-key=hush' x"), "&secret-key=xxxxxx");
         assert_eq!(redact_text("größe = ? AND b = 2"), "größe = ? AND b = 2");
     }

@@ -34,6 +34,8 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
         }
     } else if c.words(&["CHECKSUM", "TABLE"]) {
         Admin::ChecksumTables(c.table_names()?)
+    } else if let Some(statement) = super::migration::migration(c)? {
+        Admin::Migration(statement)
     } else if let Some(what) = unsupported(c) {
         c.skip_rest();
         Admin::Unsupported(what)

@@ -36,7 +36,10 @@ pub(crate) async fn run(
     if let Admin::Unsupported(what) = statement {
         return Err(Error::not_supported_yet(what));
     }
-    ctx.check(Privilege::Super, "", "")?;
+    // The migration statements check their own privileges.
+    if !matches!(statement, Admin::Migration(_)) {
+        ctx.check(Privilege::Super, "", "")?;
+    }
     match statement {
         Admin::ShowDdl => show_ddl(ctx).await?.send(sink).await,
         Admin::ShowDdlJobs { limit, filter } => {
@@ -115,6 +118,7 @@ pub(crate) async fn run(
             Ok(StatementOutcome::default())
         }
         Admin::ChecksumTables(tables) => checksum(ctx, tables).await?.send(sink).await,
+        Admin::Migration(statement) => crate::replication::migration::run(ctx, statement, sink).await,
         Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
     }
 }

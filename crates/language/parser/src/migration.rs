@@ -1,0 +1,110 @@
+//! Parses the ADMIN statements that control migration jobs.
+
+use ilmenite_base::ErrorClass;
+use ilmenite_error::Error;
+use sqlparser::tokenizer::Token;
+
+use super::ast::{CreateMigration, MigrationStatement, RelayStatement, SwitchOptions};
+use super::cursor::{Cursor, Parse};
+use super::with_options::{WithOption, options};
+
+/// Parses the words after ADMIN. Returns `None`, without consuming any, if they are not about migrations.
+pub(crate) fn migration(c: &mut Cursor) -> Parse<Option<MigrationStatement>> {
+    let statement = if c.words(&["CREATE", "MIGRATION"]) {
+        MigrationStatement::Create(create(c)?)
+    } else if c.words(&["SHOW", "MIGRATIONS"]) {
+        MigrationStatement::ShowJobs
+    } else if c.words(&["SHOW", "MIGRATION"]) {
+        let id = job_id(c)?;
+        match c.any_word(&["OBJECTS", "FINDINGS"]) {
+            Some("OBJECTS") => MigrationStatement::ShowObjects(id),
+            Some(_) => MigrationStatement::ShowFindings(id),
+            None => return c.stop(),
+        }
+    } else if c.words(&["VERIFY", "MIGRATION"]) {
+        MigrationStatement::Verify(job_id(c)?)
+    } else if c.words(&["CANCEL", "MIGRATION"]) {
+        MigrationStatement::Cancel(job_id(c)?)
+    } else if c.words(&["CUT", "OVER", "MIGRATION"]) {
+        MigrationStatement::CutOver(job_id(c)?, switch_options(c, true)?)
+    } else if c.words(&["FALL", "BACK", "MIGRATION"]) {
+        MigrationStatement::FallBack(job_id(c)?, switch_options(c, false)?)
+    } else if c.words(&["RELAY", "MIGRATION"]) {
+        MigrationStatement::Relay(relay(c)?)
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(statement))
+}
+
+fn relay(c: &mut Cursor) -> Parse<RelayStatement> {
+    if !c.peek_string() {
+        return Ok(RelayStatement::Open);
+    }
+    let token = c.string()?;
+    if !c.word("CONNECTION") {
+        return Ok(RelayStatement::Receive(token));
+    }
+    let number = c.unsigned()?;
+    let Token::HexStringLiteral(digits) = &c.parser.peek_token_ref().token else {
+        return c.stop();
+    };
+    let Ok(bytes) = hex::decode(digits) else {
+        return c.stop();
+    };
+    c.parser.advance_token();
+    Ok(RelayStatement::Send(token, number, bytes))
+}
+
+fn job_id(c: &mut Cursor) -> Parse<Option<u64>> {
+    match c.parser.peek_token_ref().token {
+        Token::Number(..) => c.unsigned().map(Some),
+        _ => Ok(None),
+    }
+}
+
+fn create(c: &mut Cursor) -> Parse<CreateMigration> {
+    c.expect_word("FROM")?;
+    let url = c.string()?;
+    c.expect_word("DATABASES")?;
+    let mut create = CreateMigration {
+        url,
+        databases: c.list(Cursor::identifier)?,
+        ..CreateMigration::default()
+    };
+    options(c, |option| {
+        match option.name.as_str() {
+            "follow" => create.follow = option.flag()?,
+            "accounts" => create.accounts = option.flag()?,
+            "skip_privilege_check" => create.skip_privilege_check = option.flag()?,
+            "check_only" => create.check_only = option.flag()?,
+            "relay" => create.relay = Some(option.text(1..)?),
+            "threads" => create.threads = Some(option.number(1)?.unsigned_abs()),
+            _ => return Err(unknown(option)),
+        }
+        Ok(())
+    })?;
+    Ok(create)
+}
+
+fn switch_options(c: &mut Cursor, is_cut_over: bool) -> Parse<SwitchOptions> {
+    let mut switch = SwitchOptions::default();
+    options(c, |option| {
+        match option.name.as_str() {
+            "advertise" if is_cut_over => switch.advertise = Some(option.text(1..)?),
+            "no_reverse" if is_cut_over => switch.no_reverse = option.flag()?,
+            "timeout" => switch.timeout_seconds = Some(option.number(1)?.unsigned_abs()),
+            "dry_run" => switch.dry_run = option.flag()?,
+            _ => return Err(unknown(option)),
+        }
+        Ok(())
+    })?;
+    Ok(switch)
+}
+
+fn unknown(option: &WithOption) -> Error {
+    Error::other(
+        ErrorClass::User,
+        format!("this migration statement has no option {}", option.name),
+    )
+}

@@ -1,0 +1,237 @@
+//! Lists the source's objects, and creates its databases, tables and views on this server.
+
+use ilmenite_error::Result;
+use ilmenite_store::EntryDigest;
+use mysql_async::Conn;
+
+use crate::collations::DefaultCollations;
+use crate::context::LocalSession;
+use crate::job::{ObjectName, is_about_object, refused};
+use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
+use crate::run::Run;
+use crate::source_server::{cell, execute, query};
+use crate::sql_text::{literal, name, split_unquoted};
+
+/// Returns the tables and views of the databases, and the objects that Ilmenite does not support. The latter
+/// are already marked as failed.
+pub(crate) async fn list(source: &mut Conn, databases: &[String]) -> Result<Vec<MigrationObject>> {
+    let mut objects = Vec::new();
+    for database in databases {
+        let of = literal(database);
+        let sql = format!(
+            "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH FROM information_schema.TABLES \
+             WHERE TABLE_SCHEMA = {of} \
+             UNION ALL SELECT TRIGGER_NAME, 'TRIGGER', 0, 0 FROM information_schema.TRIGGERS \
+             WHERE TRIGGER_SCHEMA = {of} \
+             UNION ALL SELECT ROUTINE_NAME, ROUTINE_TYPE, 0, 0 FROM information_schema.ROUTINES \
+             WHERE ROUTINE_SCHEMA = {of} \
+             UNION ALL SELECT EVENT_NAME, 'EVENT', 0, 0 FROM information_schema.EVENTS \
+             WHERE EVENT_SCHEMA = {of}"
+        );
+        for row in query(source, &sql).await? {
+            let kind = cell(&row, 1).to_lowercase().replace("base table", TABLE);
+            let mut object = MigrationObject::new(ObjectName::new(database, cell(&row, 0)), &kind);
+            object.estimated_rows = cell(&row, 2).parse().unwrap_or(0);
+            object.estimated_bytes = cell(&row, 3).parse().unwrap_or(0);
+            if kind != TABLE && kind != VIEW {
+                object.fail(&format!("objects of type {kind} are not supported"));
+            }
+            objects.push(object);
+        }
+    }
+    Ok(objects)
+}
+
+async fn show_create(source: &mut Conn, what: &str) -> Result<String> {
+    let rows = query(source, &format!("SHOW CREATE {what}")).await?;
+    let definition = rows
+        .first()
+        .map(|row| cell(row, 1))
+        .filter(|text| !text.is_empty());
+    definition.ok_or_else(|| refused("SHOW CREATE on the source returned no definition"))
+}
+
+/// Returns the source's definition of a table.
+pub(crate) async fn of_table(source: &mut Conn, table: &ObjectName) -> Result<String> {
+    // The default database determines how foreign keys are shown.
+    execute(source, &format!("USE {}", name(&table.database))).await?;
+    show_create(source, &format!("TABLE {}", name(&table.name))).await
+}
+
+pub(crate) fn hash(text: &str) -> u64 {
+    let mut digest = EntryDigest::default();
+    digest.add(text.as_bytes(), &[]);
+    digest.sum as u64
+}
+
+/// Returns the hash of a table's definition without its AUTO_INCREMENT counter, which every insert changes.
+pub(crate) fn table_hash(definition: &str) -> u64 {
+    let words = definition
+        .split(' ')
+        .filter(|word| !word.starts_with("AUTO_INCREMENT="));
+    hash(&words.collect::<Vec<_>>().join(" "))
+}
+
+/// Removes the FULLTEXT and SPATIAL indexes from a table's definition, and returns their names and clauses.
+pub(crate) fn remove_unsupported_indexes(definition: &mut String) -> Vec<(String, String)> {
+    let (mut kept, mut removed) = (String::new(), Vec::new());
+    for line in split_unquoted(definition, '\n') {
+        let clause = line.trim_start().trim_end_matches(',');
+        let after_kind = ["FULLTEXT KEY ", "SPATIAL KEY "]
+            .iter()
+            .find_map(|kind| clause.strip_prefix(kind));
+        match after_kind {
+            Some(rest) => {
+                let quoted = split_unquoted(rest, ' ')[0];
+                let index = quoted.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
+                removed.push((index.unwrap_or(quoted).replace("``", "`"), clause.to_owned()));
+                if !line.ends_with(',') && kept.ends_with(',') {
+                    kept.pop();
+                }
+            }
+            None if kept.is_empty() => kept += line,
+            None => kept += &format!("\n{line}"),
+        }
+    }
+    *definition = kept;
+    removed
+}
+
+/// Creates objects on this server from the source's definitions.
+pub(crate) struct ObjectCreator<'a> {
+    run: &'a Run,
+    pub source: Conn,
+    pub session: Box<dyn LocalSession>,
+    collations: DefaultCollations,
+}
+
+impl<'a> ObjectCreator<'a> {
+    pub(crate) async fn open(run: &'a Run) -> Result<ObjectCreator<'a>> {
+        let (mut source, mut session) = (run.context.source.connect().await?, run.context.session().await?);
+        Ok(ObjectCreator {
+            collations: DefaultCollations::read(&mut source, &mut *session).await?,
+            run,
+            source,
+            session,
+        })
+    }
+
+    pub(crate) async fn create_databases(&mut self) -> Result<()> {
+        for database in &self.run.context.request.databases {
+            let created = async {
+                let what = format!("DATABASE IF NOT EXISTS {}", name(database));
+                let definition = show_create(&mut self.source, &what).await?;
+                self.session.query(&self.collations.spell_out(&definition)).await
+            };
+            created.await.map_err(|mut error| {
+                error.message = format!("{database}: {}", error.message);
+                error
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Creates a table or view. An existing one is replaced only if this job created it.
+    pub(crate) async fn create(&mut self, object: &mut MigrationObject, definition: &str) -> Result<()> {
+        let ObjectName {
+            database,
+            name: table,
+        } = object.name.clone();
+        let catalog = &self.run.context.services.catalog;
+        catalog.refresh().await?;
+        let exists = catalog.view().table(&database, &table).is_some();
+        if !exists {
+            object.is_owned = true;
+            self.run.save(object).await?;
+        } else if object.is_owned {
+            drop_object(&mut *self.session, object).await?;
+        }
+        self.session.query(&format!("USE {}", name(&database))).await?;
+        let definition = match object.kind == VIEW {
+            true => definition.to_owned(),
+            false => self.collations.spell_out(definition),
+        };
+        let created = self.session.query(&definition).await;
+        // After a definite failure, an object of this name is somebody else's.
+        object.is_owned &= !created.as_ref().is_err_and(is_about_object);
+        created.map(drop)
+    }
+
+    async fn create_view(&mut self, view: &mut MigrationObject) -> Result<()> {
+        execute(&mut self.source, &format!("USE {}", name(&view.name.database))).await?;
+        let definition = show_create(&mut self.source, &format!("VIEW {}", name(&view.name.name))).await?;
+        self.create(view, &definition).await
+    }
+
+    /// Creates the views in dependency order, by retrying the failed views until a pass makes no progress.
+    pub(crate) async fn create_views(&mut self, objects: &mut [MigrationObject]) -> Result<()> {
+        let is_pending =
+            |object: &MigrationObject| object.kind == VIEW && object.state == ObjectState::Pending;
+        let mut views: Vec<usize> = (0..objects.len())
+            .filter(|at| is_pending(&objects[*at]))
+            .collect();
+        while !views.is_empty() {
+            let (count, mut failed) = (views.len(), Vec::new());
+            for at in std::mem::take(&mut views) {
+                match self.create_view(&mut objects[at]).await {
+                    Ok(()) => {
+                        objects[at].set(ObjectState::Copied, "view created");
+                        self.run.save(&objects[at]).await?;
+                    }
+                    Err(error) if is_about_object(&error) => failed.push((at, error)),
+                    Err(error) => return Err(error),
+                }
+            }
+            let is_stuck = failed.len() == count;
+            for (at, error) in failed {
+                if is_stuck {
+                    objects[at].fail(&error.message);
+                    self.run.save(&objects[at]).await?;
+                } else {
+                    views.push(at);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Drops a table or view if the job created it.
+pub(crate) async fn drop_object(session: &mut dyn LocalSession, object: &MigrationObject) -> Result<()> {
+    if object.is_owned && [TABLE, VIEW].contains(&object.kind.as_str()) {
+        let sql = format!("DROP {} IF EXISTS {}", object.kind, object.name.quoted());
+        session.query(&sql).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fulltext_indexes_are_removed_with_the_right_comma() {
+        let mut definition =
+            "CREATE TABLE `t` (\n  `a` text,\n  FULLTEXT KEY `x y` (`a`),\n  KEY `k` (`a`(3)),\n  \
+             FULLTEXT KEY `z``` (`a`)\n) ENGINE=InnoDB"
+                .to_owned();
+        let removed = remove_unsupported_indexes(&mut definition);
+        assert_eq!(
+            definition,
+            "CREATE TABLE `t` (\n  `a` text,\n  KEY `k` (`a`(3))\n) ENGINE=InnoDB"
+        );
+        let names: Vec<&str> = removed.iter().map(|(index, _)| index.as_str()).collect();
+        assert_eq!(names, ["x y", "z`"]);
+    }
+
+    #[test]
+    fn table_hash_ignores_only_the_counter() {
+        let hashed = |options: &str| {
+            table_hash(&format!(
+                "CREATE TABLE t (a int) ENGINE=InnoDB{options} CHARSET=a"
+            ))
+        };
+        assert_eq!(hashed(""), hashed(" AUTO_INCREMENT=7"));
+        assert_ne!(hashed(""), hashed(" COMMENT='x'"));
+    }
+}

@@ -1,0 +1,47 @@
+//! Migrates databases from another server, as a durable job that runs on the DDL owner.
+//!
+//! 1. `commands` implements the ADMIN statements on any node. They only change the job's row (`job`,
+//!    `records`), and `status` displays it.
+//! 2. On the owner, `service` starts a `runner` for each job that has work to do. A runner may be dropped at
+//!    any await point, so each phase begins by reading the stored state through its `run` handle.
+//! 3. `check` looks for problems. `definitions` creates the databases, tables and views with the source's
+//!    `collations`, and `accounts` copies the accounts. Each of them has a row of its own (`object`).
+//! 4. `copy` fills a table with an import job that reads key ranges from the source.
+//!    - `one_time` copies all tables from one snapshot, and compares them with it.
+//!    - `follow` copies without a common snapshot while the replica spools the log, replays the log, and then
+//!      builds the `indexes` that it deferred.
+//! 5. While the job follows the source, `verification` compares the tables (`verify`), and `switch` moves the
+//!    writes from one server to the other.
+//!
+//! `context` gives the phases SQL sessions on this server, and `source_server` connections to the source.
+//! `relay` can carry those connections through the client.
+
+#![recursion_limit = "256"]
+
+mod accounts;
+mod check;
+mod collations;
+mod commands;
+mod context;
+mod copy;
+mod definitions;
+mod follow;
+mod indexes;
+mod job;
+mod object;
+mod one_time;
+mod records;
+mod relay;
+mod run;
+mod runner;
+mod service;
+mod source_server;
+mod sql_text;
+mod status;
+mod switch;
+mod verification;
+mod verify;
+
+pub use commands::execute;
+pub use context::{LocalRows, LocalSession, SessionFactory};
+pub use service::start;

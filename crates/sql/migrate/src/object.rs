@@ -1,0 +1,140 @@
+//! The stored state of one table, view, account or other object of a migration job.
+
+use ilmenite_alter::JobId;
+use ilmenite_catalog::TableId;
+use ilmenite_replica::Position;
+use serde::{Deserialize, Serialize};
+
+use crate::job::{Comparison, ObjectName};
+use crate::verify::VerifyCursor;
+
+pub(crate) const TABLE: &str = "table";
+pub(crate) const VIEW: &str = "view";
+pub(crate) const INDEX: &str = "index";
+pub(crate) const ACCOUNT: &str = "account";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ObjectState {
+    Pending,
+    Copying,
+    Copied,
+    Verifying,
+    Equal,
+    Different,
+    Skipped,
+    Failed,
+}
+
+impl ObjectState {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            ObjectState::Pending => "pending",
+            ObjectState::Copying => "copying",
+            ObjectState::Copied => "copied",
+            ObjectState::Verifying => "verifying",
+            ObjectState::Equal => "equal",
+            ObjectState::Different => "different",
+            ObjectState::Skipped => "skipped",
+            ObjectState::Failed => "not migrated",
+        }
+    }
+
+    pub(crate) fn is_problem(self) -> bool {
+        matches!(self, ObjectState::Different | ObjectState::Failed)
+    }
+}
+
+/// The import job that is filling a table.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TableImport {
+    pub job: JobId,
+    /// The local id of the node to which the import is pinned.
+    pub node: String,
+    /// The values of the first key column at which the second and later ranges start, as SQL literals.
+    pub bounds: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct MigrationObject {
+    pub name: ObjectName,
+    /// The kind in lowercase, such as `table`, `view`, `trigger` or `sequence`.
+    pub kind: String,
+    pub state: ObjectState,
+    /// The outcome for display, or empty while there is none.
+    pub result: String,
+    /// Whether the object on this server is the job's, so that the job may drop it. The flag is stored before
+    /// the object is created.
+    pub is_owned: bool,
+    /// The hash of the source's definition that was copied.
+    pub definition: u64,
+    pub estimated_rows: u64,
+    pub estimated_bytes: u64,
+    /// The number of rows that have been copied, or that the running verification has compared.
+    pub rows: u64,
+    /// Set if the table needs an exact snapshot. Tables with the same number share one.
+    pub snapshot_group: Option<TableId>,
+    /// The source's position at the table's exact snapshot.
+    pub snapshot_position: Option<Position>,
+    pub import: Option<TableImport>,
+    /// The id and version of the table on this server before the log was first applied to it.
+    pub copied_version: Option<(TableId, u64)>,
+    /// The name and definition of each index that has yet to be built.
+    pub deferred_indexes: Vec<(String, String)>,
+    pub index_job: Option<JobId>,
+    /// The number of the verification to which `state` and `cursor` belong.
+    pub verification: u64,
+    pub cursor: Option<VerifyCursor>,
+}
+
+impl MigrationObject {
+    pub(crate) fn new(name: ObjectName, kind: &str) -> MigrationObject {
+        MigrationObject {
+            name,
+            kind: kind.to_owned(),
+            state: ObjectState::Pending,
+            result: String::new(),
+            is_owned: false,
+            definition: 0,
+            estimated_rows: 0,
+            estimated_bytes: 0,
+            rows: 0,
+            snapshot_group: None,
+            snapshot_position: None,
+            import: None,
+            copied_version: None,
+            deferred_indexes: Vec::new(),
+            index_job: None,
+            verification: 0,
+            cursor: None,
+        }
+    }
+
+    /// Returns whether this is a table that the job copies or has copied.
+    pub(crate) fn is_migrated_table(&self) -> bool {
+        self.kind == TABLE && self.state != ObjectState::Failed
+    }
+
+    /// Returns whether the source's log can have row events for the object.
+    pub(crate) fn has_rows(&self) -> bool {
+        let without_rows = [VIEW, INDEX, ACCOUNT, "trigger", "procedure", "function", "event"];
+        !without_rows.contains(&self.kind.as_str())
+    }
+
+    pub(crate) fn set(&mut self, state: ObjectState, result: impl Into<String>) {
+        (self.state, self.result) = (state, result.into());
+    }
+
+    pub(crate) fn fail(&mut self, reason: &str) {
+        self.set(ObjectState::Failed, format!("NOT MIGRATED: {reason}"));
+    }
+
+    pub(crate) fn set_equal(&mut self, comparison: &Comparison) {
+        let Comparison { rows, hash, .. } = *comparison;
+        self.rows = rows;
+        self.set(
+            ObjectState::Equal,
+            format!("{rows} rows, hash {hash:032x}: equal"),
+        );
+    }
+}

@@ -1,0 +1,113 @@
+//! Copies the databases from one consistent snapshot, without replication, and compares each table with the
+//! snapshot.
+//!
+//! A snapshot does not survive its connections. A resumed job therefore compares the tables that it has
+//! already copied with a new snapshot, and copies again those that have changed.
+
+use std::sync::Arc;
+
+use ilmenite_error::Result;
+
+use crate::copy::{self, Snapshot};
+use crate::definitions::{self, ObjectCreator, drop_object};
+use crate::job::{Comparison, Phase, is_about_object, refused};
+use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
+use crate::run::Run;
+use crate::source_server::query;
+use crate::{accounts, collations, verify};
+
+pub(crate) async fn copy(run: &Run) -> Result<()> {
+    let context = &run.context;
+    copy::cancel_imports(run).await?;
+    let mut creator = ObjectCreator::open(run).await?;
+    let snapshot = Snapshot::without_locks(&context.source, context.request.threads).await?;
+    creator.create_databases().await?;
+    accounts::copy(run).await?;
+    let known = run.objects().await?;
+    let mut listed = definitions::list(&mut creator.source, &context.request.databases).await?;
+    listed.retain(|new| {
+        !known
+            .iter()
+            .any(|old| old.name == new.name && old.kind == new.kind)
+    });
+    run.write(|_| {}, &listed, &[]).await?;
+    let mut objects = run.objects().await?;
+    // The user may have dropped objects after an interruption.
+    let view = context.services.catalog.view();
+    for object in &mut objects {
+        let is_missing = view.table(&object.name.database, &object.name.name).is_none();
+        if (object.is_migrated_table() || object.kind == VIEW) && is_missing {
+            object.set(ObjectState::Pending, "");
+        }
+    }
+    for table in &mut objects {
+        if !table.is_migrated_table() {
+            continue;
+        }
+        match copy_table(run, &mut creator, table, &snapshot).await {
+            Ok(comparison) => table.set_equal(&comparison),
+            Err(error) if is_about_object(&error) => table.fail(&error.message),
+            Err(error) => return Err(error),
+        }
+        run.save(table).await?;
+    }
+    creator.create_views(&mut objects).await?;
+    run.enter(Phase::Finished).await
+}
+
+async fn copy_table(
+    run: &Run,
+    creator: &mut ObjectCreator<'_>,
+    table: &mut MigrationObject,
+    snapshot: &Arc<Snapshot>,
+) -> Result<Comparison> {
+    let definition = definitions::of_table(&mut creator.source, &table.name).await?;
+    let hash = definitions::table_hash(&definition);
+    let is_copied = matches!(table.state, ObjectState::Verifying | ObjectState::Equal);
+    let earlier = match is_copied && table.definition == hash {
+        true => Some(compare(run, table, snapshot).await?),
+        false => None,
+    };
+    let comparison = match earlier.filter(|comparison| comparison.difference.is_none()) {
+        Some(comparison) => comparison,
+        None => {
+            table.set(ObjectState::Pending, "");
+            run.save(table).await?;
+            creator.create(table, &definition).await?;
+            table.definition = hash;
+            copy::copy_table(run, &mut *creator.session, table, Some(snapshot)).await?;
+            table.set(ObjectState::Verifying, "");
+            run.save(table).await?;
+            compare(run, table, snapshot).await?
+        }
+    };
+    if let Some(difference) = &comparison.difference {
+        return Err(refused(format!("the data differs: {difference}")));
+    }
+    let show = format!("SHOW FULL COLUMNS FROM {}", table.name.quoted());
+    let (theirs, ours) = (
+        query(&mut creator.source, &show).await?,
+        creator.session.query(&show).await?,
+    );
+    collations::compare(&theirs, &ours)?;
+    Ok(comparison)
+}
+
+async fn compare(run: &Run, table: &MigrationObject, snapshot: &Snapshot) -> Result<Comparison> {
+    run.report(format!("verifying {}", table.name)).await?;
+    let mut lease = snapshot.lease().await?;
+    let comparison = verify::compare_snapshot(&run.context, &table.name, &mut lease.conn).await;
+    lease.release();
+    comparison
+}
+
+/// Drops the tables whose copy has begun but was not verified.
+pub(crate) async fn drop_unfinished(run: &Run) -> Result<()> {
+    for table in run.objects().await? {
+        let is_finished = matches!(table.state, ObjectState::Equal | ObjectState::Failed);
+        if table.kind == TABLE && table.is_owned && !is_finished {
+            drop_object(&mut *run.context.session().await?, &table).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,74 @@
+//! The keys of migration jobs in the store, and reads of their rows.
+
+use bytes::Bytes;
+use ilmenite_error::{Error, Result};
+use ilmenite_store::rows::{self, RowError, StoredMetadataRow};
+use ilmenite_store::{KeyRange, ScanOptions, StoreRef};
+
+use crate::job::{MigrationJob, refused};
+use crate::object::{ACCOUNT, MigrationObject, VIEW};
+
+const JOBS: &str = "i/migration/job/";
+
+pub(crate) fn job_key(id: u64) -> Bytes {
+    format!("{JOBS}{id:020}").into()
+}
+
+/// Returns the key of the source's URL, which is deleted when the job ends.
+pub(crate) fn url_key(id: u64) -> Bytes {
+    format!("i/migration/url/{id:020}").into()
+}
+
+fn objects_prefix(id: u64) -> String {
+    format!("i/migration/object/{id:020}/")
+}
+
+/// Returns the key of an object. The keys sort in the order in which the job creates the objects.
+pub(crate) fn object_key(id: u64, object: &MigrationObject) -> Bytes {
+    let rank = match object.kind.as_str() {
+        ACCOUNT => 0,
+        VIEW => 2,
+        _ => 1,
+    };
+    let (database, name) = (&object.name.database, &object.name.name);
+    format!("{}{rank}{database}\0{name}\0{}", objects_prefix(id), object.kind).into()
+}
+
+fn row_error(error: RowError) -> Error {
+    ilmenite_catalog::Error::from(error).into()
+}
+
+/// Returns all jobs, oldest first.
+pub(crate) async fn jobs(store: &StoreRef) -> Result<Vec<StoredMetadataRow<MigrationJob>>> {
+    let range = KeyRange::prefix(JOBS.as_bytes());
+    rows::scan(store, range, ScanOptions::default())
+        .await
+        .map_err(row_error)
+}
+
+pub(crate) async fn job(store: &StoreRef, id: u64) -> Result<StoredMetadataRow<MigrationJob>> {
+    let row = rows::read(store, job_key(id)).await.map_err(row_error)?;
+    row.ok_or_else(|| no_such_job(id))
+}
+
+pub(crate) fn no_such_job(id: u64) -> Error {
+    refused(format!(
+        "migration {id} does not exist; see ADMIN SHOW MIGRATIONS"
+    ))
+}
+
+pub(crate) async fn url(store: &StoreRef, id: u64) -> Result<String> {
+    let url = store.newest(&url_key(id)).await?;
+    let url = url.ok_or_else(|| refused(format!("migration {id} has ended")))?;
+    Ok(String::from_utf8_lossy(&url).into_owned())
+}
+
+pub(crate) async fn objects(store: &StoreRef, id: u64) -> Result<Vec<MigrationObject>> {
+    let range = KeyRange::prefix(objects_prefix(id).as_bytes());
+    let rows = rows::scan(store, range, ScanOptions::default()).await;
+    Ok(rows
+        .map_err(row_error)?
+        .into_iter()
+        .map(|row| row.value)
+        .collect())
+}

@@ -1,0 +1,125 @@
+//! Moves the writes from the source to this server (cut-over) and back (fall-back).
+//!
+//! Both directions have the same durable steps:
+//!
+//! 1. *Draining* stops the writes on the primary, reads its position only then, and waits until the other
+//!    server has applied everything. A resumed job repeats this step from its start.
+//! 2. *Opening* is stored once the other server has every write, and before that server takes any. From then
+//!    on the switch is only ever completed.
+//! 3. After an error, a timeout or a cancellation in the first step, *reverting* reopens the former primary.
+//!
+//! At most one server therefore takes writes at any time, and a crash leaves neither of them closed for good.
+//! `plan` lists the obstacles and actions beforehand, and `old_server` has the statements for the source.
+
+mod cut_over;
+mod fall_back;
+mod old_server;
+pub(crate) mod plan;
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use ilmenite_error::Result;
+use ilmenite_source::BinaryLog;
+
+use crate::context::JobContext;
+use crate::job::{MigrationJob, Phase, SwitchStep, refused};
+use crate::run::Run;
+pub(crate) use cut_over::drop_reverse_account;
+use old_server::{OldServer, ReverseStatus};
+
+/// The interval at which the old server's replica status is read after a cut-over.
+const MONITOR_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs the current step of a cut-over.
+pub(crate) async fn cut_over(run: &Run, job: &MigrationJob) -> Result<()> {
+    match job.switch.step {
+        SwitchStep::Draining => drain(run, job, Box::pin(cut_over::drain(run, job))).await,
+        SwitchStep::Opening => cut_over::open(run, job).await,
+        SwitchStep::Reverting => cut_over::revert(run, job).await,
+    }
+}
+
+/// Runs the current step of a fall-back.
+pub(crate) async fn fall_back(run: &Run, job: &MigrationJob) -> Result<()> {
+    match job.switch.step {
+        SwitchStep::Draining => drain(run, job, Box::pin(fall_back::drain(run, job))).await,
+        SwitchStep::Opening => fall_back::open(run, job).await,
+        SwitchStep::Reverting => fall_back::revert(run, job).await,
+    }
+}
+
+/// Runs the first step within the job's time limit, and stores the next one. An error is not retried, because
+/// the application cannot write meanwhile.
+async fn drain(run: &Run, job: &MigrationJob, draining: BoxFuture<'_, Result<()>>) -> Result<()> {
+    let seconds = job.switch.timeout_seconds;
+    let failure = match tokio::time::timeout(Duration::from_secs(seconds), draining).await {
+        Ok(Ok(())) => return run.update(|job| job.switch.step = SwitchStep::Opening).await,
+        Ok(Err(error)) => error.message,
+        Err(_) => format!("the time limit of {seconds} s has passed"),
+    };
+    tracing::warn!(
+        migration = job.id,
+        failure,
+        "reverting a switch between the servers"
+    );
+    run.update(move |job| {
+        job.error = Some(format!("{failure} (while {})", job.activity));
+        job.switch.step = SwitchStep::Reverting;
+    })
+    .await
+}
+
+/// Returns to `phase` after a reverted switch, and keeps the reason visible.
+fn return_to(job: &mut MigrationJob, phase: Phase) {
+    let reason = job.error.take().unwrap_or_default();
+    let message = match phase {
+        Phase::Following => format!("the cut-over was reverted, and the source is as it was: {reason}"),
+        _ => format!("the fall-back was reverted, and this server takes writes again: {reason}"),
+    };
+    job.enter(phase);
+    job.error = Some(message);
+}
+
+fn binary_log(context: &JobContext) -> Result<BinaryLog> {
+    let log = BinaryLog::of(&context.services.catalog);
+    log.ok_or_else(|| refused("the binary log is off; start this server with --log-bin"))
+}
+
+/// Waits until the old server has applied every commit that this server has acknowledged.
+///
+/// The log is rotated, and the old server must reach the new file. That needs an event to pass through both
+/// of its threads, so it also proves that the stream works when there is nothing to apply.
+async fn flush_reverse_stream(context: &JobContext, old: &mut OldServer<'_>) -> Result<()> {
+    let log = binary_log(context)?;
+    log.current().await?;
+    log.rotate().await?;
+    old.wait_for_file(&log.current().await?.file).await
+}
+
+/// Displays the state of the reverse stream until the job is changed.
+pub(crate) async fn monitor(run: &Run) -> Result<()> {
+    let (mut connection, mut shown) = (None, None);
+    loop {
+        let reading = async {
+            let mut old = match connection.take() {
+                Some(old) => old,
+                None => OldServer::observe(&run.context).await?,
+            };
+            let status = old.reverse_status().await?;
+            connection = Some(old);
+            Ok(status)
+        };
+        let status: Result<ReverseStatus> = reading.await;
+        let (lag, problem) =
+            status.map_or_else(|error| (None, Some(error.message)), |it| (it.lag, it.problem));
+        let now = (lag, problem.unwrap_or_default());
+        if shown.as_ref() != Some(&now) {
+            let (lag, activity) = now.clone();
+            run.update(move |job| (job.switch.reverse_lag, job.activity) = (lag, activity))
+                .await?;
+            shown = Some(now);
+        }
+        tokio::time::sleep(MONITOR_INTERVAL).await;
+    }
+}

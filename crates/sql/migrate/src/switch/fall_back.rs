@@ -1,0 +1,103 @@
+//! The steps of a fall-back, which moves the writes from this server back to the old one.
+
+use std::time::Duration;
+
+use ilmenite_error::Result;
+use ilmenite_replica::{Threads, source_info};
+use tokio::time::Instant;
+
+use super::cut_over::drop_reverse_account;
+use super::old_server::OldServer;
+use super::plan::schema_changes;
+use super::{flush_reverse_stream, return_to};
+use crate::context::JobContext;
+use crate::follow::protect_tables;
+use crate::job::{MigrationJob, ObjectName, Phase};
+use crate::run::Run;
+
+/// Writes are stopped only when the old server has caught up with this one within this time.
+const SMALL_LAG: Duration = Duration::from_secs(3);
+const JOB_POLL: Duration = Duration::from_millis(100);
+
+pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
+    let context = &run.context;
+    run.report("waiting for the old server to catch up").await?;
+    let mut old = OldServer::control(run, job.switch.timeout_seconds).await?;
+    // An earlier runner may have stopped the reverse stream.
+    old.start_reverse().await?;
+    loop {
+        let began = Instant::now();
+        flush_reverse_stream(context, &mut old).await?;
+        if began.elapsed() < SMALL_LAG {
+            break;
+        }
+    }
+    run.report("stopping writes on this server").await?;
+    let info = source_info(&mut old.conn).await?;
+    // The receiver does not start before the position has been replaced by the final one.
+    context.channel.stop(Threads::Both).await?;
+    protect_tables(context, &[], &info, old.position().await?).await?;
+    run.report("waiting for this server's open transactions to end")
+        .await?;
+    wait_for_writers(context).await?;
+    run.report("waiting for the old server to apply the last transactions")
+        .await?;
+    flush_reverse_stream(context, &mut old).await?;
+    old.stop_reverse().await?;
+    protect_tables(context, &[], &info, old.position().await?).await
+}
+
+/// Waits for the transactions and schema changes that began before the tables became read-only.
+async fn wait_for_writers(context: &JobContext) -> Result<()> {
+    let catalog = &context.services.catalog;
+    while !schema_changes(context).await?.is_empty() {
+        tokio::time::sleep(JOB_POLL).await;
+    }
+    catalog.refresh().await?;
+    let mut locks = Vec::new();
+    for database in &context.request.databases {
+        let view = catalog.view();
+        let tables = view.tables(database).filter(|table| table.has_rows());
+        locks.extend(tables.map(|table| ObjectName::new(database, &table.name.original).quoted() + " READ"));
+    }
+    if !locks.is_empty() {
+        let mut session = context.session().await?;
+        session
+            .query(&format!("LOCK TABLES {}", locks.join(", ")))
+            .await?;
+        session.query("UNLOCK TABLES").await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
+    run.report("opening the old server for writes").await?;
+    let mut old = OldServer::control(run, job.switch.timeout_seconds).await?;
+    old.end_reverse().await?;
+    if let Some(former) = job.switch.former_mode {
+        old.restore(former).await?;
+    }
+    run.context.channel.start(Threads::Both).await?;
+    drop_reverse_account(&run.context).await?;
+    run.update(|job| {
+        job.switch = Default::default();
+        job.enter(Phase::Following);
+    })
+    .await
+}
+
+pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
+    // The old server has never stopped being read-only, so this one can reopen even if the old one is down.
+    run.context.channel.release().await?;
+    let restarted = async {
+        OldServer::control(run, job.switch.timeout_seconds)
+            .await?
+            .start_reverse()
+            .await
+    };
+    if let Err(error) = restarted.await {
+        // The job's status goes on reporting a stopped stream, and the next fall-back starts it.
+        tracing::warn!(migration = job.id, %error, "cannot restart the reverse stream");
+    }
+    run.update(|job| return_to(job, Phase::CutOver)).await
+}

@@ -1,0 +1,302 @@
+//! The statements that stop writes on the old server, and that make it a replica of this one.
+
+use std::time::Duration;
+
+use ilmenite_error::{Result, code};
+use ilmenite_replica::Position;
+use ilmenite_source::LogPoint;
+use mysql_async::{Conn, Row};
+
+use crate::accounts::REVERSE_USER;
+use crate::context::JobContext;
+use crate::job::{WriteMode, interrupted, is_about_object, refused};
+use crate::run::Run;
+use crate::source_server::{Flavor, cell, execute, query, value};
+use crate::sql_text::literal;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The time by which the old server's session outlives the switch's time limit if this node disappears.
+const SESSION_GRACE_SECONDS: u64 = 30;
+
+/// The state of the old server as a replica.
+pub(super) struct ReverseStatus {
+    /// The file of this server's log in which the old server is applying.
+    file: String,
+    pub lag: Option<u64>,
+    /// The reason why the old server is not a healthy, read-only replica.
+    pub problem: Option<String>,
+    /// Whether the only problem is that replication has been stopped.
+    pub is_only_stopped: bool,
+}
+
+/// The address and credentials with which the old server reads this server's log.
+pub(super) struct ReverseSource<'a> {
+    pub host: &'a str,
+    pub port: u16,
+    pub password: &'a str,
+    pub start: &'a LogPoint,
+}
+
+pub(super) struct OldServer<'a> {
+    context: &'a JobContext,
+    pub conn: Conn,
+}
+
+impl<'a> OldServer<'a> {
+    /// Connects in order to read the server's state.
+    pub(super) async fn observe(context: &'a JobContext) -> Result<OldServer<'a>> {
+        let conn = context.source.connect().await?;
+        Ok(OldServer { context, conn })
+    }
+
+    /// Connects in order to change the server's state.
+    ///
+    /// The connection holds a named lock, and the runner's term is confirmed under it. A statement of an
+    /// earlier runner therefore cannot take effect after one of this runner.
+    pub(super) async fn control(run: &'a Run, timeout_seconds: u64) -> Result<OldServer<'a>> {
+        let mut old = OldServer::observe(&run.context).await?;
+        let idle_seconds = timeout_seconds + SESSION_GRACE_SECONDS;
+        let limits = format!("SET lock_wait_timeout = {timeout_seconds}, wait_timeout = {idle_seconds}");
+        old.execute(&limits).await?;
+        let lock = format!("SELECT GET_LOCK('ilmenite_migration', {timeout_seconds})");
+        if value(&mut old.conn, &lock).await? != "1" {
+            return Err(interrupted(
+                "another connection holds the lock ilmenite_migration on the source",
+            ));
+        }
+        run.update(|_| {}).await?;
+        Ok(old)
+    }
+
+    async fn execute(&mut self, sql: &str) -> Result<()> {
+        execute(&mut self.conn, sql).await
+    }
+
+    /// Returns whether the server knows only the terms MASTER and SLAVE.
+    fn has_old_terms(&self) -> bool {
+        let source = &self.context.source;
+        source.flavor != Flavor::Ilmenite && !source.is_mysql_since((8, 0, 23))
+    }
+
+    fn replica(&self) -> &'static str {
+        if self.has_old_terms() { "SLAVE" } else { "REPLICA" }
+    }
+
+    fn can_persist(&self) -> bool {
+        self.context.source.is_mysql_since((8, 0, 0))
+    }
+
+    pub(super) async fn position(&mut self) -> Result<Position> {
+        self.context.source.position(&mut self.conn).await
+    }
+
+    pub(super) async fn write_mode(&mut self) -> Result<WriteMode> {
+        let is_on = |text: String| matches!(text.as_str(), "1" | "ON");
+        let read_only = is_on(value(&mut self.conn, "SELECT @@GLOBAL.read_only").await?);
+        let super_read_only = self.context.source.flavor != Flavor::MariaDb
+            && is_on(value(&mut self.conn, "SELECT @@GLOBAL.super_read_only").await?);
+        Ok(WriteMode {
+            read_only,
+            super_read_only,
+        })
+    }
+
+    /// Makes the server read-only. It returns once commits in progress have ended, and later ones fail.
+    pub(super) async fn stop_writes(&mut self) -> Result<()> {
+        let sql = match self.context.source.flavor {
+            Flavor::MariaDb => "SET GLOBAL read_only = ON",
+            _ if self.can_persist() => "SET PERSIST super_read_only = ON",
+            _ => "SET GLOBAL super_read_only = ON",
+        };
+        let Err(error) = self.execute(sql).await else {
+            return Ok(());
+        };
+        // A hosted server's administrator lacks the privilege, and sets read_only by other means beforehand.
+        match error.code == code::specific_access_denied && self.write_mode().await?.read_only {
+            true => Ok(()),
+            false => Err(error),
+        }
+    }
+
+    /// Restores the mode that the server had before the cut-over.
+    pub(super) async fn restore(&mut self, former: WriteMode) -> Result<()> {
+        if former.super_read_only {
+            return Ok(());
+        }
+        if self.write_mode().await? != former {
+            let variable = if former.read_only {
+                "super_read_only"
+            } else {
+                "read_only"
+            };
+            self.execute(&format!("SET GLOBAL {variable} = OFF")).await?;
+        }
+        if self.can_persist() {
+            match self.execute("RESET PERSIST IF EXISTS super_read_only").await {
+                // An account that may not reset the variable has not persisted it either.
+                Err(error) if error.code != code::specific_access_denied => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until no transaction has uncommitted writes. Such a transaction can no longer commit, unless it
+    /// is a prepared XA transaction, but its locks would block the reverse stream.
+    pub(super) async fn wait_for_transactions(&mut self) -> Result<()> {
+        // Ilmenite has already waited for them when it became read-only.
+        if self.context.source.flavor == Flavor::Ilmenite {
+            return Ok(());
+        }
+        let writers = "SELECT 1 FROM information_schema.INNODB_TRX WHERE trx_rows_modified > 0";
+        while !query(&mut self.conn, writers).await?.is_empty() {
+            // InnoDB refreshes this table only if it has not been read for 100 ms.
+            tokio::time::sleep(Duration::from_millis(120)).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the row of SHOW REPLICA STATUS, if the server is configured as a replica.
+    pub(super) async fn replica_row(&mut self) -> Result<Option<Row>> {
+        let sql = format!("SHOW {} STATUS", self.replica());
+        Ok(query(&mut self.conn, &sql).await?.into_iter().next())
+    }
+
+    /// Returns a column of SHOW REPLICA STATUS by its current name.
+    fn column(&self, row: &Row, name: &str) -> String {
+        match self.has_old_terms() {
+            true => cell(
+                row,
+                &*name.replace("Source", "Master").replace("Replica", "Slave"),
+            ),
+            false => cell(row, name),
+        }
+    }
+
+    /// Returns the row of SHOW REPLICA STATUS, if the server is configured as a replica by a cut-over.
+    async fn reverse_row(&mut self) -> Result<Option<Row>> {
+        let row = self.replica_row().await?;
+        Ok(row.filter(|row| self.column(row, "Source_User") == REVERSE_USER))
+    }
+
+    pub(super) async fn reverse_status(&mut self) -> Result<ReverseStatus> {
+        let row = self.reverse_row().await?;
+        let row = row.ok_or_else(|| refused("the old server is no longer a replica of this server"))?;
+        let is_writable = !self.write_mode().await?.read_only;
+        let of = |name: &str| self.column(&row, name);
+        let errors = [of("Last_SQL_Error"), of("Last_IO_Error")];
+        let is_stopped = of("Replica_SQL_Running") == "No" || of("Replica_IO_Running") == "No";
+        let error = errors.into_iter().find(|error| !error.is_empty());
+        let is_only_stopped = is_stopped && !is_writable && error.is_none();
+        let problem = match error {
+            _ if is_writable => Some("the old server is no longer read-only".to_owned()),
+            Some(error) => Some(format!("the old server cannot replicate: {error}")),
+            None => is_stopped.then(|| "replication is stopped on the old server".to_owned()),
+        };
+        Ok(ReverseStatus {
+            file: of("Relay_Source_Log_File"),
+            lag: of("Seconds_Behind_Source").parse().ok(),
+            problem,
+            is_only_stopped,
+        })
+    }
+
+    /// Waits until the server has applied all files of this server's log that precede `file`.
+    pub(super) async fn wait_for_file(&mut self, file: &str) -> Result<()> {
+        let order = |file: &str| (file.len(), file.to_owned());
+        loop {
+            let status = self.reverse_status().await?;
+            if let Some(problem) = status.problem {
+                return Err(refused(problem));
+            }
+            if order(&status.file) >= order(file) {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Makes the server a replica of this one, for the migrated databases only. It replicates by file and
+    /// position, so that its own GTID history needs no change.
+    pub(super) async fn begin_reverse(&mut self, source: ReverseSource<'_>) -> Result<()> {
+        let databases = self.context.request.databases.iter();
+        let escaped =
+            databases.map(|name| name.replace('\\', "\\\\").replace('_', "\\_").replace('%', "\\%"));
+        let patterns: Vec<String> = escaped.map(|database| database + ".%").collect();
+        let (verb, term) = match self.has_old_terms() {
+            true => ("CHANGE MASTER TO", "MASTER"),
+            false => ("CHANGE REPLICATION SOURCE TO", "SOURCE"),
+        };
+        let by_position = match self.context.source.flavor {
+            Flavor::MariaDb => ("USE_GTID", "no".to_owned()),
+            _ => ("AUTO_POSITION", "0".to_owned()),
+        };
+        let options = [
+            ("HOST", literal(source.host)),
+            ("PORT", source.port.to_string()),
+            ("USER", literal(REVERSE_USER)),
+            ("PASSWORD", literal(source.password)),
+            ("LOG_FILE", literal(&source.start.file)),
+            ("LOG_POS", source.start.offset.to_string()),
+            ("CONNECT_RETRY", "2".to_owned()),
+            ("SSL", "1".to_owned()),
+            by_position,
+        ];
+        let mut options: Vec<String> = options
+            .iter()
+            .map(|(name, value)| format!("{term}_{name} = {value}"))
+            .collect();
+        if !self.has_old_terms() {
+            // MySQL 8.4 gives up after ten attempts by default.
+            options.push("SOURCE_RETRY_COUNT = 86400".to_owned());
+        }
+        let changed = self.execute(&format!("{verb} {}", options.join(", "))).await;
+        changed.map_err(|mut error| {
+            if error.code == code::syntax {
+                error.message = format!("the source does not support this form of {verb}");
+            }
+            error
+        })?;
+        self.set_filter(&patterns).await?;
+        self.start_reverse().await
+    }
+
+    async fn set_filter(&mut self, patterns: &[String]) -> Result<()> {
+        let sql = match self.context.source.flavor {
+            Flavor::MariaDb => format!(
+                "SET GLOBAL replicate_wild_do_table = {}",
+                literal(&patterns.join(","))
+            ),
+            _ => {
+                let patterns: Vec<String> = patterns.iter().map(|pattern| literal(pattern)).collect();
+                format!(
+                    "CHANGE REPLICATION FILTER REPLICATE_WILD_DO_TABLE = ({})",
+                    patterns.join(", ")
+                )
+            }
+        };
+        self.execute(&sql).await
+    }
+
+    pub(super) async fn start_reverse(&mut self) -> Result<()> {
+        self.execute(&format!("START {}", self.replica())).await
+    }
+
+    pub(super) async fn stop_reverse(&mut self) -> Result<()> {
+        self.execute(&format!("STOP {}", self.replica())).await
+    }
+
+    /// Removes the configuration that `begin_reverse` made, if the server has it.
+    pub(super) async fn end_reverse(&mut self) -> Result<()> {
+        if self.reverse_row().await?.is_none() {
+            return Ok(());
+        }
+        self.stop_reverse().await?;
+        match self.set_filter(&[]).await {
+            // An account that may not set the filter has not set it either.
+            Err(error) if !is_about_object(&error) => return Err(error),
+            _ => {}
+        }
+        self.execute(&format!("RESET {} ALL", self.replica())).await
+    }
+}
