@@ -1,17 +1,17 @@
 //! Subcommands that connect to a running server over the MySQL protocol: `jobs`, `explain`, `backup`,
-//! `restore`, `import`, `export` and `take-over`.
+//! `restore`, `import`, `export` and `migrate`.
 
 mod connection;
 mod explain;
 pub(crate) mod grid;
 mod jobs;
-mod take_over;
+mod migrate;
 mod transfer;
 
 use connection::ClientArgs;
 pub(crate) use explain::{ExplainArgs, run as explain};
 pub(crate) use jobs::{JobsArgs, run as jobs};
-pub(crate) use take_over::{TakeOverArgs, run as take_over};
+pub(crate) use migrate::{MigrateArgs, StartArgs, run as migrate, take_over};
 pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backup, export, import, restore};
 
 fn text(e: mysql_async::Error) -> String {

@@ -117,12 +117,16 @@ enum Command {
     ///
     /// Writes a consistent snapshot to object storage or to a directory on the server.
     Export(client::ExportArgs),
-    /// Migrate databases from MySQL, MariaDB or TiDB and verify them by checksum
+    /// Migrate databases from MySQL, MariaDB, TiDB or Ilmenite, with or without downtime
     ///
-    /// Copies a consistent snapshot, then compares the row count and checksum of every table. Later writes to
-    /// the source are not copied, so stop the application first. Exits with code 1 if any object is missing
-    /// or differs from the source.
-    TakeOver(client::TakeOverArgs),
+    /// Starts a job on the server and shows its progress. The job survives this command, and running the same
+    /// command again attaches to it. Without --follow, the job copies a consistent snapshot and verifies every
+    /// table; later writes to the source are not copied. With --follow, the command returns once the copy is
+    /// done, and the server keeps applying the source's changes. Exits with code 1 if any object is missing or
+    /// differs from the source.
+    Migrate(client::MigrateArgs),
+    /// Alias of migrate that implies --relay, unless --follow is given
+    TakeOver(client::StartArgs),
     /// Run a self-contained demo that adds indexes online to the TPC-H lineitem table under load
     ///
     /// Exit code 0 means that the builds sorted through object storage, every index matches its table, no
@@ -198,6 +202,7 @@ fn main() -> ExitCode {
         Command::RestoreStore(args) => runtime.block_on(shipping::restore_store(args)),
         Command::Import(args) => runtime.block_on(client::import(args)),
         Command::Export(args) => runtime.block_on(client::export(args)),
+        Command::Migrate(args) => runtime.block_on(client::migrate(args)),
         Command::TakeOver(args) => runtime.block_on(client::take_over(args)),
         Command::Demo(args) => runtime.block_on(demo::run(args)),
         Command::Completions { shell } => completions(shell),
