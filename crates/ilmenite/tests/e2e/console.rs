@@ -28,6 +28,7 @@ const PAGES: [&str; 12] = [
     "/statements/slow",
     "/statements/running",
     "/statements/0",
+    "/migrations",
     "/nodes",
     "/settings",
 ];

@@ -13,6 +13,7 @@ pub(crate) enum Section {
     Change,
     Tables,
     Statements,
+    Migrations,
     Nodes,
     Settings,
 }
@@ -24,6 +25,7 @@ impl Section {
         (Section::Change, "/change", "Change"),
         (Section::Tables, "/tables", "Tables"),
         (Section::Statements, "/statements", "Statements"),
+        (Section::Migrations, "/migrations", "Migrations"),
         (Section::Nodes, "/nodes", "Nodes"),
         (Section::Settings, "/settings", "Settings"),
     ];

@@ -8,6 +8,7 @@ mod job;
 mod job_controls;
 mod jobs;
 mod login;
+mod migrations;
 mod nodes;
 mod overview;
 mod running;
@@ -39,6 +40,7 @@ pub(crate) fn pages() -> Router<Arc<Console>> {
         .route("/statements/{digest}", get(statements::plans))
         .route("/recommend", post(statements::recommend))
         .route("/kill", post(running::kill))
+        .route("/migrations", get(migrations::show))
         .route("/nodes", get(nodes::show))
         .route("/settings", get(settings::show))
         .route("/login", get(login::show).post(login::log_in))
