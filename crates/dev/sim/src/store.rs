@@ -6,8 +6,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
-    CommitRequest, Error, FallibleIter, GcHold, Ingest, IngestSummary, KeyRange, KvBatch, LockRequest,
-    Region, Result, Scan, ScanOptions, Store, Timestamp,
+    ChangeFeed, ChangeFeedRequest, ChangeSorter, ChangeSource, CommitRequest, Error, FallibleIter, GcHold,
+    Ingest, IngestSummary, KeyChange, KeyRange, KvBatch, LockRequest, OrderedFeed, Region, Result, Scan,
+    ScanOptions, Store, Timestamp,
 };
 use tokio::time::Instant;
 
@@ -43,6 +44,7 @@ enum Op {
     DeleteRange,
     Hold,
     SafePoint,
+    Changes,
 }
 
 fn unavailable(what: &str) -> Error {
@@ -271,6 +273,18 @@ impl Store for SimStore {
         .await
     }
 
+    async fn changes(&self, request: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>> {
+        let now = self.read(Op::Changes, request.after, |world| {
+            world.core.lock().timestamp(self.now_ms())
+        });
+        request.check(now.await?)?;
+        let source = SimChanges {
+            store: self.clone(),
+            request: request.clone(),
+        };
+        Ok(Box::new(OrderedFeed::new(&request, source)))
+    }
+
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
         self.send(Op::Lock).await?;
         let deadline = Instant::now() + request.wait;
@@ -444,6 +458,43 @@ impl Store for SimStore {
             world.core.lock().safe_point
         })
         .await
+    }
+}
+
+struct SimChanges {
+    store: SimStore,
+    request: ChangeFeedRequest,
+}
+
+#[async_trait]
+impl ChangeSource for SimChanges {
+    async fn poll(&mut self, sorter: &mut ChangeSorter, deadline: Instant) -> Result<Timestamp> {
+        let after = sorter.resolved();
+        loop {
+            let mut released = self.store.world.released.subscribe();
+            let is_due = Instant::now() >= deadline;
+            let found = self.store.read(Op::Changes, after, |world| {
+                let mut core = world.core.lock();
+                let writes = core.memory.writes_after(after);
+                let mut count = 0;
+                for (commit_ts, key) in writes.filter(|(_, key)| self.request.covers(key)) {
+                    sorter.add_key(commit_ts, key);
+                    count += 1;
+                }
+                (count, core.timestamp(self.store.now_ms()))
+            });
+            let (count, now) = found.await?;
+            if count > 0 || is_due {
+                return Ok(now);
+            }
+            // The next iteration handles both a commit and the deadline.
+            let _ = tokio::time::timeout_at(deadline, released.notified()).await;
+        }
+    }
+
+    async fn read(&mut self, commit_ts: Timestamp, keys: &[Bytes]) -> Result<Vec<KeyChange>> {
+        let change = |world: &World| vec![world.core.lock().memory.change(&keys[0], commit_ts)];
+        self.store.read(Op::Changes, commit_ts.prev(), change).await
     }
 }
 

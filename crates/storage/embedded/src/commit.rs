@@ -98,6 +98,7 @@ pub(crate) async fn commit(
         at: CommitAt::Next(LeaseEnd::extend(lease.as_ref(), max_commit_ts)),
         staged,
         status_of: None,
+        prewritten_by: None,
         sync: durability == Durability::Sync,
         urgent: false,
         applied: Box::new(move |transactions, commit_ts| {

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::change_feed::subscribers::Subscribers;
 use crate::commit::queue::Queue;
 use crate::compaction::worker::CompactionThreads;
 use crate::disk_space::{self, WritePurpose};
@@ -30,6 +31,9 @@ pub(crate) struct Core {
     pub pending: PendingIngestTable,
     pub gc: Gc,
     pub queue: Queue,
+    pub subscribers: Subscribers,
+    /// The highest allocated timestamp and fjall's sequence number at the time when the store was opened.
+    pub opened_at: (Timestamp, fjall::SeqNo),
     pub batches: BatchCounters,
     pub preallocation: Preallocation,
     pub log: Option<Arc<Log>>,

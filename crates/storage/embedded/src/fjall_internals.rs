@@ -26,8 +26,9 @@
 //! - `startup_backlog`: fjall fills a queue of 1,000 tasks before it starts its workers, and a keyspace can
 //!   be compacted as a plain LSM tree. See fjall's `db.rs` and `worker_pool.rs`.
 //! - `sst`: the encoding of data and index blocks, the keys of the block cache, and the order of entries in a
-//!   memtable. Every change to the set of SSTs consumes a sequence number. See lsm-tree's `table/`,
-//!   `cache.rs` and `memtable/`.
+//!   memtable. Every change to the set of SSTs consumes a sequence number, and compactions preserve the
+//!   sequence numbers of entries. See lsm-tree's `table/`, `cache.rs`, `memtable/` and
+//!   `compaction/stream.rs`.
 //! - `sst_writer`: the sections and properties of an SST. A write holds the journal's lock until it is in its
 //!   memtable. Recovery skips the writes up to the highest sequence number in a keyspace's SSTs. See
 //!   lsm-tree's `table/writer/` and `tree/ingest.rs`, and fjall's `batch/` and `recovery.rs`.

@@ -59,6 +59,9 @@
 //! **Replication.** `log` records all changes in one ordered log, and applies such a log to replica
 //! directories.
 //!
+//! **Change feed.** `change_feed` reports commits in timestamp order, from a queue that the committer fills
+//! or from the stored versions.
+//!
 //! **Full or failing disks.** `disk_space` decides which writes may use the reserved disk space.
 //! `write_failure` handles the state after a failed write. `compaction` runs compactions so that a failure
 //! affects only one keyspace, and `damage` names the files and tables that are corrupt.
@@ -68,6 +71,7 @@
 
 pub mod twophase;
 
+mod change_feed;
 mod commit;
 mod compaction;
 mod core;
@@ -112,6 +116,9 @@ mod watermark;
 mod write_failure;
 
 pub use self::log::{BaseBackupReader, LogPosition, LogRecords, Replica, StoreLog, log_directory};
+pub use change_feed::history::{StoredVersion, VersionScan};
+pub use change_feed::subscribers::{CommittedKeys, QueuedCommits};
+pub use change_feed::watch::CommitWatch;
 pub use damage::PartitionNamer;
 pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};
 pub use server::ServiceSafePoint;

@@ -286,6 +286,15 @@ impl Log {
 
     /// Waits until the store's current state can be restored from a base backup and the shipped log.
     async fn shipped(&self) {
+        self.wait_for_shipper(true).await;
+    }
+
+    /// Waits like `shipped`, but does not make asynchronous shipping more frequent.
+    pub(crate) async fn shipped_on_schedule(&self) {
+        self.wait_for_shipper(self.options.sync).await;
+    }
+
+    async fn wait_for_shipper(&self, is_urgent: bool) {
         let mut wanted = self.state.lock().end;
         loop {
             let progressed = self.progressed.notified();
@@ -295,7 +304,9 @@ impl Log {
                     wanted = state.end;
                 }
                 if state.shipped < wanted.offset {
-                    self.wanted.notify_one();
+                    if is_urgent {
+                        self.wanted.notify_one();
+                    }
                 } else if state.has_base {
                     return;
                 }

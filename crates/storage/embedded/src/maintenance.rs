@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::change_feed::records;
 use crate::core::Core;
 use crate::damage;
 use crate::disk_space::{self, WritePurpose};
@@ -63,6 +64,8 @@ pub(crate) fn collect_garbage(core: &Core, any: bool) -> Result<u64> {
         .gc
         .run(&core.keyspaces, transactions, now_ms, any, &core.shutdown)?;
     staged::forget(core)?;
+    records::add_mark(core)?;
+    records::forget(core)?;
     // A transaction's final status must be retained while the transaction still has locks.
     let oldest = transactions.index.oldest().unwrap_or(Timestamp::MAX);
     let safe_point = core.gc.safe_point();

@@ -26,6 +26,10 @@ pub(crate) const STAGED: &[u8] = b"staged/piece/";
 /// The prefix of the commit rows of large transactions. Each row maps a start timestamp to a commit timestamp
 /// (8 bytes, big-endian).
 pub(crate) const STAGED_COMMIT: &[u8] = b"staged/commit/";
+/// The prefix of the empty rows that mark the timestamps of ingests. See `change_feed::records`.
+pub(crate) const INGESTED: &[u8] = b"feed/ingested/";
+/// The prefix of the rows that map a timestamp to fjall's sequence number at that time (8 bytes, big-endian).
+pub(crate) const SEQUENCE_MARK: &[u8] = b"feed/sequence/";
 /// The `LogPosition` in the replication log at which the last batch ends. The row is absent if the store has
 /// no log.
 pub(crate) const LOG_POSITION: &[u8] = b"log/position";

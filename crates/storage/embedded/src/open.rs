@@ -93,6 +93,8 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
             Timestamp(goal),
         ),
         queue: Queue::new(),
+        subscribers: Default::default(),
+        opened_at: (bound, hidden_api::next_snapshot_seqno(&keyspaces.db)),
         batches,
         preallocation: Preallocation::default(),
         log: None,
@@ -249,6 +251,7 @@ fn start_threads(core: &Arc<Core>) -> Result<()> {
 pub(crate) fn close(core: &Core) -> Result<()> {
     core.shutdown.begin();
     core.queue.close();
+    core.subscribers.wake(true);
     if !core.shutdown.join() {
         return Ok(());
     }

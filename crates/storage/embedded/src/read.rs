@@ -10,7 +10,7 @@ use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::range_cache::fill::fill;
 use crate::staged::View;
-use ilmenite_store::{Result, Timestamp};
+use ilmenite_store::{KeyChange, Result, Timestamp};
 
 pub(crate) struct Version {
     /// The commit timestamp. It is zero for an uncommitted write that the reader's own transaction has
@@ -91,6 +91,30 @@ pub(crate) fn newest_write(
         newest.is_none()
     })?;
     Ok((newest, written))
+}
+
+/// Returns the values of `key` just before and at `commit_ts`, or `None` if it has no version at `commit_ts`.
+pub(crate) fn change(
+    keyspaces: &Keyspaces,
+    view: &View,
+    key: &Bytes,
+    commit_ts: Timestamp,
+) -> Result<Option<KeyChange>> {
+    let (mut old, mut new) = (None, None);
+    versions_between(keyspaces, view, key, (Timestamp::ZERO, commit_ts), |version| {
+        if version.is_lock_record {
+            return true;
+        }
+        if version.ts < commit_ts {
+            old = version.value;
+            return false;
+        }
+        // A large transaction can have staged several versions of the key. The first one is the newest.
+        new.get_or_insert(version.value);
+        true
+    })?;
+    let key = key.clone();
+    Ok(new.map(|new| KeyChange { key, old, new }))
 }
 
 /// Reads the value of `key` at `at` from fjall. If a nearby key was read recently, it also loads the range

@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use fjall::PersistMode;
 
+use crate::change_feed::records;
+use crate::change_feed::watch::CommitWatch;
 use crate::disk_space::WritePurpose;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
@@ -29,6 +31,18 @@ impl EmbeddedStore {
     /// `EmbeddedOptions::two_phase`.
     pub fn two_phase(&self) -> Option<TwoPhase> {
         TwoPhase::of(&self.core)
+    }
+
+    /// Subscribes to the commits of all keys.
+    pub fn watch_commits(&self) -> CommitWatch {
+        CommitWatch::new(self.core.clone(), None)
+    }
+
+    /// Records that the transactions that commit at `ts` are part of an ingest, so that change feeds omit
+    /// them.
+    pub async fn mark_as_ingest(&self, ts: Timestamp) -> Result<()> {
+        self.core.check_open()?;
+        records::add_ingest(&self.core, ts).await
     }
 
     /// Returns the server's metadata rows under `prefix`, in key order, with the prefix removed from the

@@ -143,6 +143,13 @@ impl CommitTimes {
         (piece.goes_on() && piece.txn != self.reader).then_some(piece.txn)
     }
 
+    /// Returns a timestamp after which all versions are stored that were committed after `ts`.
+    pub(crate) fn stored_after(&self, ts: Timestamp) -> Timestamp {
+        let mut pieces = self.known.iter().flat_map(|known| &known.pieces);
+        let first = pieces.find(|(_, piece)| matches!(piece.fate, PieceStatus::Committed(at) if at > ts));
+        first.map_or(ts, |(stored, _)| ts.min(stored.prev()))
+    }
+
     pub(crate) fn is_rolled_back(&self, ts: Timestamp) -> bool {
         let piece = self.known.as_ref().and_then(|known| known.pieces.get(&ts));
         piece.is_some_and(|piece| piece.fate == PieceStatus::RolledBack)

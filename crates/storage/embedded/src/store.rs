@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use crate::change_feed;
 use crate::commit;
 use crate::core::Core;
 use crate::damage::PartitionNamer;
@@ -28,8 +29,8 @@ use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
 use crate::staged::{self, EmbeddedStage, View};
 use ilmenite_store::{
-    CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions,
-    StagedWrites, Store, Timestamp,
+    ChangeFeed, ChangeFeedRequest, CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest,
+    Region, Result, Scan, ScanOptions, StagedWrites, Store, Timestamp,
 };
 
 /// The number of keys above which `batch_get` tries a batched lookup without consulting the range cache
@@ -198,6 +199,10 @@ impl Store for EmbeddedStore {
         read::versions(&self.core.keyspaces, &view, key, since)
     }
 
+    async fn changes(&self, request: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>> {
+        change_feed::open(&self.core, request)
+    }
+
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
         let LockRequest {
             start_ts,
@@ -305,10 +310,20 @@ impl Store for EmbeddedStore {
         regions(&self.core.keyspaces, range)
     }
 
+    /// Returns a timestamp that no commit has, because the change feed recognizes ingests by their
+    /// timestamps.
+    async fn ingest_timestamp(&self) -> Result<Timestamp> {
+        self.core.check_open()?;
+        self.core.oracle.begin_many(2).await
+    }
+
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
         self.core.check_open()?;
         let ingest = EmbeddedIngest::new(self.core.clone(), range, ts)?;
         let writing = self.core.pending.join(&self.core.keyspaces.staged, ts)?;
+        if writing.is_none() {
+            change_feed::records::add_ingest(&self.core, ts).await?;
+        }
         Ok(Box::new(ingest.pending(writing)))
     }
 

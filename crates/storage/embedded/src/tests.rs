@@ -13,6 +13,7 @@ use ilmenite_store::{
 use ilmenite_testkit::{by_tier, rounds};
 
 mod basic;
+mod change_feed;
 mod concurrent;
 mod corruption;
 mod disk_space;
@@ -122,6 +123,7 @@ mod rules {
     }
 
     ilmenite_store::conformance_tests!(fixture());
+    ilmenite_store::change_feed_tests!(fixture());
 }
 
 /// The conformance tests again, with all partitions in the shared keyspace until they have a few entries.
@@ -135,4 +137,5 @@ mod rules_in_slots {
     }
 
     ilmenite_store::conformance_tests!(fixture());
+    ilmenite_store::change_feed_tests!(fixture());
 }

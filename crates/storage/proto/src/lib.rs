@@ -26,6 +26,8 @@ macro_rules! packages {
 }
 
 packages! {
+    /// TiKV's change data capture service.
+    cdcpb
     /// The envelope of coprocessor requests.
     coprocessor
     /// Wait-for graph entries for deadlocks and lock waits.

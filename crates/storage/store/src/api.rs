@@ -1,5 +1,5 @@
 //! The `Store` trait and its request types: timestamps, snapshots, pessimistic locks, conditional commits,
-//! regions, bulk ingestion, range deletion and GC holds.
+//! change feeds, regions, bulk ingestion, range deletion and GC holds.
 //!
 //! No engine-specific type appears here, so callers use the embedded engine and TiKV in the same way.
 
@@ -12,7 +12,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Coprocessor, Error, FallibleIter, KvBatch, PendingIngests, RangeRead, Result, SpillSupport};
+use crate::{
+    ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, PendingIngests, RangeRead,
+    Result, SpillSupport,
+};
 
 /// An MVCC timestamp in TiDB's format: `(milliseconds since 1970 << 18) | logical counter`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -455,6 +458,18 @@ pub trait Store: Send + Sync + 'static {
     /// Returns all versions of `key` committed at or after `since`, newest first. A `None` value means that
     /// the key was deleted.
     async fn versions(&self, key: &[u8], since: Timestamp) -> Result<Vec<(Timestamp, Option<Bytes>)>>;
+
+    /// Opens a feed of the commits after `request.after`, in commit order and with old values. A feed that is
+    /// opened at another feed's last resolved timestamp continues it without gaps or repeats, even after a
+    /// crash or on another node.
+    ///
+    /// A commit is reported only when no crash can take it back. The feed omits writes that leave a value
+    /// unchanged, `ingest` and `delete_range`. It reports the data of a pending ingest as part of the commit
+    /// that publishes it. A slow consumer delays no commit.
+    ///
+    /// The feed does not hold back garbage collection, so the caller needs a GC hold at its position. Opening
+    /// or reading the feed fails with `SnapshotTooOld` if that position is below the GC safe point.
+    async fn changes(&self, request: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>>;
 
     /// Locks all `keys` or none of them (except with `keep_on_conflict`), and returns their latest values in
     /// order. Keys that the transaction already holds do not conflict. Waiters are served in order, and

@@ -4,6 +4,7 @@
 //! Keys that start with `pA` belong to a separate keyspace in engines that partition their keys.
 
 pub mod basic;
+pub mod changes;
 pub mod checks;
 pub mod concurrent;
 pub mod locks;
@@ -52,6 +53,17 @@ macro_rules! conformance_tests {
                 $crate::conformance::$module::$name(&store).await;
             }
         )+)+
+    };
+}
+
+/// Generates a test for each conformance check of `Store::changes`, like `conformance_tests!`.
+#[macro_export]
+macro_rules! change_feed_tests {
+    ($fixture:expr) => {
+        $crate::conformance_tests!(@each $fixture;
+            changes: feed_reports_commits_in_order_with_old_values feed_reports_a_large_commit_in_batches
+                reopened_feed_has_no_gaps_or_repeats_under_concurrent_commits feed_rejects_invalid_requests,
+        );
     };
 }
 

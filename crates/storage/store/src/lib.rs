@@ -4,6 +4,7 @@
 //! - [`Store`] is the trait that every engine implements. Some engines also implement [`PendingIngests`] or
 //!   [`Coprocessor`].
 //! - [`Transaction`] provides buffered writes, locks and savepoints over any engine.
+//! - [`ChangeFeed`] streams committed changes in commit order.
 //! - [`SpillDir`] holds the node's temporary files, including those of large transactions.
 //! - [`ReadLog`] records what a transaction reads, and [`validate_reads`] checks it at the commit.
 //! - [`rows`] stores metadata as JSON rows and updates them by compare-and-swap.
@@ -17,6 +18,7 @@
 
 mod api;
 mod batch;
+mod change_feed;
 pub mod conformance;
 mod coprocessor;
 mod digest;
@@ -36,6 +38,10 @@ mod validation;
 
 pub use api::*;
 pub use batch::KvBatch;
+pub use change_feed::{
+    CHANGE_BATCH_BYTES, ChangeBatch, ChangeFeed, ChangeFeedRequest, ChangeSorter, ChangeSource, FeedEvent,
+    OrderedFeed,
+};
 pub use coprocessor::{
     Coprocessor, CoprocessorKind, CoprocessorReply, CoprocessorRequest, CoprocessorStream, Paging,
 };

@@ -2,14 +2,14 @@
 //!
 //! Model checkers clone and restore its state. Simulations wrap it with waits, faults and simulated time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
 
 use crate::lock_records::{LockRecords, NewestChange};
 use crate::{
-    Check, CommitRequest, Error, KeyRange, LockRequest, Mutation, Precondition, RangeRead, Result,
+    Check, CommitRequest, Error, KeyChange, KeyRange, LockRequest, Mutation, Precondition, RangeRead, Result,
     ScanOptions, Timestamp,
 };
 
@@ -25,6 +25,8 @@ pub struct MemoryStoreModel {
     /// The state for imitating TiKV, if enabled. In TiKV, committing a locked but unwritten key can hide
     /// versions that are later ingested at an earlier timestamp.
     pub lock_records: Option<LockRecords>,
+    /// The commit timestamps after the GC safe point. Versions at other timestamps were ingested.
+    pub commits: BTreeSet<Timestamp>,
 }
 
 /// The reason why a lock request failed.
@@ -116,6 +118,28 @@ impl MemoryStoreModel {
     pub fn versions(&self, key: &[u8], since: Timestamp) -> Versions {
         let versions = self.data.get(key).into_iter().flatten();
         versions.filter(|(ts, _)| *ts >= since).cloned().collect()
+    }
+
+    /// Returns the writes of the commits after `after`, as commit timestamps and keys.
+    pub fn writes_after(&self, after: Timestamp) -> impl Iterator<Item = (Timestamp, &Bytes)> {
+        self.data.iter().flat_map(move |(key, versions)| {
+            let newer = versions
+                .iter()
+                .map(|(ts, _)| *ts)
+                .take_while(move |ts| *ts > after);
+            newer
+                .filter(move |ts| self.commits.contains(ts))
+                .map(move |ts| (ts, key))
+        })
+    }
+
+    /// Returns the values of `key` just before and at `commit_ts`.
+    pub fn change(&self, key: &Bytes, commit_ts: Timestamp) -> KeyChange {
+        KeyChange {
+            key: key.clone(),
+            old: self.read(key, commit_ts.prev()),
+            new: self.read(key, commit_ts),
+        }
     }
 
     /// Adds a version, replacing any existing version with the same timestamp.
@@ -237,6 +261,7 @@ impl MemoryStoreModel {
         for mutation in request.mutations {
             self.put(mutation.key, commit_ts, mutation.value);
         }
+        self.commits.insert(commit_ts);
         self.unlock(request.start_ts, None);
         Ok(())
     }
@@ -262,6 +287,7 @@ impl MemoryStoreModel {
 
     /// Removes the versions that are not visible to any read at or after `safe_point`.
     pub fn collect_garbage(&mut self, safe_point: Timestamp) {
+        self.commits.retain(|ts| *ts > safe_point);
         self.data.retain(|_, versions| {
             if let Some(kept) = versions.iter().position(|(ts, _)| *ts <= safe_point) {
                 let marker = versions[kept].1.is_none();

@@ -9,7 +9,8 @@ use crate::{KvBatch, Result, Scan};
 /// The batch length from which the comparison yields to other tasks, because in-memory scans never wait.
 const YIELD_PAIRS: usize = 256;
 
-/// A key whose value differs between two scans. `None` means that a scan lacks the key.
+/// A key with its values in an older and a newer state. `None` means that the key has no value in that state.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyChange {
     pub key: Bytes,
     pub old: Option<Bytes>,

@@ -9,12 +9,14 @@
 //! The main modules are:
 //! - `pd`, `tikv`, `import` and `debug_services`: the PD, transactional, SST import, debug and fault
 //!   injection services.
+//! - `change_feed`: the change data capture service.
 //! - `region_request`: the handling that all region requests share.
 //! - `convert`: conversion between protocol messages and the embedded engine's types.
 //! - `cluster`, `regions` and `ids`: the shared state, the region map and the ID allocator.
 //! - `incoming`: connection setup and TLS.
 //! - `faults` and `lock_records`: simulated failures for tests.
 
+mod change_feed;
 mod cluster;
 mod convert;
 mod debug_services;
@@ -41,6 +43,7 @@ use futures::{Stream, StreamExt};
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::cpu;
 use ilmenite_embedded::EmbeddedStore;
+use ilmenite_proto::cdcpb::change_data_server::ChangeDataServer;
 use ilmenite_proto::debugpb::debug_server::DebugServer;
 use ilmenite_proto::ilmenitepb::ilmenite_server::IlmeniteServer;
 use ilmenite_proto::import_sstpb::import_sst_server::ImportSstServer;
@@ -226,6 +229,10 @@ async fn serve(
         .add_service(sized!(ImportSstServer::new(import::ImportService(
             cluster.clone()
         ))))
+        .add_service(sized!(ChangeDataServer::new(change_feed::ChangeDataService {
+            cluster: cluster.clone(),
+            stopped: stopped.clone(),
+        })))
         .add_service(DebugServer::new(debug_services::DebugService(cluster.clone())))
         .add_service(IlmeniteServer::new(debug_services::IlmeniteService(cluster)))
         .serve_with_incoming_shutdown(connections, until_stopped(stopped))

@@ -128,6 +128,7 @@ impl Cluster {
             resource_control_context: given.resource_control_context,
             resolved_locks: given.resolved_locks,
             committed_locks: given.committed_locks,
+            txn_source: given.txn_source,
             is_retry_request: given.is_retry_request,
             not_fill_cache: given.not_fill_cache,
             max_execution_duration_ms: given.max_execution_duration_ms,

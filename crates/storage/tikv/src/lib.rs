@@ -18,12 +18,14 @@
 //!   locks.
 //! - `ingest`, `admin` (regions, key versions and range deletion) and `gc`. These three first resolve
 //!   leftover locks through `leftover_locks`.
+//! - `change_feed`: committed changes, from the stores' change data capture service.
 //!
 //! Every call has a deadline, and retries are bounded in count and time. Dropping a future cancels the call
 //! that it awaits, but a commit or cleanup that has started continues in the background.
 
 mod admin;
 mod backoff;
+mod change_feed;
 mod channel;
 mod cluster;
 mod commit;

@@ -72,6 +72,10 @@ impl Pd {
         self.tso.last()
     }
 
+    pub(crate) fn cluster_id(&self) -> u64 {
+        self.core.header().cluster_id
+    }
+
     pub(crate) async fn region(&self, encoded_key: Bytes) -> Result<Option<PdRegion>> {
         METRICS.region_lookups.inc();
         let request = pdpb::GetRegionRequest {

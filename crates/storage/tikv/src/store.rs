@@ -8,11 +8,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_store::{
-    CommitRequest, Coprocessor, CoprocessorRequest, CoprocessorStream, FallibleIter, GcHold, Ingest,
-    KeyRange, LockRequest, Region, Result, Scan, ScanOptions, SpillDir, SpillSupport, SpilledWrites, Store,
-    Timestamp,
+    ChangeFeed, ChangeFeedRequest, CommitRequest, Coprocessor, CoprocessorRequest, CoprocessorStream,
+    FallibleIter, GcHold, Ingest, KeyRange, LockRequest, Region, Result, Scan, ScanOptions, SpillDir,
+    SpillSupport, SpilledWrites, Store, Timestamp,
 };
 
+use crate::change_feed;
 use crate::channel::Dialer;
 use crate::cluster::Cluster;
 use crate::coprocessor::{TikvCoprocessorStream, has_coprocessor};
@@ -184,6 +185,11 @@ impl Store for TikvStore {
         self.cluster().check_open()?;
         self.gc.check_readable(since)?;
         self.cluster().versions_of(key, since).await
+    }
+
+    async fn changes(&self, request: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>> {
+        self.cluster().check_open()?;
+        change_feed::open(self.cluster(), &self.gc, request).await
     }
 
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use ilmenite_base::background;
+use ilmenite_proto::cdcpb::change_data_client::ChangeDataClient;
 use ilmenite_proto::debugpb::debug_client::DebugClient;
 use ilmenite_proto::import_sstpb::import_sst_client::ImportSstClient;
 use ilmenite_proto::metapb::{Store, StoreState};
@@ -134,6 +135,13 @@ impl StoreConnections {
             .entry(store_id)
             .or_insert_with(|| link.clone())
             .clone())
+    }
+
+    /// Returns a change feed client with a connection of its own, because a stream that is not being read
+    /// uses up its connection's flow control window.
+    pub(crate) async fn change_feed(&self, store_id: u64) -> Result<ChangeDataClient<Channel>> {
+        let channel = self.dialer.connect_lazy(&self.get(store_id).await?.address)?;
+        Ok(ChangeDataClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
     /// Records that the store did not respond, and returns whether it has been failing for at least

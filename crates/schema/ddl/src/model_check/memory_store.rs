@@ -111,6 +111,12 @@ impl Store for SharedMemoryStore {
         Ok(self.0.state.lock().memory.versions(key, since))
     }
 
+    async fn changes(&self, _: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>> {
+        Err(Error::Invalid(
+            "a store whose state is rewound cannot have a change feed".into(),
+        ))
+    }
+
     async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
         let locked = self.0.state.lock().memory.lock(&request);
         locked.map_err(|refused| match refused {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
-    CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions, Store,
-    StoreRef, Timestamp,
+    ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region,
+    Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
 };
 use parking_lot::Mutex;
 
@@ -149,6 +149,10 @@ impl Store for CountingStore {
 
     async fn gc_holds(&self) -> Result<Vec<GcHold>> {
         self.store.gc_holds().await
+    }
+
+    async fn changes(&self, request: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>> {
+        self.store.changes(request).await
     }
 
     async fn gc_safe_point(&self) -> Result<Timestamp> {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
-    CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions, Store,
-    StoreRef, Timestamp,
+    ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region,
+    Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
 };
 use tokio::sync::watch;
 
@@ -137,6 +137,10 @@ impl Store for GatedSharedStore {
 
     async fn gc_holds(&self) -> Result<Vec<GcHold>> {
         self.store.gc_holds().await
+    }
+
+    async fn changes(&self, request: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>> {
+        self.store.changes(request).await
     }
 
     async fn gc_safe_point(&self) -> Result<Timestamp> {

@@ -13,6 +13,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::queue::QueuedRequest;
 use super::write::{CommitAt, VersionWrite, WriteRequest};
+use crate::change_feed::subscribers::CommittedKeys;
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
 use crate::format;
@@ -22,7 +23,7 @@ use crate::meta;
 use crate::metrics::{METRICS, count_conflict};
 use crate::read;
 use crate::read_watch::ReadWatch;
-use ilmenite_store::{Error, Result, Timestamp};
+use ilmenite_store::{Error, KvBatch, Result, Timestamp};
 
 /// The approximate number of bytes that a commit batch adds to the journal in addition to the writes of its
 /// requests.
@@ -50,8 +51,11 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
         for keyspace in core.keyspaces.dedicated() {
             keyspace.cache.clear();
         }
+        core.subscribers.mark_incomplete();
         core.oracle.end_flight(None);
     }
+    // The release of a two-phase lock can advance a feed whose queue has not changed.
+    core.subscribers.wake(core.options.two_phase);
     core.queue.written();
 }
 
@@ -310,7 +314,12 @@ impl<'c> GroupCommitBatch<'c> {
             // The batch may have been written despite the error, so the range caches may be stale.
             let keyspaces = self.accepted.iter().flat_map(|a| &a.keyspaces);
             keyspaces.for_each(|keyspace| keyspace.cache.clear());
+            // Decide the outcome of staged writes before a change feed looks for them.
+            for accepted in &mut self.accepted {
+                accepted.queued.request.staged = None;
+            }
             drop(self.pin);
+            core.subscribers.mark_incomplete();
             core.oracle.end_flight(None);
             return reject_all(self.accepted.into_iter().map(|a| a.queued).collect(), &e);
         }
@@ -325,6 +334,9 @@ impl<'c> GroupCommitBatch<'c> {
         }
         self.accepted.iter().for_each(AcceptedRequest::write_to_caches);
         drop(self.pin);
+        if core.subscribers.has_any() {
+            notify_feeds(core, &self.accepted, has_staged, self.sync);
+        }
         core.batches.applied(mark.number, self.sync);
         core.oracle.end_flight(self.new_bound);
         let versions = self.accepted.iter().flat_map(|a| &a.queued.request.versions);
@@ -374,6 +386,28 @@ impl AcceptedRequest {
                 keyspace.garbage.add(1, self.commit_ts);
             }
         }
+    }
+}
+
+/// Passes the keys of an applied batch to the change feeds. It must precede the end of the flight, because a
+/// feed relies on having all commits up to a read timestamp.
+fn notify_feeds(core: &Core, batch: &[AcceptedRequest], has_staged: bool, is_synced: bool) {
+    if has_staged {
+        return core.subscribers.mark_incomplete();
+    }
+    for accepted in batch {
+        let request = &accepted.queued.request;
+        let commit = CommittedKeys {
+            start_ts: request.prewritten_by.or(request.status_of).unwrap_or_default(),
+            commit_ts: accepted.commit_ts,
+            is_two_phase: request.prewritten_by.is_some(),
+            keys: KvBatch::new(),
+        };
+        // The write that decides a two-phase transaction is synced, and the others are repeated after a
+        // crash.
+        let is_durable = is_synced || (commit.is_two_phase && core.options.sync);
+        let keys = request.versions.iter().map(|write| &write.key[..]);
+        core.subscribers.queue(&commit, keys, is_durable);
     }
 }
 

@@ -118,6 +118,8 @@ pub(crate) struct WriteRequest {
     pub staged: Option<StagedCommit>,
     /// The start timestamp of a two-phase transaction to record as committed, for later status checks.
     pub status_of: Option<Timestamp>,
+    /// The start timestamp of the two-phase transaction whose prewritten keys are committed.
+    pub prewritten_by: Option<Timestamp>,
     pub sync: bool,
     /// Whether the request may use the last of the reserved disk space, because it is needed to finish a
     /// transaction.
@@ -136,6 +138,7 @@ impl WriteRequest {
             at: CommitAt::Given(Timestamp::ZERO),
             staged: None,
             status_of: None,
+            prewritten_by: None,
             sync,
             urgent: false,
             applied,

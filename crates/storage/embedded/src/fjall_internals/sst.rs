@@ -34,6 +34,9 @@ pub(crate) struct ReadBounds<'k> {
     pub end: Option<&'k [u8]>,
     /// Whether this is a long scan, whose blocks must not evict frequently read blocks from the block cache.
     pub is_long: bool,
+    /// A hint that the entries with lower sequence numbers are not needed. The iterator may omit them, and
+    /// may return those of them that were deleted.
+    pub min_seqno: SeqNo,
 }
 
 impl<'k> ReadBounds<'k> {
@@ -42,6 +45,7 @@ impl<'k> ReadBounds<'k> {
             from,
             end: None,
             is_long: false,
+            min_seqno: 0,
         }
     }
 }
@@ -121,7 +125,15 @@ impl SstIter {
         let mut sources = Vec::new();
         sources.extend(Source::of_memtable(memtable, reach, seqno)?);
         for run in version.iter_levels().flat_map(|level| level.iter()) {
-            sources.extend(Source::of_tables(run.clone(), tree, reach, seqno)?);
+            let run: Run = if reach.min_seqno == 0 {
+                run.clone()
+            } else {
+                let recent = run
+                    .iter()
+                    .filter(|table| table.get_highest_seqno() >= reach.min_seqno);
+                Arc::new(recent.cloned().collect::<Vec<Table>>())
+            };
+            sources.extend(Source::of_tables(run, tree, reach, seqno)?);
         }
         let mut iter = SstIter {
             sources,

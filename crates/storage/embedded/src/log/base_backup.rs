@@ -15,10 +15,11 @@ use ilmenite_store::{Result, Timestamp};
 
 /// The key prefixes of the metadata rows that a base backup includes. These rows describe the data, whereas
 /// the other rows are specific to one directory.
-const COPIED: [&[u8]; 6] = [
+const COPIED: [&[u8]; 7] = [
     meta::FORMAT,
     meta::GC_SAFE_POINT,
     meta::GC_GOAL,
+    meta::INGESTED,
     meta::SERVER,
     meta::STAGED,
     meta::STAGED_COMMIT,

@@ -10,6 +10,7 @@ use fjall::{Keyspace, OwnedWriteBatch, PersistMode};
 
 use super::record::{Record, RecordFields};
 use super::{LogPosition, is_replica};
+use crate::change_feed::records;
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::disk_space::WritePurpose;
@@ -109,7 +110,8 @@ impl Replica {
         }
         let own = keyspaces.two_phase.iter();
         let own = own.flat_map(|own| [(&own.locks, &b""[..]), (&own.status, b"")]);
-        let of_meta = [meta::SERVER, meta::STAGED, meta::STAGED_COMMIT].map(|of| (&keyspaces.meta, of));
+        let of_meta = [meta::INGESTED, meta::SERVER, meta::STAGED, meta::STAGED_COMMIT];
+        let of_meta = of_meta.map(|of| (&keyspaces.meta, of));
         for (keyspace, prefix) in own.chain(of_meta) {
             for row in keyspace.prefix(prefix) {
                 batch.remove(keyspace, row.key().map_err(map_err)?);
@@ -183,6 +185,7 @@ impl Replica {
         staged::load(keyspaces, safe_point)?;
         gc.follow(keyspaces, safe_point, shutdown)?;
         staged::forget(&self.core)?;
+        records::forget(&self.core)?;
         twophase::forget(&self.core, oldest_status).map(drop)
     }
 

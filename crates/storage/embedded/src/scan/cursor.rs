@@ -71,9 +71,9 @@ impl Cursor {
         from: &[u8],
     ) -> Result<EntryIter> {
         let reach = ReadBounds {
-            from,
             end: self.segment.end.as_deref(),
             is_long: self.is_long,
+            ..ReadBounds::onward(from)
         };
         EntryIter::open(keyspaces, snapshot, &self.segment.keyspace, reach)
             .map_err(|e| self.segment.keyspace.read_error(e))

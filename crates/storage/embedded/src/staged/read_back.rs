@@ -107,9 +107,9 @@ impl EmbeddedReadBack {
             Some(entries) => entries,
             None => {
                 let reach = ReadBounds {
-                    from: &segment.start,
                     end: segment.end.as_deref(),
                     is_long: true,
+                    ..ReadBounds::onward(&segment.start)
                 };
                 let entries = EntryIter::open(keyspaces, &self.view, &segment.keyspace, reach);
                 let entries = self.entries.insert(entries.map_err(map_error)?);

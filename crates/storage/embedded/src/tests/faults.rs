@@ -350,11 +350,8 @@ async fn full_disk_is_reported_before_anything_is_written() {
     let error = refused.unwrap_err();
     assert!(matches!(error, Error::DiskFull(_)), "{error}");
     assert_eq!(error.class(), ilmenite_base::ErrorClass::Resource);
-    let mut ingest = s.ingest(KeyRange::prefix(b"pA"), start_ts).await.unwrap();
-    let mut batch = KvBatch::new();
-    batch.push(b"pA1", b"v");
-    assert!(matches!(ingest.write(&batch).await, Err(Error::DiskFull(_))));
-    drop(ingest);
+    let ingest = s.ingest(KeyRange::prefix(b"pA"), start_ts).await;
+    assert!(matches!(ingest.err(), Some(Error::DiskFull(_))));
     let now = s.timestamp().await.unwrap();
     assert_eq!(s.get(b"a", now).await.unwrap(), Some(b("1")), "reads go on");
     drop(s);
@@ -386,7 +383,12 @@ async fn full_disk_is_reported_before_anything_is_written() {
             false => assert!(matches!(committed, Err(Error::DiskFull(_))), "{committed:?}"),
         }
     }
-    drop(s);
+    let at = s.ingest_timestamp().await.unwrap();
+    let mut ingest = s.ingest(KeyRange::prefix(b"pA"), at).await.unwrap();
+    let mut batch = KvBatch::new();
+    batch.push(b"pA1", b"v");
+    assert!(matches!(ingest.write(&batch).await, Err(Error::DiskFull(_))));
+    drop((ingest, s));
     write(&open(&dir), &[("a", Some("2"))]).await;
 }
 

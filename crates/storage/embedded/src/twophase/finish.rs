@@ -157,6 +157,7 @@ impl TwoPhase {
         if let FinalStatus::Committed(ts) = status {
             request.at = CommitAt::Given(ts);
             request.versions = versions;
+            request.prewritten_by = Some(start_ts);
         }
         commit::submit(&self.core, request).await?;
         Ok(())

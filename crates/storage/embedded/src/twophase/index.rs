@@ -141,12 +141,22 @@ impl LockIndex {
 
     /// Returns the start timestamp of the oldest transaction that has a prewrite lock.
     pub(crate) fn oldest(&self) -> Option<Timestamp> {
+        self.oldest_in(&KeyRange::default())
+    }
+
+    /// Returns the start timestamp of the oldest transaction that has a prewrite lock in `range`.
+    pub(crate) fn oldest_in(&self, range: &KeyRange) -> Option<Timestamp> {
         if self.is_clear() {
             return None;
         }
-        let locks = self.locks.read();
-        let prewrites = locks.values().filter(|lock| lock.is_prewrite());
-        prewrites.map(|lock| lock.start_ts).min()
+        let mut oldest = None;
+        self.walk(range, false, |_, lock| {
+            if lock.is_prewrite() && oldest.is_none_or(|oldest| lock.start_ts < oldest) {
+                oldest = Some(lock.start_ts);
+            }
+            ControlFlow::Continue(())
+        });
+        oldest
     }
 }
 

@@ -217,6 +217,7 @@ impl TwoPhase {
             at: CommitAt::Next(request.max_commit_ts),
             staged: None,
             status_of: Some(start_ts),
+            prewritten_by: None,
             sync: true,
             urgent: false,
             applied: Box::new(move |transactions, _| {

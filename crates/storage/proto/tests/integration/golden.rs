@@ -5,7 +5,9 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use ilmenite_proto::{deadlock, debugpb, errorpb, ilmenitepb, import_sstpb, kvrpcpb, metapb, pdpb, tikvpb};
+use ilmenite_proto::{
+    cdcpb, deadlock, debugpb, errorpb, ilmenitepb, import_sstpb, kvrpcpb, metapb, pdpb, tikvpb,
+};
 use prost::Message;
 use tonic::server::NamedService;
 
@@ -398,6 +400,53 @@ fn ilmenite_service_field_numbers_are_stable() {
 }
 
 #[test]
+fn change_feed_messages_match_the_upstream_protocol() {
+    use cdcpb::{change_data_request, event};
+    let request = cdcpb::ChangeDataRequest {
+        header: Some(cdcpb::Header {
+            cluster_id: 9,
+            ticdc_version: "8".into(),
+        }),
+        region_id: 2,
+        region_epoch: context().region_epoch,
+        checkpoint_ts: 5,
+        start_key: bytes("a"),
+        end_key: bytes("b"),
+        request_id: 6,
+        extra_op: cdcpb::ExtraOp::ReadOldValue.into(),
+        request: Some(change_data_request::Request::Register(Default::default())),
+    };
+    golden(
+        request,
+        "0a05 0809 120138 1002 1a04 08011003 2005 2a0161 320162 3806 4001 4a00",
+    );
+    let row = event::Row {
+        start_ts: 5,
+        commit_ts: 6,
+        r#type: event::LogType::Committed.into(),
+        op_type: event::row::OpType::Put.into(),
+        key: bytes("k"),
+        value: bytes("v"),
+        old_value: bytes("o"),
+    };
+    let message = cdcpb::ChangeDataEvent {
+        events: vec![cdcpb::Event {
+            region_id: 2,
+            request_id: 6,
+            event: Some(event::Event::Entries(event::Entries { entries: vec![row] })),
+        }],
+        resolved_ts: Some(cdcpb::ResolvedTs {
+            regions: vec![2],
+            ts: 7,
+        }),
+    };
+    golden(
+        message,
+        "0a19 0802 1a13 0a11 0805 1006 1804 2001 2a016b 320176 3a016f 3806 1205 0a0102 1007",
+    );
+}
+
+#[test]
 fn service_names_match_the_upstream_protocol() {
     fn name<S: NamedService>() -> &'static str {
         S::NAME
@@ -407,6 +456,10 @@ fn service_names_match_the_upstream_protocol() {
     assert_eq!(
         name::<import_sstpb::import_sst_server::ImportSstServer<()>>(),
         "import_sstpb.ImportSST"
+    );
+    assert_eq!(
+        name::<cdcpb::change_data_server::ChangeDataServer<()>>(),
+        "cdcpb.ChangeData"
     );
     assert_eq!(name::<debugpb::debug_server::DebugServer<()>>(), "debugpb.Debug");
     assert_eq!(

@@ -7,6 +7,7 @@ use ilmenite_embedded::twophase::{CheckStatusRequest, FinalStatus, PrewriteResul
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::Timestamp;
 
+use crate::change_feed::BACKFILL_SOURCES;
 use crate::convert::{self, RegionResult, key_error, lock_info};
 use crate::keys::own;
 use crate::region_request::TikvService;
@@ -84,7 +85,14 @@ pub(super) async fn commit(
     }
     let start_ts = Timestamp(request.start_version);
     let commit_ts = Timestamp(request.commit_version);
-    Ok(match s.0.txns.commit(start_ts, &request.keys, commit_ts).await {
+    let source = request.context.as_ref().map_or(0, |context| context.txn_source);
+    let commit = async {
+        if source & BACKFILL_SOURCES != 0 {
+            s.0.store.mark_as_ingest(commit_ts).await?;
+        }
+        s.0.txns.commit(start_ts, &request.keys, commit_ts).await
+    };
+    Ok(match commit.await {
         Ok(committed) => {
             s.0.lock_records.committed(request.start_version, committed.0);
             CommitResponse {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures::stream::{self, TryStreamExt};
 use ilmenite_proto::kvrpcpb::{
-    CommitRequest, CommitResponse, Mutation, Op, PrewriteRequest, PrewriteResponse,
+    CommitRequest, CommitResponse, Context, Mutation, Op, PrewriteRequest, PrewriteResponse,
 };
 use ilmenite_store::{Error, Result};
 use tokio::sync::Mutex;
@@ -32,8 +32,17 @@ const ENTRIES_AT_ONCE: usize = 4;
 /// The TTL of an ingest's locks, counted from the current time. TiKV counts a TTL from the transaction's
 /// start timestamp, which is old for an ingest, so the locks would otherwise look expired immediately.
 const LOCKS_LAST: Duration = Duration::from_secs(60);
+/// The `txn_source` with which TiDB marks the writes of a backfill. TiKV omits them from change feeds.
+const BACKFILL_SOURCE: u64 = 1 << 8;
 
 impl IngestJob {
+    fn backfill_context(&self) -> Context {
+        Context {
+            txn_source: BACKFILL_SOURCE,
+            ..self.cluster.of_build()
+        }
+    }
+
     /// Writes the pairs in `from..end` to their regions as transactions.
     pub(super) async fn write_to_log(&self, from: PairPosition, end: PairPosition) -> Result<()> {
         let mut at = from;
@@ -55,7 +64,7 @@ impl IngestJob {
         let keys = pairs.iter().map(|at| self.key(*at)).collect();
         let mut backoff = Backoff::new("committing an ingest", JOB_TIME);
         let make = |keys: &[bytes::Bytes]| CommitRequest {
-            context: Some(self.cluster.of_build()),
+            context: Some(self.backfill_context()),
             start_version: self.ts.prev().0,
             commit_version: self.ts.0,
             keys: keys.to_vec(),
@@ -85,7 +94,7 @@ impl IngestJob {
             ..Mutation::default()
         };
         let make = |some: &[PairPosition]| PrewriteRequest {
-            context: Some(self.cluster.of_build()),
+            context: Some(self.backfill_context()),
             mutations: some.iter().map(mutation).collect(),
             primary_lock: some.first().map(|at| self.key(*at)).unwrap_or_default(),
             start_version: self.ts.prev().0,

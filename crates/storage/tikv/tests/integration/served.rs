@@ -3,6 +3,7 @@
 
 mod support;
 
+mod change_feed;
 mod coprocessor;
 mod fault_injection;
 mod index_builds;
@@ -18,6 +19,7 @@ mod rules {
         use crate::served::support::for_rules;
 
         ilmenite_store::conformance_tests!(for_rules());
+        ilmenite_store::change_feed_tests!(for_rules());
     }
 
     mod parts {
@@ -42,5 +44,6 @@ mod rules {
         }
 
         ilmenite_store::conformance_tests!(fixture());
+        ilmenite_store::change_feed_tests!(fixture());
     }
 }
