@@ -241,6 +241,7 @@ impl<'a> NewerVersionChange<'a> {
             readable_since: 0,
             building_job: None,
             implicit: false,
+            local: false,
             global: Default::default(),
             unknown: Default::default(),
         };

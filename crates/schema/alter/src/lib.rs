@@ -27,7 +27,7 @@ pub use import::{ImportInto, ImportJobState, OnDuplicate, SourceFile};
 pub use statement::properties::InvolvedObject;
 pub use statement::{
     AdoptTable, AdoptTables, AlterAction, ColumnDefault, ColumnPosition, CreateTable, CreateView,
-    DdlStatement, ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOutcome, JobRequest, JobSettings,
-    JobWarning, NewDatabase, PartitionChange, ReversibleChange, SequenceOptions, TableName, UndoRequest,
-    VerifyLevel,
+    DdlStatement, ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOrigin, JobOutcome, JobRequest,
+    JobSettings, JobWarning, NewDatabase, PartitionChange, ReversibleChange, SequenceOptions, TableName,
+    UndoRequest, VerifyLevel,
 };

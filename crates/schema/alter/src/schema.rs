@@ -16,6 +16,7 @@ mod foreign_key;
 mod index;
 mod partition;
 mod publish;
+mod rebuild;
 mod resolve;
 mod retention;
 mod row_keys;
@@ -35,12 +36,13 @@ pub use index::recompute_key_flags;
 pub use index::{build_index, duplicate_indexes};
 pub use partition::{change_partitions, divide};
 pub use publish::publish_alter;
+pub use rebuild::{RebuiltTable, rebuilt_table};
 pub use retention::{keep_columns, keep_dropped};
 pub use row_keys::{change_row_keys, forget_row_keys};
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use uncluster::leaves_clustered_key;
-pub use undo::reversible;
+pub use undo::{reversible, spec_of};
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, SchemaState, TableInfo};
 

@@ -62,6 +62,9 @@ pub enum DdlStatement {
     },
     /// Adds tables whose rows have already been written to the schema, as for CREATE TABLE … SELECT.
     AdoptTables(Box<AdoptTables>),
+    /// Replaces a table with a copy of the same name whose rows have already been written. The copy's
+    /// `update_ts` is that of the table when the copy began.
+    ReplaceTable(Box<AdoptTable>),
     CreateView(Box<CreateView>),
     DropViews {
         views: Vec<TableName>,
@@ -523,6 +526,32 @@ pub enum VerifyLevel {
     Off,
 }
 
+/// The submitter of a job, which determines what the job may do to tables that follow a replication source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobOrigin {
+    #[default]
+    Client,
+    /// A client that changes a followed table. The job may change only local indexes.
+    Local,
+    /// The replica or a migration. The job may change followed tables, even in read-only mode.
+    Replication,
+    /// A migration that imports its first copy of a table. The job has the rights of `Replication`, and the
+    /// binary log records an incident instead of the rows.
+    InitialCopy,
+}
+
+impl JobOrigin {
+    pub fn is_client(&self) -> bool {
+        *self == JobOrigin::Client
+    }
+
+    /// Returns whether the job repeats a change that a replication source has already made.
+    pub fn is_replicated(self) -> bool {
+        matches!(self, JobOrigin::Replication | JobOrigin::InitialCopy)
+    }
+}
+
 /// The settings of a job, taken from session and global variables.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -574,6 +603,7 @@ pub struct JobSettings {
     /// The statement's clause that rules out a blocking copy, such as `LOCK=NONE`, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub online_clause: Option<String>,
+    pub origin: JobOrigin,
 }
 
 impl Default for JobSettings {
@@ -598,6 +628,7 @@ impl Default for JobSettings {
             shuffles: false,
             undo_seconds: 0,
             online_clause: None,
+            origin: JobOrigin::Client,
         }
     }
 }

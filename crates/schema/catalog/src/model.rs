@@ -308,6 +308,14 @@ pub struct IndexInfo {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub implicit: bool,
+    /// Whether a client added the index while the table followed a replication source, so that the source
+    /// does not have it. The flag has no effect while the table is not followed.
+    #[serde(
+        rename = "ilmenite_local",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub local: bool,
     #[serde(flatten)]
     pub global: GlobalIndexInfo,
     #[serde(flatten)]

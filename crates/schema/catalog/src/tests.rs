@@ -109,6 +109,7 @@ fn index(id: IndexId, name: &str, column: usize) -> IndexInfo {
         invisible: false,
         building_job: None,
         implicit: false,
+        local: false,
         condition: String::new(),
         multi_valued: false,
         value_version: 1,

@@ -12,8 +12,10 @@ use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{Catalog, Topic};
 use ilmenite_store::StoreRef;
 use ilmenite_task::{TaskKind, Tasks};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::followed::{FollowedTables, admit};
 use crate::job::{Job, JobStage, JobState, JobStore, JobType};
 use crate::preview::import::{ImportPreview, preview_import};
 use crate::preview::{DdlPreview, preview};
@@ -71,6 +73,7 @@ pub struct DdlConfig {
 /// A node's entry point for schema changes.
 pub struct Ddl {
     pub(crate) worker: Arc<Worker>,
+    followed: Mutex<Option<Arc<dyn FollowedTables>>>,
 }
 
 impl Ddl {
@@ -99,7 +102,10 @@ impl Ddl {
         let (backfill, tasks) = (worker.backfill.clone(), worker.tasks.clone());
         let keeping = async move { backfill.inboxes.keep(&tasks).await };
         tokio::spawn(worker.stop.clone().run_until_cancelled_owned(keeping));
-        Arc::new(Ddl { worker })
+        Arc::new(Ddl {
+            worker,
+            followed: Mutex::default(),
+        })
     }
 
     /// Monitors statement latency and CPU load and throttles builds accordingly, until the node stops.
@@ -144,9 +150,20 @@ impl Ddl {
         worker.backfill.inboxes.receive(worker.catalog.node_id(), message)
     }
 
+    /// Sets the tables that follow a replication source. Clients may change only their local indexes.
+    pub fn set_followed(&self, tables: Option<Arc<dyn FollowedTables>>) {
+        *self.followed.lock() = tables;
+    }
+
     /// Queues a schema change. The job then runs in the background, even if the caller goes away.
-    pub fn submit(&self, request: JobRequest) -> BoxFuture<'_, Result<JobId>> {
-        Box::pin(async move { self.worker.submit_job(&request).await })
+    pub fn submit(&self, mut request: JobRequest) -> BoxFuture<'_, Result<JobId>> {
+        Box::pin(async move {
+            let followed = self.followed.lock().clone();
+            if let Some(tables) = followed.filter(|_| request.settings.origin.is_client()) {
+                request.settings.origin = admit(&*tables, &request.statement)?;
+            }
+            self.worker.submit_job(&request, None).await
+        })
     }
 
     /// Performs a dry run of a schema change, and returns its expected work or the error that it would fail
@@ -217,6 +234,16 @@ impl Ddl {
 
     /// Implements ADMIN CANCEL DDL JOBS.
     pub async fn cancel(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
+        self.cancel_with(ids, None).await
+    }
+
+    /// Cancels a job, which then ends with `error`.
+    pub async fn fail(&self, id: JobId, error: DdlError) -> Result<()> {
+        let results = self.cancel_with(&[id], Some(error)).await;
+        results.into_iter().try_for_each(|(_, result)| result)
+    }
+
+    async fn cancel_with(&self, ids: &[JobId], error: Option<DdlError>) -> Vec<(JobId, Result<()>)> {
         let shows = |state| {
             use JobState::*;
             matches!(state, Cancelling | RollingBack | Cancelled | RollbackDone)
@@ -234,6 +261,7 @@ impl Ddl {
             _ => {
                 job.told &= !job.is_postponed();
                 job.state = JobState::Cancelling;
+                job.error = job.error.take().or_else(|| error.clone());
                 job.pause_reason.clear();
                 Ok(())
             }

@@ -18,7 +18,9 @@ pub use kind::JobType;
 pub(crate) use locked_copy::LockedCopy;
 
 use ilmenite_alter::schema::SubJob;
-use ilmenite_alter::{Conflict, DdlError, DdlStatement, InvolvedObject, JobId, JobSettings, JobWarning};
+use ilmenite_alter::{
+    Conflict, DdlError, DdlStatement, InvolvedObject, JobId, JobOrigin, JobSettings, JobWarning,
+};
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
 use ilmenite_store::Timestamp;
 use ilmenite_task::RetryStatus;
@@ -295,6 +297,11 @@ pub struct Job {
     pub baseline_p99_micros: Option<u64>,
     #[serde(default)]
     pub by_administrator: bool,
+    #[serde(default, skip_serializing_if = "JobOrigin::is_client")]
+    pub origin: JobOrigin,
+    /// The id of the receipt that records the job's outcome. See `Ddl::submit_once`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) receipt: Option<String>,
     /// Whether `foreign_key_checks` is off. Foreign keys may then reference missing tables, and referenced
     /// tables may be dropped.
     #[serde(default)]
@@ -431,6 +438,8 @@ impl Job {
             submitted_by: settings.submitted_by.clone(),
             baseline_p99_micros: None,
             by_administrator: settings.by_administrator,
+            origin: settings.origin,
+            receipt: None,
             loose_foreign_keys: !settings.foreign_key_checks,
             time_zone: settings.time_zone.clone(),
             delete_ranges: 0,

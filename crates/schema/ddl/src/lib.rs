@@ -8,6 +8,7 @@
 //! - `window`, `throttle`: the time window in which builds may run, and their throttling.
 //! - `events`: job events for the webhook. `history` deletes old finished jobs.
 //! - `progress`, `samples`: a build's progress and ETA, and its throughput history.
+//! - `followed`, `receipt`, `skipped`: the rules and records for tables that follow a replication source.
 //!
 //! Statements, errors and the pure transformations of table definitions are in `ilmenite_alter`. The tasks that
 //! build indexes, import rows and validate them are in `ilmenite_backfill`. This crate does not depend on
@@ -20,13 +21,16 @@ mod credentials;
 mod ddl;
 mod estimate;
 mod events;
+mod followed;
 mod history;
 mod job;
 #[cfg(test)]
 mod model_check;
 mod preview;
 mod progress;
+mod receipt;
 mod samples;
+mod skipped;
 mod throttle;
 mod view;
 mod window;
@@ -36,6 +40,7 @@ pub use ddl::{Ddl, DdlConfig, task_kinds};
 pub use estimate::sample::RowCountSource;
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use events::DelayTracker;
+pub use followed::FollowedTables;
 pub use ilmenite_backfill::shuffle::ShuffleTransport;
 pub use ilmenite_backfill::{
     Backfill, BackfillConfig, ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, OpenStorage,
@@ -48,10 +53,13 @@ pub use preview::DdlPreview;
 pub use preview::data_loss::{DataLoss, discarded_by_alter};
 pub use preview::import::ImportPreview;
 pub use progress::JobProgress;
+pub use receipt::{JobReceipt, JobTicket};
 pub use samples::{JobSample, JobSamples};
+pub use skipped::SkippedObject;
 pub use throttle::ThrottleLimits;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::BuildWindow;
+pub use worker::binary_log::published_job;
 pub use worker::dry_run::ChangeWorkKind;
 
 /// Declares a failpoint. The action `return` injects a transient error, like that of an unreachable store,

@@ -9,6 +9,7 @@
 
 mod actual_cost;
 mod alter;
+pub(crate) mod binary_log;
 mod build;
 mod cleanup;
 mod create;
@@ -19,6 +20,7 @@ mod failure;
 mod foreign_keys;
 mod global_index_cleanup;
 mod import;
+mod local_indexes;
 mod locked_copy;
 mod locks;
 mod new_foreign_keys;

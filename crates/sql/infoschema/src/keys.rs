@@ -4,7 +4,7 @@
 use ilmenite_catalog::{CheckInfo, ColumnInfo, ForeignKey, IndexId, SchemaState, TableInfo};
 
 /// An index or primary key, as shown to users.
-pub(crate) struct Key<'a> {
+pub struct Key<'a> {
     /// The index id, or 0 for a primary key that is the row key and has no separate index.
     pub id: IndexId,
     pub name: &'a str,
@@ -21,7 +21,7 @@ pub(crate) struct Key<'a> {
     pub parts: Vec<KeyPart<'a>>,
 }
 
-pub(crate) struct KeyPart<'a> {
+pub struct KeyPart<'a> {
     pub column: &'a ColumnInfo,
     /// The prefix length in characters, or in bytes for a binary string.
     pub prefix: Option<u32>,
@@ -30,7 +30,7 @@ pub(crate) struct KeyPart<'a> {
 
 impl KeyPart<'_> {
     /// Returns the indexed expression if this is a functional key part.
-    pub(crate) fn expression(&self) -> Option<&str> {
+    pub fn expression(&self) -> Option<&str> {
         let generated = &self.column.generated;
         generated.hidden.then_some(&generated.expression)
     }
@@ -47,7 +47,7 @@ impl Key<'_> {
 /// Returns the table's keys in MySQL's order: the primary key, unique keys on NOT NULL columns, other unique
 /// keys, then non-unique keys. Within each group, keys on virtual columns come last, and ties keep their
 /// creation order.
-pub(crate) fn keys(table: &TableInfo) -> Vec<Key<'_>> {
+pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
     let mut keys: Vec<Key<'_>> = table
         .indexes
         .iter()

@@ -57,17 +57,7 @@ pub fn begin_alter(
         action => Ok(action.clone()),
     };
     let actions = actions.iter().map(asked).collect::<Result<Vec<_>>>()?;
-    let actions = &in_order(table, &actions);
-    forget_kept(table, actions);
-    let mut preview = table.clone();
-    let mut subjobs = Vec::with_capacity(actions.len());
-    for (at, action) in actions.iter().enumerate() {
-        let later = &actions[at + 1..];
-        for implied in implicit_index_changes(&preview, action) {
-            subjobs.push(apply(table, &mut preview, &implied, later, job)?);
-        }
-        subjobs.push(apply(table, &mut preview, action, later, job)?);
-    }
+    let (mut subjobs, mut preview) = apply_all(table, &actions, job)?;
     if preview.public_columns().next().is_none() {
         return Err(DdlError::CannotDropAllColumns);
     }
@@ -102,6 +92,27 @@ pub fn begin_alter(
     }
     check_column_count(preview.public_columns().count())?;
     ilmenite_table::check_partitions(&preview)?;
+    Ok((subjobs, preview))
+}
+
+/// Applies the actions in MySQL's order, and adds their new objects to `table`. Returns the subjobs and the
+/// resulting definition, without regard to the existing rows.
+pub(super) fn apply_all(
+    table: &mut TableInfo,
+    actions: &[AlterAction],
+    job: JobId,
+) -> Result<(Vec<SubJob>, TableInfo)> {
+    let actions = &in_order(table, actions);
+    forget_kept(table, actions);
+    let mut preview = table.clone();
+    let mut subjobs = Vec::with_capacity(actions.len());
+    for (at, action) in actions.iter().enumerate() {
+        let later = &actions[at + 1..];
+        for implied in implicit_index_changes(&preview, action) {
+            subjobs.push(apply(table, &mut preview, &implied, later, job)?);
+        }
+        subjobs.push(apply(table, &mut preview, action, later, job)?);
+    }
     Ok((subjobs, preview))
 }
 

@@ -67,6 +67,7 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         readable_since: 0,
         building_job: None,
         implicit: spec.implicit,
+        local: false,
         global,
         unknown: Default::default(),
     })

@@ -78,6 +78,7 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
             readable_since: 0,
             building_job: None,
             implicit: false,
+            local: false,
             global: Default::default(),
             unknown: Default::default(),
         };

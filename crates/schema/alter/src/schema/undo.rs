@@ -147,7 +147,7 @@ fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversi
 }
 
 /// Returns the specification with which a statement would create this index.
-pub(super) fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
+pub fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
     let parts = index.columns.iter().map(|part| {
         let column = table.columns.get(part.offset)?;
         let is_hidden = column.generated.hidden;

@@ -100,6 +100,7 @@ impl DdlStatement {
             | DdlStatement::DropSequences { .. }
             | DdlStatement::TruncateTable { .. }
             | DdlStatement::ImportInto(_)
+            | DdlStatement::ReplaceTable(_)
             | DdlStatement::RenameTables { .. } => true,
             DdlStatement::AlterPartitions { change, .. } => !change.copies_rows(),
             DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| match action {
@@ -186,6 +187,10 @@ impl DdlStatement {
                 });
                 databases.chain(tables).collect()
             }
+            DdlStatement::ReplaceTable(copy) => vec![InvolvedObject {
+                schema: copy.schema.lower.clone(),
+                table: Some(copy.table.name.lower.clone()),
+            }],
             DdlStatement::CreateView(create) => vec![InvolvedObject {
                 schema: create.schema.lower.clone(),
                 table: Some(create.view.name.lower.clone()),
@@ -250,6 +255,7 @@ impl DdlStatement {
             | DdlStatement::ImportInto(_)
             | DdlStatement::RecoverTable { .. }
             | DdlStatement::RecoverDatabase { .. }
+            | DdlStatement::ReplaceTable(_)
             | DdlStatement::RenameTables { .. } => true,
             DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| {
                 matches!(
@@ -293,6 +299,9 @@ impl DdlStatement {
                 .first()
                 .map(|one| (one.schema.original.clone(), one.table.name.original.clone()))
                 .unwrap_or_default(),
+            DdlStatement::ReplaceTable(copy) => {
+                (copy.schema.original.clone(), copy.table.name.original.clone())
+            }
             DdlStatement::CreateView(create) => {
                 (create.schema.original.clone(), create.view.name.original.clone())
             }

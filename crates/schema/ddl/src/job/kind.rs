@@ -101,6 +101,7 @@ impl JobType {
             DdlStatement::CreateTable(_)
             | DdlStatement::CreateTableLike { .. }
             | DdlStatement::AdoptTables(_) => JobType::CreateTable,
+            DdlStatement::ReplaceTable(_) => JobType::MultiSchemaChange,
             DdlStatement::CreateView(_) => JobType::CreateView,
             DdlStatement::DropViews { .. } => JobType::DropView,
             DdlStatement::CreateSequence { .. } => JobType::CreateSequence,

@@ -11,6 +11,9 @@
 //! | `i/ddl/sweep/<task id>` | A finished task's pending object cleanup, with the URI; never displayed |
 //! | `i/ddl/samples/<id>` | A build's throughput history |
 //! | `i/ddl/event/<timestamp>` | An undelivered webhook event |
+//! | `i/ddl/receipt/<text>` | The job that was submitted for a replicated statement, and its outcome |
+//! | `i/ddl/skipped/<object>` | An object of a replication source that was not created here |
+//! | `i/ddl/published` | The job that published the latest change, while the binary log is on |
 //!
 //! Numbers in keys are big-endian. Every update of an active job's row is a compare-and-swap against the
 //! bytes that were read, so the worker, an ADMIN command and a former owner never overwrite each other's

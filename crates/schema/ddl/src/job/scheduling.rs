@@ -60,7 +60,7 @@ impl Job {
     /// Returns the name of the server's read-only option that forbids this job, if any.
     pub(crate) fn forbidden_by(&self, read_only: ReadOnly) -> Option<&'static str> {
         match read_only {
-            _ if self.statement.is_about_locks() => None,
+            _ if self.statement.is_about_locks() || self.origin.is_replicated() => None,
             ReadOnly::Off => None,
             ReadOnly::Users if self.by_administrator => None,
             ReadOnly::Users => Some("read-only"),

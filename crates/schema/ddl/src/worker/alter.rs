@@ -4,9 +4,10 @@ use ilmenite_alter::schema::{
     SubJob, begin_alter, check_tied_values, drop_step, duplicate_indexes, gains_members, goes_through_rows,
     leaves_clustered_key, lossy_columns, publish_alter,
 };
-use ilmenite_alter::{AlterAction, JobWarning, Result, TableName};
+use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
 
+use super::local_indexes::begin_local_change;
 use super::step::Step;
 use crate::job::JobStage;
 
@@ -18,7 +19,10 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         let before = table.clone();
-        let (subjobs, mut preview) = begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?;
+        let (subjobs, mut preview) = match self.job.origin {
+            JobOrigin::Local => begin_local_change(&mut table, self.job, name, actions)?,
+            _ => begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?,
+        };
         self.job.subjobs = subjobs;
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.retie(&schema, &before, &mut preview).await?;

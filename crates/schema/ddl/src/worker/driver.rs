@@ -306,6 +306,7 @@ impl Worker {
                 return Err(StepError::Lost);
             }
             step.settle_locks(action).await?;
+            step.note_for_binary_log(action).await?;
         }
         let version = step.finish().await?;
         if let Some((version, tables)) = version {
@@ -519,6 +520,7 @@ impl Worker {
             None => job.announce(&mut txn, EventKind::Done, None)?,
         }
         self.note_undone(&mut txn, &job).await?;
+        crate::receipt::record_outcome(&mut txn, &job).await?;
         txn.delete(job_key(job.id), Check::None)?;
         txn.put(history_key(job.id), encode(&job)?, Check::None)?;
         self.commit(txn, stored, term).await?;

@@ -162,11 +162,13 @@ impl Step<'_> {
         self.check_conflicts_name(&schema).await?;
         // Decide whether rows can be added directly to the existing table. LOAD DATA always uses a shadow
         // table, which can be discarded cheaply on failure. Replacing rows needs a shadow table too, because
-        // the old rows' index entries must be deleted.
+        // the old rows' index entries must be deleted. The binary log finds the imported rows by comparing
+        // the two tables.
         let in_place = self.txn.store().pending_ingests().is_some()
             && import.load_into.is_none()
             && import.on_duplicate != OnDuplicate::Replace
             && !import.found.writers_wait
+            && !self.has_binary_log().await?
             && !self.with_rows(&table).await?.is_empty();
         if import.creates.is_none() && !in_place {
             self.names.locks.need(table.id, LockMode::Read);
@@ -360,6 +362,11 @@ impl Step<'_> {
 
     /// Publishes an in-place import. The ingested rows commit atomically with this step.
     pub(super) async fn publish_in_place(&mut self) -> Result<()> {
+        if self.has_binary_log().await? {
+            return Err(DdlError::unsupported(
+                "IMPORT INTO that began before the binary log was turned on; run the statement again",
+            ));
+        }
         let (schema, table) = self.own_table().await?;
         self.show_captured(&schema, &table).await?;
         if self.job.reorg.ingested > 0 {

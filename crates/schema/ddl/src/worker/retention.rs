@@ -119,7 +119,7 @@ impl Worker {
             .iter()
             .any(|job| probe.conflicts_with(&job.value))
         {
-            self.submit_job(&request).await?;
+            self.submit_job(&request, None).await?;
         }
         Ok(())
     }

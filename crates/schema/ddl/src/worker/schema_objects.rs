@@ -57,6 +57,36 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Replaces a table with a private copy that has the table's new definition and rows.
+    pub(super) async fn replace_with_copy(&mut self, copy: AdoptTable) -> Result<()> {
+        let mut table = copy.table;
+        let name = TableName {
+            schema: copy.schema,
+            table: table.name.clone(),
+        };
+        let (schema, old) = self.known_base_table(&name).await?;
+        if old.update_ts != table.update_ts {
+            return Err(ilmenite_error::Error::table_changed().into());
+        }
+        let mut meta = Meta::new(self.txn);
+        let last_auto_id = meta.auto_id(schema.id, old.id).await?;
+        meta.adopt_private(schema.id, &table, copy.row_ids).await?;
+        let given_out = last_auto_id.max((table.auto_inc_id as u64).saturating_sub(1));
+        table.update_ts = self.txn.start_ts().0;
+        // The foreign keys get new ids, so that they are not matched with the old table's by column id.
+        table.foreign_keys.max_id += old.foreign_keys.max_id;
+        for key in &mut table.foreign_keys.own {
+            key.id += old.foreign_keys.max_id;
+        }
+        self.job.schema_id = schema.id;
+        self.replace_table(&schema, &old, &mut table).await?;
+        self.names
+            .set_auto_id(self.txn, &schema, &table, Some(given_out))
+            .await?;
+        self.done(SchemaState::Public);
+        Ok(())
+    }
+
     pub(super) async fn create_view(&mut self, create: CreateView) -> Result<()> {
         let schema = self.known_schema(&create.schema).await?;
         let mut view = create.view;

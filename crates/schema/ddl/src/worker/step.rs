@@ -75,6 +75,7 @@ impl<'a> Step<'a> {
                 self.add_table(&table, copy, if_not_exists).await?;
             }
             DdlStatement::AdoptTables(adopt) => self.adopt_tables(*adopt).await?,
+            DdlStatement::ReplaceTable(copy) => self.replace_with_copy(*copy).await?,
             DdlStatement::CreateView(create) => self.create_view(*create).await?,
             DdlStatement::DropTables {
                 tables,

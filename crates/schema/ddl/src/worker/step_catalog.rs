@@ -153,10 +153,31 @@ impl StepCatalog {
             || self.written(schema).any(has_it)
     }
 
+    /// Returns the schema from before this step.
+    pub(super) fn view(&self) -> &SchemaView {
+        &self.view
+    }
+
+    /// Returns whether this step has changed a database or a table.
+    pub(super) fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Returns the tables that this step has written and not dropped, each with the id of its database.
+    pub(super) fn all_written(&self) -> impl Iterator<Item = &(SchemaId, TableInfo)> {
+        self.tables.values().flatten()
+    }
+
+    /// Returns whether this step has written or dropped the table.
+    pub(super) fn has_changed(&self, table: TableId) -> bool {
+        self.tables.contains_key(&table)
+    }
+
     /// Returns the tables in `schema` that this step has written and not dropped.
     fn written(&self, schema: SchemaId) -> impl Iterator<Item = &TableInfo> {
-        let left = self.tables.values().flatten();
-        left.filter(move |(of, _)| *of == schema).map(|(_, table)| table)
+        self.all_written()
+            .filter(move |(of, _)| *of == schema)
+            .map(|(_, table)| table)
     }
 
     /// Returns the tables that have a foreign key referencing the given table name. It is called when a table

@@ -10,6 +10,7 @@ use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 
 use super::Worker;
 use crate::job::{EventKind, Job, job_key, source_key, storage_key};
+use crate::receipt::JobTicket;
 
 /// The retry policy for a submission that conflicts with a concurrent transaction.
 const SUBMIT: RetryPolicy = RetryPolicy {
@@ -27,10 +28,14 @@ const FIND: RetryPolicy = RetryPolicy {
 };
 
 impl Worker {
-    pub(crate) async fn submit_job(&self, request: &JobRequest) -> Result<JobId> {
+    pub(crate) async fn submit_job(
+        &self,
+        request: &JobRequest,
+        ticket: Option<&JobTicket<'_>>,
+    ) -> Result<JobId> {
         let mut attempts = SUBMIT.begin();
         loop {
-            match self.try_submit(request).await {
+            match self.try_submit(request, ticket).await {
                 Ok(id) => {
                     self.notify();
                     return Ok(id);
@@ -42,7 +47,7 @@ impl Worker {
         }
     }
 
-    async fn try_submit(&self, request: &JobRequest) -> Result<JobId> {
+    async fn try_submit(&self, request: &JobRequest, ticket: Option<&JobTicket<'_>>) -> Result<JobId> {
         crate::failpoint("ddl::submit::before")?;
         let baseline_p99_micros = match request.statement.may_build() {
             true => self.pacer.highest_p99_micros().await,
@@ -60,6 +65,11 @@ impl Worker {
         );
         job.baseline_p99_micros = baseline_p99_micros;
         job.involve_relatives(&self.catalog.view());
+        if let Some(ticket) = ticket
+            && let Some(earlier) = ticket.issue(&mut txn, &mut job).await?
+        {
+            return Ok(earlier);
+        }
         txn.put(job_key(id), encode(&job)?, Check::None)?;
         job.announce(&mut txn, EventKind::Queued, None)?;
         if job.statement.may_build() && !settings.cloud_storage_uri.is_empty() {
@@ -75,6 +85,12 @@ impl Worker {
                 self.catalog.lease_refused();
                 Err(ilmenite_catalog::Error::LeaseLost.into())
             }
+            Err(ilmenite_store::Error::PreconditionFailed { .. }) => Err(DdlError::Internal {
+                class: ErrorClass::Cancelled,
+                message:
+                    "the job was not submitted, because replication was stopped or moved to another node"
+                        .into(),
+            }),
             Err(ilmenite_store::Error::Undetermined(text)) => self.find_submitted(id, start_ts, text).await,
             Err(error) => Err(error.into()),
         }

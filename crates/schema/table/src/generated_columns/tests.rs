@@ -144,6 +144,7 @@ fn virtual_column_index_entries_match_the_queried_value() {
         readable_since: 0,
         building_job: None,
         implicit: false,
+        local: false,
         global: Default::default(),
         unknown: Default::default(),
     });

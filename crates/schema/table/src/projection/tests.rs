@@ -41,6 +41,7 @@ fn indexed_table() -> TableInfo {
             readable_since: 0,
             building_job: None,
             implicit: false,
+            local: false,
             global: Default::default(),
             unknown: Default::default(),
         });

@@ -216,7 +216,7 @@ pub fn create_database_text(name: &str, charset: &str, collate: &str, if_not_exi
 pub fn create_table_text(table: &TableInfo, schema: &str, next: Option<u64>, zone: &TimeZone) -> String {
     let mut lines: Vec<String> = table
         .public_columns()
-        .map(|column| column_line(table, column, zone))
+        .map(|column| column_line(column, Some(&table.collate), zone))
         .collect();
     lines.extend(keys(table).iter().map(key_line));
     lines.extend(foreign_keys(table).map(|key| key.clause(schema)));
@@ -281,12 +281,14 @@ fn goes_without_saying(collation: Collation) -> bool {
     charset.name != "utf8mb4" && charset.default_collation() == collation
 }
 
-fn column_line(table: &TableInfo, column: &ColumnInfo, zone: &TimeZone) -> String {
+/// Returns a column's definition. Its character set and collation are omitted if `table_collation` implies
+/// them. A TIMESTAMP default is shown in `zone`.
+pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &TimeZone) -> String {
     let ty = &column.field_type;
     let mut line = format!("{} {}", identifier(&column.name.original), type_text(ty));
     let texts = ty.is_string() || matches!(ty.tp, TypeCode::Enum | TypeCode::Set);
     if texts && !ty.collation.is_binary() {
-        let as_table = ty.collation.name() == table.collate;
+        let as_table = Some(ty.collation.name()) == table_collation;
         if !as_table {
             let _ = write!(line, " CHARACTER SET {}", ty.charset().name);
         }
@@ -361,7 +363,7 @@ fn is_now(text: &str) -> bool {
     text.starts_with("CURRENT_TIMESTAMP")
 }
 
-fn check_line(check: &CheckInfo) -> String {
+pub fn check_line(check: &CheckInfo) -> String {
     let enforced = if check.is_validated() {
         ""
     } else {
@@ -371,7 +373,7 @@ fn check_line(check: &CheckInfo) -> String {
     format!("CONSTRAINT {name} CHECK ({}){enforced}", check.condition)
 }
 
-fn key_line(key: &Key<'_>) -> String {
+pub fn key_line(key: &Key<'_>) -> String {
     let parts: Vec<String> = key
         .parts
         .iter()

@@ -8,18 +8,24 @@ use crate::partitions::listed_values;
 
 /// Returns the PARTITION BY clause of SHOW CREATE TABLE, wrapped in MySQL's version comment.
 pub(super) fn partition_clause(partition: &PartitionInfo) -> String {
+    let version = match partition.kind != PartitionKind::Key && partition.expression.is_empty() {
+        true => "50500",
+        false => "50100",
+    };
+    format!("\n/*!{version} {} */", partition_by(partition))
+}
+
+/// Returns the PARTITION BY clause with all partitions.
+pub fn partition_by(partition: &PartitionInfo) -> String {
     let by_columns = partition.expression.is_empty();
     let names: Vec<String> = match partition.is_empty_columns {
         true => Vec::new(),
         false => partition.columns.iter().map(bare).collect(),
     };
-    let (version, by) = match partition.kind {
-        PartitionKind::Key => ("50100", format!("KEY ({})", names.join(","))),
-        kind if by_columns => (
-            "50500",
-            format!("{}  COLUMNS({})", kind.as_str(), names.join(",")),
-        ),
-        kind => ("50100", format!("{} ({})", kind.as_str(), partition.expression)),
+    let by = match partition.kind {
+        PartitionKind::Key => format!("KEY ({})", names.join(",")),
+        kind if by_columns => format!("{}  COLUMNS({})", kind.as_str(), names.join(",")),
+        kind => format!("{} ({})", kind.as_str(), partition.expression),
     };
     let is_usual = |(at, one): (usize, &PartitionDefinition)| {
         one.name.original == format!("p{at}") && one.comment.is_empty()
@@ -32,13 +38,16 @@ pub(super) fn partition_clause(partition: &PartitionInfo) -> String {
         }
     } else {
         let definitions = partition.definitions.iter();
-        let definitions: Vec<String> = definitions.map(|one| definition(one, by_columns)).collect();
+        let definitions: Vec<String> = definitions
+            .map(|one| partition_definition(one, by_columns))
+            .collect();
         format!("\n({})", definitions.join(",\n "))
     };
-    format!("\n/*!{version} PARTITION BY {by}{partitions} */")
+    format!("PARTITION BY {by}{partitions}")
 }
 
-fn definition(one: &PartitionDefinition, by_columns: bool) -> String {
+/// Returns one partition's definition. `by_columns` is true for RANGE COLUMNS and LIST COLUMNS.
+pub fn partition_definition(one: &PartitionDefinition, by_columns: bool) -> String {
     let mut text = format!("PARTITION {}", bare(&one.name));
     if !one.less_than.is_empty() {
         let ends = one.less_than.join(",");

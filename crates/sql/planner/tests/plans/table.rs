@@ -136,6 +136,7 @@ fn index(
         readable_since: 0,
         building_job: None,
         implicit: false,
+        local: false,
         global: Default::default(),
         unknown: Default::default(),
     }
