@@ -1,0 +1,289 @@
+//! Turns a published schema change into the statements and row changes that repeat it on MySQL.
+//!
+//! The text is never the client's. It is derived from the definitions before and after the change, so that it
+//! names every index, constraint and collation, and does not depend on the client's session.
+//!
+//! - `mysql_table` maps a table to the nearest definition that MySQL accepts.
+//! - `create` logs new databases, tables and views, including those that appear with rows, as after RESTORE.
+//! - `alter` logs ALTER TABLE, with the clauses that `clauses` finds by comparing two definitions.
+//! - `partitions` logs partition operations.
+//!
+//! Where MySQL would compute other values from the statement alone, the rows are logged as well. Sequences,
+//! temporary tables and accounts are not logged.
+
+mod alter;
+mod clauses;
+mod create;
+mod mysql_table;
+mod partitions;
+
+use ilmenite_alter::{DdlStatement, JobOrigin, TableName};
+use ilmenite_auth::quote::identifier;
+use ilmenite_catalog::{Name, SchemaView, TableId, TableRef};
+use ilmenite_ddl::{Job, published_job};
+use ilmenite_error::{Error, Result};
+use ilmenite_store::{StoreRef, Timestamp};
+
+use crate::schema_change::{LogAction, RowSet, SchemaChange};
+
+const UTC: &str = "+00:00";
+/// The `sql_mode` of logged statements. The change has already passed Ilmenite's checks, so the replica must
+/// accept the existing values, such as zero dates, and must not renumber a zero in an AUTO_INCREMENT column.
+const SQL_MODE: &str = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES,NO_ENGINE_SUBSTITUTION";
+
+/// Returns the log's entries for one commit that changed the schema version.
+pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> Result<Vec<LogAction>> {
+    let Some(job) = published_job(store, change.commit_ts, change.after.version()).await? else {
+        return Ok(Vec::new());
+    };
+    let (before, after) = (change.before, change.after);
+    let mut log = Script::default();
+    match &job.statement {
+        DdlStatement::CreateDatabase { .. }
+        | DdlStatement::CreateTable(_)
+        | DdlStatement::CreateTableLike { .. } => create::new_objects(&mut log, change, false),
+        DdlStatement::AdoptTables(_)
+        | DdlStatement::RecoverTable { .. }
+        | DdlStatement::RecoverDatabase { .. } => {
+            create::new_objects(&mut log, change, true);
+        }
+        DdlStatement::CreateView(_) => {
+            create::view(&mut log, &Located::by_id(after, job.table_id)?, before, after)
+        }
+        DdlStatement::AlterDatabase {
+            name,
+            charset,
+            collate,
+        } => {
+            let database = spelling(after, name);
+            let name = identifier(&database);
+            log.run(
+                &database,
+                format!("ALTER DATABASE {name} CHARACTER SET {charset} COLLATE {collate}"),
+            );
+        }
+        DdlStatement::DropDatabase { name, .. } => {
+            log.run(
+                "",
+                format!("DROP DATABASE IF EXISTS {}", identifier(&spelling(before, name))),
+            );
+        }
+        DdlStatement::DropTables { tables, .. } => drop_objects(&mut log, "TABLE", tables, change),
+        DdlStatement::DropViews { views, .. } => drop_objects(&mut log, "VIEW", views, change),
+        DdlStatement::TruncateTable { table } => {
+            let table = Located::named(after, table)?;
+            log.run(&table.database, format!("TRUNCATE TABLE {}", table.quoted()));
+        }
+        DdlStatement::RenameTables { renames } => rename(&mut log, renames, before),
+        DdlStatement::AlterTable { table, .. } => {
+            let (old, new) = (
+                Located::named(before, table)?,
+                Located::by_id(after, job.table_id)?,
+            );
+            let reloads = alter::converts_differently(&old.table, &new.table, &job.time_zone)
+                && has_any_row(store, &new.table, change.commit_ts).await?;
+            alter::alter_table(&mut log, change, &job, (&old, &new), reloads);
+        }
+        DdlStatement::AlterPartitions {
+            table,
+            change: operation,
+            ..
+        } => {
+            partitions::alter_partitions(&mut log, change, table, operation)?;
+        }
+        DdlStatement::ReplaceTable(_) => {
+            let table = Located::by_id(after, job.table_id)?;
+            let name = TableName::new(&table.database, &table.table.name.original);
+            log.run(
+                &table.database,
+                format!("DROP TABLE {}", Located::named(before, &name)?.quoted()),
+            );
+            create::table(&mut log, &table, after);
+            log.insert_all(&table, change.commit_ts);
+        }
+        DdlStatement::ImportInto(_) => import(&mut log, change, &job)?,
+        DdlStatement::CreateSequence { .. }
+        | DdlStatement::AlterSequence { .. }
+        | DdlStatement::DropSequences { .. }
+        | DdlStatement::LockTables { .. }
+        | DdlStatement::LockAllTables
+        | DdlStatement::UnlockTables { .. }
+        | DdlStatement::SetReadOnly { .. } => {}
+    }
+    Ok(log.actions)
+}
+
+/// The log entries of one schema change, in order.
+#[derive(Default)]
+struct Script {
+    actions: Vec<LogAction>,
+}
+
+impl Script {
+    /// Adds a statement that runs in UTC.
+    fn run(&mut self, database: &str, sql: String) {
+        self.run_with(database, sql, 0, UTC);
+    }
+
+    /// Adds a statement that runs in `time_zone`, with the `sql_mode` bits `modes` in addition to the usual.
+    fn run_with(&mut self, database: &str, sql: String, modes: u64, time_zone: &str) {
+        self.actions.push(LogAction::Statement {
+            database: database.to_owned(),
+            sql,
+            sql_mode: ilmenite_binlog::sql_mode_bits(SQL_MODE) | modes,
+            time_zone: time_zone.to_owned(),
+        });
+    }
+
+    /// Adds the row changes that turn `old` into `new` in the table `target`.
+    fn change_rows(&mut self, target: &Located, old: Option<RowSet>, new: Option<RowSet>) {
+        self.actions.push(LogAction::Rows {
+            database: target.database.clone(),
+            table: target.table.clone(),
+            old,
+            new,
+        });
+    }
+
+    fn insert_all(&mut self, table: &Located, ts: Timestamp) {
+        self.change_rows(table, None, Some(table.rows(ts)));
+    }
+}
+
+/// A table or view with the name of its database, spelled as in the catalog. MySQL's names are case-sensitive.
+struct Located {
+    database: String,
+    table: TableRef,
+}
+
+impl Located {
+    fn by_id(view: &SchemaView, id: TableId) -> Result<Located> {
+        let found = view.schema_of(id).zip(view.table_by_id(id));
+        let (schema, table) =
+            found.ok_or_else(|| Error::bug(format!("table {id} is not in the logged schema")))?;
+        view.check_usable(table)?;
+        Ok(Located {
+            database: schema.name.original.clone(),
+            table: table.clone(),
+        })
+    }
+
+    fn named(view: &SchemaView, name: &TableName) -> Result<Located> {
+        let table = view.table(&name.schema.lower, &name.table.lower);
+        let table = table.ok_or_else(|| Error::bug(format!("table {name} is not in the logged schema")))?;
+        Located::by_id(view, table.id)
+    }
+
+    fn quoted(&self) -> String {
+        qualified(&self.database, &self.table.name.original)
+    }
+
+    /// Returns all of the table's rows as of `ts`.
+    fn rows(&self, ts: Timestamp) -> RowSet {
+        self.rows_of(self.table.physical_ids().collect(), ts)
+    }
+
+    fn rows_of(&self, physical_ids: Vec<TableId>, ts: Timestamp) -> RowSet {
+        RowSet {
+            table: self.table.clone(),
+            physical_ids,
+            ts,
+        }
+    }
+}
+
+async fn has_any_row(store: &StoreRef, table: &TableRef, ts: Timestamp) -> Result<bool> {
+    for id in table.physical_ids().collect::<Vec<_>>() {
+        if ilmenite_table::row_handles(store, id, ts).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn qualified(database: &str, table: &str) -> String {
+    format!("{}.{}", identifier(database), identifier(table))
+}
+
+/// Returns a database's name as the catalog spells it.
+fn spelling(view: &SchemaView, database: &Name) -> String {
+    view.schema(&database.lower)
+        .map_or(database, |schema| &schema.name)
+        .original
+        .clone()
+}
+
+/// Logs DROP TABLE or DROP VIEW for those of `names` that the statement has dropped.
+fn drop_objects(log: &mut Script, kind: &str, names: &[TableName], change: &SchemaChange<'_>) {
+    let mut dropped: Vec<Located> = Vec::new();
+    for found in names
+        .iter()
+        .filter_map(|name| Located::named(change.before, name).ok())
+    {
+        let is_listed = dropped.iter().any(|known| known.table.id == found.table.id);
+        if change.after.table_by_id(found.table.id).is_none() && !is_listed {
+            dropped.push(found);
+        }
+    }
+    if let Some(first) = dropped.first() {
+        let names: Vec<String> = dropped.iter().map(Located::quoted).collect();
+        log.run(&first.database, format!("DROP {kind} {}", names.join(", ")));
+    }
+}
+
+/// Logs RENAME TABLE without its sequences. A later pair can name the result of an earlier pair.
+fn rename(log: &mut Script, renames: &[(TableName, TableName)], before: &SchemaView) {
+    let (mut renamed, mut pairs): (Vec<(&TableName, bool)>, _) = (Vec::new(), Vec::new());
+    let text = |name: &TableName, table: &Name| qualified(&spelling(before, &name.schema), &table.original);
+    for (from, to) in renames {
+        let is_from =
+            |name: &TableName| name.schema.lower == from.schema.lower && name.table.lower == from.table.lower;
+        let earlier = renamed.iter().rev().find(|(name, _)| is_from(name));
+        let earlier = earlier.map(|(name, is_sequence)| (&name.table, *is_sequence));
+        let stored = before.table(&from.schema.lower, &from.table.lower);
+        let Some((name, is_sequence)) =
+            earlier.or(stored.map(|table| (&table.name, table.sequence.is_some())))
+        else {
+            continue;
+        };
+        let (old, new) = (text(from, name), text(to, &to.table));
+        if !is_sequence && old != new {
+            pairs.push(format!("{old} TO {new}"));
+        }
+        renamed.push((to, is_sequence));
+    }
+    if let (Some((from, _)), false) = (renames.first(), pairs.is_empty()) {
+        log.run(
+            &spelling(before, &from.schema),
+            format!("RENAME TABLE {}", pairs.join(", ")),
+        );
+    }
+}
+
+/// Logs the difference that an import made to its table, and the tables that it created.
+fn import(log: &mut Script, change: &SchemaChange<'_>, job: &Job) -> Result<()> {
+    let name = &job.statement.as_import()?.table;
+    let has_rows = job.origin != JobOrigin::InitialCopy;
+    create::new_objects(log, change, has_rows);
+    if !has_rows {
+        let message = format!(
+            "A migration copied table {name} without logging its rows. Copy the data again, and start after this event."
+        );
+        log.actions.push(LogAction::Incident { message });
+    } else if change
+        .before
+        .table(&name.schema.lower, &name.table.lower)
+        .is_some()
+    {
+        let (old, new) = (
+            Located::named(change.before, name)?,
+            Located::named(change.after, name)?,
+        );
+        log.change_rows(
+            &new,
+            Some(old.rows(change.commit_ts.prev())),
+            Some(new.rows(change.commit_ts)),
+        );
+    }
+    Ok(())
+}

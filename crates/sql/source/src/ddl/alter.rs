@@ -1,0 +1,256 @@
+//! Logs ALTER TABLE.
+//!
+//! Most changes become one statement. The others go through intermediate definitions, because MySQL cannot
+//! make them in one statement, or would give the existing rows other values:
+//!
+//! - A column whose default depends on the time is added with the value that the existing rows received, and
+//!   then gets its real default.
+//! - A column that an undo restores is added first, then filled by row events, and then gets its indexes.
+//! - If MySQL's values cannot be predicted, the table is truncated, altered and filled again.
+
+use std::sync::Arc;
+
+use ilmenite_alter::AlterAction;
+use ilmenite_alter::schema::rename_constraints;
+use ilmenite_auth::quote::quoted;
+use ilmenite_catalog::{ColumnInfo, TableInfo};
+use ilmenite_ddl::Job;
+use ilmenite_infoschema::default_text;
+use ilmenite_infoschema::show::partition_by;
+use ilmenite_table::{ExprOwner, TableExpr};
+use ilmenite_types::{Datum, FieldFlags, TypeCode, time_zone};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use super::clauses::clauses;
+use super::mysql_table::MysqlTable;
+use super::{Located, Script, UTC};
+use crate::schema_change::{RowSet, SchemaChange};
+
+/// The table of a replica as it goes through the logged statements.
+struct ReplicaTable<'a> {
+    log: &'a mut Script,
+    name: &'a Located,
+    definition: MysqlTable,
+    /// The time zone of the statements, as a UTC offset.
+    zone: String,
+}
+
+impl ReplicaTable<'_> {
+    fn run(&mut self, clauses: &str) {
+        let sql = format!("ALTER TABLE {} {clauses}", self.name.quoted());
+        self.log.run_with(&self.name.database, sql, 0, &self.zone);
+    }
+
+    /// Logs the statement that changes the definition to `next`, with the additional clause `extra`.
+    fn change_to(&mut self, next: MysqlTable, extra: Option<String>) {
+        let zone = time_zone(&self.zone).unwrap_or(TimeZone::UTC);
+        let mut clauses = clauses(&self.definition, &next, &self.name.database, &zone);
+        clauses.extend(extra);
+        if !clauses.is_empty() {
+            self.run(&clauses.join(", "));
+        }
+        self.definition = next;
+    }
+}
+
+/// Logs the change from `old` to `new`. `reloads` is whether the rows must be logged again.
+pub(super) fn alter_table(
+    log: &mut Script,
+    change: &SchemaChange<'_>,
+    job: &Job,
+    (old, new): (&Located, &Located),
+    reloads: bool,
+) {
+    let mut renamed = TableInfo::clone(&old.table);
+    if old.quoted() != new.quoted() {
+        log.run(
+            &old.database,
+            format!("RENAME TABLE {} TO {}", old.quoted(), new.quoted()),
+        );
+        renamed.name = new.table.name.clone();
+        rename_constraints(&mut renamed, &old.table.name);
+    }
+    if reloads {
+        log.run(&new.database, format!("TRUNCATE TABLE {}", new.quoted()));
+    }
+    let target = MysqlTable::of(&new.table, change.after);
+    let zone = utc_offset(&job.time_zone).filter(|_| uses_time_zone(&old.table, &new.table));
+    let mut replica = ReplicaTable {
+        log,
+        name: new,
+        definition: MysqlTable::of(&renamed, change.before),
+        zone: zone.unwrap_or_else(|| UTC.to_owned()),
+    };
+    let was_partitioned = replica.definition.partition.is_some();
+    if was_partitioned && target.partition.is_none() {
+        replica.run("REMOVE PARTITIONING");
+    }
+    let has_references = !new.table.foreign_keys.referred_by.is_empty();
+    replica.change_to(
+        with_foreign_keys_prepared(&replica.definition, &target, has_references),
+        None,
+    );
+    if job.statement.undoes().is_some() {
+        restore_columns(&mut replica, &target, change);
+    }
+    let sets_counter = job
+        .subjobs
+        .iter()
+        .any(|subjob| matches!(subjob.action, AlterAction::AutoIncrement(_)));
+    let counter = sets_counter.then(|| format!("AUTO_INCREMENT={}", new.table.auto_inc_id as u64));
+    replica.change_to(with_fixed_defaults(&replica.definition, &target), counter);
+    replica.change_to(target.clone(), None);
+    if let Some(partition) = target.partition.as_ref().filter(|_| !was_partitioned) {
+        replica.run(&partition_by(partition));
+    }
+    if reloads {
+        log.insert_all(new, change.commit_ts);
+    }
+}
+
+/// Returns the columns that both definitions have, as pairs of the old and the new column.
+fn continued<'t>(
+    old: &'t TableInfo,
+    new: &'t TableInfo,
+) -> impl Iterator<Item = (&'t ColumnInfo, &'t ColumnInfo)> {
+    let earlier =
+        move |column: &ColumnInfo| old.public_columns().find(|was| was.lineage() == column.lineage());
+    new.public_columns()
+        .filter_map(move |column| Some((earlier(column)?, column)))
+}
+
+/// Returns whether the change converts values between TIMESTAMP and another type.
+fn uses_time_zone(old: &TableInfo, new: &TableInfo) -> bool {
+    let is_instant = |column: &ColumnInfo| column.field_type.tp == TypeCode::Timestamp;
+    continued(old, new).any(|(was, column)| !column.is_generated() && is_instant(was) != is_instant(column))
+}
+
+/// Returns the zone as a UTC offset, or `None` if its offset varies. A replica may lack the time zone tables.
+fn utc_offset(zone: &str) -> Option<String> {
+    let zone = time_zone(zone).filter(|zone| zone.following(Timestamp::UNIX_EPOCH).next().is_none())?;
+    let seconds = zone.to_offset(Timestamp::UNIX_EPOCH).seconds();
+    let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
+    Some(format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60))
+}
+
+/// Returns whether the statement could give existing rows other values on MySQL. `zone` is the job's zone.
+pub(super) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str) -> bool {
+    let is_new = |column: &ColumnInfo| old.public_columns().all(|was| was.lineage() != column.lineage());
+    let numbers_rows = new
+        .public_columns()
+        .any(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT) && is_new(column));
+    // MySQL combines a TIME with the current date.
+    let dates_a_time = continued(old, new).any(|(was, column)| {
+        let ty = &column.field_type;
+        was.field_type.tp == TypeCode::Duration
+            && matches!(ty.tp, TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp)
+    });
+    // MySQL computes generated columns in the statement's time zone, and Ilmenite in UTC.
+    let has_stored = new.public_columns().any(|column| column.generated.stored);
+    let has_usable_zone = utc_offset(zone).is_some_and(|offset| offset == UTC || !has_stored);
+    numbers_rows || dates_a_time || (uses_time_zone(old, new) && !has_usable_zone)
+}
+
+/// Returns the definition after the changes to foreign keys that MySQL accepts only in a statement of their
+/// own: dropping a key whose name is reused, and renaming columns while the table is copied.
+fn with_foreign_keys_prepared(old: &MysqlTable, new: &MysqlTable, has_references: bool) -> MysqlTable {
+    let mut next = old.clone();
+    let is_replaced = |id: i64, name: &str| {
+        new.foreign_keys
+            .iter()
+            .any(|key| key.id != id && key.name.lower == name)
+    };
+    next.foreign_keys
+        .retain(|key| !is_replaced(key.id, &key.name.lower));
+    for column in next
+        .columns
+        .iter_mut()
+        .filter(|_| has_references || !old.foreign_keys.is_empty())
+    {
+        let is_free = |new: &&ColumnInfo| old.columns.iter().all(|other| other.name.lower != new.name.lower);
+        let is_read = old
+            .checks
+            .iter()
+            .flat_map(|check| &check.columns)
+            .any(|name| name.lower == column.name.lower)
+            || old
+                .columns
+                .iter()
+                .any(|other| other.generated.reads.contains_key(&column.name.lower));
+        if let Some(renamed) = new.column(column.lineage()).filter(is_free).filter(|_| !is_read) {
+            column.name = renamed.name.clone();
+        }
+    }
+    next
+}
+
+/// Returns `new` with a constant default for each added column whose default depends on the time or session.
+fn with_fixed_defaults(old: &MysqlTable, new: &MysqlTable) -> MysqlTable {
+    let mut next = new.clone();
+    for column in next
+        .columns
+        .iter_mut()
+        .filter(|column| old.column(column.lineage()).is_none())
+    {
+        let Some(text) = column.default.as_deref().filter(|_| column.default_is_expr) else {
+            continue;
+        };
+        let is_instant = column.field_type.tp == TypeCode::Timestamp;
+        let compiled = TableExpr::define(&new.columns, text, ExprOwner::Default(&column.name.original));
+        let is_repeatable = compiled.is_ok_and(|made| {
+            !made.reads.is_empty() || (!is_instant && made.expr.depends_on_session(&[]).is_none())
+        });
+        if is_repeatable && !text.starts_with("CURRENT_TIMESTAMP") {
+            continue;
+        }
+        (column.default, column.default_is_expr) = (column.origin_default.clone(), false);
+        // These types accept a default only in the form of an expression.
+        let needs_expression = column.field_type.is_blob() || column.field_type.tp == TypeCode::Json;
+        if let Some(value) = default_text(column, &TimeZone::UTC).filter(|_| needs_expression) {
+            let is_hexadecimal = column.default.as_ref() != Some(&value);
+            column.default = Some(if is_hexadecimal { value } else { quoted(&value) });
+            column.default_is_expr = true;
+        }
+    }
+    next
+}
+
+/// Logs the columns that an undo restores, and the updates that give the rows their retained values.
+fn restore_columns(replica: &mut ReplicaTable<'_>, target: &MysqlTable, change: &SchemaChange<'_>) {
+    let is_restored =
+        |column: &ColumnInfo| !column.is_generated() && replica.definition.column(column.lineage()).is_none();
+    if !target.columns.iter().any(is_restored) {
+        return;
+    }
+    let mut added = MysqlTable {
+        columns: target.columns.clone(),
+        ..replica.definition.clone()
+    };
+    for column in added.columns.iter_mut().filter(|column| is_restored(column)) {
+        (column.default, column.default_is_expr) = (None, false);
+    }
+    // In this definition, the restored columns have ids that no row has, so they read as on the replica.
+    let mut unfilled = TableInfo::clone(&replica.name.table);
+    for column in unfilled
+        .columns
+        .iter_mut()
+        .filter(|column| column.is_shown() && is_restored(column))
+    {
+        unfilled.max_col_id += 1;
+        column.id = unfilled.max_col_id;
+        let ty = &column.field_type;
+        column.origin_default = Datum::implicit_default(ty)
+            .to_default(ty)
+            .filter(|_| ty.is_not_null());
+    }
+    replica.change_to(added, None);
+    let filled = replica.name.rows(change.commit_ts);
+    let unfilled = RowSet {
+        table: Arc::new(unfilled),
+        ..replica.name.rows(change.commit_ts)
+    };
+    replica
+        .log
+        .change_rows(replica.name, Some(unfilled), Some(filled));
+}

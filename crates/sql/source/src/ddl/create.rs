@@ -1,0 +1,167 @@
+//! Logs new databases, tables and views.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use ilmenite_auth::quote::{authorization, identifier, quoted};
+use ilmenite_catalog::{Name, SchemaState, SchemaView, ViewCheck, ViewInfo};
+use ilmenite_infoschema::show::{check_line, column_line, partition_by};
+use ilmenite_parser::{LexMode, source_tokens};
+use jiff::tz::TimeZone;
+
+use super::mysql_table::MysqlTable;
+use super::{Located, Script, UTC};
+use crate::schema_change::SchemaChange;
+
+/// Logs the databases, tables and views whose names did not exist before the change. `has_rows` is whether the
+/// new tables can already have rows.
+pub(super) fn new_objects(log: &mut Script, change: &SchemaChange<'_>, has_rows: bool) {
+    let (before, after) = (change.before, change.after);
+    let touched = || change.diffs.iter().flat_map(|diff| diff.tables());
+    let schemas: BTreeSet<_> = touched().map(|one| one.schema_id).collect();
+    for schema in schemas
+        .into_iter()
+        .filter(|id| before.schema_by_id(*id).is_none())
+        .filter_map(|id| after.schema_by_id(id))
+    {
+        let (name, charset, collate) = (
+            identifier(&schema.name.original),
+            &schema.charset,
+            &schema.collate,
+        );
+        log.run(
+            "",
+            format!("CREATE DATABASE {name} CHARACTER SET {charset} COLLATE {collate}"),
+        );
+    }
+    let ids: BTreeSet<_> = touched().map(|one| one.table_id).collect();
+    let is_new = |found: &Located| {
+        found.table.state == SchemaState::Public
+            && found.table.sequence.is_none()
+            && before.table(&found.database, &found.table.name.lower).is_none()
+    };
+    let found = ids.into_iter().filter_map(|id| Located::by_id(after, id).ok());
+    let (mut views, tables): (Vec<_>, Vec<_>) =
+        found.filter(is_new).partition(|found| found.table.view.is_some());
+    for new in &tables {
+        table(log, new, after);
+    }
+    for new in tables.iter().filter(|new| has_rows && new.table.has_rows()) {
+        log.insert_all(new, change.commit_ts);
+    }
+    // MySQL resolves a view's query when it creates the view, so a view follows the views that it reads.
+    while !views.is_empty() {
+        let is_ready = |one: &Located| !views.iter().any(|other| reads(one, other));
+        let next = views.remove(views.iter().position(is_ready).unwrap_or(0));
+        view(log, &next, before, after);
+    }
+}
+
+fn reads(view: &Located, other: &Located) -> bool {
+    let name = format!("{}.{}", other.database.to_lowercase(), other.table.name.lower);
+    view.table
+        .view
+        .as_ref()
+        .is_some_and(|view| view.known_columns.contains_key(&name))
+}
+
+/// Logs CREATE TABLE. A global temporary table becomes an ordinary table that stays empty.
+pub(super) fn table(log: &mut Script, new: &Located, view: &SchemaView) {
+    let table = MysqlTable::of(&new.table, view);
+    let columns = table.columns.iter();
+    let mut lines: Vec<String> = columns
+        .map(|column| column_line(column, None, &TimeZone::UTC))
+        .collect();
+    lines.extend(table.keys.iter().map(|key| key.text.clone()));
+    lines.extend(table.foreign_keys.iter().map(|key| key.clause(&new.database)));
+    lines.extend(table.checks.iter().map(check_line));
+    let mut sql = format!(
+        "CREATE TABLE {} (\n  {}\n) ENGINE=InnoDB",
+        new.quoted(),
+        lines.join(",\n  ")
+    );
+    // Writing to a string cannot fail.
+    if new.table.auto_inc_id as u64 > 1 {
+        let _ = write!(sql, " AUTO_INCREMENT={}", new.table.auto_inc_id as u64);
+    }
+    let _ = write!(
+        sql,
+        " DEFAULT CHARSET={} COLLATE={}",
+        table.charset, table.collate
+    );
+    if !table.comment.is_empty() {
+        let _ = write!(sql, " COMMENT={}", quoted(&table.comment));
+    }
+    if let Some(partition) = &table.partition {
+        let _ = write!(sql, "\n{}", partition_by(partition));
+    }
+    log.run(&new.database, sql);
+}
+
+/// Logs CREATE VIEW, under the `sql_mode` in which the view's query was written.
+pub(super) fn view(log: &mut Script, new: &Located, before: &SchemaView, after: &SchemaView) {
+    let Some(view) = new.table.view.as_deref() else {
+        return;
+    };
+    let old = before.table(&new.database, &new.table.name.lower);
+    if let Some(old) = old.filter(|old| old.name != new.table.name) {
+        log.run(
+            &new.database,
+            format!("DROP VIEW {}", identifier(&old.name.original)),
+        );
+    }
+    let columns: Vec<String> = view
+        .columns
+        .iter()
+        .map(|name| identifier(&name.original))
+        .collect();
+    let mut sql = format!(
+        "CREATE {}ALGORITHM={} DEFINER={} SQL SECURITY {} VIEW {} ({}) AS {}",
+        if old.is_some() { "OR REPLACE " } else { "" },
+        view.algorithm.as_str(),
+        authorization(&view.definer.user, &view.definer.host),
+        view.security.as_str(),
+        new.quoted(),
+        columns.join(","),
+        with_stored_spelling(view, after),
+    );
+    if view.check != ViewCheck::None {
+        let _ = write!(sql, "\nWITH {} CHECK OPTION", view.check.as_str());
+    }
+    log.run_with(&new.database, sql, view.sql_mode, UTC);
+}
+
+/// Returns the view's query with the names of its tables and databases spelled as in the catalog. A column or
+/// alias of the same name changes its case too, which does not change the query's meaning.
+fn with_stored_spelling(view: &ViewInfo, schema: &SchemaView) -> String {
+    let mut names: Vec<&Name> = Vec::new();
+    for (database, table) in view.known_columns.keys().filter_map(|name| name.split_once('.')) {
+        names.extend(schema.table(database, table).map(|table| &table.name));
+        names.extend(schema.schema(database).map(|database| &database.name));
+    }
+    let has = |mode: &str| view.sql_mode & ilmenite_binlog::sql_mode_bits(mode) != 0;
+    let mode = LexMode {
+        ansi_quotes: has("ANSI_QUOTES"),
+        no_backslash_escapes: has("NO_BACKSLASH_ESCAPES"),
+        ..LexMode::default()
+    };
+    let mut query = view.select.clone();
+    for token in source_tokens(view.select.as_bytes(), mode)
+        .iter()
+        .rev()
+        .filter(|token| token.is_name())
+    {
+        let lower = token.text.to_lowercase();
+        let is_exact = names.iter().any(|name| name.original == token.text);
+        if let Some(name) = names
+            .iter()
+            .find(|name| name.lower == lower)
+            .filter(|_| !is_exact)
+        {
+            // Only the letters change, so that a keyword of the same spelling remains a keyword.
+            let respelled = view.select[token.range.clone()].replacen(&token.text, &name.original, 1);
+            query.replace_range(token.range.clone(), &respelled);
+        }
+    }
+    query
+}

@@ -1,0 +1,165 @@
+//! Maps a table definition to the nearest one that MySQL accepts.
+//!
+//! The result has the same columns and admits every row that the table can have:
+//!
+//! - A partial index covers all rows, and is not unique. A local index is not unique either, because the rows
+//!   of the table's own source may violate it.
+//! - A table is not partitioned if it has a DEFAULT partition or a unique global index.
+//! - A default that calls a function that MySQL lacks, such as NEXTVAL, is left out.
+//! - A CHECK constraint that MariaDB has named is left out.
+//! - Clustering, AUTO_ID_CACHE and the table options that have no effect here are left out.
+
+use ilmenite_catalog::{
+    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, PartitionDefinition, PartitionInfo, SchemaView,
+    TableInfo,
+};
+use ilmenite_infoschema::show::key_line;
+use ilmenite_infoschema::{Key, KeyPart, keys};
+use ilmenite_parser::own_function_in;
+
+/// A table's definition as a MySQL replica has it.
+#[derive(Clone)]
+pub(super) struct MysqlTable {
+    pub columns: Vec<ColumnInfo>,
+    pub keys: Vec<MysqlKey>,
+    pub foreign_keys: Vec<ForeignKey>,
+    pub checks: Vec<CheckInfo>,
+    pub charset: String,
+    pub collate: String,
+    pub comment: String,
+    pub partition: Option<PartitionInfo>,
+}
+
+#[derive(Clone)]
+pub(super) struct MysqlKey {
+    pub id: IndexId,
+    pub name: String,
+    pub visible: bool,
+    pub shape: KeyShape,
+    /// The definition as it appears in CREATE TABLE.
+    pub text: String,
+}
+
+/// The properties of an index that MySQL can change only by building the index again.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct KeyShape {
+    pub primary: bool,
+    unique: bool,
+    comment: String,
+    /// The key parts, each with its prefix length and whether it descends.
+    parts: Vec<(KeyValue, Option<u32>, bool)>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+enum KeyValue {
+    /// A column, identified by `ColumnInfo::lineage`.
+    Column(ColumnId),
+    Expression(String),
+}
+
+impl MysqlTable {
+    /// Maps `table`, whose parent tables are in `view`.
+    pub(super) fn of(table: &TableInfo, view: &SchemaView) -> MysqlTable {
+        let table = table.clone().settled();
+        let keys = keys(&table);
+        let is_portable = |partition: &&PartitionInfo| {
+            !partition
+                .definitions
+                .iter()
+                .any(PartitionDefinition::takes_others)
+                && !keys.iter().any(|key| key.global && is_unique(&table, key))
+        };
+        let partition = table.partition.as_deref().filter(is_portable).cloned();
+        let has_primary = keys.iter().any(|key| key.primary);
+        let foreign_keys = table.foreign_keys.own.iter();
+        MysqlTable {
+            columns: table.public_columns().map(mysql_column).collect(),
+            keys: keys
+                .into_iter()
+                .map(|key| mysql_key(&table, key, has_primary))
+                .collect(),
+            foreign_keys: foreign_keys.map(|key| with_stored_spelling(key, view)).collect(),
+            checks: table
+                .checks
+                .list
+                .iter()
+                .filter(|check| !has_mariadb_name(check))
+                .cloned()
+                .collect(),
+            charset: table.charset.clone(),
+            collate: table.collate.clone(),
+            comment: table.comment.clone(),
+            partition,
+        }
+    }
+
+    pub(super) fn column(&self, lineage: ColumnId) -> Option<&ColumnInfo> {
+        self.columns.iter().find(|column| column.lineage() == lineage)
+    }
+}
+
+fn mysql_column(column: &ColumnInfo) -> ColumnInfo {
+    let mut column = column.clone();
+    if column.default_is_expr && column.default.as_deref().and_then(own_function_in).is_some() {
+        (column.default, column.default_is_expr) = (None, false);
+    }
+    column
+}
+
+/// Returns whether the constraint has a name that MariaDB generates. Such names repeat in every table, and MySQL
+/// requires them to be unique in a database.
+fn has_mariadb_name(check: &CheckInfo) -> bool {
+    let number = check.name.original.strip_prefix("CONSTRAINT_");
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
+        || (check.in_column && check.columns.contains(&check.name))
+}
+
+fn is_unique(table: &TableInfo, key: &Key<'_>) -> bool {
+    let is_local = table.index(key.name).is_some_and(|index| index.local);
+    key.unique && key.condition.is_empty() && !is_local
+}
+
+fn mysql_key(table: &TableInfo, key: Key<'_>, has_primary: bool) -> MysqlKey {
+    let unique = is_unique(table, &key);
+    // Without a primary key, MySQL uses such a key in its place and requires it to be visible.
+    let may_be_primary = unique && key.parts.iter().all(|part| part.column.field_type.is_not_null());
+    let key = Key {
+        unique,
+        visible: key.visible || (may_be_primary && !has_primary),
+        clustered: true,
+        global: false,
+        condition: "",
+        ..key
+    };
+    let part = |part: &KeyPart<'_>| {
+        let value = match part.expression() {
+            Some(expression) => KeyValue::Expression(expression.to_owned()),
+            None => KeyValue::Column(part.column.lineage()),
+        };
+        (value, part.prefix, part.descending)
+    };
+    MysqlKey {
+        id: key.id,
+        name: key.name.to_owned(),
+        visible: key.visible,
+        shape: KeyShape {
+            primary: key.primary,
+            unique,
+            comment: key.comment.to_owned(),
+            parts: key.parts.iter().map(part).collect(),
+        },
+        text: key_line(&key),
+    }
+}
+
+/// Returns the foreign key with its parent's name spelled as in the catalog, and not as in the statement.
+fn with_stored_spelling(key: &ForeignKey, view: &SchemaView) -> ForeignKey {
+    let mut key = key.clone();
+    if let Some(schema) = view.schema(&key.ref_schema.lower) {
+        key.ref_schema = schema.name.clone();
+    }
+    if let Some(parent) = view.table(&key.ref_schema.lower, &key.ref_table.lower) {
+        key.ref_table = parent.name.clone();
+    }
+    key
+}
