@@ -15,6 +15,7 @@ mod partition;
 mod preview;
 mod privileges;
 mod progress;
+mod replicated;
 mod run;
 mod sequence;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub(crate) use column::with_sequences_of;
 pub(crate) use partition::check_partitions_named;
 pub(crate) use preview::{PreviewRow, in_the_way, preview, what_it_takes};
 pub(crate) use privileges::check_rights;
+pub(crate) use replicated::SourceTranslator;
 pub(crate) use run::{job_settings, run, submit_and_wait, table_with, translated, wait_for_end};
 
 /// The session settings and schema that DDL translation depends on.

@@ -38,6 +38,7 @@ mod partitions;
 mod prepared;
 mod pruning;
 mod random_queries;
+mod replicated_ddl;
 mod row_validity;
 mod select;
 #[cfg(test)]

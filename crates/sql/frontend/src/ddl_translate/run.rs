@@ -142,7 +142,7 @@ fn done(ctx: &SessionContext, ddl: &Ddl) -> StatementOutcome {
     }
 }
 
-fn request(ctx: &SessionContext, statement: DdlStatement) -> Result<JobRequest> {
+pub(super) fn request(ctx: &SessionContext, statement: DdlStatement) -> Result<JobRequest> {
     Ok(JobRequest {
         query: ctx.statement.text.to_string(),
         settings: job_settings(ctx)?,
@@ -244,6 +244,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
         online_clause: None,
+        origin: ctx.job_origin,
     })
 }
 

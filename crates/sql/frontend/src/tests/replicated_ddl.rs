@@ -1,0 +1,276 @@
+//! Tests how a replica follows the statements of MySQL and MariaDB, which an Ilmenite source never logs.
+
+use ilmenite_binlog::{Query, QueryStatus, sql_mode_bits};
+use ilmenite_error::Result;
+use ilmenite_replica::{Flavor, SourceInfo, run_source_ddl};
+use ilmenite_session::SessionContext;
+
+use super::{ok, rows};
+use crate::ddl_translate::SourceTranslator;
+use crate::testing::Node;
+
+/// The time of every statement: 2020-09-13 12:26:40 UTC.
+const LOGGED_AT: u32 = 1_600_000_000;
+const SKIPPED: &str =
+    "SELECT OBJECT_TYPE, TABLE_NAME, OBJECT_NAME FROM information_schema.replica_skipped_objects";
+
+struct Source {
+    node: Node,
+    info: SourceInfo,
+    status: QueryStatus,
+    statements: usize,
+}
+
+impl Source {
+    /// Returns a source that has created the database `d`, and a client session in that database.
+    async fn open(flavor: Flavor, version: (u16, u16, u16), collation: &str) -> (Source, SessionContext) {
+        let mut source = Source {
+            node: Node::open().await,
+            info: SourceInfo {
+                flavor,
+                version,
+                server_id: 1,
+                uuid: String::new(),
+                gtid_mode: true,
+                utf8mb4_collation: collation.into(),
+                server_collation: collation.into(),
+                lower_case_table_names: 0,
+                time_zone: "+02:00".into(),
+            },
+            status: QueryStatus::default(),
+            statements: 0,
+        };
+        source.log(&["CREATE DATABASE d"]).await;
+        let mut ctx = source.node.session();
+        ctx.use_database("d").unwrap();
+        ok(&mut ctx, "SET time_zone = '+00:00'").await;
+        (source, ctx)
+    }
+
+    async fn follow(&self, text: &str) -> Result<()> {
+        let query = Query {
+            database: "d".into(),
+            status: self.status.clone(),
+            text: text.to_owned().into(),
+            ..Query::default()
+        };
+        let id = self.statements.to_string();
+        run_source_ddl(
+            &self.node.engine,
+            &SourceTranslator,
+            &self.info,
+            &id,
+            (&query, LOGGED_AT),
+        )
+        .await
+    }
+
+    /// Follows each statement twice, as a replica does that crashes before it commits its position.
+    async fn log(&mut self, statements: &[&str]) {
+        for text in statements {
+            self.statements += 1;
+            for _ in 0..2 {
+                self.follow(text).await.unwrap_or_else(|error| panic!("{error}"));
+            }
+        }
+    }
+
+    async fn stops_at(&mut self, text: &str) -> u16 {
+        self.statements += 1;
+        self.follow(text).await.expect_err(text).code
+    }
+}
+
+async fn definition(ctx: &mut SessionContext, table: &str) -> String {
+    rows(ctx, &format!("SHOW CREATE TABLE {table}")).await.remove(0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_statements_run_once_under_the_sources_settings() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mysql, (8, 4, 2), "utf8mb4_0900_ai_ci").await;
+    let ctx = &mut ctx;
+    source
+        .log(&[
+            "CREATE TABLE t (id INT PRIMARY KEY, s VARCHAR(9), l CHAR(1) CHARSET latin1, ts TIMESTAMP NULL, \
+                tm TIME /*T! , ours INT */ /*!80400 , late INT */) START TRANSACTION",
+        ])
+        .await;
+    let created = definition(ctx, "t").await;
+    assert!(
+        created.contains("COLLATE=utf8mb4_0900_ai_ci") && created.contains("latin1_swedish_ci"),
+        "{created}"
+    );
+    assert!(
+        created.contains("`late`") && !created.contains("`ours`"),
+        "{created}"
+    );
+    ok(
+        ctx,
+        "INSERT INTO t (id, s, tm) VALUES (7, 'abcdef', '01:02:03'), (3, 'b', NULL)",
+    )
+    .await;
+    source.status.microseconds = Some(250_000);
+    source
+        .log(&[
+            "ALTER TABLE t ADD at DATETIME(2) DEFAULT CURRENT_TIMESTAMP(2), DROP l, DROP late, ALGORITHM=COPY, LOCK=EXCLUSIVE",
+            "ALTER TABLE t MODIFY s VARCHAR(3), MODIFY ts TIMESTAMP NOT NULL",
+            "ALTER TABLE t MODIFY tm DATETIME",
+            "ALTER TABLE t DROP PRIMARY KEY, ADD n INT AUTO_INCREMENT, ADD KEY (n), ADD PRIMARY KEY (id), AUTO_INCREMENT = 5",
+            "ALTER TABLE t ADD x INT, RENAME TO u PARTITION BY KEY (id) PARTITIONS 2",
+            "ALTER TABLE u DROP PRIMARY KEY",
+        ])
+        .await;
+    assert_eq!(
+        rows(ctx, "SELECT * FROM u ORDER BY id").await,
+        [
+            "3|b|2020-09-13 12:26:40|NULL|2020-09-13 14:26:40.25|5|NULL",
+            "7|abc|2020-09-13 12:26:40|2020-09-13 01:02:03|2020-09-13 14:26:40.25|6|NULL",
+        ]
+    );
+    ok(ctx, "ADMIN CHECK TABLE u").await;
+
+    source.status.sql_mode = Some(sql_mode_bits("STRICT_TRANS_TABLES,ANSI_QUOTES"));
+    assert_eq!(
+        source.stops_at("ALTER TABLE \"u\" MODIFY s VARCHAR(1)").await,
+        1406
+    );
+    assert_eq!(source.stops_at("ALTER TABLE u TRUNCATE PARTITION p0").await, 1235);
+    assert_eq!(
+        source.stops_at("CREATE TABLE IF NOT EXISTS U (a INT)").await,
+        1235
+    );
+    assert_eq!(source.stops_at("CREATE TABLE g (g GEOMETRY)").await, 1235);
+    source
+        .log(&[
+            "DROP TABLE IF EXISTS U",
+            "CREATE TABLE mysql.g (g GEOMETRY) NONSENSE",
+        ])
+        .await;
+    assert_eq!(rows(ctx, "SELECT s FROM u ORDER BY id").await, ["b", "abc"]);
+    source.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copied_table_keeps_its_foreign_keys_and_converts_as_alter_table_does() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mysql, (8, 4, 2), "utf8mb4_0900_ai_ci").await;
+    let ctx = &mut ctx;
+    source.log(&["CREATE TABLE p (id INT PRIMARY KEY)", "CREATE TABLE c (p INT, e INT, y DATE, s TEXT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE)"]).await;
+    ok(ctx, "INSERT INTO p VALUES (8), (9)").await;
+    ok(
+        ctx,
+        "INSERT INTO c VALUES (9, 1, '2020-01-01', '1'), (8, 2, NULL, NULL)",
+    )
+    .await;
+    ok(ctx, "SET GLOBAL super_read_only = ON").await;
+    source.log(&["ALTER TABLE c ADD id INT AUTO_INCREMENT KEY FIRST, CHANGE p q INT, MODIFY e ENUM('2', '1'), MODIFY y YEAR"]).await;
+    ok(ctx, "SET GLOBAL super_read_only = OFF").await;
+    assert_eq!(rows(ctx, "TABLE c").await, ["1|9|1|0000|1", "2|8|2|NULL|NULL"]);
+    assert_eq!(rows(ctx, SKIPPED).await, ["CLAUSE|c|AUTO_INCREMENT"]);
+    assert_eq!(
+        source
+            .stops_at("ALTER TABLE c MODIFY s BIT(8), MODIFY e ENUM('1')")
+            .await,
+        1235
+    );
+    ok(ctx, "DELETE FROM p WHERE id = 9").await;
+    assert_eq!(rows(ctx, "SELECT id FROM c").await, ["2"]);
+    source.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipped_objects_follow_a_table_swap_and_never_show_a_password() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mysql, (5, 7, 44), "utf8mb4_general_ci").await;
+    let ctx = &mut ctx;
+    source
+        .log(&[
+            "CREATE TABLE t (id INT PRIMARY KEY CHECK (id < 0), body TEXT, a TIMESTAMP, b TIMESTAMP, FULLTEXT (body))",
+            "CREATE TABLE `d`.`_t_new` LIKE t",
+            "CREATE DEFINER=`root`@`%` TRIGGER `pt_osc_d_t_ins` AFTER INSERT ON `d`.`t` FOR EACH ROW BEGIN SET @a = 1; END",
+            "CREATE VIEW v AS SELECT stored_function(id) FROM t",
+            "CREATE USER 'u'@'%' IDENTIFIED WITH 'mysql_native_password' AS '*SECRET'",
+            "RENAME TABLE t TO _t_old, _t_new TO t, v TO w",
+        ])
+        .await;
+    let expected = [
+        "ACCOUNT||u@%",
+        "VIEW||w",
+        "INDEX|_t_old|body",
+        "TRIGGER|_t_old|pt_osc_d_t_ins",
+        "INDEX|t|body",
+    ];
+    assert_eq!(rows(ctx, SKIPPED).await, expected);
+    assert!(
+        !rows(ctx, "TABLE information_schema.replica_skipped_objects")
+            .await
+            .concat()
+            .contains("SECRET")
+    );
+    let created = definition(ctx, "t").await;
+    assert!(
+        created.contains("`a` timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE"),
+        "{created}"
+    );
+    assert!(
+        created.contains("`b` timestamp NOT NULL DEFAULT '0000-") && !created.contains("CHECK"),
+        "{created}"
+    );
+    source
+        .log(&[
+            "DROP TRIGGER IF EXISTS `d`.`pt_osc_d_t_ins`",
+            "DROP TABLE `_t_old`",
+            "DROP INDEX body ON t",
+            "DROP VIEW w",
+        ])
+        .await;
+    assert_eq!(rows(ctx, SKIPPED).await, ["ACCOUNT||u@%"]);
+    source.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_dialect_is_followed() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mariadb, (10, 11, 6), "utf8mb4_general_ci").await;
+    let ctx = &mut ctx;
+    source
+        .log(&[
+            "CREATE TABLE p (id INT PRIMARY KEY)",
+            "CREATE TABLE t (old INT)",
+            "SET STATEMENT max_statement_time = 60 FOR CREATE OR REPLACE TABLE t (id INT PRIMARY KEY, j JSON, \
+             p INT REFERENCES p (id) ON DELETE CASCADE, x TEXT COMPRESSED COLLATE utf8mb4_nopad_bin DEFAULT 'a', \
+             g INT AS (id + 1) PERSISTENT, at DATETIME(2), CHECK (id > 0) /*M!100100 , compressed INT */)",
+        ])
+        .await;
+    ok(
+        ctx,
+        "INSERT INTO t (id, j, at) VALUES (1, '{\"b\":1,  \"a\":2}', '2020-01-01 00:00:00.75')",
+    )
+    .await;
+    source
+        .log(&[
+            "ALTER ONLINE TABLE IF EXISTS t NOWAIT DROP FOREIGN KEY IF EXISTS none, MODIFY IF EXISTS none INT, \
+             DROP CONSTRAINT CONSTRAINT_1, MODIFY at DATETIME, ADD KEY IF NOT EXISTS k (at) IGNORED, ALGORITHM=NOCOPY",
+            "CREATE OR REPLACE INDEX k ON t (g)",
+            "ALTER TABLE t COMMENT 'after the index'",
+            "ALTER TABLE IF EXISTS missing ADD a INT",
+            "CREATE TABLE c (a INT CHECK (a > 0), b INT, CHECK (a < b))",
+            "ALTER TABLE c RENAME COLUMN a TO x, CHANGE b y BIGINT",
+        ])
+        .await;
+    assert_eq!(
+        rows(ctx, "TABLE t").await,
+        ["1|{\"b\":1,  \"a\":2}|NULL|a|2|2020-01-01 00:00:00|NULL"]
+    );
+    let renamed = definition(ctx, "c").await;
+    assert!(
+        renamed.contains("`x` CHECK ((`x` > 0))") && renamed.contains("(`x` < `y`)"),
+        "{renamed}"
+    );
+    let created = definition(ctx, "t").await;
+    for part in [
+        "REFERENCES `p` (`id`) ON DELETE CASCADE",
+        "KEY `k` (`g`)",
+        "utf8mb4_0900_bin",
+    ] {
+        assert!(created.contains(part) && !created.contains("CHECK"), "{created}");
+    }
+    source.node.stop().await;
+}

@@ -1,0 +1,184 @@
+//! Follows the statements in a source's log, other than transaction control and DML.
+//!
+//! 1. `settings` recovers the session in which the source ran the statement.
+//! 2. `text` decodes the statement, and rewrites the syntax that the parser lacks.
+//! 3. `classify` finds the statement's object. Triggers, routines, events and accounts are recorded by
+//!    `skipped`, and statements that change no data are ignored.
+//! 4. `steps` applies the filter, and splits the statement into steps that each need one job.
+//! 5. `step` runs each step exactly once. `adapt` fits the step to the source's dialect and the current schema,
+//!    `local_indexes` moves local indexes out of its way, and `rebuild` copies the table if the change cannot
+//!    run online or would give other values than on the source. `conversion` converts the copied values.
+//!
+//! A statement that cannot be followed fails, which stops the replica.
+
+mod adapt;
+mod classify;
+mod conversion;
+mod local_indexes;
+mod rebuild;
+mod settings;
+mod skipped;
+mod step;
+mod steps;
+mod text;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use ilmenite_alter::JobRequest;
+use ilmenite_base::ErrorClass;
+use ilmenite_binlog::Query;
+pub use ilmenite_ddl::SkippedObject;
+use ilmenite_error::{Error, Result};
+use ilmenite_parser::{Ddl, Statement as Parsed, parse_single};
+use ilmenite_session::{NodeServices, SessionContext};
+
+use crate::statement::Statement;
+use crate::{ApplyMode, Filter, SourceInfo};
+use classify::{StatementKind, classify};
+use settings::SourceSettings;
+use text::SourceText;
+
+/// The number of characters of a statement that an error message quotes.
+const QUOTED_CHARS: usize = 200;
+
+/// Turns a parsed statement into a job request. The frontend implements it.
+pub trait StatementTranslator: Send + Sync + 'static {
+    fn translate<'a>(
+        &'a self,
+        ctx: &'a mut SessionContext,
+        ddl: &'a Ddl,
+    ) -> BoxFuture<'a, Result<JobRequest>>;
+}
+
+/// One statement of the source, with everything that is needed to follow it.
+struct Follower<'a> {
+    engine: &'a Arc<NodeServices>,
+    translator: &'a dyn StatementTranslator,
+    statement: &'a Statement<'a>,
+    settings: SourceSettings,
+    text: SourceText,
+}
+
+/// Follows one statement. Repeating the call with the same `statement.id` has no further effect, and dropping
+/// the future leaves a submitted job running.
+pub(crate) fn follow<'a>(
+    engine: &'a Arc<NodeServices>,
+    translator: &'a dyn StatementTranslator,
+    statement: &'a Statement<'a>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move { Follower::new(engine, translator, statement)?.run().await })
+}
+
+/// Follows one statement of `source` outside any channel, as if it had been logged at `timestamp`, in seconds
+/// since the epoch. `id` identifies the statement, as it does in a channel.
+pub async fn run_source_ddl(
+    engine: &Arc<NodeServices>,
+    translator: &dyn StatementTranslator,
+    source: &SourceInfo,
+    id: &str,
+    (query, timestamp): (&Query, u32),
+) -> Result<()> {
+    let statement = Statement {
+        query,
+        timestamp,
+        id,
+        position: id,
+        filter: &Filter::default(),
+        source,
+        mode: ApplyMode::Strict,
+        fence: &[],
+    };
+    follow(engine, translator, &statement).await
+}
+
+/// Returns the source's objects that do not exist here.
+pub async fn skipped_objects(engine: &NodeServices) -> Result<Vec<SkippedObject>> {
+    Ok(engine.ddl.skipped_objects().await?)
+}
+
+/// Records an object of the source that does not exist here. The record lasts until the source drops it.
+pub async fn record_skipped(engine: &NodeServices, object: SkippedObject) -> Result<()> {
+    Ok(engine.ddl.change_skipped(&[], &[object]).await?)
+}
+
+/// Forgets which statements have run, because the replica will start from another position.
+pub(crate) async fn reset(engine: &NodeServices) -> Result<()> {
+    Ok(engine.ddl.forget_receipts().await?)
+}
+
+/// Returns an error that stops the replica.
+fn cannot_follow(reason: impl Into<String>) -> Error {
+    Error::kept(ilmenite_error::code::not_supported_yet, reason.into()).with_class(ErrorClass::Permanent)
+}
+
+impl<'a> Follower<'a> {
+    fn new(
+        engine: &'a Arc<NodeServices>,
+        translator: &'a dyn StatementTranslator,
+        statement: &'a Statement<'a>,
+    ) -> Result<Self> {
+        let settings = SourceSettings::of(statement);
+        Ok(Follower {
+            text: SourceText::new(&statement.query.text, &settings)?,
+            engine,
+            translator,
+            statement,
+            settings,
+        })
+    }
+
+    async fn run(self) -> Result<()> {
+        let (filter, database) = (self.statement.filter, self.settings.database.as_str());
+        let is_followed = match classify(&self.text.tokens, database) {
+            StatementKind::Harmless => return Ok(()),
+            StatementKind::Unsupported(object) => return self.note_unsupported(object).await,
+            StatementKind::Schema(Some((database, None))) => filter.follows_database(&database),
+            StatementKind::Schema(Some((database, Some(table)))) => filter.follows(&database, &table),
+            StatementKind::Schema(None) => true,
+            StatementKind::Unknown(_) if !database.is_empty() && !filter.follows_database(database) => false,
+            StatementKind::Unknown(verb) => {
+                return Err(cannot_follow(format!(
+                    "The source logged a {verb} statement, which a replica cannot follow. Set binlog_format = ROW on the source"
+                )));
+            }
+        };
+        if !is_followed && !self.text.renames() {
+            return Ok(());
+        }
+        self.change_schema().await.map_err(|mut error| {
+            let quoted: String = self.text.shown().chars().take(QUOTED_CHARS).collect();
+            error.message = format!("{} (in the source's statement: {quoted})", error.message);
+            error
+        })
+    }
+
+    async fn change_schema(&self) -> Result<()> {
+        let code = self.statement.query.error_code;
+        // MySQL 5.7 logs a DROP TABLE that found only some of its tables, and has dropped those.
+        if code != 0 && !self.text.starts_with(&["DROP"]) {
+            return Err(cannot_follow(format!(
+                "The statement failed on the source with error {code} and may have been partly applied"
+            )));
+        }
+        let parsed = parse_single(&self.text.parsable, self.settings.lex_mode());
+        let ddl = match parsed.map(|parsed| parsed.statement) {
+            Ok(Parsed::Ddl(ddl)) => *ddl,
+            // The maintenance of partitions changes no rows.
+            Ok(Parsed::Maintain { .. }) => return Ok(()),
+            Ok(_) => return Err(cannot_follow("The statement is not a schema change")),
+            Err(error) => return self.skip_view(error).await,
+        };
+        let steps = steps::split(ddl, self.statement.filter, &self.text, &self.settings)?;
+        let id = |number: usize| format!("{}/{number}", self.statement.id);
+        // A step that had nothing to do has no receipt, and must not run again after a later step has begun.
+        let mut first = steps.len().saturating_sub(1);
+        while first > 0 && self.engine.ddl.receipt(&id(first)).await?.is_none() {
+            first -= 1;
+        }
+        for (number, step) in steps.iter().enumerate().skip(first) {
+            self.run_step(&id(number), step).await?;
+        }
+        Ok(())
+    }
+}

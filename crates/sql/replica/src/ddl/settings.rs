@@ -1,0 +1,180 @@
+//! Recovers the session settings under which the source ran a statement. A setting that the event lacks gets
+//! the source's default, never this server's.
+
+use std::sync::Arc;
+
+use ilmenite_binlog::sql_mode_names;
+use ilmenite_error::{Error, Result};
+use ilmenite_parser::LexMode;
+use ilmenite_session::{NodeServices, SessionContext};
+use ilmenite_types::{Collation, time_zone};
+
+use super::cannot_follow;
+use crate::Flavor;
+use crate::statement::Statement;
+
+/// The modes that are passed on to the session. The others have no effect on a schema change, or would only
+/// reject what the source has accepted.
+const APPLIED_MODES: &[&str] = &[
+    "REAL_AS_FLOAT",
+    "PIPES_AS_CONCAT",
+    "ANSI_QUOTES",
+    "NO_UNSIGNED_SUBTRACTION",
+    "NO_AUTO_VALUE_ON_ZERO",
+    "NO_BACKSLASH_ESCAPES",
+    "STRICT_TRANS_TABLES",
+    "STRICT_ALL_TABLES",
+    "ALLOW_INVALID_DATES",
+];
+
+pub(super) struct SourceSettings {
+    pub flavor: Flavor,
+    pub version: (u16, u16, u16),
+    /// The default database, or an empty string.
+    pub database: String,
+    pub lower_case_table_names: u8,
+    pub explicit_defaults_for_timestamp: bool,
+    /// The id of a collation of the client's character set.
+    pub client_collation: Option<u16>,
+    /// The name of the default collation of new databases. It may be unknown here.
+    pub server_collation: String,
+    modes: Vec<&'static str>,
+    connection_collation: Option<Collation>,
+    utf8mb4_collation: String,
+    time_zone: String,
+    /// The statement's time in the form of the variable `timestamp`.
+    timestamp: String,
+    auto_increment: (u16, u16),
+}
+
+impl SourceSettings {
+    pub(super) fn of(statement: &Statement<'_>) -> SourceSettings {
+        let (source, status) = (statement.source, &statement.query.status);
+        let is_mariadb = source.flavor == Flavor::Mariadb;
+        let named = |id: Option<u16>, default: &str| match id.and_then(Collation::by_id) {
+            Some(collation) => collation.name().to_owned(),
+            None => default.to_owned(),
+        };
+        let zone = status
+            .time_zone
+            .as_ref()
+            .filter(|zone| !zone.eq_ignore_ascii_case("SYSTEM"));
+        let has_explicit_defaults = source.version >= if is_mariadb { (10, 10, 0) } else { (8, 0, 2) };
+        SourceSettings {
+            flavor: source.flavor,
+            version: source.version,
+            database: statement.query.database.clone(),
+            lower_case_table_names: source.lower_case_table_names,
+            explicit_defaults_for_timestamp: status
+                .explicit_defaults_for_timestamp
+                .unwrap_or(has_explicit_defaults),
+            client_collation: status.charsets.map(|ids| ids.client),
+            server_collation: named(status.charsets.map(|ids| ids.server), &source.server_collation),
+            modes: sql_mode_names(status.sql_mode.unwrap_or(0), is_mariadb),
+            connection_collation: status.charsets.and_then(|ids| Collation::by_id(ids.connection)),
+            utf8mb4_collation: named(status.default_utf8mb4_collation, &source.utf8mb4_collation),
+            time_zone: zone.unwrap_or(&source.time_zone).clone(),
+            timestamp: format!("{}.{:06}", statement.timestamp, status.microseconds.unwrap_or(0)),
+            auto_increment: status.auto_increment.unwrap_or((1, 1)),
+        }
+    }
+
+    pub(super) fn is_mariadb(&self) -> bool {
+        self.flavor == Flavor::Mariadb
+    }
+
+    pub(super) fn has_mode(&self, name: &str) -> bool {
+        self.modes.contains(&name)
+    }
+
+    /// Returns whether the source cuts off the fractional seconds that do not fit, instead of rounding them.
+    pub(super) fn truncates_fractions(&self) -> bool {
+        self.has_mode("TIME_TRUNCATE_FRACTIONAL")
+            || (self.is_mariadb() && !self.has_mode("TIME_ROUND_FRACTIONAL"))
+    }
+
+    pub(super) fn lex_mode(&self) -> LexMode {
+        LexMode {
+            ansi_quotes: self.has_mode("ANSI_QUOTES"),
+            no_backslash_escapes: self.has_mode("NO_BACKSLASH_ESCAPES"),
+            pipes_as_concat: self.has_mode("PIPES_AS_CONCAT"),
+            real_as_float: self.has_mode("REAL_AS_FLOAT"),
+            charset: self
+                .client_collation
+                .and_then(Collation::by_id)
+                .map(|collation| collation.charset())
+                .filter(|charset| !charset.is_kept()),
+        }
+    }
+
+    /// Returns the value of `sql_mode` for the session, with the modes in `extra`.
+    pub(super) fn sql_mode(&self, extra: &[&'static str]) -> String {
+        let mut modes: Vec<&str> = APPLIED_MODES
+            .iter()
+            .copied()
+            .filter(|mode| self.has_mode(mode))
+            .collect();
+        modes.extend(self.truncates_fractions().then_some("TIME_TRUNCATE_FRACTIONAL"));
+        modes.extend(extra);
+        modes.join(",")
+    }
+
+    /// Creates an internal session with the source's settings, in which `text` is the current statement.
+    pub(super) fn session(&self, engine: &Arc<NodeServices>, text: &str) -> Result<SessionContext> {
+        if self.is_mariadb() && self.has_mode("ORACLE") {
+            return Err(cannot_follow(
+                "The statement ran with sql_mode = ORACLE, which changes the meaning of types",
+            ));
+        }
+        time_zone(&self.time_zone).ok_or_else(|| Error::unknown_time_zone(&self.time_zone))?;
+        let utf8mb4 = nearest_collation(&self.utf8mb4_collation)?;
+        // The server's collation matters only to CREATE DATABASE, which `adapt` gives an explicit collation.
+        let server = nearest_collation(&self.server_collation).unwrap_or(utf8mb4);
+        let mut ctx = SessionContext::internal(engine);
+        for (name, value) in [
+            ("sql_mode", self.sql_mode(&[]).as_str()),
+            ("time_zone", &self.time_zone),
+            ("timestamp", &self.timestamp),
+            ("collation_server", server.name()),
+            (
+                "collation_connection",
+                self.connection_collation.unwrap_or(utf8mb4).name(),
+            ),
+            ("default_collation_for_utf8mb4", utf8mb4.name()),
+            ("auto_increment_increment", &self.auto_increment.0.to_string()),
+            ("auto_increment_offset", &self.auto_increment.1.to_string()),
+            ("autocommit", "ON"),
+            // A copy must read the rows in their stored order, because it may number them.
+            ("tidb_enable_vectorized_expression", "OFF"),
+            // The source has made these checks, and a foreign key's parent may not be followed.
+            ("foreign_key_checks", "OFF"),
+            ("sql_require_primary_key", "OFF"),
+            ("sql_safe_updates", "OFF"),
+            // The source logs a generated key as an ordinary column.
+            ("sql_generate_invisible_primary_key", "OFF"),
+        ] {
+            ctx.vars.set_by_name(name, value);
+        }
+        ctx.database = Some(self.database.clone()).filter(|name| !name.is_empty());
+        ctx.is_replicating = true;
+        ctx.renew_statement(text.into());
+        Ok(ctx)
+    }
+}
+
+/// Returns the collation with this name, or the nearest one for a collation that only MariaDB has.
+pub(super) fn nearest_collation(name: &str) -> Result<Collation> {
+    let lower = name.to_ascii_lowercase();
+    let nearest = match lower.strip_prefix("utf8mb4_").unwrap_or(&lower) {
+        "nopad_bin" => "utf8mb4_0900_bin",
+        "uca1400_nopad_ai_ci" | "unicode_520_nopad_ci" | "unicode_nopad_ci" | "general_nopad_ci" => {
+            "utf8mb4_0900_ai_ci"
+        }
+        "uca1400_ai_ci" => "utf8mb4_unicode_520_ci",
+        "uca1400_as_ci" | "uca1400_nopad_as_ci" => "utf8mb4_0900_as_ci",
+        "uca1400_as_cs" | "uca1400_nopad_as_cs" => "utf8mb4_0900_as_cs",
+        "utf8mb3_uca1400_ai_ci" => "utf8mb3_unicode_520_ci",
+        _ => &lower,
+    };
+    Collation::by_name(nearest).ok_or_else(|| Error::unknown_collation(name))
+}
