@@ -93,7 +93,8 @@ impl DumpRequest {
     }
 }
 
-/// The command with which a replica adds itself to SHOW REPLICAS. Its password field is neither sent nor kept.
+/// The command with which a replica adds itself to SHOW REPLICAS. Its password field is neither sent nor
+/// kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterReplica {
     pub server_id: u32,

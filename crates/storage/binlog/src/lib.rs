@@ -5,8 +5,8 @@
 //! 1. [`DumpRequest`] asks the source for the events after a [`FilePosition`] or outside a [`GtidSet`].
 //! 2. [`EventParser`] verifies the checksum of each event and returns an [`Event`]. A compressed transaction
 //!    is a [`Payload`], which yields its events one at a time.
-//! 3. A [`TableMap`] describes the columns of the [`RowsEvent`]s that follow it. [`RowDecoder`] checks the map
-//!    against the replica's column types, and decodes the rows.
+//! 3. A [`TableMap`] describes the columns of the [`RowsEvent`]s that follow it. [`RowDecoder`] checks the
+//!    map against the replica's column types, and decodes the rows.
 //!
 //! A source writes events with [`EventWriter`], and encodes table maps and rows with [`RowEncoder`].
 //!
@@ -63,6 +63,6 @@ pub use rows_event::{RowsEvent, RowsKind};
 pub use sql_mode::{sql_mode_bits, sql_mode_names};
 pub use table_map::{MapColumn, TableMap};
 pub use writer::{
-    EventWriter, FORMAT_DESCRIPTION_LEN, GTID_EVENT_LEN, ROWS_EVENT_LEN, detach_format_description,
-    relocate_events, write_artificial_rotate, write_heartbeat,
+    EventWriter, ROWS_EVENT_LEN, detach_format_description, relocate_events, write_artificial_rotate,
+    write_heartbeat,
 };

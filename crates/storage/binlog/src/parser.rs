@@ -42,10 +42,6 @@ impl EventParser {
         self.format.as_ref()
     }
 
-    pub fn has_checksums(&self) -> bool {
-        self.checksums
-    }
-
     /// Parses exactly one event. The result shares the memory of `bytes`. Rows are left to a `RowDecoder`.
     pub fn parse(&mut self, bytes: Bytes) -> Result<Event> {
         let header = EventHeader::parse(&bytes)?;

@@ -73,7 +73,8 @@ impl Payload {
     }
 }
 
-/// An iterator over the events of a [`Payload`]. It decompresses one event at a time, and ends after an error.
+/// An iterator over the events of a [`Payload`]. It decompresses one event at a time, and ends after an
+/// error.
 pub struct PayloadEvents {
     input: Box<dyn Read + Send + Sync>,
     remaining: u64,

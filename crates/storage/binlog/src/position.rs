@@ -53,7 +53,8 @@ impl FilePosition {
         }
     }
 
-    /// Returns the sort key. The file's number is compared as a number, because it can outgrow its six digits.
+    /// Returns the sort key. The file's number is compared as a number, because it can outgrow its six
+    /// digits.
     fn key(&self) -> (Option<u64>, &str, u64) {
         let number = self
             .file

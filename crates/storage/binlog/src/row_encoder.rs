@@ -42,8 +42,8 @@ struct ColumnEncoder {
 }
 
 impl RowEncoder {
-    /// Creates an encoder. `primary_key` has the index of each key column, and its prefix length in characters
-    /// or 0. Only the low 48 bits of `table_id` are logged.
+    /// Creates an encoder. `primary_key` has the index of each key column, and its prefix length in
+    /// characters or 0. Only the low 48 bits of `table_id` are logged.
     pub fn new(
         table_id: u64,
         database: &str,

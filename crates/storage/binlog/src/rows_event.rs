@@ -33,7 +33,6 @@ pub struct RowsEvent {
 impl RowsEvent {
     pub const STATEMENT_END: u16 = 1;
     pub const NO_FOREIGN_KEY_CHECKS: u16 = 2;
-    pub const RELAXED_UNIQUE_CHECKS: u16 = 4;
     /// Marks the events of MySQL 9.6 and later if the log also has the rows that foreign keys cascade to.
     pub const USE_SQL_FOREIGN_KEYS: u16 = 0x10;
 

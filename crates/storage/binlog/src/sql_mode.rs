@@ -62,8 +62,8 @@ pub fn sql_mode_names(bits: u64, is_mariadb: bool) -> Vec<&'static str> {
         .collect()
 }
 
-/// Returns the bits of a comma-separated list of modes. It omits the modes that MySQL 8 does not have, because
-/// a MySQL 8 replica stops at some of them.
+/// Returns the bits of a comma-separated list of modes. It omits the modes that MySQL 8 does not have,
+/// because a MySQL 8 replica stops at some of them.
 pub fn sql_mode_bits(names: &str) -> u64 {
     let is_listed = |mode: &str| {
         names

@@ -143,8 +143,8 @@ pub(crate) fn read_old_time(mut input: Cursor<'_>) -> Result<Duration> {
     )
 }
 
-/// Decodes a signed number whose magnitude holds the hours, six bits each for the minutes and the seconds, and
-/// `fraction_bits` for a fraction that counts in `unit` microseconds.
+/// Decodes a signed number whose magnitude holds the hours, six bits each for the minutes and the seconds,
+/// and `fraction_bits` for a fraction that counts in `unit` microseconds.
 pub(crate) fn unpack_duration(signed: i64, fraction_bits: usize, unit: u64, fsp: u8) -> Result<Duration> {
     let magnitude = signed.unsigned_abs();
     let (whole, micros) = (

@@ -23,9 +23,8 @@ const POST_HEADER_LENS: [u8; 42] = [
 /// The version in GTID events. A replica uses it to interpret statements as that MySQL version does.
 const SERVER_VERSION: u64 = 80_036;
 
-pub const FORMAT_DESCRIPTION_LEN: usize = HEADER_LEN + 57 + POST_HEADER_LENS.len() + 1 + CHECKSUM_LEN;
 /// The size of a GTID event that does not state the length of its transaction.
-pub const GTID_EVENT_LEN: usize = HEADER_LEN + 54 + CHECKSUM_LEN;
+const GTID_EVENT_LEN: usize = HEADER_LEN + 54 + CHECKSUM_LEN;
 /// The amount of row data after which MySQL starts a new event.
 pub const ROWS_EVENT_LEN: usize = 8192;
 
@@ -107,7 +106,8 @@ impl<'a> EventWriter<'a> {
         commit_micros: u64,
         rest_len: Option<u64>,
     ) {
-        // The flag is clear only if the transaction has no statement other than BEGIN, which is not known here.
+        // The flag is clear only if the transaction has no statement other than BEGIN, which is not known
+        // here.
         const MAY_HAVE_STATEMENTS: u8 = 1;
         debug_assert!(gtid.tag.is_empty(), "tagged GTIDs need another event type");
         let transaction_length = rest_len.map_or(0, |rest_len| {
@@ -141,14 +141,6 @@ impl<'a> EventWriter<'a> {
 
     pub fn query(&mut self, query: &Query) {
         self.event(EventType::QUERY, 0, |out| query.write(out));
-    }
-
-    /// Writes a statement that names a database which may not exist, such as CREATE DATABASE. Replicas filter
-    /// it by `query.database`, but do not make that the default database.
-    pub fn database_query(&mut self, query: &Query) {
-        self.event(EventType::QUERY, EventHeader::SUPPRESS_USE, |out| {
-            query.write(out)
-        });
     }
 
     pub fn table_map(&mut self, encoder: &RowEncoder) {

@@ -159,7 +159,7 @@ fn read(sample: &Sample<'_>, bytes: Bytes) -> Result<usize> {
 #[test]
 fn mutated_events_never_cause_a_panic() {
     let seconds = std::env::var("ILMENITE_FUZZ_SECONDS").map_or(0, |text| text.parse().unwrap());
-    let (began, min_inputs) = (Instant::now(), ilmenite_testkit::rounds(30_000, 1_000_000));
+    let (began, min_inputs) = (Instant::now(), ilmenite_testkit::by_tier(30_000, 1_000_000));
     let logs = LOGS.map(Log::read);
     let (samples, mut rng) = (samples(&logs), StdRng::seed_from_u64(ilmenite_testkit::seed()));
     let (mut inputs, mut rejected, mut rows) = (0, 0, 0);

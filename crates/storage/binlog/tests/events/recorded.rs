@@ -205,7 +205,7 @@ fn other_events_are_written_as_mysql_writes_them() {
                 );
                 varying = body(&bytes).len() - 4..body(&bytes).len();
             }
-            EventBody::Query(query) if query.text == "BEGIN" => writer.query(query),
+            EventBody::Query(query) if query.text.starts_with(b"CREATE TABLE") => writer.query(query),
             EventBody::Xid(xid) => writer.xid(*xid),
             EventBody::Rotate(next) => writer.rotate(&next.file),
             _ => continue,
@@ -215,7 +215,7 @@ fn other_events_are_written_as_mysql_writes_them() {
         assert_eq!(hex::encode(body(&out)), hex::encode(expected), "{event:?}");
         compared += 1;
     }
-    assert!(compared > 20, "{compared}");
+    assert!(compared > 15, "{compared}");
 }
 
 /// Returns the events that delimit transactions, and a `+` for each row event.

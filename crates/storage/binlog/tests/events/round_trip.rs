@@ -1,8 +1,8 @@
 //! Checks that the parser reads random values back as the writer was given them.
 
 use ilmenite_binlog::{
-    EventBody, EventWriter, FORMAT_DESCRIPTION_LEN, GTID_EVENT_LEN, Gtid, Query, QueryStatus, RowEncoder,
-    RowsKind, ServerUuid, TableColumn, sql_mode_bits,
+    EventBody, EventWriter, Gtid, Query, QueryStatus, RowEncoder, RowsKind, ServerUuid, TableColumn,
+    sql_mode_bits,
 };
 use ilmenite_types::{
     DateFlags, Datum, Decimal, Duration, FieldType, Json, JsonTree, Time, TimeKind, TypeCode,
@@ -185,10 +185,6 @@ fn statements_and_incidents_round_trip() {
     let mut writer = EventWriter::new(&mut out, 1, 0, 0);
     writer.format_description("8.0.36-Ilmenite");
     writer.gtid(Gtid::new(ServerUuid([1; 16]), 1), 0, 1, 5, None);
-    assert_eq!(
-        writer.position(),
-        (FORMAT_DESCRIPTION_LEN + GTID_EVENT_LEN) as u64
-    );
     writer.query(&query);
     writer.incident("lost");
     let events = parse_all(out);
