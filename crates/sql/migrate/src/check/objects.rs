@@ -1,0 +1,188 @@
+//! Lists the source's objects that this server cannot create, or that would behave differently here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ilmenite_error::Result;
+use ilmenite_types::Collation;
+use mysql_async::Conn;
+
+use super::Findings;
+use crate::collations::DefaultCollations;
+use crate::context::{JobContext, LocalSession};
+use crate::definitions;
+use crate::job::{ObjectName, Severity};
+use crate::object::{TABLE, VIEW};
+use crate::source_server::{cell, execute, query};
+use crate::sql_text::{literal, name, split_unquoted};
+
+const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+/// The errors that depend on the database in which a definition is tried, and not on the definition: missing
+/// privileges, a missing database, names that are taken, and parent tables of foreign keys.
+const ERRORS_OF_TRIAL_DATABASE: [u16; 11] =
+    [1044, 1046, 1049, 1050, 1142, 1822, 1824, 1826, 3734, 3780, 3822];
+
+pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Findings) -> Result<()> {
+    let mut session = job.session().await?;
+    let collations = DefaultCollations::read(source, &mut *session).await?;
+    enter_trial_database(&mut *session).await?;
+    let mut folded_names = BTreeMap::new();
+    for object in definitions::list(source, &job.request.databases).await? {
+        let (table, kind) = (&object.name, object.kind.as_str());
+        if kind != TABLE && kind != VIEW {
+            let message = format!("Ilmenite does not support objects of type {kind}");
+            findings.add(Severity::Obstacle, table, message);
+            continue;
+        }
+        if let Some(other) = folded_names.insert(table.quoted().to_lowercase(), table.to_string()) {
+            let message = format!("its name differs from {other} only in case, which Ilmenite ignores");
+            findings.add(Severity::Obstacle, table, message);
+        }
+        if kind == TABLE {
+            check_table(job, source, &mut *session, &collations, table, findings).await?;
+        }
+    }
+    for database in &job.request.databases {
+        check_engines(source, database, findings).await?;
+        check_collations(source, database, findings).await?;
+    }
+    check_foreign_keys(source, &job.request.databases, findings).await
+}
+
+/// Enters any database of this server, because EXPLAIN CREATE TABLE needs one and the check creates none.
+async fn enter_trial_database(session: &mut dyn LocalSession) -> Result<()> {
+    let shown = session.query("SHOW DATABASES").await?;
+    let names = (0..shown.rows.len()).map(|row| shown.text(row, "Database"));
+    let names: Vec<String> = names
+        .filter(|name| !SYSTEM_DATABASES.contains(&&*name.to_lowercase()))
+        .collect();
+    if let Some(database) = names.first() {
+        session.query(&format!("USE {}", name(database))).await?;
+    }
+    Ok(())
+}
+
+async fn check_table(
+    job: &JobContext,
+    source: &mut Conn,
+    session: &mut dyn LocalSession,
+    collations: &DefaultCollations,
+    table: &ObjectName,
+    findings: &mut Findings,
+) -> Result<()> {
+    let read = async {
+        execute(source, &format!("SELECT * FROM {} LIMIT 0", table.quoted())).await?;
+        definitions::of_table(source, table).await
+    };
+    let Some(mut definition) =
+        findings.attempt(read.await, Severity::Obstacle, table, "cannot read the table")?
+    else {
+        return Ok(());
+    };
+    for (_, clause) in definitions::remove_unsupported_indexes(&mut definition) {
+        findings.add(
+            Severity::Obstacle,
+            table,
+            format!("Ilmenite does not support the index {clause}"),
+        );
+    }
+    let has_key = split_unquoted(&definition, '\n')
+        .iter()
+        .any(|line| line.trim_start().starts_with("PRIMARY KEY"));
+    if job.request.follow && !has_key {
+        let message = "the table has no primary key, so its copy starts with a brief table lock, and \
+                       replicating an update or a delete may scan the table";
+        findings.add(Severity::Warning, table, message);
+    }
+    // Before a cut-over, the job has already created the table.
+    if job
+        .services
+        .catalog
+        .view()
+        .table(&table.database, &table.name)
+        .is_some()
+    {
+        return Ok(());
+    }
+    let trial = definition.replacen(&name(&table.name), "`ilmenite_migration_check`", 1);
+    match session
+        .query(&format!("EXPLAIN {}", collations.spell_out(&trial)))
+        .await
+    {
+        Err(error) if ERRORS_OF_TRIAL_DATABASE.contains(&error.code) => Ok(()),
+        tried => findings
+            .attempt(
+                tried,
+                Severity::Obstacle,
+                table,
+                "Ilmenite cannot create the table",
+            )
+            .map(drop),
+    }
+}
+
+async fn check_engines(source: &mut Conn, database: &str, findings: &mut Findings) -> Result<()> {
+    let sql = format!(
+        "SELECT TABLE_NAME, ENGINE FROM information_schema.TABLES \
+         WHERE TABLE_SCHEMA = {} AND TABLE_TYPE = 'BASE TABLE' AND ENGINE <> 'InnoDB'",
+        literal(database)
+    );
+    for row in query(source, &sql).await? {
+        let message = format!(
+            "the table uses the engine {}, which may not give the copy a consistent snapshot; here it \
+             becomes an ordinary transactional table",
+            cell(&row, 1)
+        );
+        findings.add(
+            Severity::Warning,
+            ObjectName::new(database, cell(&row, 0)),
+            message,
+        );
+    }
+    Ok(())
+}
+
+/// Finds unsupported collations. A definition does not name the default collation of a character set, so such
+/// a table could be created, but it would compare strings differently.
+async fn check_collations(source: &mut Conn, database: &str, findings: &mut Findings) -> Result<()> {
+    let sql = format!(
+        "SELECT TABLE_NAME, COLLATION_NAME FROM information_schema.COLUMNS \
+         WHERE TABLE_SCHEMA = {} AND COLLATION_NAME IS NOT NULL",
+        literal(database)
+    );
+    let rows = query(source, &sql).await?;
+    let used: BTreeSet<(String, String)> = rows.iter().map(|row| (cell(row, 0), cell(row, 1))).collect();
+    for (table, collation) in used {
+        if Collation::by_name(&collation).is_none() {
+            let message = format!("Ilmenite does not support the collation {collation}");
+            findings.add(Severity::Obstacle, ObjectName::new(database, table), message);
+        }
+    }
+    Ok(())
+}
+
+/// Finds the foreign keys that connect a migrated database with one that stays behind.
+async fn check_foreign_keys(source: &mut Conn, databases: &[String], findings: &mut Findings) -> Result<()> {
+    let list = databases
+        .iter()
+        .map(|database| literal(database))
+        .collect::<Vec<_>>()
+        .join(", ");
+    let sql = format!(
+        "SELECT CONSTRAINT_SCHEMA, TABLE_NAME, UNIQUE_CONSTRAINT_SCHEMA, REFERENCED_TABLE_NAME, \
+         CONSTRAINT_SCHEMA IN ({list}) FROM information_schema.REFERENTIAL_CONSTRAINTS \
+         WHERE (CONSTRAINT_SCHEMA IN ({list})) <> (UNIQUE_CONSTRAINT_SCHEMA IN ({list}))"
+    );
+    for row in query(source, &sql).await? {
+        let child = ObjectName::new(cell(&row, 0), cell(&row, 1));
+        let parent = ObjectName::new(cell(&row, 2), cell(&row, 3));
+        if cell(&row, 4) == "1" {
+            let message =
+                format!("a foreign key references {parent}, which is not migrated; add its database");
+            findings.add(Severity::Obstacle, child, message);
+        } else {
+            let message = format!("a foreign key of {child}, which is not migrated, references the table");
+            findings.add(Severity::Warning, parent, message);
+        }
+    }
+    Ok(())
+}
