@@ -212,6 +212,15 @@ impl UserPrivileges {
         self.check(Privilege::ConnectionAdmin, "", "").is_ok()
     }
 
+    /// Fails with error 1227 unless the user may see the state of the binary log and of replication.
+    pub fn check_replication_client(&self) -> Result<()> {
+        let has = |privilege| self.grants.has(privilege, "", "");
+        match has(Privilege::ReplicationClient) || has(Privilege::Super) {
+            true => Ok(()),
+            false => Err(Error::specific_access_denied("SUPER, REPLICATION CLIENT")),
+        }
+    }
+
     /// Fails with error 1290 if the server is read-only for this user.
     pub fn check_may_write(&self, read_only: ReadOnly) -> Result<()> {
         match read_only {

@@ -73,6 +73,8 @@ privileges! {
     RestrictedReplicaWriterAdmin = 45 "RESTRICTED_REPLICA_WRITER_ADMIN",
     ResourceGroupAdmin = 46 "RESOURCE_GROUP_ADMIN",
     ResourceGroupUser = 47 "RESOURCE_GROUP_USER",
+    ReplicationSlaveAdmin = 48 "REPLICATION_SLAVE_ADMIN",
+    BinlogAdmin = 49 "BINLOG_ADMIN",
 }
 
 /// Whether a privilege is held on a whole table or only on some of its columns.
