@@ -7,6 +7,7 @@ mod date;
 mod define;
 mod encode;
 mod fsp;
+mod gtid;
 mod inet_uuid;
 mod info;
 mod json;
@@ -50,6 +51,7 @@ static TABLES: &[(&str, &[FuncDef])] = &[
     ("Encryption", crypt::FUNCTIONS),
     ("IP address and UUID", inet_uuid::FUNCTIONS),
     ("Session and server", info::FUNCTIONS),
+    ("Session and server", gtid::FUNCTIONS),
     ("Sequence", sequence::FUNCTIONS),
 ];
 

@@ -63,7 +63,7 @@ pub use ilmenite_kernel::assign::fast_path::FastTextConverter;
 pub use ilmenite_kernel::blocking_calls::RecordedCalls;
 pub use ilmenite_kernel::compare::{CmpOp, Comparer};
 pub use ilmenite_kernel::context::{
-    DeferredWarnings, EvalContext, LockWait, SequenceFuture, Sequences, StatementFacts, Subqueries,
+    DeferredWarnings, EvalContext, Gtids, LockWait, SequenceFuture, Sequences, StatementFacts, Subqueries,
     SubqueryId, UserLocks, UserNames, UserVariable, Variables,
 };
 pub use ilmenite_kernel::mode::SqlMode;

@@ -176,6 +176,20 @@ pub trait UserLocks: Send + Sync {
     fn holder(self: Arc<Self>, name: String) -> LockWait<Option<u64>>;
 }
 
+/// Operations on GTID sets in their text form, and the sets that describe this server. A malformed set fails
+/// with error 1772.
+pub trait Gtids: Send + Sync {
+    fn is_subset(&self, part: &str, whole: &str) -> Result<bool>;
+    fn subtract(&self, whole: &str, part: &str) -> Result<String>;
+    /// Waits until this server has logged or applied all of `set`, and returns whether it did within
+    /// `timeout`.
+    fn wait_for(&self, set: &str, timeout: Duration) -> Result<LockWait<bool>>;
+    /// Reads the value of `gtid_executed`.
+    fn executed(&self) -> LockWait<String>;
+    /// Reads the value of `gtid_purged`.
+    fn purged(&self) -> LockWait<String>;
+}
+
 /// Access to sequence objects. Each sequence is identified by its database and its name.
 pub trait Sequences: Send + Sync {
     fn next(self: Arc<Self>, name: [String; 2]) -> SequenceFuture;
@@ -257,6 +271,7 @@ pub struct StatementFacts {
     pub variables: OnceLock<Arc<dyn Variables>>,
     pub locks: Option<Arc<dyn UserLocks>>,
     pub sequences: Option<Arc<dyn Sequences>>,
+    pub gtids: Option<Arc<dyn Gtids>>,
     /// The provider of subquery results. Set after planning.
     pub subqueries: OnceLock<Arc<dyn Subqueries>>,
     /// The 1-based number of the row being written, for error messages.
@@ -329,6 +344,7 @@ impl Default for StatementFacts {
             variables: OnceLock::new(),
             locks: None,
             sequences: None,
+            gtids: None,
             subqueries: OnceLock::new(),
             row_number: AtomicU64::new(1),
             waits: BlockingCalls::default(),

@@ -2,17 +2,48 @@
 
 use sqlparser::tokenizer::Token;
 
-use super::account;
 use super::ast::*;
 use super::column::charset_words;
 use super::cursor::{Cursor, Parse};
-use super::stored_programs;
+use super::{account, binary_log, stored_programs};
 
 pub(crate) fn show(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("SHOW")?;
+    if let Some(listing) = binary_log::listing(c) {
+        return Ok(Statement::BinaryLog(BinaryLogStatement::Show(
+            listing,
+            filter(c)?,
+        )));
+    }
+    if c.words(&["BINLOG", "EVENTS"]) {
+        let events = ShowBinlogEvents {
+            file: c.word("IN").then(|| c.string()).transpose()?,
+            position: c.word("FROM").then(|| c.unsigned()).transpose()?,
+            limit: limit(c)?,
+        };
+        return Ok(Statement::BinaryLog(BinaryLogStatement::ShowEvents(events)));
+    }
+    if let Some(status) = crate::replica::show_status(c, filter)? {
+        return Ok(status);
+    }
     let what = what(c)?;
     let filter = filter(c)?;
     Ok(Statement::Show(Box::new(Show { what, filter })))
+}
+
+/// Parses an optional LIMIT clause, and returns its offset and row count.
+fn limit(c: &mut Cursor) -> Parse<Option<(u64, u64)>> {
+    if !c.word("LIMIT") {
+        return Ok(None);
+    }
+    let first = c.unsigned()?;
+    Ok(Some(if c.comma() {
+        (first, c.unsigned()?)
+    } else if c.word("OFFSET") {
+        (c.unsigned()?, first)
+    } else {
+        (0, first)
+    }))
 }
 
 fn filter(c: &mut Cursor) -> Parse<Option<ShowFilter>> {
@@ -233,20 +264,9 @@ fn statistics(c: &mut Cursor) -> Option<StatisticsView> {
 
 fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowTarget>> {
     if let Some(word) = c.any_word(&["WARNINGS", "ERRORS"]) {
-        let mut limit = None;
-        if c.word("LIMIT") {
-            let first = c.unsigned()?;
-            limit = Some(if c.comma() {
-                (first, c.unsigned()?)
-            } else if c.word("OFFSET") {
-                (c.unsigned()?, first)
-            } else {
-                (0, first)
-            });
-        }
         return Ok(Some(ShowTarget::Warnings {
             errors_only: word == "ERRORS",
-            limit,
+            limit: limit(c)?,
         }));
     }
     if c.word("COUNT") {
@@ -275,20 +295,6 @@ fn empty(c: &mut Cursor) -> Parse<ShowTarget> {
         ProcedureStatus
     } else if c.words(&["FUNCTION", "STATUS"]) {
         FunctionStatus
-    } else if c.words(&["BINARY", "LOGS"]) || c.words(&["MASTER", "LOGS"]) {
-        BinaryLogs
-    } else if c.words(&["MASTER", "STATUS"]) || c.words(&["BINARY", "LOG", "STATUS"]) {
-        BinaryLogStatus
-    } else if c.words(&["SLAVE", "STATUS"])
-        || c.words(&["REPLICA", "STATUS"])
-        || c.words(&["ALL", "SLAVES", "STATUS"])
-    {
-        if c.words(&["FOR", "CHANNEL"]) {
-            c.string()?;
-        }
-        ReplicaStatus
-    } else if c.words(&["SLAVE", "HOSTS"]) || c.word("REPLICAS") {
-        Replicas
     } else if c.word("PROFILES") {
         Profiles
     } else if c.word("PROFILE") {

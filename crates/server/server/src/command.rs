@@ -14,6 +14,8 @@ pub(crate) const PROCESS_KILL: u8 = 0x0c;
 pub(crate) const DEBUG: u8 = 0x0d;
 pub(crate) const PING: u8 = 0x0e;
 pub(crate) const CHANGE_USER: u8 = 0x11;
+pub(crate) const BINLOG_DUMP: u8 = 0x12;
+pub(crate) const REGISTER_REPLICA: u8 = 0x15;
 pub(crate) const STMT_PREPARE: u8 = 0x16;
 pub(crate) const STMT_EXECUTE: u8 = 0x17;
 pub(crate) const STMT_SEND_LONG_DATA: u8 = 0x18;
@@ -21,9 +23,11 @@ pub(crate) const STMT_CLOSE: u8 = 0x19;
 pub(crate) const STMT_RESET: u8 = 0x1a;
 pub(crate) const SET_OPTION: u8 = 0x1b;
 pub(crate) const STMT_FETCH: u8 = 0x1c;
+pub(crate) const BINLOG_DUMP_GTID: u8 = 0x1e;
 pub(crate) const RESET_CONNECTION: u8 = 0x1f;
 
 // The flags of `COM_REFRESH` that select state which the server has.
+const REFRESH_LOGS: u8 = 2;
 const REFRESH_HOSTS: u8 = 8;
 const REFRESH_STATUS: u8 = 16;
 
@@ -34,7 +38,9 @@ pub(crate) fn counter(command: u8) -> Option<Counter> {
         INIT_DB => Counter::Com_change_db,
         FIELD_LIST => Counter::Com_show_fields,
         STATISTICS => Counter::Com_show_status,
-        DEBUG | PING | CHANGE_USER | RESET_CONNECTION => Counter::Com_admin_commands,
+        DEBUG | PING | CHANGE_USER | RESET_CONNECTION | BINLOG_DUMP | BINLOG_DUMP_GTID => {
+            Counter::Com_admin_commands
+        }
         STMT_PREPARE => Counter::Com_stmt_prepare,
         STMT_EXECUTE => Counter::Com_stmt_execute,
         STMT_SEND_LONG_DATA => Counter::Com_stmt_send_long_data,
@@ -51,11 +57,12 @@ pub(crate) fn equivalent_statement(command: u8, payload: &[u8]) -> Option<String
     Some(match (command, payload) {
         (REFRESH, [flags, ..]) => {
             let target = |flag: u8, name| if flags & flag == 0 { "" } else { name };
-            let (hosts, status) = (
+            let (logs, hosts, status) = (
+                target(REFRESH_LOGS, ", LOGS"),
                 target(REFRESH_HOSTS, ", HOSTS"),
                 target(REFRESH_STATUS, ", STATUS"),
             );
-            format!("FLUSH LOGS{hosts}{status}")
+            format!("FLUSH PRIVILEGES{logs}{hosts}{status}")
         }
         (SHUTDOWN, _) => "SHUTDOWN".to_owned(),
         (PROCESS_INFO, _) => "SHOW PROCESSLIST".to_owned(),

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::command;
 use crate::cursor::{FetchOutcome, READ_ONLY, send_rows};
 use crate::disconnect_monitor::MonitoredClient;
+use crate::dump::{self, DumpEnd};
 use crate::idle_timer::IdleTimer;
 use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader, put_lenenc_bytes};
 use crate::reply::{put_end, put_error, put_ok};
@@ -80,7 +81,7 @@ pub(crate) struct Connection {
 /// The reason why the command loop ended. Before the connection is closed, a final error packet may still be
 /// buffered for the client.
 pub(crate) enum CommandLoopExit {
-    /// The client sent `COM_QUIT`.
+    /// The client sent `COM_QUIT`, or its binary log dump ended.
     Quit,
     /// The connection broke, timed out or was killed.
     Aborted,
@@ -270,6 +271,14 @@ impl Connection {
                 let result = self.session.reset().await;
                 self.put_result(result);
             }
+            command::REGISTER_REPLICA => {
+                let result = self.session.register_replica(&payload);
+                self.put_result(result);
+            }
+            command::BINLOG_DUMP | command::BINLOG_DUMP_GTID => {
+                Box::pin(self.dump(command, &payload)).await;
+                return Ok(Some(CommandLoopExit::Quit));
+            }
             command::STMT_PREPARE => Box::pin(self.prepare(payload)).await,
             command::STMT_EXECUTE => self.execute(payload).await?,
             command::STMT_FETCH => Box::pin(self.fetch(payload)).await?,
@@ -295,6 +304,19 @@ impl Connection {
             _ => self.put_err(&Error::unknown_command()),
         }
         Ok(None)
+    }
+
+    async fn dump(&mut self, command: u8, payload: &[u8]) {
+        let told_to_end = told_to_end(&self.stopping, &self.session);
+        match dump::run(&mut self.io, &mut self.session, (command, payload), told_to_end).await {
+            DumpEnd::Complete => return self.put_end(StatusFlags::empty()),
+            DumpEnd::Failed(error) => {
+                tracing::info!(connection = self.session.id(), %error, "a binary log dump ended");
+                self.put_err(&error);
+            }
+            DumpEnd::Disconnected => {}
+        }
+        dump::flush_or_discard(&mut self.io).await;
     }
 
     /// Answers `COM_FIELD_LIST`, whose column definitions end with the column's default value.

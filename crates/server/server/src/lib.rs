@@ -7,7 +7,7 @@
 //!   `password_key` log it in. `tls` and `certificate` add TLS.
 //! - `stream`, `compress` and `packet` turn the byte stream into protocol packets.
 //! - `connection` runs the command loop, for the codes in `command`. `reply`, `sink`, `values` and `cursor`
-//!   encode the responses, and `idle_timer` enforces `wait_timeout`.
+//!   encode the responses, and `idle_timer` enforces `wait_timeout`. `dump` sends the binary log.
 //! - `status_listener`, `status`, `health`, `metrics` and `job_routes` serve the status port. `peers` and
 //!   `shuffle` carry requests between nodes. `worker_server` opens the status port of a worker.
 //! - `webhook` sends schema change events to an external URL.
@@ -24,6 +24,7 @@ mod compress;
 mod connection;
 mod cursor;
 mod disconnect_monitor;
+mod dump;
 mod handshake;
 mod health;
 mod idle_timer;

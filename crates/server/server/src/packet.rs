@@ -355,6 +355,18 @@ impl PacketIo {
         self.stream.flush().await
     }
 
+    /// Drops the buffered output. The connection must be closed afterwards.
+    pub(crate) fn discard_unsent(&mut self) {
+        (self.write, self.written, self.compression) = (Vec::new(), 0, None);
+    }
+
+    /// Completes when the client closes the connection. Its input is discarded, because some replication
+    /// clients send pings during a dump and expect no response. This method is cancel-safe.
+    pub(crate) async fn closed_by_peer(&mut self) {
+        let mut ignored = [0; 256];
+        while self.stream.read(&mut ignored).await.is_ok_and(|read| read > 0) {}
+    }
+
     pub(crate) async fn shutdown(&mut self) {
         let _ = self.flush().await;
         let _ = self.stream.shutdown().await;

@@ -1,24 +1,29 @@
-//! The statements that act on this node as a whole: FLUSH, RESET, SHUTDOWN and ALTER INSTANCE RELOAD TLS.
+//! The statements that act on this node as a whole: FLUSH, SHUTDOWN and ALTER INSTANCE RELOAD TLS.
 
 use ilmenite_error::Result;
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::TableName;
 use ilmenite_plan::Privilege;
 use ilmenite_session::{Counter, SessionContext};
+use ilmenite_source::BinaryLog;
 
 const HOST_CACHE: (&str, &str) = ("performance_schema", "host_cache");
 
-/// Runs FLUSH. Targets other than HOSTS and STATUS only cause a commit, because the server always uses the
-/// stored state and has no log files to reopen.
+/// Runs FLUSH. Targets other than HOSTS, STATUS and the binary log only cause a commit, because the server
+/// always uses the stored state and has no log files to reopen.
 pub(crate) async fn flush(ctx: &mut SessionContext, targets: &[String]) -> Result<StatementOutcome> {
     let has = |target: &str| targets.iter().any(|named| named == target);
     ctx.txn.commit().await?;
+    let log = BinaryLog::of(&ctx.engine.catalog).filter(|_| has("LOGS") || has("BINARY"));
     // A missing privilege is only a warning, because released versions let every account run FLUSH.
-    if (has("HOSTS") || has("STATUS"))
+    if (has("HOSTS") || has("STATUS") || log.is_some())
         && let Err(denied) = ctx.check(Privilege::Reload, "", "")
     {
         ctx.warnings.warn(&denied);
         return Ok(StatementOutcome::default());
+    }
+    if let Some(log) = log {
+        ctx.interruptible(log.rotate()).await?;
     }
     if has("HOSTS") {
         ctx.engine.forget_failed_logins();
@@ -51,14 +56,6 @@ pub(crate) async fn truncate_host_cache(ctx: &mut SessionContext) -> Result<Stat
     }
     ctx.txn.commit().await?;
     ctx.engine.forget_failed_logins();
-    Ok(StatementOutcome::default())
-}
-
-/// Runs RESET REPLICA and RESET BINARY LOGS. There is no replication state to reset, and the parser has
-/// already raised a warning.
-pub(crate) async fn reset_replication(ctx: &mut SessionContext) -> Result<StatementOutcome> {
-    ctx.check(Privilege::Reload, "", "")?;
-    ctx.txn.commit().await?;
     Ok(StatementOutcome::default())
 }
 

@@ -21,6 +21,7 @@ use ilmenite_vars::{
 };
 
 use crate::lock_tables::set_read_only;
+use crate::replication::binary_log::accept_unlogged;
 use crate::storage::{StorageAccess, open_storage};
 
 /// A validated assignment, to be applied after the whole statement has been validated.
@@ -234,6 +235,9 @@ async fn variable(
             VariableEffect::None => ctx.warnings.warn(&Error::variable_without_effect(def.name)),
         }
     }
+    if def.name == "sql_log_bin" && text == "OFF" && !accept_unlogged(ctx)? {
+        return Ok(());
+    }
     // Any session may lower its memory quota. Raising it above the global value requires the privilege to
     // change that global value.
     if def.name == "tidb_mem_quota_query" && quota(&text) > quota(&ctx.engine.globals.get(def.name)) {
@@ -426,6 +430,9 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
     let def = &VARIABLES[at];
     if matches!(def.name, "read_only" | "super_read_only") {
         return set_read_only(ctx, def.name == "super_read_only", text == Some("ON")).await;
+    }
+    if def.name == "gtid_purged" {
+        return crate::replication::replica::set_gtid_purged(ctx, text.unwrap_or_default()).await;
     }
     let engine = &ctx.engine;
     let value = match text {

@@ -1,7 +1,7 @@
 //! Counts finished statements in the session's status variables, such as `Com_select` and `Rows_sent`.
 
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::{Account, Ddl, Maintenance, ShowTarget, Statement, TransactionStatement};
+use ilmenite_parser::{Account, Ddl, Maintenance, ReplicaStatement, ShowTarget, Statement, TransactionStatement};
 use ilmenite_session::{Counter, StatusCounters};
 use sqlparser::ast as sql;
 
@@ -57,7 +57,9 @@ fn command_of(statement: &Statement) -> Counter {
         Statement::LockTables(_) => Counter::Com_lock_tables,
         Statement::UnlockTables => Counter::Com_unlock_tables,
         Statement::ReloadTls => Counter::Com_alter_instance,
-        Statement::ResetReplication => Counter::Com_reset,
+        Statement::Replica(ReplicaStatement::Reset { .. }) => Counter::Com_reset,
+        Statement::Replica(ReplicaStatement::ShowStatus { .. }) => Counter::Com_show_other,
+        Statement::BinaryLog(statement) if !statement.purges() => Counter::Com_show_other,
         Statement::Shutdown => Counter::Com_shutdown,
         Statement::Maintain { kind, .. } => match kind {
             Maintenance::Analyze(_) | Maintenance::Histogram(..) => Counter::Com_analyze,

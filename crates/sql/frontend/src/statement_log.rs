@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use ilmenite_error::Result;
-use ilmenite_parser::{Admin, SetItem, SetScope, Statement};
+use ilmenite_parser::{Admin, ReplicaStatement, SetItem, SetScope, Statement};
 use ilmenite_session::SessionContext;
 use ilmenite_session::summary::{Execution, digest_hex};
 
@@ -46,8 +46,11 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
         | Statement::Kill { .. }
         | Statement::Shutdown
         | Statement::ReloadTls => true,
+        Statement::BinaryLog(statement) => statement.purges(),
+        Statement::Replica(statement) => !matches!(statement, ReplicaStatement::ShowStatus { .. }),
         // EXPLAIN of an import is audited because it makes the server read files or contact a remote address.
         Statement::Explain(explain) => explain.is_of_load(),
+        Statement::Admin(Admin::Migration(statement)) => statement.changes_job(),
         Statement::Admin(admin) => !matches!(
             admin,
             Admin::ShowDdl

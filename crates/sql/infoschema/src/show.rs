@@ -15,17 +15,20 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome, VirtualFilter};
 use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowTarget, TableName};
 use ilmenite_plan::{Privilege, ResultColumn, VirtualTable, virtual_schema};
-use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
+use ilmenite_session::{SessionContext, is_gtid_variable};
 use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_vars::Scope;
 use sqlparser::ast as sql;
 
 use crate::define::column_type;
 use crate::objects::{TableLike, find_table, table_entries};
 use crate::privileges::PRIVILEGES;
+use crate::variables::{fill_gtids, variables};
 
-pub use create::{create_database_text, create_table_text, create_text};
+pub use create::{check_line, column_line, create_database_text, create_table_text, create_text, key_line};
 pub use imports::{find_import_job, import_jobs};
+pub use partition::{partition_by, partition_definition};
 
 /// The number of characters of a statement that SHOW PROCESSLIST prints without FULL.
 const SHORT_INFO_CHARS: usize = 100;
@@ -38,13 +41,36 @@ pub fn run<'a>(
 ) -> BoxFuture<'a, Result<StatementOutcome>> {
     Box::pin(async move {
         let mut found = rows(ctx, show).await?;
-        match &show.filter {
-            Some(ShowFilter::Where(condition)) => found.filter(ctx, condition)?,
-            Some(ShowFilter::Like(pattern)) => like(ctx, &mut found, pattern)?,
-            None => {}
+        apply_filter(ctx, &mut found, show.filter.as_ref())?;
+        if let ShowTarget::Variables { .. } = show.what {
+            add_gtids(ctx, &mut found).await?;
         }
         found.send(sink).await
     })
+}
+
+/// Completes the rows of SHOW VARIABLES. Drivers send that statement when they connect, so a binary log that
+/// has stopped causes only a warning.
+async fn add_gtids(ctx: &mut SessionContext, found: &mut RowSet) -> Result<()> {
+    if let Err(error) = fill_gtids(ctx, &mut found.rows).await {
+        ctx.statement.check()?;
+        ctx.warnings.warn(&error);
+        // An empty value would be mistaken for an empty set.
+        found.rows.retain(|row| match &row[0] {
+            Datum::Bytes(name) => !is_gtid_variable(&String::from_utf8_lossy(name)),
+            _ => true,
+        });
+    }
+    Ok(())
+}
+
+/// Applies the LIKE or WHERE clause of a SHOW statement.
+pub fn apply_filter(ctx: &SessionContext, found: &mut RowSet, filter: Option<&ShowFilter>) -> Result<()> {
+    match filter {
+        Some(ShowFilter::Where(condition)) => found.filter(ctx, condition),
+        Some(ShowFilter::Like(pattern)) => like(ctx, found, pattern),
+        None => Ok(()),
+    }
 }
 
 async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
@@ -91,12 +117,14 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
         ShowTarget::CreateUser(name) => account::create_user(ctx, name),
         ShowTarget::Grants { account, using } => account::grants(ctx, account.as_ref(), using),
         ShowTarget::Variables { global } => {
-            let table = if *global {
-                "global_variables"
-            } else {
-                "session_variables"
+            let (table, scope) = match global {
+                true => ("global_variables", Scope::Global),
+                false => ("session_variables", Scope::Any),
             };
-            project(ctx, PERFORMANCE, table, &VirtualFilter::default(), VARIABLE).await
+            let no_rows = VirtualFilter::equal("VARIABLE_NAME", "");
+            let mut found = project(ctx, PERFORMANCE, table, &no_rows, VARIABLE).await?;
+            found.rows = variables(ctx, &VirtualFilter::default(), scope)?;
+            Ok(found)
         }
         ShowTarget::Status { global } => {
             let table = if *global {
@@ -318,10 +346,6 @@ async fn empty(ctx: &SessionContext, what: EmptyShow) -> Result<RowSet> {
         EmptyShow::ProcedureStatus | EmptyShow::FunctionStatus => {
             return whole(ctx, "ROUTINES", ROUTINES).await;
         }
-        EmptyShow::BinaryLogs => BINARY_LOGS,
-        EmptyShow::BinaryLogStatus => BINARY_LOG_STATUS,
-        EmptyShow::ReplicaStatus => REPLICA_STATUS,
-        EmptyShow::Replicas => REPLICAS,
         EmptyShow::Profiles => PROFILES,
         EmptyShow::Profile => PROFILE,
     };
@@ -486,56 +510,6 @@ const OPEN_TABLES: &[(&str, &str)] = &[
     ("Table", "varchar(64)"),
     ("In_use", "int"),
     ("Name_locked", "int"),
-];
-
-const BINARY_LOGS: &[(&str, &str)] = &[
-    ("Log_name", "varchar(255)"),
-    ("File_size", "bigint"),
-    ("Encrypted", "varchar(3)"),
-];
-
-const BINARY_LOG_STATUS: &[(&str, &str)] = &[
-    ("File", "varchar(255)"),
-    ("Position", "bigint"),
-    ("Binlog_Do_DB", "varchar(255)"),
-    ("Binlog_Ignore_DB", "varchar(255)"),
-    ("Executed_Gtid_Set", "varchar(255)"),
-];
-
-const REPLICA_STATUS: &[(&str, &str)] = &[
-    ("Replica_IO_State", "varchar(255)"),
-    ("Source_Host", "varchar(255)"),
-    ("Source_User", "varchar(96)"),
-    ("Source_Port", "int"),
-    ("Source_Log_File", "varchar(255)"),
-    ("Read_Source_Log_Pos", "bigint"),
-    ("Relay_Log_File", "varchar(255)"),
-    ("Relay_Log_Pos", "bigint"),
-    ("Replica_IO_Running", "varchar(3)"),
-    ("Replica_SQL_Running", "varchar(3)"),
-    ("Last_Errno", "int"),
-    ("Last_Error", "varchar(1024)"),
-    ("Exec_Source_Log_Pos", "bigint"),
-    ("Seconds_Behind_Source", "bigint"),
-    ("Last_IO_Errno", "int"),
-    ("Last_IO_Error", "varchar(1024)"),
-    ("Last_SQL_Errno", "int"),
-    ("Last_SQL_Error", "varchar(1024)"),
-    ("Source_Server_Id", "bigint"),
-    ("Source_UUID", "varchar(36)"),
-    ("Replica_SQL_Running_State", "varchar(255)"),
-    ("Retrieved_Gtid_Set", "text"),
-    ("Executed_Gtid_Set", "text"),
-    ("Auto_Position", "int"),
-    ("Channel_Name", "varchar(64)"),
-];
-
-const REPLICAS: &[(&str, &str)] = &[
-    ("Server_Id", "bigint"),
-    ("Host", "varchar(255)"),
-    ("Port", "int"),
-    ("Source_Id", "bigint"),
-    ("Replica_UUID", "varchar(36)"),
 ];
 
 const PROFILES: &[(&str, &str)] = &[

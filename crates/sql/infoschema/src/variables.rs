@@ -1,11 +1,13 @@
 //! Defines the tables of session and global variables, and SQL_FEATURES, which lists how each MySQL feature
 //! is supported.
 
+use std::sync::Arc;
+
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{Support, all_features};
-use ilmenite_session::SessionContext;
+use ilmenite_session::{SessionContext, is_gtid_variable};
 use ilmenite_types::Datum;
 use ilmenite_vars::{Scope, VARIABLES, VariableEffect, VariableKind, VariableScopes};
 
@@ -40,29 +42,51 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             POSSIBLE_VALUES varchar(256)
             IS_NOOP varchar(3) not null
             SUPPORT varchar(8) not null",
-        source: VirtualRowSource::Memory(variables_info),
+        source: VirtualRowSource::Store(|ctx, filter| Box::pin(variables_info(ctx, filter))),
     },
     VirtualTableDefinition {
         schema: "performance_schema",
         name: "session_variables",
         columns: VARIABLE,
-        source: VirtualRowSource::Memory(|ctx, filter| variables(ctx, filter, Scope::Any)),
+        source: VirtualRowSource::Store(|ctx, filter| Box::pin(table(ctx, filter, Scope::Any))),
     },
     VirtualTableDefinition {
         schema: "performance_schema",
         name: "global_variables",
         columns: VARIABLE,
-        source: VirtualRowSource::Memory(|ctx, filter| variables(ctx, filter, Scope::Global)),
+        source: VirtualRowSource::Store(|ctx, filter| Box::pin(table(ctx, filter, Scope::Global))),
     },
 ];
 
-fn variables(ctx: &SessionContext, filter: &VirtualFilter, scope: Scope) -> Result<Vec<Row>> {
+async fn table(ctx: &SessionContext, filter: &VirtualFilter, scope: Scope) -> Result<Vec<Row>> {
+    let mut rows = variables(ctx, filter, scope)?;
+    fill_gtids(ctx, &mut rows).await?;
+    Ok(rows)
+}
+
+/// Reads the values that `variables` leaves empty. They may have to wait for the binary log, so a caller
+/// first removes the rows that it does not need.
+pub(crate) async fn fill_gtids(ctx: &SessionContext, rows: &mut [Row]) -> Result<()> {
+    for row in rows {
+        if let [Datum::Bytes(name), value] = &mut row[..]
+            && let Ok(name) = std::str::from_utf8(name)
+            && is_gtid_variable(name)
+        {
+            *value = Datum::text(&*ctx.gtid_variable(name).await?);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the name and value of each variable, except the values that `fill_gtids` adds.
+pub(crate) fn variables(ctx: &SessionContext, filter: &VirtualFilter, scope: Scope) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for def in VARIABLES.iter() {
         if !filter.admits("VARIABLE_NAME", def.name) || (scope == Scope::Global && !def.has_global()) {
             continue;
         }
         let value = match ctx.computed(def.name, scope) {
+            _ if is_gtid_variable(def.name) => Datum::text(""),
             Ok(Some(text)) => Datum::text(text),
             Ok(None) => Datum::text(&*ctx.variable(def.name, scope)?),
             // The variable has no value in this scope.
@@ -111,7 +135,7 @@ fn features() -> Vec<Row> {
 
 /// Returns the rows of VARIABLES_INFO. The SUPPORT column shows whether a non-default value takes effect, is
 /// rejected or only causes a warning.
-fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
+async fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for (at, def) in VARIABLES.iter().enumerate() {
         if !filter.admits("VARIABLE_NAME", def.name) {
@@ -140,11 +164,15 @@ fn variables_info(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Ro
             VariableEffect::Fixed => "refused",
             VariableEffect::None => "warned",
         };
+        let current: Arc<str> = match is_gtid_variable(def.name) {
+            true => ctx.gtid_variable(def.name).await?,
+            false => ctx.variable(def.name, Scope::Any)?,
+        };
         rows.push(vec![
             Datum::text(def.name),
             Datum::text(scope),
             Datum::text(&*ctx.engine.globals.default_of(at)),
-            Datum::text(&*ctx.variable(def.name, Scope::Any)?),
+            Datum::text(&*current),
             maybe_text(low),
             maybe_text(high),
             maybe_text(possible),

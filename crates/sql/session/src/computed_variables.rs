@@ -15,6 +15,9 @@ impl SessionContext {
         if let Some(text) = self.schema_variable(def.name) {
             return Ok(Some(text.to_owned()));
         }
+        if let Some(text) = self.binary_log_variable(def.name)? {
+            return Ok(Some(text));
+        }
         if scope != Scope::Global
             && matches!(def.name, DATABASE_COLLATION | DATABASE_CHARSET)
             && let Some(collation) = self.database_collation()
@@ -40,6 +43,31 @@ impl SessionContext {
             _ => return None,
         };
         Some(if on { "ON" } else { "OFF" })
+    }
+
+    /// Returns the value of a variable that describes the binary log, if the log is on. The log determines
+    /// these values, whatever SET has stored.
+    fn binary_log_variable(&self, name: &str) -> Result<Option<String>> {
+        let view = self.engine.catalog.view();
+        let Some(log) = view.binary_log() else {
+            return Ok(None);
+        };
+        Ok(Some(match name {
+            "enforce_gtid_consistency"
+            | "gtid_mode"
+            | "log_bin"
+            | "log_replica_updates"
+            | "log_slave_updates" => "ON".to_owned(),
+            "binlog_format" => "ROW".to_owned(),
+            "binlog_row_image" => "FULL".to_owned(),
+            "server_id" => log.server_id.to_string(),
+            "server_uuid" => log.server_uuid.clone(),
+            // These need a read from the store, for which the caller must use `gtid_variable`.
+            "gtid_executed" | "gtid_purged" => {
+                return Err(Error::not_supported_yet(format!("@@{name} in this statement")));
+            }
+            _ => return Ok(None),
+        }))
     }
 
     /// Returns the default collation of the current database.

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::connection_ids::ConnectionIds;
 use crate::context::SessionContext;
+use crate::dump::DumpClient;
 use crate::node_services::NodeServices;
 use crate::registry::Process;
 
@@ -50,6 +51,8 @@ pub enum NodeRequest {
     TellWrittenRows,
     SettingsVersion,
     NodeSettings,
+    /// Ends the binary log dumps of a replica that has connected again.
+    SupersedeDumps(DumpClient),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -113,6 +116,10 @@ impl NodeServices {
             }
             NodeRequest::SettingsVersion => serde_json::to_string(&self.settings_version()),
             NodeRequest::NodeSettings => serde_json::to_string(&self.node_settings()),
+            NodeRequest::SupersedeDumps(client) => {
+                self.supersede_dumps(&client);
+                serde_json::to_string(&())
+            }
         }
         .ok()
     }
@@ -127,6 +134,12 @@ impl NodeServices {
                 seconds: open.age.as_secs(),
             })
             .collect()
+    }
+
+    fn supersede_dumps(&self, client: &DumpClient) {
+        for session in self.sessions() {
+            session.dump.supersede(client);
+        }
     }
 
     fn kill(&self, kill: &Kill) -> KillOutcome {
@@ -220,6 +233,13 @@ impl SessionContext {
         })
     }
 
+    /// Ends the running binary log dumps of `client` on all nodes that respond.
+    pub async fn supersede_dumps(&self, client: &DumpClient) -> Result<()> {
+        self.engine.supersede_dumps(client);
+        let request = NodeRequest::SupersedeDumps(client.clone());
+        self.ask_all((), request).await.map(drop)
+    }
+
     /// Returns the connections of one user, or of all users, on all nodes, each with its node's address. A
     /// node that did not respond has a single entry with `None`.
     pub async fn cluster_processes(&self, user: Option<&str>) -> Result<Vec<(String, Option<Process>)>> {
@@ -288,7 +308,7 @@ impl SessionContext {
     }
 
     /// Runs `work` until it completes or the statement is interrupted.
-    async fn interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub async fn interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         match self.statement.cancel.run_until_cancelled(work).await {
             Some(result) => result,
             None => Err(self.statement.stop_error()),

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use ilmenite_executor::{StatementContext, StopReason};
 
+use crate::dump::{DumpSlot, RegisteredReplica};
 use crate::status::StatusCounters;
 
 /// The maximum total size of the connection attributes that are retained for one session.
@@ -28,6 +29,7 @@ pub struct SessionEntry {
     /// The connection attributes from the client's handshake, as names and values.
     pub attributes: Vec<(String, String)>,
     pub counters: StatusCounters,
+    pub dump: DumpSlot,
     awaits_command: AtomicBool,
     state: Mutex<State>,
     killed: CancellationToken,
@@ -47,13 +49,15 @@ pub struct Process {
     pub user: String,
     pub host: String,
     pub database: Option<String>,
-    /// Either `Query` or `Sleep`.
+    /// `Query`, `Sleep`, `Binlog Dump` or `Binlog Dump GTID`.
     pub command: Cow<'static, str>,
     pub seconds: u64,
     pub memory_bytes: u64,
     pub statement: Option<String>,
     /// The progress of the running statement. Empty while the session is idle.
     pub state: String,
+    #[serde(default)]
+    pub replica: Option<RegisteredReplica>,
 }
 
 impl SessionEntry {
@@ -70,6 +74,7 @@ impl SessionEntry {
             memory,
             attributes: Vec::new(),
             counters: StatusCounters::default(),
+            dump: DumpSlot::default(),
             awaits_command: AtomicBool::new(false),
             state: Mutex::new(state),
             killed: CancellationToken::new(),
@@ -96,24 +101,31 @@ impl SessionEntry {
     }
 
     pub fn process(&self) -> Process {
+        let (dump, replica) = (self.dump.active(), self.dump.replica());
         let state = self.state.lock();
+        let (command, progress, statement) = match (dump, &state.statement) {
+            (Some(dump), _) => {
+                let (command, progress) = dump.description();
+                (command, progress.to_owned(), None)
+            }
+            (None, Some(running)) => (
+                "Query",
+                running.progress.to_string(),
+                Some(running.text.to_string()),
+            ),
+            (None, None) => ("Sleep", String::new(), None),
+        };
         Process {
             id: self.id,
             user: self.user.clone(),
             host: self.host.clone(),
             database: state.database.clone(),
-            command: if state.statement.is_some() {
-                "Query".into()
-            } else {
-                "Sleep".into()
-            },
+            command: command.into(),
             seconds: state.since.elapsed().as_secs(),
             memory_bytes: self.memory.used_bytes(),
-            statement: state.statement.as_ref().map(|s| s.text.to_string()),
-            state: state
-                .statement
-                .as_ref()
-                .map_or_else(String::new, |s| s.progress.to_string()),
+            statement,
+            state: progress,
+            replica,
         }
     }
 

@@ -155,7 +155,7 @@ fn sleep(a: &Args<'_>) -> Result<Datum> {
 }
 
 /// An effectively infinite timeout that is still small enough not to overflow clock arithmetic.
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
+pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The maximum length of a lock name, in characters.
 const MAX_LOCK_NAME: usize = 64;
@@ -173,9 +173,9 @@ fn locks(a: &Args<'_>) -> Result<std::sync::Arc<dyn UserLocks>> {
     locks.ok_or_else(|| Error::not_supported_yet("user-level locks in this context"))
 }
 
-/// Suspends the call until the lock operation `answer` completes. `show` converts the operation's result to
-/// the call's value.
-fn answered<T: 'static>(a: &Args<'_>, answer: LockWait<T>, show: fn(T) -> Datum) -> Result<Datum> {
+/// Suspends the call until the operation `answer` completes. `show` converts the operation's result to the
+/// call's value.
+pub(super) fn answered<T: 'static>(a: &Args<'_>, answer: LockWait<T>, show: fn(T) -> Datum) -> Result<Datum> {
     let cancel = a.ctx.cancel.clone();
     Err(a.ctx.wait(a.expr.place(), async move {
         tokio::select! {

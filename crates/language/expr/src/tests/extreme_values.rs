@@ -105,7 +105,9 @@ fn functions_do_not_panic_on_extreme_arguments() {
         for count in def.min_args..=def.max_args.min(def.min_args + 1).min(4) {
             values += calls(def, &mut Vec::new(), count, &pool, &ctx);
         }
-        let needs_server = def.name.contains("LOCK") || ["NEXTVAL", "LASTVAL", "SETVAL"].contains(&def.name);
+        let needs_server = def.name.contains("LOCK")
+            || def.name.contains("GTID")
+            || ["NEXTVAL", "LASTVAL", "SETVAL"].contains(&def.name);
         assert!(values > 0 || needs_server, "{} never gave a value", def.name);
     }
 }

@@ -2,6 +2,7 @@
 
 use sqlparser::ast as sql;
 
+use super::migration::MigrationStatement;
 use super::name::{AccountName, TableName};
 
 /// The filter of a SHOW statement: `LIKE 'pattern'` or `WHERE condition`.
@@ -111,10 +112,6 @@ pub enum EmptyShow {
     Events,
     ProcedureStatus,
     FunctionStatus,
-    BinaryLogs,
-    BinaryLogStatus,
-    ReplicaStatus,
-    Replicas,
     Profiles,
     Profile,
 }
@@ -160,6 +157,7 @@ pub enum Admin {
         index: String,
     },
     ChecksumTables(Vec<TableName>),
+    Migration(MigrationStatement),
     /// An unsupported command, such as ADMIN RECOVER INDEX, with its name for the error message.
     Unsupported(&'static str),
 }

@@ -1,7 +1,7 @@
 //! The feature table for whole statements.
 
 use super::row::FeatureKind::*;
-use super::row::{Feature, Support, done, ignored, other, refused};
+use super::row::{Feature, Support, done, other, refused};
 
 pub(super) const FEATURES: &[Feature] = &[
     done(Statement, "ANALYZE TABLE", "ANALYZE TABLE t"),
@@ -37,11 +37,16 @@ pub(super) const FEATURES: &[Feature] = &[
     refused(Statement, "BINLOG", "BINLOG 'x'"),
     refused(Statement, "CACHE INDEX", "CACHE INDEX t IN hot"),
     other(Statement, Support::Refused(1305), "CALL", "CALL p()"),
-    refused(Statement, "CHANGE MASTER", "CHANGE MASTER TO MASTER_HOST = 'x'"),
-    refused(
+    done(Statement, "CHANGE MASTER", "CHANGE MASTER TO MASTER_HOST = 'x'"),
+    done(
         Statement,
         "CHANGE REPLICATION",
         "CHANGE REPLICATION SOURCE TO SOURCE_HOST = 'x'",
+    ),
+    done(
+        Statement,
+        "CHANGE REPLICATION FILTER",
+        "CHANGE REPLICATION FILTER REPLICATE_DO_DB = (shop)",
     ),
     done(Statement, "CHECK TABLE", "CHECK TABLE t"),
     done(Statement, "CHECKSUM TABLE", "CHECKSUM TABLE t"),
@@ -182,12 +187,12 @@ pub(super) const FEATURES: &[Feature] = &[
     done(Statement, "LOCK TABLES", "LOCK TABLES t READ"),
     refused(Statement, "LOAD XML", "LOAD XML LOCAL INFILE 'x' INTO TABLE t"),
     done(Statement, "OPTIMIZE TABLE", "OPTIMIZE TABLE t"),
-    refused(Statement, "PURGE", "PURGE BINARY LOGS BEFORE NOW()"),
+    done(Statement, "PURGE BINARY LOGS", "PURGE BINARY LOGS BEFORE NOW()"),
     done(Statement, "RECOVER TABLE", "RECOVER TABLE t"),
     done(Statement, "REPAIR TABLE", "REPAIR TABLE t"),
-    ignored(Statement, "RESET BINARY LOGS", "RESET BINARY LOGS AND GTIDS"),
+    done(Statement, "RESET BINARY LOGS", "RESET BINARY LOGS AND GTIDS"),
     refused(Statement, "RESET PERSIST", "RESET PERSIST"),
-    ignored(Statement, "RESET REPLICA", "RESET REPLICA"),
+    done(Statement, "RESET REPLICA", "RESET REPLICA"),
     refused(Statement, "RESIGNAL", "RESIGNAL"),
     refused(Statement, "RESTART", "RESTART"),
     done(Statement, "RESTORE", "RESTORE TABLE t TO u FROM 'file:///saved'"),
@@ -198,12 +203,14 @@ pub(super) const FEATURES: &[Feature] = &[
         "SET TRANSACTION",
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE",
     ),
+    done(Statement, "SHOW BINLOG EVENTS", "SHOW BINLOG EVENTS LIMIT 1"),
     done(Statement, "SHUTDOWN", "SHUTDOWN"),
     refused(Statement, "SIGNAL", "SIGNAL SQLSTATE '45000'"),
     refused(Statement, "START GROUP_REPLICATION", "START GROUP_REPLICATION"),
-    refused(Statement, "START REPLICA", "START REPLICA"),
-    refused(Statement, "START SLAVE", "START SLAVE"),
-    refused(Statement, "STOP", "STOP REPLICA"),
+    done(Statement, "START REPLICA", "START REPLICA SQL_THREAD; STOP REPLICA; RESET REPLICA"),
+    done(Statement, "START SLAVE", "START SLAVE SQL_THREAD; STOP SLAVE; RESET SLAVE"),
+    refused(Statement, "STOP GROUP_REPLICATION", "STOP GROUP_REPLICATION"),
+    done(Statement, "STOP", "STOP REPLICA"),
     refused(Statement, "UNINSTALL", "UNINSTALL PLUGIN p"),
     refused(Statement, "UNLOCK INSTANCE", "UNLOCK INSTANCE"),
     done(Statement, "UNLOCK STATS", "UNLOCK STATS t"),

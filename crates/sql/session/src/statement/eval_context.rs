@@ -12,13 +12,18 @@ use ilmenite_vars::{Scope, find};
 use parking_lot::Mutex;
 
 use crate::context::SessionContext;
+use crate::gtid_variables::GtidValues;
 use crate::statement_variables::{StatementVariables, variable_datum};
 use crate::version::{SERVER_VERSION, SERVER_VERSION_DETAIL};
 
-fn system_variable(ctx: &SessionContext, name: &str, global: bool) -> Result<Datum> {
+fn system_variable(ctx: &SessionContext, name: &str, global: bool, gtids: &GtidValues) -> Result<Datum> {
     let scope = if global { Scope::Global } else { Scope::Any };
     let (_, def) = find(name)?;
-    Ok(variable_datum(def.kind, &ctx.variable(name, scope)?))
+    let text = match gtids.iter().find(|(read, _)| read == name) {
+        Some((_, text)) => text.clone(),
+        None => ctx.variable(name, scope)?,
+    };
+    Ok(variable_datum(def.kind, &text))
 }
 
 /// Returns the session settings that affect how expressions are built.
@@ -59,6 +64,7 @@ pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> Eva
         memory: ctx.memory.clone(),
         locks: Some(ctx.engine.user_locks.clone()),
         sequences: Some(ctx.sequences.clone()),
+        gtids: ctx.engine.gtids.get().cloned(),
         // The fields are listed explicitly, because `..Default::default()` would allocate unused defaults for
         // the other fields on every statement.
         ignore: AtomicBool::new(false),
@@ -101,6 +107,18 @@ pub fn begin_run(
     ignore: bool,
     subqueries: Option<Arc<dyn Subqueries>>,
 ) -> Result<RunVariables> {
+    begin_run_with(ctx, eval, used, ignore, subqueries, &GtidValues::new())
+}
+
+/// Works like `begin_run`, for a caller that has read the statement's GTID variables.
+pub(super) fn begin_run_with(
+    ctx: &SessionContext,
+    eval: &EvalContext,
+    used: &UsedVariables,
+    ignore: bool,
+    subqueries: Option<Arc<dyn Subqueries>>,
+    gtids: &GtidValues,
+) -> Result<RunVariables> {
     eval.start_over();
     eval.ignore.store(ignore, Ordering::Relaxed);
     let joined = || Error::bug("a statement's evaluation context was initialized twice");
@@ -113,7 +131,10 @@ pub fn begin_run(
     let user = Arc::new(Mutex::new(ctx.user_vars.clone()));
     let mut system = HashMap::new();
     for (name, global) in &used.system {
-        system.insert((name.clone(), *global), system_variable(ctx, name, *global)?);
+        system.insert(
+            (name.clone(), *global),
+            system_variable(ctx, name, *global, gtids)?,
+        );
     }
     let variables: Arc<dyn Variables> = Arc::new(StatementVariables {
         user: user.clone(),

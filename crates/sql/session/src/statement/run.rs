@@ -13,7 +13,7 @@ use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
 use ilmenite_store::TxnMode;
 use ilmenite_vars::Isolation;
 
-use super::eval_context::{RunVariables, begin_run, take_over};
+use super::eval_context::{RunVariables, begin_run_with, take_over};
 use crate::context::SessionContext;
 use crate::txn::statement::StatementTxn;
 
@@ -34,7 +34,14 @@ pub async fn run_planned(
     }
     let rows = SubqueryRows::new(planned.subqueries().len());
     let subqueries = rows.clone() as Arc<dyn Subqueries>;
-    let variables = begin_run(ctx, eval, &planned.variables, planned.ignores(), Some(subqueries))?;
+    let variables = {
+        let used = &planned.variables;
+        let gtids = match used.system.is_empty() {
+            true => Vec::new(),
+            false => Box::pin(ctx.gtid_values(used)).await?,
+        };
+        begin_run_with(ctx, eval, used, planned.ignores(), Some(subqueries), &gtids)?
+    };
     planned
         .warnings
         .iter()

@@ -1,0 +1,109 @@
+//! The statements and protocol commands that read or manage this server's binary log.
+
+use futures::future::BoxFuture;
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_expr::value::to_time;
+use ilmenite_infoschema::show::apply_filter;
+use ilmenite_parser::BinaryLogStatement;
+use ilmenite_plan::Privilege;
+use ilmenite_replica::Channel;
+use ilmenite_session::SessionContext;
+use ilmenite_session::statement::{eval_context, evaluate};
+use ilmenite_source::BinaryLog;
+use ilmenite_source::serve::{Dump, listing, register_replica, show_events};
+use ilmenite_types::Datum;
+
+/// The user variable in which the output of `mysqldump` saves `sql_log_bin` before it turns logging off.
+const MYSQLDUMP_MARKER: &str = "mysqldump_temp_log_bin";
+
+pub(crate) async fn run(
+    ctx: &mut SessionContext,
+    statement: &BinaryLogStatement,
+    params: &[Datum],
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    match statement {
+        BinaryLogStatement::Show(what, filter) => {
+            let mut found = ctx.interruptible(listing(ctx, *what)).await?;
+            apply_filter(ctx, &mut found, filter.as_ref())?;
+            return found.send(sink).await;
+        }
+        BinaryLogStatement::ShowEvents(show) => return show_events(ctx, show, sink).await,
+        BinaryLogStatement::PurgeTo(file) => {
+            ctx.check(Privilege::BinlogAdmin, "", "")?;
+            if let Some(log) = BinaryLog::of(&ctx.engine.catalog) {
+                ctx.interruptible(log.purge_to(file)).await?;
+            }
+        }
+        BinaryLogStatement::PurgeBefore(time) => {
+            ctx.check(Privilege::BinlogAdmin, "", "")?;
+            let time = evaluate(ctx, time, params).await?;
+            let time = to_time(&time, &eval_context(ctx, false, &[]))?;
+            let time = time.ok_or_else(|| Error::wrong_arguments("PURGE LOGS BEFORE"))?;
+            let unix_ms = u64::try_from(time.to_unix_micros(&ctx.vars.time_zone)? / 1000).unwrap_or(0);
+            if let Some(log) = BinaryLog::of(&ctx.engine.catalog) {
+                ctx.interruptible(log.purge_before(unix_ms)).await?;
+            }
+        }
+    }
+    Ok(StatementOutcome::default())
+}
+
+/// Runs RESET BINARY LOGS AND GTIDS, which also forgets the GTIDs that the replica has applied.
+pub(crate) async fn reset(ctx: &mut SessionContext, first_file: Option<u32>) -> Result<()> {
+    ctx.check(Privilege::Reload, "", "")?;
+    ctx.txn.commit().await?;
+    Channel::new(&ctx.engine).reset_gtids().await?;
+    match BinaryLog::of(&ctx.engine.catalog) {
+        Some(log) => ctx.interruptible(log.reset(first_file)).await,
+        None => Ok(()),
+    }
+}
+
+/// Returns whether `SET sql_log_bin = 0` takes effect. The log has every commit, so the assignment is refused
+/// while the log is on. In a dump the refusal is only a warning, because the dump could not be loaded
+/// otherwise.
+pub(crate) fn accept_unlogged(ctx: &mut SessionContext) -> Result<bool> {
+    if ctx.engine.catalog.view().binary_log().is_none() {
+        return Ok(true);
+    }
+    let refusal = Error::variable_refused("sql_log_bin", "OFF", "the binary log records every transaction");
+    if !ctx.user_vars.contains_key(MYSQLDUMP_MARKER) {
+        return Err(refusal);
+    }
+    // A client that runs a script does not show warnings by default.
+    tracing::warn!(
+        connection = ctx.connection_id,
+        "a dump tried to set sql_log_bin = 0; its statements are written to the binary log"
+    );
+    ctx.warnings.warn(&refusal);
+    Ok(false)
+}
+
+impl crate::Session {
+    /// Handles `COM_REGISTER_SLAVE`.
+    pub fn register_replica(&mut self, payload: &[u8]) -> Result<()> {
+        self.check_may_go_on()?;
+        register_replica(&self.ctx, &self.entry.dump, payload)
+    }
+
+    /// Handles `COM_BINLOG_DUMP` or `COM_BINLOG_DUMP_GTID`. The dump counts as the session's running
+    /// statement until the session closes, so that KILL QUERY reaches it.
+    pub fn start_dump<'a>(&'a mut self, command: u8, payload: &'a [u8]) -> BoxFuture<'a, Result<Dump>> {
+        Box::pin(async move {
+            self.check_may_go_on()?;
+            self.ctx.renew_statement("".into());
+            self.entry.begin(self.ctx.statement.clone(), &self.ctx.database);
+            let starting = Dump::start(&self.ctx, &self.entry.dump, command, payload);
+            self.ctx.interruptible(starting).await
+        })
+    }
+
+    /// Fails if the session's dump was interrupted, or if its account may no longer read the log.
+    pub fn check_dump(&mut self) -> Result<()> {
+        self.ctx.statement.check()?;
+        self.check_may_go_on()?;
+        self.ctx.check(Privilege::ReplicationSlave, "", "")
+    }
+}
