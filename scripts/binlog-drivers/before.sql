@@ -1,0 +1,35 @@
+-- The state that the snapshots contain. The first column of every table is its key, `id`.
+SET NAMES utf8mb4, time_zone = '+00:00';
+CREATE DATABASE shop CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_ai_ci;
+USE shop;
+CREATE TABLE busy (id INT PRIMARY KEY);
+CREATE TABLE done (id INT PRIMARY KEY);
+CREATE TABLE numbers (
+    id INT PRIMARY KEY AUTO_INCREMENT, i1 TINYINT, u1 TINYINT UNSIGNED, y YEAR, i2 SMALLINT,
+    u2 SMALLINT UNSIGNED, i3 MEDIUMINT, u3 MEDIUMINT UNSIGNED, i4 INT, u4 INT UNSIGNED, i8 BIGINT,
+    u8 BIGINT UNSIGNED, f FLOAT, d DOUBLE, n DECIMAL(10, 2), wide DECIMAL(65, 30), b1 BIT, b12 BIT(12),
+    b64 BIT(64), flag BOOLEAN NOT NULL DEFAULT 0
+);
+CREATE TABLE times (
+    id INT PRIMARY KEY, d DATE, t TIME, t3 TIME(3), t6 TIME(6), dt DATETIME, dt2 DATETIME(2),
+    dt6 DATETIME(6), ts TIMESTAMP NULL, ts6 TIMESTAMP(6) NULL
+);
+CREATE TABLE strings (
+    id INT PRIMARY KEY, c CHAR(5), long_c CHAR(100), v VARCHAR(20), long_v VARCHAR(300),
+    latin VARCHAR(10) COLLATE latin1_bin, b BINARY(4), vb VARBINARY(10), tiny TINYTEXT, t TEXT,
+    medium MEDIUMTEXT, large LONGTEXT, bl BLOB, e ENUM('small', 'large'), s SET('a', 'b', 'c'), j JSON,
+    KEY (v)
+);
+CREATE VIEW names AS SELECT id, v FROM strings;
+INSERT INTO numbers VALUES (1, -128, 255, 2155, -32768, 65535, -8388608, 16777215, -2147483648, 4294967295,
+    -9223372036854775808, 9223372036854775807, 1.5, -2.25e100, -12345678.91,
+    12345678901234567890123456789012345.000000000000000000000000000001, 1, 4095, 9223372036854775809, 1);
+INSERT INTO times VALUES (1, '9999-12-31', '-838:59:59', '-00:00:01.250', '12:34:56.000001',
+    '1000-01-01 00:00:00', '2024-02-29 23:59:59.99', '2001-02-03 04:05:06.123456', '2038-01-19 03:14:07',
+    '1970-01-01 00:00:01.000001');
+INSERT INTO strings VALUES (1, 'ab', REPEAT('é', 100), 'grüße 😀', REPEAT('x', 300), 'café', x'01000200',
+    x'00ff', 'tiny', 'text', 'medium', 'large', x'deadbeef', 'large', 'a,c',
+    '{"a": [1, -70000, 2.5, true, null], "bb": {"c": "é"}, "big": 9007199254740993}');
+INSERT INTO numbers (id) VALUES (2);
+INSERT INTO times (id) VALUES (2);
+INSERT INTO strings (id) VALUES (2);
