@@ -4,13 +4,14 @@
 
 mod locked_row;
 mod merged_scan;
+mod prefetch;
 mod read_checks;
 mod snapshot_corrections;
 mod spilling;
 mod staging;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::ops::Bound;
 use std::pin::Pin;
@@ -94,6 +95,8 @@ pub struct Transaction {
     large: StagingState,
     spill: SpillState,
     locked_row: Option<LockedRow>,
+    /// The values that `prefetch` read at the start timestamp.
+    prefetched: HashMap<Bytes, Option<Bytes>>,
     lock_observer: Option<Box<dyn LockObserver>>,
     reads: ReadTracking,
     /// Key ranges whose writes are visible only to this transaction and never reach the store.
@@ -123,6 +126,7 @@ impl Transaction {
             large: StagingState::default(),
             spill: SpillState::default(),
             locked_row: None,
+            prefetched: HashMap::new(),
             lock_observer: None,
             reads: ReadTracking::default(),
             private: Vec::new(),
@@ -220,7 +224,8 @@ impl Transaction {
         if let Some(value) = self.own(key, ts)? {
             return Ok(value);
         }
-        match self.locked_value(key, ts) {
+        let locked = self.locked_value(key, ts);
+        match locked.or_else(|| self.prefetched_value(key, ts)) {
             Some(value) => Ok(value),
             None => match &self.large.stage {
                 Some(stage) => {
@@ -262,6 +267,9 @@ impl Transaction {
 
     /// Reads from the store, including staged writes, and bypasses the write buffer.
     async fn read(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
+        if let Some(values) = self.prefetched_values(keys, ts) {
+            return Ok(values);
+        }
         match &self.large.stage {
             Some(stage) => stage.batch_get(keys, ts).await,
             None => self.store.batch_get(keys, ts).await,

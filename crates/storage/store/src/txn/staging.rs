@@ -268,7 +268,9 @@ impl Transaction {
             return Ok(());
         }
         self.check_guards().await?;
+        // Staged writes are read from the store, so cached values of their keys become stale.
         self.locked_row = None;
+        self.clear_prefetched();
         let of_statement = match self.large.before_statement {
             None if !self.large.of_one_statement => self.split_off_statement(),
             _ => std::mem::take(&mut self.writes),
