@@ -555,6 +555,15 @@ impl Catalog {
     pub async fn rebase_auto_id(&self, table: TableId, at_least: u64) -> Result<()> {
         self.auto_id(table, Counter::AutoIncrement).rebase(at_least).await
     }
+
+    /// Discards the AUTO_INCREMENT values that this node has reserved, because another node may have stored
+    /// rows with those values. A node that is alone keeps them, since `rebase_auto_id` has skipped such rows.
+    pub fn discard_auto_id_batches(&self) {
+        if !self.config.alone {
+            let mut ids = self.auto_ids.ids.lock();
+            ids.retain(|(_, counter), ids| ids.private || *counter != Counter::AutoIncrement);
+        }
+    }
 }
 
 #[cfg(test)]

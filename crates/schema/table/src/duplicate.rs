@@ -114,7 +114,7 @@ pub fn row_text(table: &TableInfo, key: &[u8], row: &Bytes, zone: &TimeZone) -> 
 
 /// Formats a value with quoting and escaping, so that different values look different and the boundaries
 /// between values are unambiguous.
-fn value_text(field_type: &FieldType, datum: &Datum) -> String {
+pub fn value_text(field_type: &FieldType, datum: &Datum) -> String {
     match datum {
         Datum::Bit(bits) => return format!("b'{bits:b}'"),
         Datum::Bytes(bytes) if field_type.is_binary_string() => {

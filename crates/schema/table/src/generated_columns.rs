@@ -262,6 +262,19 @@ impl RowExpressions {
         Ok(())
     }
 
+    /// Computes the generated columns whose position `is_missing` accepts. CHECK constraints are not
+    /// evaluated, and a value that does not fit is adjusted. TIMESTAMP values are in UTC.
+    pub(crate) fn fill_missing(&self, row: &mut [Datum], is_missing: &dyn Fn(usize) -> bool) -> Result<()> {
+        let context = EvalContext::for_tables();
+        for column in self.columns.iter().filter(|column| is_missing(column.position)) {
+            row[column.position] = match column.is_copy {
+                true => column.value(row, &crate::type_change::strict(1))?,
+                false => column.value(row, &context)?,
+            };
+        }
+        Ok(())
+    }
+
     fn convert(&self, row: &mut [Datum], from: Option<&TimeZone>, to: &TimeZone) -> Result<()> {
         let Some(from) = from.filter(|from| *from != to) else {
             return Ok(());

@@ -9,6 +9,7 @@
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
 //!   generated columns to a stored row. DML, index builds and consistency checks all encode index entries
 //!   from such rows.
+//! - `referential_actions.rs`: the rules for foreign key cascades that DML and replication share.
 //! - `unique_key_notes.rs`: records the keys that DML touches in a unique index that is being built.
 //! - `duplicate.rs`: formats duplicate key errors.
 //! - `locked_keys.rs`: writes the keys that a transaction only locked, so that TiKV's Lock records do not
@@ -65,6 +66,7 @@ mod locked_keys;
 mod partition;
 mod projection;
 mod ranges;
+mod referential_actions;
 mod repartition_copier;
 mod scan;
 mod snapshot_correction;
@@ -80,7 +82,7 @@ pub use check::{
 pub use convert::RowConverter;
 pub use default_value::default_value_at;
 pub use digest::RangeDigest;
-pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text};
+pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text, value_text};
 pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
 };
@@ -97,6 +99,7 @@ pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
 pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, may_be_listed};
 pub use projection::Projection;
 pub use ranges::{SizedKeyRange, cut_range, cut_range_by_size, part_bytes, whole_tables};
+pub use referential_actions::{cascade_order, is_char, referencing_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use scan::{options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, index_entries, is_record_key, take_snapshot};

@@ -184,6 +184,15 @@ impl TableWriter {
         }
     }
 
+    /// Computes the generated columns whose position `is_missing` accepts, for a replicated row that the
+    /// source has already validated. TIMESTAMP values are in UTC.
+    pub fn derive_missing(&self, datums: &mut [Datum], is_missing: &dyn Fn(usize) -> bool) -> Result<()> {
+        match &self.derived {
+            Some(derived) => derived.fill_missing(datums, is_missing),
+            None => Ok(()),
+        }
+    }
+
     /// Appends the stored encoding of a row to `out`, for callers that write rows without using `apply`.
     /// TIMESTAMP values are in `zone`, or in UTC if `zone` is `None`.
     pub fn encode_row(

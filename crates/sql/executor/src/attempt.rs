@@ -340,12 +340,12 @@ impl AttemptContext<'_> {
     fn tables(&self, targets: &[TargetTable]) -> Result<Vec<Arc<WritableTable>>> {
         let tables = targets.iter();
         tables
-            .map(|target| self.write.env.tables.writable(&target.table.info))
+            .map(|target| self.write.env.target(&target.table.info))
             .collect()
     }
 
     async fn insert(&self, plan: &InsertPlan, transaction: &mut Transaction) -> Result<AttemptResult> {
-        let table = self.write.env.tables.writable(&plan.table.info)?;
+        let table = self.write.env.target(&plan.table.info)?;
         let mut inserted = InsertSummary::default();
         match &plan.source {
             InsertSource::Values(rows, literals) => {

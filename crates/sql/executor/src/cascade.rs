@@ -17,8 +17,11 @@ use ilmenite_catalog::{ForeignKeyBackReference, KeyPath, ReferentialAction, Tabl
 use ilmenite_codec::{Handle, key};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp, Transaction};
-use ilmenite_table::{IndexCodec, OldRow, Row, RowChange, RowOutcome, WriteOptions};
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_table::{
+    IndexCodec, OldRow, Row, RowChange, RowOutcome, WriteOptions, cascade_order, is_char,
+    referencing_columns, without_padding,
+};
+use ilmenite_types::{Datum, FieldType};
 
 use crate::insert::WRITE_ROWS;
 use crate::table_cache::WritableTable;
@@ -226,7 +229,7 @@ impl WriteContext<'_> {
             });
         }
         let mut outcomes = self.apply_alone(table, txn, changes, options).await?;
-        let turns = self.turns(table);
+        let turns = cascade_order(table.info(), &|child| self.env.pins.pinned(child));
         let mut written: Vec<AppliedRowChange<'_>> = Vec::with_capacity(changes.len());
         for ((change, stored), outcome) in changes.iter().zip(&olds).zip(&mut outcomes) {
             let Some(stored) = stored else { continue };
@@ -245,28 +248,6 @@ impl WriteContext<'_> {
         }
         self.follow(table, txn, &turns, &written, way).await?;
         Ok(outcomes)
-    }
-
-    /// Returns the order in which to process the foreign keys that reference the table, as indexes into
-    /// `referred_by`. Foreign keys that reference the primary key come first, and ties are ordered by name.
-    fn turns(&self, table: &WritableTable) -> Vec<usize> {
-        let info = table.info();
-        let referrals = &info.foreign_keys.referred_by;
-        let of_index = || Some(&info.columns[info.primary_index()?.columns.first()?.offset]);
-        let primary = info.handle_column().or_else(of_index).map(|column| column.id);
-        let mut turns: Vec<usize> = (0..referrals.len()).collect();
-        turns.sort_by_cached_key(|at| {
-            let referral = &referrals[*at];
-            let child = self.env.pins.pinned(referral.child.table);
-            let key = child
-                .as_ref()
-                .and_then(|child| child.foreign_keys.by_id(referral.foreign_key));
-            (
-                referral.columns.first().copied() != primary,
-                key.map(|key| key.name.original.clone()),
-            )
-        });
-        turns
     }
 
     /// Tries to delete a row that is currently referenced, by processing its foreign keys one at a time in
@@ -373,18 +354,7 @@ impl WriteContext<'_> {
             }
             _ => None,
         };
-        let key = info.foreign_keys.by_id(referral.foreign_key);
-        let names = key.map_or(&[][..], |key| &key.columns);
-        let columns: Vec<usize> = names
-            .iter()
-            .filter_map(|name| info.column(&name.original).map(|column| column.offset))
-            .collect();
-        if columns.len() != referral.columns.len() {
-            return Err(Error::bug(format!(
-                "a foreign key of table {} or one of its columns is missing",
-                info.name
-            )));
-        }
+        let columns = referencing_columns(info, referral)?;
         Ok(CascadeChildRows {
             referral,
             codec,
@@ -485,6 +455,7 @@ impl WriteContext<'_> {
             return Ok(());
         }
         let child = &followers.child;
+        self.env.pins.check_not_followed(child.info())?;
         let keys: Vec<Bytes> = pending.iter().map(|(key, _)| key.clone()).collect();
         let wait = self.env.settings.lock_wait_timeout;
         let stored = txn.lock(keys, self.for_update_ts, wait).await?;
@@ -568,22 +539,6 @@ impl CascadeChildRows<'_> {
             .iter()
             .map(|at| &self.child.info().columns[*at].field_type);
         columns.zip(values).all(|(ty, value)| holds(ty, value))
-    }
-}
-
-fn is_char(ty: &FieldType) -> bool {
-    ty.tp == TypeCode::String && !ty.is_binary_string()
-}
-
-/// Strips trailing spaces for a CHAR column, which does not store them even if the referenced VARCHAR column
-/// does.
-fn without_padding(ty: &FieldType, value: Datum) -> Datum {
-    match value {
-        Datum::Bytes(text) if is_char(ty) => {
-            let blanks = text.iter().rev().take_while(|byte| **byte == b' ').count();
-            Datum::Bytes(text.slice(..text.len() - blanks))
-        }
-        value => value,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ilmenite_catalog::{Catalog, TableId, TableRef};
+use ilmenite_catalog::{Catalog, TableId, TableInfo, TableRef};
 use ilmenite_error::Result;
 use ilmenite_plan::VirtualTable;
 use ilmenite_store::StoreRef;
@@ -13,7 +13,7 @@ use ilmenite_types::Datum;
 use crate::result::Row;
 use crate::spill::SpillDir;
 use crate::statement::StatementContext;
-use crate::table_cache::TableCache;
+use crate::table_cache::{TableCache, WritableTable};
 
 #[derive(Clone, Copy)]
 pub struct StatementEnv<'a> {
@@ -27,6 +27,14 @@ pub struct StatementEnv<'a> {
     pub spill_dir: &'a Arc<SpillDir>,
     pub statement: &'a StatementContext,
     pub settings: Settings,
+}
+
+impl StatementEnv<'_> {
+    /// Returns the writer for a table whose rows the statement changes.
+    pub(crate) fn target(&self, table: &TableRef) -> Result<Arc<WritableTable>> {
+        self.pins.check_not_followed(table)?;
+        self.tables.writable(table)
+    }
 }
 
 /// The session variables that affect execution.
@@ -57,6 +65,9 @@ pub struct Settings {
 /// Provides the table definitions that the transaction has pinned.
 pub trait PinnedTables: Sync {
     fn pinned(&self, table: TableId) -> Option<TableRef>;
+
+    /// Fails with error 1290 if the table follows a replication source, so that clients must not write to it.
+    fn check_not_followed(&self, table: &TableInfo) -> Result<()>;
 }
 
 /// Produces the rows of virtual tables.

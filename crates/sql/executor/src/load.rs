@@ -67,7 +67,7 @@ pub fn load<'a>(
             rules: FieldRules::LoadData,
             place: String::new(),
         };
-        let table = env.tables.writable(&plan.table.info)?;
+        let table = env.target(&plan.table.info)?;
         let mut input = Input::open(load, path, sink).await?;
         let mut loader = Loader {
             env,

@@ -28,8 +28,10 @@ mod objects;
 mod partitions;
 mod privileges;
 mod registry;
+mod replica_duplicates;
 mod server;
 pub mod show;
+mod skipped_objects;
 mod statements;
 mod status;
 mod tables;
@@ -41,4 +43,5 @@ mod variables;
 mod views;
 
 pub use columns::default_text;
+pub use keys::{Key, KeyPart, keys};
 pub use registry::{SystemTables, all_tables, resolve};

@@ -34,6 +34,8 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
         ddl::TABLES,
         cluster::TABLES,
         crate::hot_ranges::TABLES,
+        crate::skipped_objects::TABLES,
+        crate::replica_duplicates::TABLES,
         statements::SUMMARY,
         statements::SLOW,
         statements::INDEX_USAGE,

@@ -26,7 +26,7 @@ impl ModifiedRowCounts {
     /// Returns the number of rows that a transaction is about to write to each table, and samples the row
     /// keys for hot range detection. Sampling happens before the commit, because a failed commit also puts
     /// load on a key range.
-    pub(crate) fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {
+    pub fn before_commit(&self, txn: &Transaction) -> Vec<(TableId, u64)> {
         let mut tables: Vec<(TableId, u64)> = Vec::new();
         let of_rows = txn.buffered_writes().filter_map(|(key, _)| {
             let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) else {

@@ -14,7 +14,9 @@ pub(crate) mod statement;
 use std::sync::Arc;
 
 use ilmenite_base::memory::MemoryTracker;
-use ilmenite_catalog::{Catalog, PinOutcome, SchemaView, SessionId, TableId, TableRef, TransactionPins};
+use ilmenite_catalog::{
+    Catalog, PinOutcome, SchemaView, SessionId, TableId, TableInfo, TableRef, TransactionPins,
+};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{PinnedTables, StatementContext};
 use ilmenite_store::{
@@ -24,6 +26,7 @@ use ilmenite_table::{has_lockable_backfill, take_snapshot, write_locked_keys};
 use ilmenite_vars::{Isolation, TypedVars};
 use parking_lot::Mutex;
 
+use crate::followed::FollowedState;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::row_locks::RowLocks;
 use crate::user_locks::UserLockTable;
@@ -35,6 +38,7 @@ pub use statement::{Access, StatementTxn};
 pub struct SessionTxn {
     store: StoreRef,
     catalog: Arc<Catalog>,
+    followed: Arc<FollowedState>,
     pins: Mutex<TransactionPins>,
     open: Option<OpenTxn>,
     next: Characteristics,
@@ -70,7 +74,7 @@ struct OpenTxn {
 impl SessionTxn {
     pub(crate) fn new(
         store: StoreRef,
-        catalog: Arc<Catalog>,
+        (catalog, followed): (Arc<Catalog>, Arc<FollowedState>),
         written_rows: Arc<ModifiedRowCounts>,
         row_locks: Arc<RowLocks>,
         user_locks: Arc<UserLockTable>,
@@ -82,6 +86,7 @@ impl SessionTxn {
         SessionTxn {
             store,
             catalog,
+            followed,
             pins,
             open: None,
             next: Characteristics::default(),
@@ -221,6 +226,10 @@ impl SessionTxn {
 impl PinnedTables for SessionTxn {
     fn pinned(&self, table: TableId) -> Option<TableRef> {
         self.pins.lock().pinned(table)
+    }
+
+    fn check_not_followed(&self, table: &TableInfo) -> Result<()> {
+        self.followed.check_not_followed(table)
     }
 }
 
@@ -510,6 +519,16 @@ impl SessionTxn {
         error
     }
 
+    /// Fails if the transaction has written to a table that has become followed since.
+    fn check_none_followed(&self, written: &[(TableId, u64)]) -> Result<()> {
+        if !self.followed.is_active() {
+            return Ok(());
+        }
+        let pins = self.pins.lock();
+        let mut tables = written.iter().filter_map(|(id, _)| pins.table_of(*id));
+        tables.try_for_each(|table| self.followed.check_not_followed(&table))
+    }
+
     async fn commit_one(&self, mut txn: Transaction) -> Result<()> {
         if txn.has_nothing_to_commit() {
             return Ok(txn.rollback().await?);
@@ -528,6 +547,7 @@ impl SessionTxn {
             Box::pin(write_locked_keys(&mut txn, &backfilled)).await?;
         }
         txn.before_commit().await.map_err(failed)?;
+        self.check_none_followed(&written)?;
         let lease = self.pins.lock().lease_end();
         let options = self.commit_options()?;
         txn.set_lease(lease.clone());
