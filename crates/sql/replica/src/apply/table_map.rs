@@ -1,0 +1,56 @@
+//! Checks a table map against the replica's own definition of the table. Rows are decoded by position with
+//! the replica's types, because most sources log no column names.
+
+use ilmenite_binlog::{MapColumn, RowDecoder, TableMap};
+use ilmenite_catalog::ColumnInfo;
+use ilmenite_error::{Error, Result};
+use ilmenite_types::FieldType;
+
+use super::target::TargetTable;
+
+/// The name prefixes of the columns that MySQL adds for an expression index, and MariaDB for a long unique
+/// key. Some versions log them after the table's own columns.
+const HIDDEN_PREFIXES: [&str; 2] = ["!hidden!", "DB_ROW_HASH_"];
+
+/// Returns the decoder for the rows that follow `map`, or error 1677 if they do not fit the table.
+pub(super) fn row_decoder(table: &TargetTable, map: &TableMap) -> Result<RowDecoder> {
+    let mismatch = |detail: String| Error::replica_table_mismatch(table.name(), detail);
+    let columns: Vec<&ColumnInfo> = table.info().public_columns().collect();
+    let extra = map.columns.get(columns.len()..);
+    if !extra.is_some_and(|extra| are_hidden(table, extra)) {
+        return Err(mismatch(format!(
+            "the source logs {} columns, but the table has {}",
+            map.columns.len(),
+            columns.len()
+        )));
+    }
+    for (column, logged) in columns.iter().zip(&map.columns) {
+        if let Some(name) = &logged.name
+            && name.to_lowercase() != column.name.lower
+        {
+            return Err(mismatch(format!(
+                "column {} is '{name}' on the source, but '{}' here",
+                column.offset + 1,
+                column.name
+            )));
+        }
+    }
+    let types: Vec<Option<&FieldType>> = columns
+        .iter()
+        .map(|column| (!column.is_virtual()).then_some(&column.field_type))
+        .collect();
+    RowDecoder::new(map, &types).map_err(|error| mismatch(error.to_string()))
+}
+
+/// Returns whether the columns that the source logs in addition to the table's hold only index keys.
+fn are_hidden(table: &TargetTable, extra: &[MapColumn]) -> bool {
+    let info = table.info();
+    let source_indexes = info.indexes.iter().filter(|index| !index.local);
+    let parts = source_indexes.flat_map(|index| &index.columns);
+    let expressions = parts.filter(|part| info.columns[part.offset].generated.hidden);
+    let may_be_expressions = extra.len() <= expressions.count();
+    extra.iter().all(|column| match &column.name {
+        Some(name) => HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
+        None => may_be_expressions,
+    })
+}
