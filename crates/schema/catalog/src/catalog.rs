@@ -420,6 +420,11 @@ impl Catalog {
         &self.store
     }
 
+    /// Returns the duration of this node's lease.
+    pub fn lease(&self) -> Duration {
+        self.config.lease
+    }
+
     /// Returns the newest schema snapshot that this node has loaded.
     pub fn view(&self) -> Arc<SchemaView> {
         self.local.view.load_full()
@@ -442,8 +447,8 @@ impl Catalog {
         self.waking.set_transport(transport);
     }
 
-    /// Returns the notifier that fires when another node sends a wakeup for `Answers`, `Jobs` or `Tasks`.
-    /// Local code that changes such rows must both fire this notifier and call `wake_others`.
+    /// Returns the notifier that fires when another node sends a wakeup for `Answers`, `Jobs`, `Tasks` or
+    /// `BinaryLog`. Local code that changes such rows must both fire this notifier and call `wake_others`.
     pub fn notifier(&self, topic: Topic) -> Notifier {
         self.waking.notifier(topic)
     }

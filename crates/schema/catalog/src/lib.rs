@@ -5,8 +5,9 @@
 //! - `view`: an in-memory snapshot of one schema version.
 //! - `pins`, `mdl`: metadata locks, which record the table versions that open transactions use.
 //! - `locks`, `user_locks`: cluster-wide table locks and `GET_LOCK` locks.
+//! - `binary_log`: whether the cluster keeps a binary log, and its identity.
 //! - `node_state`: the node's in-memory state that transactions read.
-//! - `pending_deletion`: key ranges pending deletion, which wait for backups and exports.
+//! - `pending_deletion`: key ranges pending deletion, which wait for backups, exports and the binary log.
 //! - `wake`: notifying other nodes of changes.
 //! - `catalog`: one node's `Catalog` and its background tasks.
 //!
@@ -28,6 +29,7 @@
 #![deny(clippy::iter_over_hash_type)]
 
 mod auto_id;
+mod binary_log;
 mod bootstrap;
 mod catalog;
 mod clock;
@@ -55,13 +57,14 @@ mod user_locks;
 mod view;
 mod wake;
 
+pub use binary_log::{BINARY_LOG_HOLD, BinaryLogInfo};
 pub use bootstrap::{InitialSettings, bootstrap_with};
 pub use catalog::{Catalog, CatalogConfig};
 pub use clock::{Clock, SystemClock};
 pub use error::{Error, Result};
 pub use locks::{ALL_TABLES, LockHolder, LockMode, ReadOnly, SessionId, TableLock, TemporaryTableRecord};
 pub use mdl::{PinOutcome, TransactionPins};
-pub use meta::{AffectedTable, Meta, MetaReader, SchemaDiff};
+pub use meta::{AffectedTable, Meta, MetaReader, SchemaDiff, schema_version_key};
 pub use model::*;
 pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodeThrottling, directory_of};
 pub use node_requests::{CallHandler, CallResponse};

@@ -9,6 +9,7 @@
 //! - Hash `IlmeniteSequences`: `<counter>` → the number of values that nodes have reserved.
 //! - Strings `IlmeniteLocks:<n>`: the list of all `TableLock`s, split into chunks.
 //! - String `IlmeniteReadOnly`: the `ReadOnly` mode.
+//! - String `IlmeniteBinaryLog`: the `BinaryLogInfo`, while the binary log is on.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +23,14 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::error::{Error, Result};
 use crate::model::null_as_empty;
 use crate::{
-    Name, ReadOnly, SchemaId, SchemaInfo, SchemaVersion, TableId, TableInfo, TableLock, UnusableReason,
+    BinaryLogInfo, Name, ReadOnly, SchemaId, SchemaInfo, SchemaVersion, TableId, TableInfo, TableLock,
+    UnusableReason,
 };
 
 const DBS: &[u8] = b"DBs";
 const SEQUENCES: &[u8] = b"IlmeniteSequences";
 const READ_ONLY: &[u8] = b"IlmeniteReadOnly";
+const BINARY_LOG: &[u8] = b"IlmeniteBinaryLog";
 const NEXT_GLOBAL_ID: &[u8] = b"NextGlobalID";
 const SCHEMA_VERSION: &[u8] = b"SchemaVersionKey";
 const TIDB_BOOTSTRAP: &[u8] = b"BootstrapKey";
@@ -68,7 +71,7 @@ pub struct SchemaDiff {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub everything: bool,
-    /// Whether table locks or the read-only mode changed.
+    /// Whether table locks, the read-only mode or the binary log's identity changed.
     #[serde(
         rename = "ilmenite_locks",
         default,
@@ -125,6 +128,11 @@ impl SchemaDiff {
 pub(crate) fn owner_marks() -> [Bytes; 3] {
     let [tidb, version] = [TIDB_BOOTSTRAP, SCHEMA_VERSION].map(|name| Bytes::from(string_key(name)));
     [Bytes::from_static(crate::keys::BOOTSTRAP), tidb, version]
+}
+
+/// Returns the key that every new schema version writes.
+pub fn schema_version_key() -> Vec<u8> {
+    string_key(SCHEMA_VERSION)
 }
 
 fn schema_field(id: SchemaId) -> Vec<u8> {
@@ -343,6 +351,11 @@ impl<'a> MetaReader<'a> {
     pub async fn read_only(&self) -> Result<ReadOnly> {
         Ok(self.row(&string_key(READ_ONLY)).await?.unwrap_or_default())
     }
+
+    /// Returns the identity of the binary log, or `None` if the log is off.
+    pub async fn binary_log(&self) -> Result<Option<BinaryLogInfo>> {
+        self.row(&string_key(BINARY_LOG)).await
+    }
 }
 
 /// Reads and writes metadata inside a transaction.
@@ -444,6 +457,19 @@ impl<'a> Meta<'a> {
 
     pub fn put_read_only(&mut self, read_only: ReadOnly) -> Result<()> {
         self.put(string_key(READ_ONLY), encode(&read_only)?)
+    }
+
+    /// Turns the binary log on with the given identity, or off, in a new schema version.
+    pub async fn set_binary_log(&mut self, info: Option<&BinaryLogInfo>) -> Result<()> {
+        match info {
+            Some(info) => self.put(string_key(BINARY_LOG), encode(info)?)?,
+            None => self.delete(string_key(BINARY_LOG))?,
+        }
+        let diff = SchemaDiff {
+            locks: true,
+            ..SchemaDiff::default()
+        };
+        self.bump_schema_version(diff).await.map(drop)
     }
 
     /// Returns the last AUTO_INCREMENT value reserved for the table.

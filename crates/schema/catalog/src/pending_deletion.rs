@@ -1,4 +1,4 @@
-//! Coordinates the deletion of dropped key ranges with backups and exports.
+//! Coordinates the deletion of dropped key ranges with backups, exports and the binary log.
 //!
 //! The key range of a dropped object is deleted with all its MVCC versions, even if a hold is blocking
 //! garbage collection. Statements can no longer reach the range by then. Backups and exports can, because
@@ -7,11 +7,16 @@
 //! The deleter therefore first records a pending deletion and then checks for GC holds. A backup or export
 //! first sets its GC hold and then checks for pending deletions. At least one side sees the other, so either
 //! the deletion waits or the snapshot is refused.
+//!
+//! The deletion also waits until the binary log has passed it, because the log still has to read the range's
+//! last changes.
 
 use bytes::Bytes;
 use ilmenite_store::rows::{self, ConditionalWrite, RowError, StoredMetadataRow, encode};
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
+
+use crate::BINARY_LOG_HOLD;
 
 const PREFIX: &[u8] = b"i/doomed/";
 /// The id prefix of the garbage collection holds that backups and exports set. These holds also delay the
@@ -52,18 +57,19 @@ pub async fn may_delete(store: &StoreRef, ranges: &[(&[u8], &KeyRange)]) -> Resu
     if is_any_new {
         let _ = change.commit(store, CommitOptions::default()).await?;
     }
-    let oldest = oldest_reader(store).await?;
+    let oldest = oldest_hold(store, |id| id.starts_with(HOLD_PREFIX) || id == BINARY_LOG_HOLD).await?;
     let is_unread = |since: Timestamp| oldest.is_none_or(|ts| ts > since);
     Ok(times.into_iter().map(is_unread).collect())
 }
 
 /// Returns the timestamp of the oldest snapshot that a backup or an export holds.
 pub async fn oldest_reader(store: &StoreRef) -> Result<Option<Timestamp>, RowError> {
+    oldest_hold(store, |id| id.starts_with(HOLD_PREFIX)).await
+}
+
+async fn oldest_hold(store: &StoreRef, has_id: fn(&str) -> bool) -> Result<Option<Timestamp>, RowError> {
     let holds = store.gc_holds().await?.into_iter();
-    Ok(holds
-        .filter(|hold| hold.id.starts_with(HOLD_PREFIX))
-        .map(|hold| hold.ts)
-        .min())
+    Ok(holds.filter(|hold| has_id(&hold.id)).map(|hold| hold.ts).min())
 }
 
 async fn all(store: &StoreRef) -> Result<Vec<StoredMetadataRow<PendingDeletion>>, RowError> {

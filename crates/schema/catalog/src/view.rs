@@ -12,8 +12,8 @@ use rpds::{RedBlackTreeMapSync as PersistentMap, RedBlackTreeSetSync as Persiste
 use crate::error::{Error, Result};
 use crate::meta::MetaReader;
 use crate::{
-    ForeignKey, Name, ReadOnly, SchemaId, SchemaInfo, SchemaRef, SchemaState, SchemaVersion, TableId,
-    TableInfo, TableLock, TableRef,
+    BinaryLogInfo, ForeignKey, Name, ReadOnly, SchemaId, SchemaInfo, SchemaRef, SchemaState, SchemaVersion,
+    TableId, TableInfo, TableLock, TableRef,
 };
 
 /// The maximum number of diffs applied incrementally. A node that is further behind does a full reload.
@@ -52,6 +52,7 @@ pub struct SchemaView {
     /// The table locks by table id. The map is almost always empty.
     locks: BTreeMap<TableId, TableLock>,
     read_only: ReadOnly,
+    binary_log: Option<BinaryLogInfo>,
     /// The ids of unusable tables (see `UnusableReason`), mapped to their databases. The map is almost always
     /// empty.
     obstructed: BTreeMap<TableId, SchemaId>,
@@ -81,6 +82,7 @@ impl SchemaView {
             foreign_key_names: PersistentSet::new_sync(),
             locks: BTreeMap::new(),
             read_only: ReadOnly::Off,
+            binary_log: None,
             obstructed: BTreeMap::new(),
         }
     }
@@ -196,9 +198,15 @@ impl SchemaView {
         self.read_only
     }
 
+    /// Returns the identity of the binary log, or `None` if the log is off.
+    pub fn binary_log(&self) -> Option<&BinaryLogInfo> {
+        self.binary_log.as_ref()
+    }
+
     async fn load_locks(&mut self, meta: &MetaReader<'_>) -> Result<()> {
         self.locks = meta.locks().await?;
         self.read_only = meta.read_only().await?;
+        self.binary_log = meta.binary_log().await?;
         Ok(())
     }
 
@@ -360,6 +368,15 @@ impl SchemaView {
         Ok(view)
     }
 
+    /// Returns the snapshot as of `ts`, which must not be older than this one. Shares the unchanged objects.
+    pub async fn advanced_to(&self, store: &StoreRef, ts: Timestamp) -> Result<SchemaView> {
+        let version = MetaReader::at(store, ts).schema_version().await?;
+        match self.advance(store, ts, version).await? {
+            Some(advanced) => Ok(advanced.view),
+            None => SchemaView::load(store, ts).await,
+        }
+    }
+
     /// Advances this snapshot to `version`, the current version at `ts`, by reloading the objects that
     /// changed or were unreadable. Returns `None` if a full reload is needed because the diffs are
     /// unavailable or too many.
@@ -449,6 +466,7 @@ impl PartialEq for SchemaView {
             && self.foreign_key_names == other.foreign_key_names
             && self.locks == other.locks
             && self.read_only == other.read_only
+            && self.binary_log == other.binary_log
             && self.schemas.size() == other.schemas.size()
             && self
                 .schemas

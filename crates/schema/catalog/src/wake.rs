@@ -36,15 +36,18 @@ pub enum Topic {
     Tasks = 16,
     /// A request from another node.
     Calls = 32,
+    /// The binary log has grown or reached a requested timestamp.
+    BinaryLog = 64,
 }
 
-pub(crate) const TOPICS: [Topic; 6] = [
+pub(crate) const TOPICS: [Topic; 7] = [
     Topic::Nodes,
     Topic::Schema,
     Topic::Answers,
     Topic::Jobs,
     Topic::Tasks,
     Topic::Calls,
+    Topic::BinaryLog,
 ];
 /// The topics that concern a worker.
 const WORKER_TOPICS: [Topic; 3] = [Topic::Nodes, Topic::Schema, Topic::Tasks];
@@ -85,6 +88,7 @@ pub(crate) struct WakeupState {
     answers: Notifier,
     jobs: Notifier,
     tasks: Notifier,
+    binary_log: Notifier,
 }
 
 impl WakeupState {
@@ -103,6 +107,7 @@ impl WakeupState {
             Topic::Answers => self.answers.clone(),
             Topic::Jobs => self.jobs.clone(),
             Topic::Tasks => self.tasks.clone(),
+            Topic::BinaryLog => self.binary_log.clone(),
         }
     }
 

@@ -1,0 +1,18 @@
+//! Records whether the cluster keeps a binary log. The record is part of the schema, so every node knows it
+//! without a request, and a schema change is ordered against the start and the end of the log.
+
+use ilmenite_store::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The id of the GC hold at the binary log's checkpoint. It also delays the deletion of dropped key ranges.
+pub const BINARY_LOG_HOLD: &str = "binlog";
+
+/// The identity of the cluster's binary log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BinaryLogInfo {
+    /// The UUID in the log's GTIDs, in lower case and with hyphens.
+    pub server_uuid: String,
+    pub server_id: u32,
+    /// The log contains the commits after this timestamp. A log that is reset or restarted gets a later one.
+    pub since: Timestamp,
+}
