@@ -1,0 +1,46 @@
+//! Defines the binary log's Prometheus metrics, whose names start with `ilmenite_binlog_`.
+
+use std::sync::LazyLock;
+
+use ilmenite_base::clock;
+use ilmenite_base::metrics::{IntCounter, IntGauge, counter, gauge};
+use ilmenite_store::Timestamp;
+
+pub(crate) struct Metrics {
+    pub lag_seconds: IntGauge,
+    pub size_bytes: IntGauge,
+    pub transactions: IntCounter,
+    pub written_bytes: IntCounter,
+    pub errors: IntCounter,
+}
+
+pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
+    lag_seconds: gauge(
+        "ilmenite_binlog_lag_seconds",
+        "How far the binary log is behind the latest commits. Reported by the DDL owner.",
+    ),
+    size_bytes: gauge(
+        "ilmenite_binlog_size_bytes",
+        "Total size of the binary log files. Reported by the DDL owner.",
+    ),
+    transactions: counter(
+        "ilmenite_binlog_transactions_total",
+        "Transactions that this node has written to the binary log.",
+    ),
+    written_bytes: counter(
+        "ilmenite_binlog_written_bytes_total",
+        "Bytes that this node has written to the binary log.",
+    ),
+    errors: counter(
+        "ilmenite_binlog_errors_total",
+        "Errors after which this node restarted writing the binary log from its checkpoint.",
+    ),
+});
+
+impl Metrics {
+    /// Records that the producer is working on the commits at `ts`.
+    pub(crate) fn set_progress(&self, ts: Timestamp) {
+        let lag_ms = clock::wall_ms().saturating_sub(ts.millis());
+        self.lag_seconds.set((lag_ms / 1000) as i64);
+    }
+}
