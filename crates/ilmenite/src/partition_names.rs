@@ -17,6 +17,9 @@ fn describe(prefix: &[u8], view: Option<&SchemaView>) -> String {
     let Some(id) = decode_table_id(prefix) else {
         return format!("the keys with prefix {}", prefix.escape_ascii());
     };
+    if id == ilmenite_source::BINARY_LOG_TABLE_ID {
+        return "the binary log".into();
+    }
     // The id in a key can be that of a partition.
     let table = view.and_then(|view| view.all_tables().find(|table| table.ids_in_keys().contains(&id)));
     let name = view

@@ -8,6 +8,7 @@ use ilmenite_base::{background, memory};
 use ilmenite_catalog::NodeRole;
 use ilmenite_server::ListenConfig;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
+use ilmenite_source::LogOptions;
 use ilmenite_store::StoreRef;
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio::signal::unix::{SignalKind, signal};
@@ -132,5 +133,18 @@ pub(crate) async fn open_engine(
         let file = file.iter().map(|file| (variable, file.display().to_string()));
         config.fixed.extend(file);
     }
-    ilmenite_frontend::open(config).await.map_err(|e| e.to_string())
+    let server_id = args.server_id.map(|id| ("server_id", id.to_string()));
+    config.fixed.extend(server_id);
+    let engine = ilmenite_frontend::open(config).await.map_err(|e| e.to_string())?;
+    let binary_log = LogOptions {
+        log_bin: args.log_bin == Some(true),
+        server_id: args.server_id,
+    };
+    if role == NodeRole::Sql
+        && let Err(error) = ilmenite_source::start(&engine, binary_log).await
+    {
+        engine.shutdown().await;
+        return Err(format!("cannot turn the binary log on or off: {error}"));
+    }
+    Ok(engine)
 }
