@@ -1,7 +1,9 @@
 //! Counts finished statements in the session's status variables, such as `Com_select` and `Rows_sent`.
 
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::{Account, Ddl, Maintenance, ReplicaStatement, ShowTarget, Statement, TransactionStatement};
+use ilmenite_parser::{
+    Account, Ddl, Maintenance, ReplicaStatement, ShowTarget, Statement, TransactionStatement,
+};
 use ilmenite_session::{Counter, StatusCounters};
 use sqlparser::ast as sql;
 
