@@ -386,6 +386,12 @@ async fn switch(args: SwitchArgs, direction: Direction, options: &str) -> Result
     };
     let mut watcher = JobWatcher::connect(args.job.server.clone()).await?;
     let id = watcher.find(args.job.job).await?;
+    // An earlier run of this command may have been interrupted after it had started the switch.
+    let job = watcher.poll(id).await?;
+    if cell(&job, "STATE") == done[0] {
+        watcher.print(&summary(&job));
+        return Ok(());
+    }
     let sql = format!(
         "ADMIN {verb} MIGRATION {id} WITH timeout = {}{options}",
         args.timeout

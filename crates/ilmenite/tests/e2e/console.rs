@@ -17,7 +17,7 @@ use crate::support::http::{ConsoleClient, TestHttpResponse, form, request, reque
 use crate::support::load::create;
 use crate::support::{Server, job, rows, run, value, within};
 
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 13] = [
     "/",
     "/overview",
     "/jobs/1",

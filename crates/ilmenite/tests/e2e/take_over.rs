@@ -226,12 +226,16 @@ async fn account_that_cannot_see_every_object_is_refused_before_anything_is_copi
     ] {
         run(theirs, sql).await;
     }
+    // The target's account has no global privilege, so the server would not connect to the source for it.
+    run(ours, "CREATE USER owner").await;
+    run(ours, "GRANT ALL ON shop.* TO owner").await;
     let take_over = |flags: &[&str]| {
         let from = format!("mysql://reader@{}", source.address());
         let mut command = binary();
         command.args([
             "take-over",
             "shop",
+            "--user=owner",
             "--from",
             &from,
             "--port",

@@ -3,6 +3,7 @@
 //! The log's account statements are not applied, so the copy is repeated before a cut-over. A user name that
 //! exists here independently of the job is never touched, because a copy for another host could shadow it.
 
+use ilmenite_auth::NATIVE;
 use ilmenite_auth::quote::authorization;
 use ilmenite_error::Result;
 use mysql_async::Conn;
@@ -122,7 +123,7 @@ async fn create(
 ) -> Result<SourceAccount> {
     let name = object.name.name.clone();
     let shown = value(source, &format!("SHOW CREATE USER {name}")).await?;
-    let (create, default_roles) = without_default_roles(&shown);
+    let (create, default_roles) = without_default_roles(&with_plugin(&shown));
     let rows = query(source, &format!("SHOW GRANTS FOR {name}")).await?;
     let mut grants: Vec<String> = rows.iter().map(|row| without_password(&cell(row, 0))).collect();
     grants.extend(default_roles.map(|roles| format!("ALTER USER {name} DEFAULT ROLE {roles}")));
@@ -141,6 +142,18 @@ async fn create(
         object.definition = definition;
     }
     Ok(SourceAccount { object, grants })
+}
+
+/// Names the plugin in MariaDB's form of a `mysql_native_password` hash.
+fn with_plugin(create: &str) -> String {
+    let mut words = split_unquoted(create, ' ');
+    if let Some(at) = words
+        .windows(3)
+        .position(|three| three == ["IDENTIFIED", "BY", "PASSWORD"])
+    {
+        words.splice(at + 1..at + 3, ["WITH", NATIVE, "AS"]);
+    }
+    words.join(" ")
 }
 
 /// Separates the DEFAULT ROLE clause from MySQL's SHOW CREATE USER, because the roles may not exist yet.
@@ -211,6 +224,10 @@ mod tests {
         assert_eq!(
             without_default_roles(create),
             (expected.into(), Some("`r`@`%`,`s`@`%`".into()))
+        );
+        assert_eq!(
+            with_plugin("CREATE USER `u`@`%` IDENTIFIED BY PASSWORD '*AB'"),
+            "CREATE USER `u`@`%` IDENTIFIED WITH mysql_native_password AS '*AB'"
         );
         assert_eq!(
             without_password("GRANT FILE ON *.* TO `u`@`%` IDENTIFIED BY PASSWORD '*AB' WITH GRANT OPTION"),

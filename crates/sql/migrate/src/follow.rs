@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ilmenite_catalog::TableId;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_replica::{CatchUp, Filter, Position, SourceInfo, TableStart, Threads, source_info};
 
 use crate::context::JobContext;
@@ -118,7 +118,7 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     }
     // A schema change that precedes G0 is not in the spooled log.
     if let Some(table) = changed_table(context, &objects, true).await? {
-        return restart(run, &table).await;
+        return restart(run, &changed(&table)).await;
     }
     protect_tables(context, &objects, &info, start).await?;
     context.channel.start(Threads::Receiver).await?;
@@ -162,16 +162,24 @@ async fn changed_table(
         }
         match definitions::of_table(&mut conn, &table.name).await {
             Ok(definition) if table_hash(&definition) == table.definition => {}
-            Err(error) if error.code != ilmenite_error::code::no_such_table => return Err(error),
+            Err(error) if error.code != code::no_such_table => return Err(error),
             _ => return Ok(Some(table.name.clone())),
         }
     }
     Ok(None)
 }
 
-/// Begins the copy again, because the schema of `table` has changed on the source.
-async fn restart(run: &Run, table: &ObjectName) -> Result<()> {
-    tracing::warn!(migration = run.id, %table, "a table was changed on the source; restarting the copy");
+fn changed(table: &ObjectName) -> String {
+    format!("the definition of {table} has changed on the source")
+}
+
+/// Begins the copy again because of the schema change that `reason` describes.
+async fn restart(run: &Run, reason: &str) -> Result<()> {
+    tracing::warn!(
+        migration = run.id,
+        reason,
+        "restarting the copy after a schema change"
+    );
     let restarts = run.job().await?.restarts + 1;
     run.update(move |job| {
         job.enter(Phase::Preparing);
@@ -180,8 +188,8 @@ async fn restart(run: &Run, table: &ObjectName) -> Result<()> {
     .await?;
     match restarts > MAX_RESTARTS {
         true => Err(refused(format!(
-            "schema changes on the source have restarted the copy {restarts} times, most recently a change \
-             of {table}; suspend them, and run the command again"
+            "schema changes on the source have restarted the copy {restarts} times, so suspend them; the \
+             last reason was: {reason}"
         ))),
         false => Ok(()),
     }
@@ -192,7 +200,7 @@ async fn restart_or_fail(run: &Run, error: Error) -> Result<()> {
     if is_about_object(&error)
         && let Some(table) = changed_table(&run.context, &run.objects().await?, false).await?
     {
-        return restart(run, &table).await;
+        return restart(run, &changed(&table)).await;
     }
     Err(error)
 }
@@ -214,7 +222,7 @@ pub(crate) async fn copy(run: &Run) -> Result<()> {
     for mut unit in units {
         check_receiver(context).await?;
         if let Some(table) = changed_table(context, &unit, false).await? {
-            return restart(run, &table).await;
+            return restart(run, &changed(&table)).await;
         }
         if let Err(error) = copy_unit(run, &mut unit).await {
             return restart_or_fail(run, error).await;
@@ -224,19 +232,39 @@ pub(crate) async fn copy(run: &Run) -> Result<()> {
         .source
         .position(&mut context.source.connect().await?)
         .await?;
-    let mut objects = run.objects().await?;
+    let objects = run.objects().await?;
     if let Some(table) = changed_table(context, &objects, false).await? {
-        return restart(run, &table).await;
+        return restart(run, &changed(&table)).await;
     }
-    context.services.catalog.refresh().await?;
-    for table in &mut objects {
-        table.copied_version = local_version(context, table);
+    if let Some(table) = new_exact_table(context, &objects).await? {
+        return restart(run, &format!("{table} was created on the source")).await;
     }
-    let finish = move |job: &mut MigrationJob| {
+    run.update(move |job| {
         job.enter(Phase::CatchingUp);
         job.copy_end = Some(end);
-    };
-    run.write(finish, &objects, &[]).await
+    })
+    .await
+}
+
+/// Returns a table that was created during the copy, and whose events cannot be replayed as puts and deletes.
+async fn new_exact_table(context: &JobContext, objects: &[MigrationObject]) -> Result<Option<ObjectName>> {
+    let mut conn = context.source.connect().await?;
+    for table in definitions::list(&mut conn, &context.request.databases).await? {
+        if table.kind == TABLE
+            && !objects
+                .iter()
+                .any(|known| known.name == table.name && known.kind == TABLE)
+        {
+            let definition = definitions::of_table(&mut conn, &table.name).await?;
+            let cascades = [" CASCADE", " SET NULL"]
+                .iter()
+                .any(|action| definition.contains(action));
+            if cascades || !definition.contains("PRIMARY KEY (") {
+                return Ok(Some(table.name));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Fails if the log is no longer being spooled, so that the job does not copy for hours in vain.
@@ -275,13 +303,6 @@ async fn copy_unit(run: &Run, tables: &mut [MigrationObject]) -> Result<()> {
     run.write(|job| job.error = None, tables, &[]).await
 }
 
-fn local_version(context: &JobContext, table: &MigrationObject) -> Option<(TableId, u64)> {
-    let view = context.services.catalog.view();
-    let info = view.table(&table.name.database, &table.name.name);
-    info.filter(|_| table.is_migrated_table())
-        .map(|info| (info.id, info.update_ts))
-}
-
 /// Applies the log up to the end of the copy, and leaves the applier stopped there.
 pub(crate) async fn catch_up(run: &Run, job: &MigrationJob) -> Result<()> {
     let context = &run.context;
@@ -292,15 +313,11 @@ pub(crate) async fn catch_up(run: &Run, job: &MigrationJob) -> Result<()> {
     let objects = run.objects().await?;
     run.report("applying the changes that were made during the copy")
         .await?;
-    let applied = apply_until(context, &objects, end).await;
-    context.services.catalog.refresh().await?;
-    let is_changed = |table: &&MigrationObject| local_version(context, table) != table.copied_version;
-    if let Some(table) = objects.iter().find(is_changed) {
-        return restart(run, &table.name).await;
-    }
-    match applied {
+    match apply_until(context, &objects, end).await {
         Ok(()) => run.enter(Phase::Indexing).await,
-        Err(error) => restart_or_fail(run, error).await,
+        // The applier stops with this code at a schema change that the copy may already have seen.
+        Err(error) if error.code == code::table_changed => restart(run, &error.message).await,
+        Err(error) => Err(error),
     }
 }
 

@@ -77,8 +77,6 @@ pub(crate) struct MigrationObject {
     /// The source's position at the table's exact snapshot.
     pub snapshot_position: Option<Position>,
     pub import: Option<TableImport>,
-    /// The id and version of the table on this server before the log was first applied to it.
-    pub copied_version: Option<(TableId, u64)>,
     /// The name and definition of each index that has yet to be built.
     pub deferred_indexes: Vec<(String, String)>,
     pub index_job: Option<JobId>,
@@ -102,7 +100,6 @@ impl MigrationObject {
             snapshot_group: None,
             snapshot_position: None,
             import: None,
-            copied_version: None,
             deferred_indexes: Vec::new(),
             index_job: None,
             verification: 0,

@@ -25,8 +25,9 @@ use tokio::time::Instant;
 
 use crate::job::refused;
 
-/// The time for which a statement waits for bytes from the job.
-const RECEIVE_WAIT: Duration = Duration::from_secs(2);
+/// The time for which a statement waits for bytes from the job. It is below the default threshold of the
+/// slow query log.
+const RECEIVE_WAIT: Duration = Duration::from_millis(200);
 /// The time without such a statement after which the client is considered gone.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
 const MAX_RELAYS_PER_ACCOUNT: usize = 32;

@@ -90,11 +90,11 @@ fn binary_log(context: &JobContext) -> Result<BinaryLog> {
 ///
 /// The log is rotated, and the old server must reach the new file. That needs an event to pass through both
 /// of its threads, so it also proves that the stream works when there is nothing to apply.
-async fn flush_reverse_stream(context: &JobContext, old: &mut OldServer<'_>) -> Result<()> {
+async fn flush_reverse_stream(context: &JobContext, old: &mut OldServer<'_>, has_worked: bool) -> Result<()> {
     let log = binary_log(context)?;
     log.current().await?;
     log.rotate().await?;
-    old.wait_for_file(&log.current().await?.file).await
+    old.wait_for_file(&log.current().await?.file, has_worked).await
 }
 
 /// Displays the state of the reverse stream until the job is changed.

@@ -1,14 +1,16 @@
 //! Compares all followed tables with the source, and stores the progress after each step.
 
 use ilmenite_error::Result;
+use ilmenite_replica::skipped_objects;
 
-use crate::job::{Phase, is_about_object};
-use crate::object::{MigrationObject, ObjectState, TABLE};
+use crate::job::{ObjectName, Phase, is_about_object};
+use crate::object::{ACCOUNT, INDEX, MigrationObject, ObjectState, TABLE};
 use crate::run::Run;
 use crate::{definitions, verify};
 
 /// Runs the verification with the given number.
 pub(crate) async fn run(run: &Run, number: u64) -> Result<()> {
+    forget_dropped(run).await?;
     for mut table in begin(run, number).await? {
         if table.state != ObjectState::Verifying {
             continue;
@@ -34,6 +36,27 @@ pub(crate) async fn run(run: &Run, number: u64) -> Result<()> {
         }
     }
     run.enter(Phase::Following).await
+}
+
+/// Stops listing the objects that were not migrated and that the source has dropped since.
+pub(crate) async fn forget_dropped(run: &Run) -> Result<()> {
+    let context = &run.context;
+    let listed = definitions::list(&mut context.source.connect().await?, &context.request.databases).await?;
+    let skipped = skipped_objects(&context.services).await?;
+    let exists = |object: &MigrationObject| match object.kind.as_str() {
+        INDEX => skipped.iter().any(|index| {
+            object.name == ObjectName::new(&index.database, format!("{}.{}", index.table, index.name))
+        }),
+        kind => listed
+            .iter()
+            .any(|other| other.name == object.name && other.kind == kind),
+    };
+    let mut dropped = run.objects().await?;
+    // A table stays listed, because the replica's filter would also exclude a new table of that name.
+    dropped.retain(|object| {
+        object.state == ObjectState::Failed && !object.has_rows() && object.kind != ACCOUNT && !exists(object)
+    });
+    run.write(|_| {}, &[], &dropped).await
 }
 
 /// Brings the list of tables up to date with the source, and returns it. Tables that this verification has

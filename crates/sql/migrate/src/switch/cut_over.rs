@@ -15,8 +15,9 @@ use crate::accounts::{self, REVERSE_USER};
 use crate::context::JobContext;
 use crate::job::{MigrationJob, Phase, refused};
 use crate::run::Run;
-use crate::source_server::{Flavor, cell, query};
+use crate::source_server::{cell, query};
 use crate::sql_text::literal;
+use crate::verification::forget_dropped;
 
 /// Writes are stopped only when the replica has caught up with the source within this time.
 const SMALL_LAG: Duration = Duration::from_secs(1);
@@ -29,6 +30,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     old.end_reverse().await?;
     context.channel.start(Threads::Both).await?;
     accounts::copy(run).await?;
+    forget_dropped(run).await?;
     let password = format!("Il-{}", &rng::hex_id()[..28]);
     if switch.reverse.is_some() {
         run.update(|job| job.switch.is_reversed = true).await?;
@@ -70,7 +72,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
             start: &start,
         };
         old.begin_reverse(source).await?;
-        flush_reverse_stream(context, &mut old).await?;
+        flush_reverse_stream(context, &mut old, false).await?;
     }
     Ok(())
 }
@@ -113,8 +115,8 @@ async fn raise_counters(context: &JobContext, source: &mut Conn) -> Result<()> {
 
 async fn create_reverse_account(context: &JobContext, password: &str) -> Result<()> {
     drop_reverse_account(context).await?;
-    let knows_sha2 = context.source.flavor == Flavor::Ilmenite || context.source.is_mysql_since((8, 0, 0));
-    let plugin = if knows_sha2 { CACHING_SHA2 } else { NATIVE };
+    let needs_sha2 = context.source.is_mysql_since((8, 0, 0));
+    let plugin = if needs_sha2 { CACHING_SHA2 } else { NATIVE };
     let (account, password) = (authorization(REVERSE_USER, "%"), literal(password));
     let mut session = context.session().await?;
     let create =

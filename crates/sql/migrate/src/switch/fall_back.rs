@@ -27,7 +27,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     old.start_reverse().await?;
     loop {
         let began = Instant::now();
-        flush_reverse_stream(context, &mut old).await?;
+        flush_reverse_stream(context, &mut old, true).await?;
         if began.elapsed() < SMALL_LAG {
             break;
         }
@@ -42,7 +42,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     wait_for_writers(context).await?;
     run.report("waiting for the old server to apply the last transactions")
         .await?;
-    flush_reverse_stream(context, &mut old).await?;
+    flush_reverse_stream(context, &mut old, true).await?;
     old.stop_reverse().await?;
     protect_tables(context, &[], &info, old.position().await?).await
 }

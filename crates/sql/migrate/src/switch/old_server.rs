@@ -27,6 +27,8 @@ pub(super) struct ReverseStatus {
     pub problem: Option<String>,
     /// Whether the only problem is that replication has been stopped.
     pub is_only_stopped: bool,
+    /// Whether the only problem is a lost connection, which the old server is trying to restore.
+    is_reconnecting: bool,
 }
 
 /// The address and credentials with which the old server reads this server's log.
@@ -80,6 +82,12 @@ impl<'a> OldServer<'a> {
 
     fn replica(&self) -> &'static str {
         if self.has_old_terms() { "SLAVE" } else { "REPLICA" }
+    }
+
+    /// Returns whether the server can use TLS with this one. Builds of MySQL before 5.7.28 may lack TLS 1.2.
+    pub(super) fn supports_tls(&self) -> bool {
+        let source = &self.context.source;
+        source.flavor != Flavor::MySql || source.is_mysql_since((5, 7, 28))
     }
 
     fn can_persist(&self) -> bool {
@@ -198,19 +206,21 @@ impl<'a> OldServer<'a> {
             lag: of("Seconds_Behind_Source").parse().ok(),
             problem,
             is_only_stopped,
+            is_reconnecting: !is_stopped && !is_writable && of("Last_SQL_Error").is_empty(),
         })
     }
 
-    /// Waits until the server has applied all files of this server's log that precede `file`.
-    pub(super) async fn wait_for_file(&mut self, file: &str) -> Result<()> {
+    /// Waits until the server has applied all files of this server's log that precede `file`. A failed
+    /// connection ends the wait, unless the stream `has_worked` before.
+    pub(super) async fn wait_for_file(&mut self, file: &str, has_worked: bool) -> Result<()> {
         let order = |file: &str| (file.len(), file.to_owned());
         loop {
             let status = self.reverse_status().await?;
-            if let Some(problem) = status.problem {
-                return Err(refused(problem));
-            }
-            if order(&status.file) >= order(file) {
-                return Ok(());
+            match status.problem {
+                Some(_) if has_worked && status.is_reconnecting => {}
+                Some(problem) => return Err(refused(problem)),
+                None if order(&status.file) >= order(file) => return Ok(()),
+                None => {}
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -239,7 +249,7 @@ impl<'a> OldServer<'a> {
             ("LOG_FILE", literal(&source.start.file)),
             ("LOG_POS", source.start.offset.to_string()),
             ("CONNECT_RETRY", "2".to_owned()),
-            ("SSL", "1".to_owned()),
+            ("SSL", u8::from(self.supports_tls()).to_string()),
             by_position,
         ];
         let mut options: Vec<String> = options

@@ -262,6 +262,10 @@ async fn check_source(context: &JobContext, old: &mut OldServer<'_>, plan: &mut 
 }
 
 async fn check_reverse(context: &JobContext, old: &mut OldServer<'_>, plan: &mut SwitchPlan) -> Result<()> {
+    if !old.supports_tls() {
+        let message = "the reverse stream is not encrypted, because the source is older than MySQL 5.7.28";
+        plan.add(Severity::Warning, "", message);
+    }
     let mut refuse = |problem: &str| {
         let message = format!("{problem}, or cut over without a way back (--no-reverse)");
         plan.add(Severity::Obstacle, "", message);
