@@ -2,7 +2,7 @@
 
 use ilmenite_base::redact::{has_storage_scheme, names_secret, redact_uri};
 
-use crate::ast::{Account, Admin, SetItem, Statement};
+use crate::ast::{Account, Admin, ReplicaStatement, SetItem, Statement};
 use crate::lexer::lossy;
 
 /// Returns whether a string in this kind of statement may be a password or a storage URI.
@@ -17,7 +17,8 @@ fn may_set_secrets(statement: &Statement) -> bool {
             _ => false,
         }),
         Statement::Prepare { .. } | Statement::QueryInto { .. } | Statement::Backup(_) => true,
-        Statement::Admin(Admin::AlterJobSource { .. }) => true,
+        Statement::Admin(Admin::AlterJobSource { .. } | Admin::Migration(_)) => true,
+        Statement::Replica(ReplicaStatement::ChangeSource(_)) => true,
         _ => false,
     }
 }
@@ -72,6 +73,49 @@ fn is_account(text: &[u8], start: usize, end: usize) -> bool {
     text[end..].starts_with(b"@") || follows(text, start, &[" USER", " EXISTS", " FOR", " TO"])
 }
 
+/// Returns the name of the option whose value starts at the offset `start`, in uppercase.
+fn option_before(text: &[u8], start: usize) -> Vec<u8> {
+    let before = text[..start].trim_ascii_end().strip_suffix(b"=");
+    let before = before.unwrap_or_default().trim_ascii_end();
+    let name = before.rsplit(|byte| !is_name_byte(*byte)).next();
+    name.unwrap_or_default().to_ascii_uppercase()
+}
+
+fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_'
+}
+
+fn contains(text: &[u8], word: &str) -> bool {
+    let mut windows = text.windows(word.len());
+    windows.any(|window| window.eq_ignore_ascii_case(word.as_bytes()))
+}
+
+/// Returns the text that a syntax error at `offset` may quote, if `text` may hold the password of a
+/// replication source. A text that does not parse has no reliable end of the password, so the quote stops
+/// before the next value, and is masked if a password may precede it.
+pub(crate) fn quote_without_source_password(text: &[u8], offset: usize) -> Option<String> {
+    let first_word = text.trim_ascii_start().split(|byte| !is_name_byte(*byte)).next();
+    let starts_with = |word: &str| first_word.is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()));
+    let may_have_password = starts_with("CHANGE")
+        || (starts_with("START") && contains(text, "PASS"))
+        || contains(text, "SOURCE_PASS")
+        || contains(text, "MASTER_PASS");
+    if !may_have_password {
+        return None;
+    }
+    let word = text[offset..].split(|byte| !is_name_byte(*byte)).next();
+    let word = lossy(word.unwrap_or_default());
+    let upper = word.to_ascii_uppercase();
+    let is_option = upper.starts_with("SOURCE_") || upper.starts_with("MASTER_");
+    let may_be_value = contains(&text[..offset], "PASS") || text[..offset].contains(&b'=');
+    Some(
+        match offset < text.len() && (word.is_empty() || (may_be_value && !is_option)) {
+            true => "***".into(),
+            false => word.into_owned(),
+        },
+    )
+}
+
 /// Returns the text with its string literals masked. A storage URI loses only its secret parts, an account
 /// name stays visible, and any other string is replaced entirely.
 pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usize, usize)]) -> String {
@@ -86,11 +130,18 @@ pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usi
         let literal = lossy(&text[*start..*end]);
         let inner = literal.trim_matches(['\'', '"']);
         // An HTTP URL is masked entirely, because it may be a webhook URL, any part of which may be secret.
-        let is_web = inner
-            .get(..4)
-            .is_some_and(|scheme| scheme.eq_ignore_ascii_case("http"));
-        let is_uri = inner.contains("://") && !is_web && !inner.contains(char::is_whitespace);
-        if is_uri && (is_whole(text, *start, *end) || follows(text, *start, &[" TO", " FROM"])) {
+        // So is the URL of a migration's source, whose password may contain any character.
+        let is_opaque = ["http", "mysql"].iter().any(|scheme| {
+            let start = inner.get(..scheme.len());
+            start.is_some_and(|start| start.eq_ignore_ascii_case(scheme))
+        });
+        let is_uri = inner.contains("://") && !is_opaque && !inner.contains(char::is_whitespace);
+        let option = option_before(text, *start);
+        let is_source_option = option.starts_with(b"SOURCE_") || option.starts_with(b"MASTER_");
+        if is_source_option {
+            let is_public = matches!(&option[b"SOURCE_".len()..], b"HOST" | b"USER" | b"LOG_FILE");
+            out.push_str(if is_public { &literal } else { "'***'" });
+        } else if is_uri && (is_whole(text, *start, *end) || follows(text, *start, &[" TO", " FROM"])) {
             out.push_str(&format!("'{}'", redact_uri(inner)));
         } else if is_account(text, *start, *end) {
             out.push_str(&literal);
