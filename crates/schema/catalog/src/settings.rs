@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_store::rows::pairs_at;
-use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef, Timestamp, run_txn};
+use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef, Timestamp, Transaction, run_txn};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
@@ -109,18 +109,30 @@ impl Catalog {
                         None => txn.delete(of.key(&name), Check::None)?,
                     }
                 }
-                // Use the transaction's start timestamp, which is unique across nodes, as the new settings
-                // version. Other nodes poll only this key to detect changes. If two updates run concurrently,
-                // the later one conflicts here, retries and sees the earlier one.
-                txn.put(keys::SETTINGS, txn.start_ts().to_string(), Check::Unchanged)?;
+                Catalog::touch_settings(txn)?;
                 Ok::<_, Error>(true)
             })
         })
         .await?;
-        if done {
-            self.wake_others(Topic::Schema);
+        match done {
+            true => self.announce_settings().await?,
+            false => self.look_at_settings().await?,
         }
-        self.look_at_settings().await?;
         Ok(done)
+    }
+
+    /// Makes `txn` change the settings version, so that every node reloads its settings after the commit.
+    /// A service that calls this when it changes its configuration needs no polling of its own.
+    pub fn touch_settings(txn: &mut Transaction) -> Result<()> {
+        // Use the transaction's start timestamp, which is unique across nodes, as the new settings version.
+        // Other nodes poll only this key to detect changes. If two updates run concurrently, the later one
+        // conflicts here, retries and sees the earlier one.
+        Ok(txn.put(keys::SETTINGS, txn.start_ts().to_string(), Check::Unchanged)?)
+    }
+
+    /// Notifies the subscribers on all nodes of a committed settings change, without waiting for their polls.
+    pub async fn announce_settings(&self) -> Result<()> {
+        self.wake_others(Topic::Schema);
+        self.look_at_settings().await
     }
 }
