@@ -1,0 +1,182 @@
+//! Reads and writes the packets of the MySQL protocol.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use ilmenite_error::{Error, Result};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use crate::errors::{CONNECTION_LOST, SOURCE_LOG_UNAVAILABLE, invalid_event, permanent, transient};
+
+pub(super) const OK: u8 = 0;
+pub(super) const EOF: u8 = 0xfe;
+const ERROR: u8 = 0xff;
+
+const HEADER_BYTES: usize = 4;
+/// The length of a packet whose message continues in the next packet.
+const FULL_PACKET_BYTES: usize = 0xff_ffff;
+/// The longest message: MySQL's limit for an event, with room for its header.
+pub(super) const MAX_MESSAGE_BYTES: usize = (1 << 30) + 1024;
+const READ_BYTES: usize = 128 << 10;
+
+/// The errors of the source that a retry cannot cure: missing privileges, and a log that is off or purged.
+const PERMANENT_CODES: [u16; 4] = [1045, 1227, SOURCE_LOG_UNAVAILABLE, 1381];
+
+pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
+
+pub(super) struct Packets {
+    socket: Box<dyn Socket>,
+    received: BytesMut,
+    sequence: u8,
+    /// The longest time without any byte from the source.
+    timeout: Duration,
+}
+
+impl Packets {
+    pub(super) fn new(socket: Box<dyn Socket>, sequence: u8, timeout: Duration) -> Packets {
+        Packets {
+            socket,
+            received: BytesMut::new(),
+            sequence,
+            timeout,
+        }
+    }
+
+    /// Returns the socket and the next sequence number. Buffered bytes are discarded, so that nothing
+    /// received before a TLS handshake is trusted after it.
+    pub(super) fn into_socket(self) -> (Box<dyn Socket>, u8) {
+        (self.socket, self.sequence)
+    }
+
+    pub(super) fn start_command(&mut self) {
+        self.sequence = 0;
+    }
+
+    pub(super) async fn write(&mut self, mut message: &[u8]) -> Result<()> {
+        let mut out = Vec::with_capacity(HEADER_BYTES + message.len());
+        loop {
+            let (packet, rest) = message.split_at(message.len().min(FULL_PACKET_BYTES));
+            out.extend_from_slice(&packet.len().to_le_bytes()[..3]);
+            out.push(self.sequence);
+            out.extend_from_slice(packet);
+            self.sequence = self.sequence.wrapping_add(1);
+            if packet.len() < FULL_PACKET_BYTES {
+                break;
+            }
+            message = rest;
+        }
+        within(self.timeout, self.socket.write_all(&out)).await?;
+        within(self.timeout, self.socket.flush()).await
+    }
+
+    /// Returns the length of the next packet, if its header has been received.
+    fn next_len(&self) -> Option<usize> {
+        let mut header = self.received.get(..HEADER_BYTES)?;
+        Some(header.get_uint_le(3) as usize)
+    }
+
+    pub(super) fn has_packet(&self) -> bool {
+        self.next_len()
+            .is_some_and(|len| self.received.len() >= HEADER_BYTES + len)
+    }
+
+    async fn read_packet(&mut self) -> Result<BytesMut> {
+        while !self.has_packet() {
+            self.received.reserve(READ_BYTES);
+            if within(self.timeout, self.socket.read_buf(&mut self.received)).await? == 0 {
+                return Err(transient(CONNECTION_LOST, "the source closed the connection"));
+            }
+        }
+        let len = self.received.get_uint_le(3) as usize;
+        self.sequence = self.received.get_u8().wrapping_add(1);
+        Ok(self.received.split_to(len))
+    }
+
+    /// Returns the next message, or the error that the source sent instead.
+    pub(super) async fn read(&mut self) -> Result<Bytes> {
+        let mut message = self.read_packet().await?;
+        let mut last_len = message.len();
+        while last_len == FULL_PACKET_BYTES {
+            let packet = self.read_packet().await?;
+            last_len = packet.len();
+            if message.len() + last_len > MAX_MESSAGE_BYTES {
+                return Err(invalid_event("the source sent an event larger than 1 GiB"));
+            }
+            message.extend_from_slice(&packet);
+        }
+        match &message[..] {
+            [ERROR, low, high, b'#', _, _, _, _, _, text @ ..] | [ERROR, low, high, text @ ..] => {
+                let code = u16::from_le_bytes([*low, *high]);
+                let text = match (code, text) {
+                    // Some versions of MySQL 5.7 send no message in this case.
+                    (SOURCE_LOG_UNAVAILABLE, []) => "the source has purged a needed part of its log".into(),
+                    _ => format!("the source answered: {}", String::from_utf8_lossy(text)),
+                };
+                Err(match PERMANENT_CODES.contains(&code) {
+                    true => permanent(code, text),
+                    false => transient(code, text),
+                })
+            }
+            _ => Ok(message.freeze()),
+        }
+    }
+}
+
+async fn within<T>(timeout: Duration, work: impl Future<Output = io::Result<T>>) -> Result<T> {
+    let reason = match tokio::time::timeout(timeout, work).await {
+        Ok(Ok(value)) => return Ok(value),
+        Ok(Err(error)) => format!("the connection to the source failed: {error}"),
+        Err(_) => format!(
+            "the source was silent for {} seconds (replica_net_timeout)",
+            timeout.as_secs()
+        ),
+    };
+    Err(transient(CONNECTION_LOST, reason))
+}
+
+pub(super) fn malformed() -> Error {
+    transient(CONNECTION_LOST, "the source sent a malformed packet")
+}
+
+/// Removes and returns the first `len` bytes of a message.
+pub(super) fn take(message: &mut Bytes, len: usize) -> Result<Bytes> {
+    match message.len() >= len {
+        true => Ok(message.split_to(len)),
+        false => Err(malformed()),
+    }
+}
+
+/// Removes and returns a string that ends at a zero byte or at the end of the message.
+pub(super) fn take_string(message: &mut Bytes) -> Bytes {
+    let len = message.iter().take_while(|byte| **byte != 0).count();
+    let text = message.split_to(len);
+    message.advance(message.len().min(1));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn messages_span_packets_and_silence_is_an_error() {
+        let (near, far) = tokio::io::duplex(64 << 20);
+        let mut writer = Packets::new(Box::new(near), 0, Duration::from_secs(60));
+        let mut reader = Packets::new(Box::new(far), 0, Duration::from_secs(60));
+        for len in [0, FULL_PACKET_BYTES, FULL_PACKET_BYTES + 1] {
+            let message = vec![7; len];
+            writer.write(&message).await.unwrap();
+            assert!(reader.read().await.unwrap() == message, "{len}");
+        }
+        writer.write(b"\xff\xd4\x04#HY000purged").await.unwrap();
+        let error = reader.read().await.unwrap_err();
+        assert_eq!(error, permanent(1236, "the source answered: purged"));
+        writer.write(b"\xff\xd4\x04#HY000").await.unwrap();
+        assert!(reader.read().await.unwrap_err().message.contains("purged"));
+        reader.timeout = Duration::from_millis(1);
+        assert!(reader.read().await.unwrap_err().message.contains("silent"));
+    }
+}

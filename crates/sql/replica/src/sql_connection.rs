@@ -1,0 +1,141 @@
+//! Ordinary SQL connections to the source, with the same options as the replication connection.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use ilmenite_base::ErrorClass;
+use ilmenite_error::{Error, Result};
+use mysql_async::prelude::Queryable;
+use mysql_async::{ClientIdentity, Conn, OptsBuilder, Row, SslOpts, Value};
+
+use crate::errors::{CANNOT_CONNECT, CONNECTION_LOST, FATAL, permanent, transient};
+use crate::options::{SourceOptions, TlsMode, TlsOptions};
+use crate::position::Position;
+use crate::source_info::{Queries, SourceInfo, parsed, values};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The server errors after which a retry may succeed: too many connections, shutdown, network errors, lock
+/// conflicts and killed statements.
+const TRANSIENT_CODES: &[u16] = &[
+    1040, 1053, 1158, 1159, 1160, 1161, 1203, 1205, 1213, 1317, 1927, 9007,
+];
+
+impl SourceOptions {
+    /// Opens a connection over TCP.
+    pub fn connect(&self) -> BoxFuture<'_, Result<Conn>> {
+        Box::pin(async move {
+            let tls = (self.tls.mode != TlsMode::Disabled).then(|| ssl_options(&self.tls));
+            let mut connected = self.connect_with(tls).await?;
+            let has_answered = matches!(connected, Ok(_) | Err(mysql_async::Error::Server(_)));
+            if self.tls.mode == TlsMode::Preferred && !has_answered {
+                connected = self.connect_with(None).await?;
+            }
+            connected.map_err(source_error)
+        })
+    }
+
+    async fn connect_with(&self, tls: Option<SslOpts>) -> Result<mysql_async::Result<Conn>> {
+        let options = OptsBuilder::default()
+            .ip_or_hostname(self.host.clone())
+            .tcp_port(self.port)
+            .user(Some(self.user.clone()))
+            .pass(Some(self.password.expose().to_owned()))
+            .prefer_socket(false)
+            .ssl_opts(tls);
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, Conn::new(options)).await;
+        connected.map_err(|_| {
+            let message = format!("the source {}:{} did not answer", self.host, self.port);
+            transient(CANNOT_CONNECT, message)
+        })
+    }
+}
+
+fn ssl_options(tls: &TlsOptions) -> SslOpts {
+    let mut options = SslOpts::default()
+        .with_danger_accept_invalid_certs(tls.mode < TlsMode::VerifyCa)
+        .with_danger_skip_domain_validation(tls.mode < TlsMode::VerifyIdentity);
+    if !tls.ca.is_empty() {
+        options = options
+            .with_root_certs(vec![PathBuf::from(&tls.ca).into()])
+            .with_disable_built_in_roots(true);
+    }
+    if !tls.cert.is_empty() {
+        let identity = ClientIdentity::new(PathBuf::from(&tls.cert).into(), PathBuf::from(&tls.key).into());
+        options = options.with_client_identity(Some(identity));
+    }
+    options
+}
+
+/// Converts an error of a connection to the source. An error that the source sent keeps its code.
+pub fn source_error(error: mysql_async::Error) -> Error {
+    use mysql_async::{DriverError, Error as E, IoError};
+    match error {
+        E::Server(sent) => {
+            let error = transient(sent.code, format!("the source answered: {}", sent.message));
+            match TRANSIENT_CODES.contains(&sent.code) {
+                true => error,
+                false => error.with_class(ErrorClass::User),
+            }
+        }
+        E::Io(IoError::Io(_)) | E::Driver(DriverError::ConnectionClosed) => transient(
+            CONNECTION_LOST,
+            format!("the connection to the source failed: {error}"),
+        ),
+        other => permanent(FATAL, format!("cannot use the source: {other}")),
+    }
+}
+
+impl Queries for Conn {
+    fn first_row<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let row: Option<Row> = self.query_first(sql).await.map_err(source_error)?;
+            let text = |value: Value| match value {
+                Value::Bytes(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+                _ => String::new(),
+            };
+            Ok(row
+                .map(Row::unwrap)
+                .unwrap_or_default()
+                .into_iter()
+                .map(text)
+                .collect())
+        })
+    }
+}
+
+pub async fn source_info(conn: &mut Conn) -> Result<SourceInfo> {
+    SourceInfo::read(conn).await
+}
+
+/// Returns the end of the source's log. It has GTIDs only if every transaction of the source gets one.
+pub async fn source_position(conn: &mut Conn) -> Result<Position> {
+    let [version] = values(conn, "SELECT VERSION()").await?;
+    let is_mariadb = version.contains("MariaDB");
+    let statement = match !is_mariadb && conn.server_version() >= (8, 2, 0) {
+        true => "SHOW BINARY LOG STATUS",
+        false => "SHOW MASTER STATUS",
+    };
+    let row = conn.first_row(statement).await?;
+    let [file, offset, rest @ ..] = &row[..] else {
+        return Err(permanent(
+            FATAL,
+            "the source has no binary log; start it with --log-bin",
+        ));
+    };
+    let [setting] = match is_mariadb {
+        true => values(conn, "SELECT @@GLOBAL.gtid_binlog_pos").await?,
+        false => values(conn, "SELECT @@GLOBAL.gtid_mode").await?,
+    };
+    let gtids = match rest {
+        _ if is_mariadb => setting.as_str(),
+        [_, _, executed] if setting == "ON" => executed.as_str(),
+        _ => "",
+    };
+    Ok(Position {
+        file: file.clone(),
+        offset: parsed(offset, "log position")?,
+        ..Position::parse_gtids(gtids)?
+    })
+}

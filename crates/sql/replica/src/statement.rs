@@ -1,0 +1,203 @@
+//! Classifies the statements in the source's log: transaction control, statement-format DML, and the rest,
+//! which `ddl` follows.
+
+use ilmenite_binlog::Query;
+use ilmenite_error::Result;
+use ilmenite_parser::{LexMode, Statement as Parsed, parse_single, walk_relations};
+use ilmenite_store::Precondition;
+use sqlparser::ast as sql;
+
+use crate::errors::{STATEMENT_FORMAT, permanent};
+use crate::filter::Filter;
+use crate::source_info::SourceInfo;
+use crate::state::ApplyMode;
+
+/// A statement of the source that is neither transaction control nor DML.
+pub(crate) struct Statement<'a> {
+    pub query: &'a Query,
+    /// The time of the event, in seconds since the epoch.
+    pub timestamp: u32,
+    /// A name that is the same whenever this statement is replayed, and differs from that of all others.
+    pub id: &'a str,
+    /// The transaction's position, for messages.
+    pub position: &'a str,
+    pub filter: &'a Filter,
+    pub source: &'a SourceInfo,
+    pub mode: ApplyMode,
+    /// The conditions under which this node may still apply changes.
+    pub fence: &'a [Precondition],
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum StatementKind {
+    Begin,
+    Commit,
+    Rollback,
+    Savepoint(String),
+    RollbackTo(String),
+    XaStart,
+    XaCommit(String),
+    XaRollback(String),
+    /// A statement that needs no action, such as XA END. Temporary tables are among them, because only
+    /// statement-format DML could read them.
+    NoAction,
+    /// A statement that changes rows, or calls a stored function that does.
+    Dml,
+    Other,
+}
+
+impl StatementKind {
+    pub(crate) fn of(text: &[u8]) -> StatementKind {
+        use StatementKind::*;
+        let (first, after_first) = next_word(text);
+        let (second, after_second) = next_word(after_first);
+        match (&first[..], &second[..]) {
+            (b"BEGIN", b"") => Begin,
+            (b"COMMIT", _) => Commit,
+            (b"ROLLBACK", b"TO") => RollbackTo(savepoint_name(after_second)),
+            (b"ROLLBACK", _) => Rollback,
+            (b"SAVEPOINT", _) => Savepoint(savepoint_name(after_first)),
+            (b"XA", b"START") => XaStart,
+            (b"XA", b"COMMIT") => XaCommit(xid_name(after_second)),
+            (b"XA", b"ROLLBACK") => XaRollback(xid_name(after_second)),
+            (b"XA", b"END") | (b"RELEASE", b"SAVEPOINT") | (b"CREATE" | b"DROP", b"TEMPORARY") => NoAction,
+            (b"INSERT" | b"REPLACE" | b"UPDATE" | b"DELETE" | b"LOAD", _) => Dml,
+            (b"SELECT" | b"DO" | b"CALL" | b"WITH", _) => Dml,
+            _ => Other,
+        }
+    }
+}
+
+/// Returns the next keyword in uppercase and the text after it. Comments are skipped, but the contents of an
+/// executable comment count as text.
+fn next_word(mut text: &[u8]) -> (Vec<u8>, &[u8]) {
+    let after = |text: &[u8], end: &[u8]| {
+        let found = text.windows(end.len()).position(|window| window == end);
+        found.map_or(text.len(), |at| at + end.len())
+    };
+    loop {
+        text = match text.trim_ascii_start() {
+            [b'/', b'*', b'!', rest @ ..] | [b'/', b'*', b'M', b'!', rest @ ..] => {
+                &rest[rest.iter().take_while(|byte| byte.is_ascii_digit()).count()..]
+            }
+            [b'/', b'*', rest @ ..] => &rest[after(rest, b"*/")..],
+            [b'#', rest @ ..] | [b'-', b'-', rest @ ..] => &rest[after(rest, b"\n")..],
+            [b'*', b'/', rest @ ..] | [b'(', rest @ ..] => rest,
+            rest => {
+                let len = rest.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
+                return (rest[..len].to_ascii_uppercase(), &rest[len..]);
+            }
+        };
+    }
+}
+
+/// Normalizes a savepoint's name, whose quotes depend on the session's settings.
+fn savepoint_name(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text.trim_ascii()).to_lowercase();
+    for quote in ["`", "\""] {
+        if let Some(inner) = text.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) {
+            return inner.replace(&quote.repeat(2), quote);
+        }
+    }
+    text
+}
+
+/// Normalizes an XID, which the source always writes as `X'…',X'…',1`.
+pub(crate) fn xid_name(text: &[u8]) -> String {
+    String::from_utf8_lossy(text.trim_ascii()).to_uppercase()
+}
+
+/// Fails unless a statement-format DML statement provably writes only to tables that are not followed, as
+/// those of checksum and heartbeat tools do.
+pub(crate) fn check_dml(query: &Query, filter: &Filter) -> Result<()> {
+    let what = match written_tables(query) {
+        None => "a statement whose tables are unknown".to_owned(),
+        Some(tables) => match tables
+            .iter()
+            .find(|(database, table)| filter.follows(database, table))
+        {
+            Some((database, table)) => format!("a statement on {database}.{table}"),
+            None => return Ok(()),
+        },
+    };
+    Err(permanent(
+        STATEMENT_FORMAT,
+        format!(
+            "the source logged {what} instead of the changed rows; set binlog_format = ROW on the source"
+        ),
+    ))
+}
+
+/// Returns the tables that a statement may write to, or `None` if they cannot be determined.
+fn written_tables(query: &Query) -> Option<Vec<(String, String)>> {
+    let mut tables = Vec::new();
+    let mut add = |name: &sql::ObjectName| {
+        let mut parts = name.0.iter().rev().filter_map(|part| part.as_ident());
+        let table = parts.next().map(|part| part.value.clone());
+        let database = parts.next().map_or(&query.database, |part| &part.value);
+        tables.push((database.clone(), table.unwrap_or_default()));
+    };
+    match parse_single(&query.text, LexMode::default()).ok()?.statement {
+        Parsed::LoadData(load) => {
+            let database = load.table.database.as_ref().unwrap_or(&query.database);
+            return Some(vec![(database.clone(), load.table.name.clone())]);
+        }
+        Parsed::Query(statement) => match &*statement {
+            sql::Statement::Insert(insert) => match &insert.table {
+                sql::TableObject::TableName(name) => add(name),
+                _ => return None,
+            },
+            sql::Statement::Update(_) | sql::Statement::Delete(_) => walk_relations(&*statement, &mut add),
+            _ => return None,
+        },
+        _ => return None,
+    }
+    Some(tables).filter(|tables| !tables.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::StatementKind::*;
+    use super::*;
+
+    #[test]
+    fn statements_are_classified_through_comments_and_quotes() {
+        for (text, kind) in [
+            ("BEGIN", Begin),
+            ("SAVEPOINT `A``b`", Savepoint("a`b".into())),
+            ("ROLLBACK TO \"a`b\"", RollbackTo("a`b".into())),
+            ("XA COMMIT X'6a',X'',1", XaCommit("X'6A',X'',1".into())),
+            ("DROP /*!40005 TEMPORARY */ TABLE IF EXISTS `t`", NoAction),
+            ("/* app */ -- x\n insert into t values (1)", Dml),
+            ("/* INSERT */ /*!40000 ALTER TABLE t DISABLE KEYS */", Other),
+            ("/* never closed", Other),
+        ] {
+            assert_eq!(StatementKind::of(text.as_bytes()), kind, "{text}");
+        }
+    }
+
+    #[test]
+    fn statement_format_dml_passes_only_if_it_writes_to_no_followed_table() {
+        let filter = Filter {
+            do_databases: vec!["shop".into()],
+            ..Filter::default()
+        };
+        for (text, passes) in [
+            ("REPLACE INTO percona.checksums SELECT COUNT(*) FROM t", true),
+            ("UPDATE mysql.rds_heartbeat2 SET value = 1", true),
+            ("DELETE FROM percona.checksums WHERE db = 'shop'", true),
+            ("INSERT INTO t VALUES (1)", false),
+            ("UPDATE percona.checksums c JOIN shop.t SET t.a = 1", false),
+            ("DELETE FROM t", false),
+            ("SELECT percona.f()", false),
+            ("INSERT INTO", false),
+        ] {
+            let query = Query {
+                database: "shop".into(),
+                text: text.into(),
+                ..Query::default()
+            };
+            assert_eq!(check_dml(&query, &filter).is_ok(), passes, "{text}");
+        }
+    }
+}
