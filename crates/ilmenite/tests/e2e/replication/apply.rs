@@ -392,3 +392,28 @@ async fn transaction_larger_than_the_write_buffer_is_applied_atomically() {
         "1"
     );
 }
+
+#[tokio::test]
+async fn applier_waits_for_table_locks_and_counts_modified_rows() {
+    let mut pair = Pair::start(&[]).await;
+    pair.replicate(&["CREATE TABLE t (id INT PRIMARY KEY)", "INSERT INTO t VALUES (1)"])
+        .await;
+    let prepare = ["FLUSH STATS_DELTA *.*", "ANALYZE TABLE t", "LOCK TABLES t READ"];
+    run_all(&mut pair.replica, &prepare).await;
+    run(&mut pair.source, "INSERT INTO t VALUES (2), (3)").await;
+    let written = value(&mut pair.source, "SELECT @@GLOBAL.gtid_executed").await;
+    let times_out = format!("SELECT WAIT_FOR_EXECUTED_GTID_SET('{written}', 1)");
+    assert_eq!(value(&mut pair.replica, &times_out).await, "1");
+    run(&mut pair.replica, "UNLOCK TABLES").await;
+    pair.replicate(&[]).await;
+
+    // The rows are counted just after their commit.
+    let server = &pair.replica_server;
+    wait_until(60, "the modified rows are counted", || async {
+        let mut conn = server.connect().await;
+        run(&mut conn, "FLUSH STATS_DELTA *.*").await;
+        let counted = "SHOW STATS_META WHERE Table_name = 't' AND Modify_count >= 2";
+        !rows(&mut conn, counted).await.is_empty()
+    })
+    .await;
+}
