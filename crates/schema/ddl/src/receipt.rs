@@ -141,11 +141,6 @@ impl Ddl {
             .collect())
     }
 
-    /// Returns whether a replicated ADD INDEX is still building.
-    pub async fn has_background_jobs(&self) -> Result<bool> {
-        Ok(!self.background_jobs().await?.is_empty())
-    }
-
     /// Deletes the receipts of finished jobs, so that their statements can run again.
     pub async fn forget_receipts(&self) -> Result<()> {
         let mut change = ConditionalWrite::default();

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, JobId, Result};
-use ilmenite_catalog::{ColumnInfo, Meta, SchemaId, SchemaVersion, TableInfo};
+use ilmenite_catalog::{CheckInfo, ColumnInfo, Meta, SchemaId, SchemaVersion, TableInfo};
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, StoreRef, Timestamp};
 use ilmenite_types::TypeCode;
@@ -98,7 +98,8 @@ fn new_problem(names: &StepCatalog, schema: SchemaId, table: &TableInfo) -> Opti
             "row size of more than {MAX_ROW_BYTES} bytes in table '{name}'"
         ));
     }
-    let is_new = |check: &str| old.is_none_or(|old| old.checks.find(check).is_none());
+    let is_new =
+        |check: &str| old.is_none_or(|old| !old.checks.find(check).is_some_and(CheckInfo::is_defined));
     let unchanged = || {
         view.tables_of(schema)
             .filter(|other| !names.has_changed(other.id))
