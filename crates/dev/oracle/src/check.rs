@@ -60,6 +60,11 @@ impl Case {
         all.any(|tree| tree.sql(Style::Plain).contains(word))
     }
 
+    /// Returns whether the case's first statement is a write or a schema change.
+    pub(crate) fn is_change(&self) -> bool {
+        matches!(self.way, OracleKind::Checked | OracleKind::Peer) && !self.is_query()
+    }
+
     pub(crate) fn is_query(&self) -> bool {
         let text = self.subject[0].sql(Style::Plain);
         ["SELECT", "WITH", "("].iter().any(|word| text.starts_with(word))

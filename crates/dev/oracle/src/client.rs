@@ -21,6 +21,21 @@ pub(crate) enum ServerEndpoint {
     Socket(PathBuf),
 }
 
+impl ServerEndpoint {
+    /// Returns the options for connecting as root.
+    pub(crate) fn options(&self) -> OptsBuilder {
+        let opts = OptsBuilder::default()
+            .user(Some("root"))
+            .prefer_socket(Some(false));
+        match self {
+            ServerEndpoint::Port(address) => opts
+                .ip_or_hostname(address.ip().to_string())
+                .tcp_port(address.port()),
+            ServerEndpoint::Socket(path) => opts.socket(Some(path.display().to_string())),
+        }
+    }
+}
+
 pub(crate) struct Client {
     place: ServerEndpoint,
     conn: Option<Conn>,
@@ -90,16 +105,7 @@ impl Client {
     }
 
     async fn connect(&mut self) -> Result<(), Error> {
-        let opts = OptsBuilder::default()
-            .user(Some("root"))
-            .prefer_socket(Some(false));
-        let opts = match &self.place {
-            ServerEndpoint::Port(address) => opts
-                .ip_or_hostname(address.ip().to_string())
-                .tcp_port(address.port()),
-            ServerEndpoint::Socket(path) => opts.socket(Some(path.display().to_string())),
-        };
-        let mut conn = Conn::new(opts).await?;
+        let mut conn = Conn::new(self.place.options()).await?;
         if let Some(id) = self.given_up.take() {
             // Ignore errors, because the old connection may already be closed.
             drop(conn.query_drop(format!("KILL {id}")).await);
@@ -162,7 +168,9 @@ impl Client {
             Ok(Err(e)) => e.to_string(),
             Err(_) => format!("{NO_ANSWER} in {} s", self.patience.as_secs()),
         };
-        self.given_up = self.conn.take().map(|conn| conn.id());
+        // After a lost connection, the id may belong to another client of a restarted server.
+        let conn = self.conn.take().filter(|_| self.waited >= self.patience);
+        self.given_up = conn.map(|conn| conn.id());
         Outcome::Broken(broken)
     }
 }

@@ -4,9 +4,9 @@
 
 mod known_differences;
 mod server_pair;
-mod statements;
+pub(crate) mod statements;
 mod steps;
-mod table_definition;
+pub(crate) mod table_definition;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

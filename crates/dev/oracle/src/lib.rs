@@ -10,6 +10,7 @@
 //!   difference, and [`known_differences`] lists accepted differences that no server confirms.
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
 //!   after each step.
+//! - [`chain`](mod@chain) replicates random DML and DDL through Ilmenite while it kills the servers.
 //! - [`collation_order`] compares the order and equality of characters with MySQL or MariaDB, for each
 //!   collation.
 //! - [`type_pairs`] compares every function on every pair of types with MySQL or MariaDB.
@@ -22,6 +23,7 @@
 //! The reducer uses hierarchical delta debugging.
 
 mod arbiter;
+mod chain;
 mod check;
 mod client;
 mod collation_order;
@@ -38,6 +40,7 @@ mod time_zones;
 mod tree;
 mod type_pairs;
 
+pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;
 pub use history::{HistorySettings, histories};
 pub use round::Theme;

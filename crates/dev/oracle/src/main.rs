@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ilmenite_oracle::{ComparisonTarget, HistorySettings, Settings, StoreKind, Theme};
+use ilmenite_oracle::{ChainSettings, ComparisonTarget, HistorySettings, Settings, StoreKind, Theme};
 
 /// Finds wrong results by running each random statement in two ways that must agree.
 #[derive(Debug, Parser)]
@@ -52,6 +52,13 @@ struct Arguments {
     /// with --peer, or by default with a second Ilmenite.
     #[arg(long, value_name = "COUNT")]
     histories: Option<u64>,
+    /// Replicate random DML and DDL from --source through Ilmenite to --peer for --minutes, and kill one of
+    /// the servers this many times. Another Ilmenite takes the place of a server that is not specified.
+    #[arg(long, value_name = "KILLS")]
+    chain: Option<u32>,
+    /// Path of the mysqld or mariadbd at the start of the chain.
+    #[arg(long, requires = "chain")]
+    source: Option<PathBuf>,
     /// The store of the server under test: embedded, process (a new `ilmenite store`), or the tikv:// URL of
     /// a test cluster. The default is process for beside-pushdown, and otherwise embedded.
     #[arg(long, conflicts_with_all = ["letters", "pairs"], value_parser = store_kind)]
@@ -121,6 +128,19 @@ async fn main() -> ExitCode {
             })
             .await?;
             found.iter().for_each(|report| println!("\n{report}"));
+            return Ok(found);
+        }
+        if let Some(kills) = arguments.chain {
+            let found = ilmenite_oracle::chain(ChainSettings {
+                server: settings.server,
+                store: settings.store,
+                source: arguments.source,
+                replica: settings.peer,
+                seed: settings.seeds[0],
+                duration: settings.patience,
+                kills,
+            })
+            .await?;
             return Ok(found);
         }
         if arguments.pairs {

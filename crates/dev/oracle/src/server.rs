@@ -4,11 +4,12 @@
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::process::{Child, Command};
 
 use crate::client::{Client, Outcome, ServerEndpoint};
@@ -34,6 +35,59 @@ pub(crate) struct Server {
     arguments: Vec<String>,
     process: Child,
     pub(crate) place: ServerEndpoint,
+}
+
+/// How MySQL or MariaDB is used.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum PeerMode {
+    /// It listens on a Unix socket and has no binary log.
+    Alone,
+    /// It listens on a loopback port, has a binary log with GTIDs, and survives SIGKILL.
+    Replicating,
+}
+
+/// Returns the options of a MySQL or MariaDB server. A server on a TCP port takes part in replication.
+fn peer_options(place: &ServerEndpoint, dialect: Dialect) -> Vec<String> {
+    let common = "--loose-mysqlx=OFF --innodb-doublewrite=OFF --performance-schema=OFF \
+                  --loose-innodb-log-writer-threads=OFF --innodb-stats-persistent=OFF";
+    let options = match place {
+        ServerEndpoint::Socket(_) => format!(
+            "{common} --skip-networking --skip-log-bin --innodb-flush-log-at-trx-commit=0 \
+             --innodb-file-per-table=OFF"
+        ),
+        ServerEndpoint::Port(address) => {
+            let gtids = match dialect {
+                Dialect::MariaDb => "",
+                _ => "--gtid-mode=ON --enforce-gtid-consistency=ON --relay-log-recovery=ON",
+            };
+            format!(
+                "{common} {gtids} --bind-address=127.0.0.1 --port={0} --server-id={0} --log-bin=binlog \
+                 --relay-log=relay --binlog-format=ROW --sync-binlog=1 --character-set-server=utf8mb4",
+                address.port()
+            )
+        }
+    };
+    options.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Returns a free loopback address. The port is below the ephemeral range, so that no outgoing connection
+/// takes it while its server restarts.
+fn free_address() -> Result<SocketAddr, String> {
+    const FIRST: u32 = 12_000;
+    const COUNT: u32 = 7_000;
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    // The process id separates concurrent runs.
+    let next = |_| {
+        let offset = std::process::id() % 700 * 10 + TAKEN.fetch_add(1, Ordering::Relaxed);
+        SocketAddr::from(([127, 0, 0, 1], (FIRST + offset % COUNT) as u16))
+    };
+    // The probe does not listen, so it cannot block the port if a child process briefly inherits it.
+    let is_free = |address: &SocketAddr| {
+        let probe = TcpSocket::new_v4();
+        probe.is_ok_and(|probe| probe.set_reuseaddr(true).is_ok() && probe.bind(*address).is_ok())
+    };
+    let free = (0..COUNT).map(next).find(is_free);
+    free.ok_or_else(|| "no port is free".to_owned())
 }
 
 fn directory() -> Result<TempDir, String> {
@@ -134,6 +188,18 @@ impl Server {
         Server::node(program, directory()?, &["--store", url]).await
     }
 
+    /// Starts a SQL node with a binary log, on the store at `url` or else on an embedded store. It keeps its
+    /// port when it restarts.
+    pub(crate) async fn with_binary_log(program: &Path, url: Option<&str>) -> Result<Server, String> {
+        let dir = directory()?;
+        let data = dir.path().join("data").display().to_string();
+        let port = free_address()?.port().to_string();
+        let store = url.unwrap_or(&data);
+        let ports = ["server", "--port", &port, "--status-port", "0"];
+        let arguments = [&ports[..], &["--log-bin", "--store", store]].concat();
+        Server::of_ours(program, dir, &arguments).await
+    }
+
     async fn node(program: &Path, dir: TempDir, store: &[&str]) -> Result<Server, String> {
         let ports = ["server", "--port", "0", "--status-port", "0"];
         // Allow backups to the system's temporary directory.
@@ -158,6 +224,13 @@ impl Server {
 
     /// Starts MySQL or MariaDB in a new data directory, using `program` or else the installed server.
     pub(crate) async fn peer(program: Option<&Path>) -> Result<(Server, Dialect), String> {
+        Server::peer_with(program, PeerMode::Alone).await
+    }
+
+    pub(crate) async fn peer_with(
+        program: Option<&Path>,
+        mode: PeerMode,
+    ) -> Result<(Server, Dialect), String> {
         let program = program.map(Path::to_owned);
         let program = program.or_else(|| find(&["mysqld", "mariadbd"]));
         let program = &program.ok_or(
@@ -193,29 +266,22 @@ impl Server {
         }
         let socket = dir.path().join("socket");
         arguments.push(format!("--socket={}", socket.display()));
-        let quick = [
-            "--skip-networking",
-            "--skip-log-bin",
-            "--loose-mysqlx=OFF",
-            "--innodb-flush-log-at-trx-commit=0",
-            "--innodb-file-per-table=OFF",
-            "--innodb-doublewrite=OFF",
-            "--performance-schema=OFF",
-            "--loose-innodb-log-writer-threads=OFF",
-            "--innodb-stats-persistent=OFF",
-        ];
-        arguments.extend(quick.map(str::to_owned));
+        let place = match mode {
+            PeerMode::Alone => ServerEndpoint::Socket(socket),
+            PeerMode::Replicating => ServerEndpoint::Port(free_address()?),
+        };
+        arguments.extend(peer_options(&place, dialect));
         let process = spawn(program, &arguments, &dir.path().join("log"))?;
         let server = Server {
             dir,
             program: program.to_owned(),
             arguments,
             process,
-            place: ServerEndpoint::Socket(socket),
+            place,
         };
         server.answers().await?;
         let mut client = Client::new(server.place.clone());
-        for sql in crate::time_zones::statements() {
+        for sql in std::iter::once("SET sql_log_bin = 0".to_owned()).chain(crate::time_zones::statements()) {
             if let Outcome::Error { text, .. } | Outcome::Broken(text) = client.run(&sql).await {
                 return Err(format!(
                     "cannot load time zones into {}: {text}",
@@ -247,9 +313,14 @@ impl Server {
         if matches!(self.place, ServerEndpoint::Port(_)) || Client::new(self.place.clone()).answers().await {
             return Ok(false);
         }
+        self.restart_in_place().await.map(|()| true)
+    }
+
+    /// Kills a server whose address is fixed with SIGKILL, and restarts it on the same data.
+    pub(crate) async fn restart_in_place(&mut self) -> Result<(), String> {
         self.kill().await?;
         self.process = spawn(&self.program, &self.arguments, &self.dir.path().join("log"))?;
-        self.answers().await.map(|()| true)
+        self.answers().await
     }
 
     pub(crate) fn log(&self) -> String {

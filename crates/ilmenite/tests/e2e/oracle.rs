@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use ilmenite_oracle::{ComparisonTarget, HistorySettings, Settings, StoreKind};
-use ilmenite_testkit::rounds;
+use ilmenite_oracle::{ChainSettings, ComparisonTarget, HistorySettings, Settings, StoreKind};
+use ilmenite_testkit::{by_tier, rounds};
 
 use crate::support::share_machine;
 
@@ -70,4 +70,24 @@ async fn histories_on_the_embedded_store_match_the_reference() {
 #[tokio::test]
 async fn histories_on_a_store_process_match_the_reference() {
     check_histories(StoreKind::Process, 41..41 + rounds(2, 12)).await;
+}
+
+/// Replicates random DML and DDL through three Ilmenite servers, and kills each of them. In the long tier, the
+/// two ends are MySQL if `ILMENITE_MYSQLD` is set.
+#[tokio::test]
+async fn replication_chain_survives_kills() {
+    share_machine();
+    let mysqld = by_tier(None, std::env::var_os("ILMENITE_MYSQLD").map(Into::into));
+    let settings = ChainSettings {
+        server: env!("CARGO_BIN_EXE_ilmenite").into(),
+        store: StoreKind::Embedded,
+        source: mysqld.clone(),
+        replica: mysqld,
+        seed: 1,
+        duration: Duration::from_secs(by_tier(4, 300)),
+        kills: by_tier(3, 30),
+    };
+    let found = ilmenite_oracle::chain(settings).await;
+    let found = found.unwrap_or_else(|problem| panic!("{problem}"));
+    assert!(found.is_empty(), "{}", found.join("\n"));
 }

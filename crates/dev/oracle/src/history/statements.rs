@@ -80,7 +80,7 @@ const FAMILIES: [&ConvertibleTypes; 8] = [
 const MAX_ID: usize = 12;
 const MAX_COLUMNS: usize = 7;
 
-pub(super) const PARENT: [&str; 2] = [
+pub(crate) const PARENT: [&str; 2] = [
     "CREATE TABLE parent (id int PRIMARY KEY)",
     "INSERT INTO parent VALUES (0), (1), (2), (3), (4), (5), (6)",
 ];
@@ -116,14 +116,14 @@ fn changed_object(clause: &str) -> Option<&str> {
         .next()
 }
 
-pub(super) struct Generator {
+pub(crate) struct Generator {
     pub chance: OracleRng,
     /// The counter used to name new columns, indexes and constraints.
     names: usize,
 }
 
 impl Generator {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Generator {
             chance: OracleRng::new(seed),
             names: 0,
@@ -173,7 +173,7 @@ impl Generator {
         self.definition(family)
     }
 
-    pub(super) fn create_table(&mut self) -> String {
+    pub(crate) fn create_table(&mut self) -> String {
         let mut parts = vec!["id int NOT NULL".to_owned()];
         for _ in 0..self.chance.between(2, 4) {
             parts.push(format!("{} {}", self.name("c"), self.any_definition()));
@@ -216,7 +216,7 @@ impl Generator {
         format!("DELETE FROM t WHERE id = {}", self.chance.between(1, MAX_ID))
     }
 
-    pub(super) fn write(&mut self, shape: &ParsedTableDefinition) -> String {
+    pub(crate) fn write(&mut self, shape: &ParsedTableDefinition) -> String {
         let column = self.column(shape);
         let rows = format!("id % 3 = {}", self.chance.below(3));
         match self.chance.below(10) {
@@ -239,7 +239,7 @@ impl Generator {
         }
     }
 
-    pub(super) fn alter(&mut self, shape: &ParsedTableDefinition) -> String {
+    pub(crate) fn alter(&mut self, shape: &ParsedTableDefinition) -> String {
         if self.chance.percent(8) {
             return format!("ALTER TABLE t {}", self.partitioning(shape));
         }

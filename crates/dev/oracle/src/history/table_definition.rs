@@ -5,24 +5,24 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 #[derive(Debug, Clone)]
-pub(super) struct Column {
+pub(crate) struct Column {
     pub name: String,
     /// The column definition without the column name.
     pub definition: String,
 }
 
 impl Column {
-    pub(super) fn is_generated(&self) -> bool {
+    pub(crate) fn is_generated(&self) -> bool {
         self.definition.contains("GENERATED")
     }
 
-    pub(super) fn is_nullable(&self) -> bool {
+    pub(crate) fn is_nullable(&self) -> bool {
         !self.definition.contains("NOT NULL")
     }
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct ParsedTableDefinition {
+pub(crate) struct ParsedTableDefinition {
     pub columns: Vec<Column>,
     pub indexes: Vec<String>,
     /// The names of all indexed columns.
@@ -46,7 +46,7 @@ static NOISE: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 impl ParsedTableDefinition {
-    pub(super) fn parse(create_table: &str) -> ParsedTableDefinition {
+    pub(crate) fn parse(create_table: &str) -> ParsedTableDefinition {
         let mut shape = ParsedTableDefinition::default();
         let plain = |line: &str| NOISE.replace_all(&line.to_lowercase(), "").into_owned();
         let (body, options) = create_table.split_once("\n)").unwrap_or((create_table, ""));
@@ -86,16 +86,16 @@ impl ParsedTableDefinition {
 
     /// Returns whether the table has an index that was created implicitly for a foreign key. Such an index
     /// has the foreign key's name, and remains after the foreign key is dropped.
-    pub(super) fn has_implicit_index(&self) -> bool {
+    pub(crate) fn has_implicit_index(&self) -> bool {
         self.indexes.iter().any(|name| name.starts_with('f'))
     }
 
-    pub(super) fn is_indexed(&self, column: &Column) -> bool {
+    pub(crate) fn is_indexed(&self, column: &Column) -> bool {
         self.indexed.contains(&column.name)
     }
 
     /// Returns the non-generated columns, which an INSERT can assign.
-    pub(super) fn stored_columns(&self) -> impl Iterator<Item = &Column> {
+    pub(crate) fn stored_columns(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !column.is_generated())
     }
 }
