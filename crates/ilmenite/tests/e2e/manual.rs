@@ -9,6 +9,7 @@ mod cli;
 mod demo;
 mod functions;
 mod page;
+mod rehearsal;
 mod released_names;
 mod sessions;
 mod sql_support;

@@ -16,7 +16,7 @@ use crate::support::{Server, run, text};
 const UNSTABLE: [&str; 5] = ["PHASE", "PERCENT", "estRows", "estBytes", "info"];
 
 /// Returns the language and the contents of each fenced code block.
-fn code_blocks(page: &str) -> Vec<(&str, &str)> {
+pub(super) fn code_blocks(page: &str) -> Vec<(&str, &str)> {
     let fenced = page.split("\n```").skip(1).step_by(2);
     fenced.filter_map(|block| block.split_once('\n')).collect()
 }
@@ -64,13 +64,12 @@ async fn actual_result(conn: &mut Conn, sql: &str) -> Vec<Vec<String>> {
     stable(table)
 }
 
-async fn check_result(conn: &mut Conn, sql: &str, shown: &str) {
+/// Asserts that a query returns the documented result. With `may_lag`, repeats the query until it does.
+pub(super) async fn check_result(conn: &mut Conn, sql: &str, shown: &str, may_lag: bool) {
     let shown = shown_result(shown);
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut actual = actual_result(conn, sql).await;
-    // Repeat a query on `information_schema.ddl_jobs` until it returns the documented result, because jobs
-    // change state in the background.
-    while actual != shown && sql.contains("information_schema.ddl_jobs") && Instant::now() < deadline {
+    while actual != shown && may_lag && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(50)).await;
         actual = actual_result(conn, sql).await;
     }
@@ -98,7 +97,8 @@ async fn follow(path: &str) {
         while let Some(sql) = statements.next() {
             match (statements.peek(), blocks.get(at + 1)) {
                 (None, Some(("text", shown))) => {
-                    check_result(&mut conn, sql, shown).await;
+                    // Jobs change state in the background.
+                    check_result(&mut conn, sql, shown, sql.contains("information_schema.ddl_jobs")).await;
                     checked += 1;
                 }
                 _ => run(&mut conn, sql).await,
