@@ -220,6 +220,18 @@ pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub shipping: LogShippingArgs,
 
+    /// Keep a MySQL binary log for replicas and change data capture. The log belongs to the cluster, and is
+    /// deleted when no node runs with this flag any more [default: off]
+    #[arg(long, env = "ILMENITE_LOG_BIN", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(help_heading = "Replication")]
+    pub log_bin: Option<bool>,
+
+    /// Server ID in replication, which must differ from those of the source and the replicas. With --log-bin,
+    /// it is stored for the whole cluster [default: a random ID with --log-bin, and otherwise 1]
+    #[arg(long, env = "ILMENITE_SERVER_ID", value_name = "ID")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..), help_heading = "Replication")]
+    pub server_id: Option<u32>,
+
     /// File of SQL statements to run with all privileges at startup, before clients can connect. Use it to
     /// regain access when no administrator can log in
     #[arg(
@@ -401,6 +413,8 @@ impl ServerArgs {
             tls_ca: self.tls_ca.or(file.tls_ca),
             security: self.security.or(file.security),
             shipping: self.shipping.or(file.shipping)?,
+            log_bin: self.log_bin.or(file.log_bin),
+            server_id: self.server_id.or(file.server_id),
             init_file: self.init_file.or(file.init_file),
             log_level: self.log_level.or(file.log_level),
             log_format: self.log_format.or(file.log_format),
@@ -411,6 +425,9 @@ impl ServerArgs {
 
     /// Checks the rules that span several settings, which may come from different sources.
     fn check(&self) -> Result<(), String> {
+        if self.server_id == Some(0) {
+            return Err("--server-id must not be 0".into());
+        }
         match self.tls_cert.is_some() == self.tls_key.is_some() {
             true => Ok(()),
             false => Err("--tls-cert and --tls-key must be specified together".into()),

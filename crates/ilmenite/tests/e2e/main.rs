@@ -32,6 +32,7 @@ mod outages;
 mod partitioning;
 mod process;
 mod programs;
+mod replication;
 mod service;
 mod shipping;
 mod store_process;

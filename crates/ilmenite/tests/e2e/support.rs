@@ -121,6 +121,8 @@ pub(crate) struct Server {
     zone: Option<String>,
     /// The working directory of the process, or `None` to inherit it.
     working_dir: Option<PathBuf>,
+    /// The value of `--port`. Zero lets the process choose a port at each start.
+    port: u16,
     child: Option<Child>,
     address: SocketAddr,
     status_address: SocketAddr,
@@ -189,6 +191,7 @@ impl Server {
             args,
             zone: None,
             working_dir: None,
+            port: 0,
             child: None,
             address: nowhere,
             status_address: nowhere,
@@ -224,6 +227,11 @@ impl Server {
     /// Sets the extra command-line arguments for the next start.
     pub(crate) fn set_args(&mut self, args: &[&str]) {
         self.args = args.iter().map(ToString::to_string).collect();
+    }
+
+    /// Sets the port for MySQL clients from the next start on. See [`reserve_port`].
+    pub(crate) fn set_port(&mut self, port: u16) {
+        self.port = port;
     }
 
     /// Sets the system time zone for the next start.
@@ -284,7 +292,7 @@ impl Server {
             None => command.arg(self.data_dir()),
         };
         command
-            .args(["--port", "0", "--status-port", "0"])
+            .args(["--port", &self.port.to_string(), "--status-port", "0"])
             .arg("--secure-file-priv")
             .arg(std::env::temp_dir())
             .args(&self.args)

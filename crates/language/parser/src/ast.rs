@@ -8,9 +8,12 @@
 
 pub(crate) mod account;
 pub(crate) mod backup;
+pub(crate) mod binary_log;
 pub(crate) mod ddl;
 pub(crate) mod load;
+pub(crate) mod migration;
 pub(crate) mod name;
+pub(crate) mod replica;
 pub(crate) mod sequence;
 pub(crate) mod set;
 pub(crate) mod show;
@@ -21,7 +24,10 @@ use std::sync::Arc;
 use ilmenite_error::Error;
 use sqlparser::ast as sql;
 
-pub(crate) use {account::*, backup::*, ddl::*, load::*, name::*, sequence::*, set::*, show::*, view::*};
+pub(crate) use {
+    account::*, backup::*, binary_log::*, ddl::*, load::*, migration::*, name::*, replica::*, sequence::*,
+    set::*, show::*, view::*,
+};
 
 /// One parsed statement and its metadata.
 #[derive(Debug, Clone, PartialEq)]
@@ -103,8 +109,8 @@ pub enum Statement {
     Unreadable(Error),
     /// ALTER INSTANCE RELOAD TLS.
     ReloadTls,
-    /// RESET REPLICA or RESET BINARY LOGS AND GTIDS.
-    ResetReplication,
+    Replica(ReplicaStatement),
+    BinaryLog(BinaryLogStatement),
     Shutdown,
     Maintain {
         kind: Maintenance,

@@ -25,6 +25,7 @@
 //! - `features` lists the parts of MySQL's grammar that are supported, rejected, or ignored with a warning.
 //! - `digest` fingerprints statements that differ only in their literals, and `template` replaces literals
 //!   with `?` without parsing.
+//! - `source_tokens` exposes the tokens to replication.
 //! - `secrets` masks passwords and credentials in statement text, and `literal` extracts the value of a
 //!   literal expression.
 //!
@@ -40,6 +41,7 @@ mod alter;
 mod analyze;
 mod ast;
 mod backup;
+mod binary_log;
 mod binding;
 mod cache;
 mod canonical;
@@ -61,10 +63,12 @@ mod keywords;
 mod lexer;
 mod literal;
 mod load_data;
+mod migration;
 mod modifiers;
 mod options;
 mod partition;
 mod password;
+mod replica;
 mod reserved;
 mod rewrite;
 mod role;
@@ -72,6 +76,7 @@ mod secrets;
 mod sequence;
 mod set;
 mod show;
+mod source_tokens;
 mod special_syntax;
 mod statement;
 mod stored_programs;
@@ -90,7 +95,10 @@ use std::sync::Arc;
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-pub use ast::{account::*, backup::*, ddl::*, load::*, name::*, sequence::*, set::*, show::*, view::*, *};
+pub use ast::{
+    account::*, backup::*, binary_log::*, ddl::*, load::*, migration::*, name::*, replica::*, sequence::*,
+    set::*, show::*, view::*, *,
+};
 pub use binding::Hints;
 pub use cache::{ParseCache, Statements};
 pub use canonical::expression_text;
@@ -105,6 +113,7 @@ pub use lexer::{LexMode, lossy};
 pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use secrets::{has_secrets, masked};
+pub use source_tokens::{SourceToken, SourceTokenKind, own_function_in, source_tokens};
 pub use template::Template;
 pub use update_delete::{is_delete_ignore, with_before};
 pub use values::{Literal, packed_rows};
@@ -423,7 +432,8 @@ fn syntax_error(text: &[u8], offset: usize) -> Error {
     let line = 1 + text[..offset].iter().filter(|b| **b == b'\n').count();
     // The rest can contain a storage URI with credentials. A character has at most four bytes.
     let end = text.len().min(offset + 4 * MAX_QUOTED_CHARS);
-    let rest = ilmenite_base::redact::redact_text(&lexer::lossy(&text[offset..end]));
+    let rest = secrets::quote_without_source_password(text, offset)
+        .unwrap_or_else(|| ilmenite_base::redact::redact_text(&lexer::lossy(&text[offset..end])));
     let near: String = rest.chars().take(MAX_QUOTED_CHARS).collect();
     Error::syntax(format!("near '{near}' at line {line}"))
 }

@@ -65,6 +65,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             c.expect_words(&["CANCEL", "IMPORT", "JOB"])?;
             Ok(Statement::CancelImport(c.signed()?))
         }
+        "START" | "STOP" if crate::replica::is_start_or_stop(c) => crate::replica::start_or_stop(c),
         "BEGIN" | "START" | "COMMIT" | "ROLLBACK" | "SAVEPOINT" | "RELEASE" => transaction(c),
         "PREPARE" | "EXECUTE" | "DEALLOCATE" => prepared(c),
         "USE" => {
@@ -78,7 +79,9 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         }
         "GRANT" | "REVOKE" => grant::grant_or_revoke(c),
         "FLUSH" => flush(c),
-        "RESET" => reset(c),
+        "PURGE" => crate::binary_log::purge(c),
+        "RESET" => crate::replica::reset(c),
+        "CHANGE" => crate::replica::change(c),
         "SHUTDOWN" if c.word("SHUTDOWN") => Ok(Statement::Shutdown),
         "LOCK" if c.words(&["LOCK", "STATS"]) => statistics(c, StatisticsChange::Lock),
         "UNLOCK" if c.words(&["UNLOCK", "STATS"]) => statistics(c, StatisticsChange::Unlock),
@@ -408,23 +411,6 @@ fn flush(c: &mut Cursor) -> Parse<Statement> {
             return Ok(Statement::Flush(what));
         }
     }
-}
-
-/// Parses RESET, which `mysqladmin refresh` sends. MASTER and SLAVE are the older names of its options.
-fn reset(c: &mut Cursor) -> Parse<Statement> {
-    c.word("RESET");
-    c.list(|c| {
-        if c.any_word(&["REPLICA", "SLAVE"]).is_some() {
-            c.word("ALL");
-            c.ignore("RESET REPLICA");
-        } else if c.word("MASTER") || c.words(&["BINARY", "LOGS", "AND", "GTIDS"]) {
-            c.ignore("RESET BINARY LOGS");
-        } else {
-            return c.stop();
-        }
-        Ok(())
-    })?;
-    Ok(Statement::ResetReplication)
 }
 
 fn lock_tables(c: &mut Cursor) -> Parse<Statement> {

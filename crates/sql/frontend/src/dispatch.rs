@@ -66,6 +66,7 @@ fn type_of(statement: &Statement) -> &'static str {
         Statement::Ddl(_) => "ddl",
         Statement::Admin(_) => "admin",
         Statement::Show(_) | Statement::Explain(_) => "show",
+        Statement::Replica(ilmenite_parser::ReplicaStatement::ShowStatus { .. }) => "show",
         Statement::Set(_) | Statement::Use(_) => "set",
         Statement::Transaction(_) => "transaction",
         _ => "other",
@@ -406,7 +407,12 @@ impl Session {
                 Box::pin(accounts::run_account(ctx, statement)).await
             }
             Statement::Flush(targets) => server_control::flush(ctx, targets).boxed().await,
-            Statement::ResetReplication => server_control::reset_replication(ctx).boxed().await,
+            Statement::Replica(it) => crate::replication::replica::run(ctx, it, sink).boxed().await,
+            Statement::BinaryLog(it) => {
+                crate::replication::binary_log::run(ctx, it, params, sink)
+                    .boxed()
+                    .await
+            }
             Statement::Shutdown => server_control::shut_down(ctx),
             Statement::FlushWithReadLock(tables) => Box::pin(lock_tables::flush(ctx, tables))
                 .await

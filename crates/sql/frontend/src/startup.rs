@@ -3,11 +3,25 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use ilmenite_catalog::NodeRole;
 use ilmenite_error::Result;
 use ilmenite_infoschema::SystemTables;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 
+use crate::ddl_translate::SourceTranslator;
+use crate::replication::{gtids, migration};
+
 /// Opens the services that all sessions of a node share, with the system tables of `ilmenite_infoschema`.
+/// A SQL node also resumes the replica and migrations whenever it is the DDL owner.
 pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeServices>>> {
-    NodeServices::open(config, &SystemTables)
+    Box::pin(async move {
+        let role = config.role;
+        let services = NodeServices::open(config, &SystemTables).await?;
+        gtids::install(&services);
+        if role == NodeRole::Sql {
+            ilmenite_replica::start(&services, Arc::new(SourceTranslator)).await?;
+            migration::start(&services);
+        }
+        Ok(services)
+    })
 }

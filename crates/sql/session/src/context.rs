@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use async_trait::async_trait;
+use ilmenite_alter::JobOrigin;
 use ilmenite_auth::quote::authorization;
 use ilmenite_auth::{TlsClient, UserPrivileges};
 use ilmenite_base::memory::MemoryTracker;
@@ -55,6 +56,10 @@ pub struct SessionContext {
     /// Whether the client set `CLIENT_FOUND_ROWS`, which makes UPDATE report matched rows instead of changed
     /// rows.
     pub client_found_rows: bool,
+    /// The origin of the session's DDL jobs. Only a migration's internal session is not a client.
+    pub job_origin: JobOrigin,
+    /// Whether the session repeats a replication source's statement, which read-only mode does not prevent.
+    pub is_replicating: bool,
     /// The connection's TLS properties, or `None` if the connection is unencrypted.
     pub tls: Option<TlsClient>,
     pub statement: Arc<StatementContext>,
@@ -93,7 +98,7 @@ impl SessionContext {
         let statement = Arc::new(StatementContext::new(Arc::from(""), memory.clone()));
         let txn = SessionTxn::new(
             engine.store.clone(),
-            engine.catalog.clone(),
+            (engine.catalog.clone(), engine.followed.clone()),
             engine.written_rows.clone(),
             engine.row_locks.clone(),
             engine.user_locks.clone(),
@@ -121,6 +126,8 @@ impl SessionContext {
             table_locks: TableLocks::default(),
             own_tables: TemporaryTables::default(),
             client_found_rows: false,
+            job_origin: JobOrigin::Client,
+            is_replicating: false,
             tls: None,
             plan: None,
             planning_nanos: AtomicU64::new(0),
@@ -263,6 +270,9 @@ impl SessionContext {
     /// Call this after taking the metadata locks on the target tables. Then either this check sees the
     /// read-only setting, or the statement that enables the setting waits for this transaction.
     pub fn check_writable(&self) -> Result<()> {
+        if self.is_replicating {
+            return Ok(());
+        }
         if self.txn.is_read_only() || (!self.txn.in_transaction() && self.vars.transaction_read_only) {
             return Err(Error::read_only_transaction());
         }

@@ -6,6 +6,7 @@
 //!
 //! - `context`: [`SessionContext`], which every statement receives. `computed_variables` reads the system
 //!   variables that are derived from it, and `statement_variables` presents variables to expressions.
+//! - `gtid_variables` reads the variables that come from the store, and `dump` tracks binary log dumps.
 //! - [`txn`]: the transaction. [`statement`] plans and runs queries and DML in it.
 //! - [`table_locks`], [`temporary_tables`] and `sequences`: the session's table locks, private tables and
 //!   sequence values.
@@ -24,6 +25,7 @@
 //!   statistics.
 //! - [`summary`] aggregates statements by digest, and [`write_key_sampler`] samples the keys that they write.
 //! - `status` holds the counters of SHOW STATUS, and `row_locks` records row locks and their waits.
+//! - `followed` tracks the tables that follow a replication source and are therefore read-only.
 //! - `import_services` shares sequences and named locks with the expressions of import jobs.
 //! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
 
@@ -37,6 +39,9 @@ pub mod bindings;
 mod computed_variables;
 mod connection_ids;
 mod context;
+mod dump;
+mod followed;
+mod gtid_variables;
 mod import_services;
 mod login;
 mod memory_watchdog;
@@ -62,6 +67,9 @@ mod version;
 pub mod write_key_sampler;
 
 pub use context::{SessionContext, VirtualTables, Warnings};
+pub use dump::{ActiveDump, DumpClient, DumpSlot, RegisteredReplica};
+pub use followed::{FollowedState, FollowedTablesLoader, ReplicaDuplicate};
+pub use gtid_variables::is_gtid_variable;
 pub use login::{Caller, PasswordCheck};
 pub use node_requests::NodeRequest;
 pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};
@@ -69,3 +77,4 @@ pub use registry::{Process, SessionEntry};
 pub use roles::first_roles;
 pub use row_locks::{RowLock, RowLockListing};
 pub use status::{Counter, ERROR_COUNTERS, StatusCounters};
+pub use version::SERVER_VERSION;

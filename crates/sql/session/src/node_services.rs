@@ -33,6 +33,7 @@ use crate::auto_analyze;
 use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
 use crate::context::VirtualTables;
+use crate::followed::FollowedState;
 use crate::import_services::ImportServices;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::registry::{Registry, SessionEntry};
@@ -144,6 +145,7 @@ pub struct NodeServices {
     pub bindings: arc_swap::ArcSwap<Bindings>,
     /// Incremented when the plan bindings change, which invalidates cached plans.
     pub(crate) bindings_generation: AtomicU64,
+    pub followed: Arc<FollowedState>,
     pub table_cache: TableCache,
     pub known_tables: TableStatsCache,
     pub written_rows: Arc<ModifiedRowCounts>,
@@ -170,6 +172,8 @@ pub struct NodeServices {
     pub control: Handle,
     connection_ids: Arc<ConnectionIds>,
     reload_tls: OnceLock<ReloadTls>,
+    /// The implementation of the GTID functions and variables, which a higher crate sets at startup.
+    pub gtids: OnceLock<Arc<dyn ilmenite_expr::Gtids>>,
     /// Cancelled by the SHUTDOWN statement, to make the process stop as it does on SIGTERM.
     pub shutdown_request: CancellationToken,
     stop: CancellationToken,
@@ -215,6 +219,7 @@ impl NodeServices {
                 store: node.store.clone(),
                 catalog: node.catalog.clone(),
                 ddl: node.ddl.clone(),
+                followed: Arc::new(FollowedState::new(node.catalog.clone(), node.ddl.clone())),
                 user_locks: shared.user_locks,
                 analyses: DistributedAnalyzer::new(node.catalog.clone(), node.tasks.clone()),
                 importer,
@@ -246,6 +251,7 @@ impl NodeServices {
                 control: Handle::current(),
                 connection_ids: shared.connection_ids,
                 reload_tls: OnceLock::new(),
+                gtids: OnceLock::new(),
                 shutdown_request: CancellationToken::new(),
                 stop: CancellationToken::new(),
             });
@@ -294,6 +300,7 @@ impl NodeServices {
         let stored = stored_variables(&self.catalog).await?;
         let accounts = Account::load_all(&self.catalog).await?;
         let bindings = Bindings::load(&self.catalog).await?;
+        self.followed.reload(&mark).await?;
         {
             let mut known = self.known.lock();
             if known.as_of > as_of {
@@ -536,6 +543,11 @@ impl NodeServices {
         if let Some(session) = self.registry.get(connection_id) {
             session.stop_statement(StopReason::ClientGone);
         }
+    }
+
+    /// Returns a token that is cancelled when the node shuts down, for the background tasks of higher crates.
+    pub fn stopped(&self) -> CancellationToken {
+        self.stop.child_token()
     }
 
     pub fn uptime(&self) -> Duration {

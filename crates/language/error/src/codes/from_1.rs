@@ -9,6 +9,8 @@ codes! {
         "Check the name with SHOW DATABASES, or use DROP DATABASE IF EXISTS.";
     disk_full(detail) = 1021 b"HY000" Resource "Disk full ({detail}); free some space, then try again",
         "Free disk space, or move the data or temporary directory to another disk.";
+    replica_row_mismatch(table, detail) = 1032 b"HY000" Permanent "Cannot apply a row change to table '{table}': {detail}",
+        "The replica's rows differ from the source's. Copy the table again, or skip the transaction, and then run START REPLICA.";
     too_many_connections() = 1040 b"08004" Resource "Too many connections",
         "Close idle connections or raise max_connections.";
     db_access_denied(user, host, db) = 1044 b"42000" User "Access denied for user '{user}'@'{host}' to database '{db}'",
@@ -163,6 +165,8 @@ codes! {
         "List the system variables with SHOW VARIABLES.";
     temporary_table_lost(table) = 1194 b"HY000" Permanent "The rows of temporary table '{table}' were deleted because this node was unreachable for too long",
         "Drop the temporary table and create it again.";
+    replica_not_configured() = 1200 b"HY000" User "The server is not configured as a replica; run CHANGE REPLICATION SOURCE TO with SOURCE_HOST first",
+        "Name the source with CHANGE REPLICATION SOURCE TO.";
     too_many_user_connections(user) = 1203 b"42000" Resource "User {user} already has more than 'max_user_connections' active connections",
         "Close idle connections or raise max_user_connections.";
     ddl_outlasted(job) = 1205 b"HY000" Transient "Lock wait timeout exceeded; the schema change has taken effect, but job {job} is still waiting for transactions that use the previous schema",
@@ -177,6 +181,8 @@ codes! {
         "The transaction was rolled back. Retry it.";
     cannot_add_foreign_key() = 1215 b"HY000" User "Cannot add foreign key constraint",
         "Temporary tables do not support foreign keys. Remove the constraint.";
+    command_failed(command, detail) = 1220 b"HY000" User "Error when executing command {command}: {detail}",
+        "For SHOW BINLOG EVENTS, name a file that SHOW BINARY LOGS lists, and a position at which an event starts.";
     wrong_usage(left, right) = 1221 b"HY000" User "Incorrect usage of {left} and {right}",
         "Remove one of the two clauses or options that the message names, because they cannot be combined.";
     different_column_counts() = 1222 b"21000" User "The used SELECT statements have a different number of columns",
@@ -205,6 +211,8 @@ codes! {
         "Use SET GLOBAL.";
     wrong_foreign_key(name, reason) = 1239 b"42000" User "Incorrect foreign key definition for '{name}': {reason}",
         "List the same number of referencing and referenced columns.";
+    binlog_read(detail) = 1236 b"HY000" Permanent "{detail}",
+        "The binary log cannot be read from the requested position. If the position is purged or unknown, give the reader a new copy of the data.";
     operand_columns(count) = 1241 b"21000" User "Operand should contain {count} column(s)",
         "Use operands with the same number of columns.";
     subquery_more_than_one_row() = 1242 b"21000" User "Subquery returns more than 1 row",
@@ -247,6 +255,8 @@ codes! {
         "Add a COLLATE clause to one operand.";
     unknown_collation(collation) = 1273 b"HY000" User "Unknown collation: '{collation}'",
         "List the supported collations with SHOW COLLATION.";
+    bad_until_condition() = 1277 b"HY000" User "Incorrect parameter or combination of parameters for START REPLICA UNTIL",
+        "Give SQL_BEFORE_GTIDS, SQL_AFTER_GTIDS, or both SOURCE_LOG_FILE and SOURCE_LOG_POS, and start the SQL thread.";
     wrong_index_name(name) = 1280 b"42000" User "Incorrect index name '{name}'",
         "Choose a name of 1 to 64 characters other than PRIMARY.";
     unknown_engine(engine) = 1286 b"42000" User "Unknown storage engine '{engine}'",
@@ -255,6 +265,8 @@ codes! {
         "Write to the underlying base table instead.";
     read_only_server(option) = 1290 b"HY000" User "The MySQL server is running with the --{option} option so it cannot execute this statement",
         "Turn off read-only mode (SET GLOBAL read_only = OFF), or write to another server.";
+    table_is_followed(table) = 1290 b"HY000" User "Table '{table}' is read-only because it follows a replication source; write to the source, or run STOP REPLICA and RESET REPLICA ALL",
+        "Write to the source instead. To make the followed tables writable, cut over, or run STOP REPLICA and RESET REPLICA ALL.";
     duplicated_value_in_type(column, value, kind) = 1291 b"HY000" User "Column '{column}' has duplicated value '{value}' in {kind}",
         "List each member only once.";
     truncated_wrong_value(kind, value) = 1292 b"22007" User "Truncated incorrect {kind} value: '{value}'",
@@ -309,6 +321,8 @@ codes! {
         "Store a value of the column's type and character set.";
     illegal_value_for_type(kind, value) = 1367 b"22007" User "Illegal {kind} '{value}' value found during parsing",
         "Specify a valid value of that type.";
+    unknown_target_binlog() = 1373 b"HY000" User "Target log not found in binlog index",
+        "Name a file that SHOW BINARY LOGS lists.";
     view_check_not_updatable(view) = 1368 b"HY000" User "CHECK OPTION on non-updatable view '{view}'",
         "Remove WITH CHECK OPTION.";
     view_check_failed(view) = 1369 b"HY000" User "CHECK OPTION failed '{view}'",

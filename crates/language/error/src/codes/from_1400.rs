@@ -151,6 +151,8 @@ codes! {
         "Use KEY, RANGE COLUMNS or LIST COLUMNS partitioning, or an integer function of the column.";
     unsafe_system_function() = 1674 b"HY000" User "Statement is unsafe because it uses a system function that may return a different value on the replica.",
         "Add the column without the default, fill it with UPDATE, then use ALTER COLUMN … SET DEFAULT.";
+    replica_table_mismatch(table, detail) = 1677 b"HY000" Permanent "The source's rows do not fit table '{table}': {detail}",
+        "The table's definition differs from the source's. Copy the table again with the source's definition.";
     index_comment_too_long(name, max) = 1688 b"HY000" User "Comment for index '{name}' is too long (max = {max})",
         "Shorten the comment.";
     value_out_of_range(kind, expr) = 1690 b"22003" User "{kind} value is out of range in '{expr}'",
@@ -179,6 +181,10 @@ codes! {
         "Remove the clause.";
     row_outside_partitions() = 1748 b"HY000" User "Found a row not matching the given partition set",
         "List the partition that the row belongs to, or omit the PARTITION clause.";
+    malformed_gtid_set(text) = 1772 b"HY000" User "Malformed GTID set specification '{text}'.",
+        "Write each server UUID with its intervals, as in uuid:1-5:9, and separate UUIDs with commas.";
+    position_with_auto_position() = 1776 b"HY000" User "Parameters SOURCE_LOG_FILE and SOURCE_LOG_POS cannot be set when SOURCE_AUTO_POSITION is active",
+        "Add SOURCE_AUTO_POSITION = 0, or set the starting GTIDs with SET GLOBAL gtid_purged.";
     unknown_explain_format(name) = 1791 b"HY000" User "Unknown EXPLAIN format name: '{name}'",
         "Use traditional, brief, tree or json.";
     read_only_transaction() = 1792 b"25006" User "Cannot execute statement in a READ ONLY transaction.",
@@ -227,6 +233,8 @@ codes! {
         "Specify a size of at least 1.";
     invalid_argument_for_logarithm() = 3020 b"2201E" User "Invalid argument for logarithm",
         "This is a warning, and the result is NULL. Check the argument.";
+    receiver_must_stop() = 3021 b"HY000" User "This operation cannot be performed with a running replica I/O thread; run STOP REPLICA IO_THREAD first",
+        "Stop the replica, change the source, and start the replica again.";
     max_execution_time() = 3024 b"HY000" Cancelled "Query execution was interrupted, maximum statement execution time exceeded",
         "Raise max_execution_time, or make the query read less data.";
     aggregate_in_order_alone(number) = 3029 b"HY000" User "Expression #{number} of ORDER BY contains aggregate function and applies to the result of a non-aggregated query",
@@ -237,6 +245,10 @@ codes! {
         "Cast the argument to CHAR.";
     order_by_not_in_select(number, clause, column, reason) = 3065 b"HY000" User "Expression #{number} of {clause} is not in SELECT list, references column '{column}' which is not in SELECT list; this is incompatible with {reason}",
         "Add the column to the select list.";
+    invalid_wild_table_pattern() = 3067 b"HY000" User "Supplied filter list contains a value which is not in the required format 'db_pattern.table_pattern'",
+        "Separate the patterns for the database and the table with a dot.";
+    replica_must_stop() = 3081 b"HY000" User "This operation cannot be performed with running replication threads; run STOP REPLICA first",
+        "Stop the replica, repeat the statement, and start the replica again.";
     generated_function_not_allowed(column) = 3102 b"HY000" User "Expression of generated column '{column}' contains a disallowed function.",
         "Use only deterministic functions and columns of the same row.";
     value_for_generated_column(column, table) = 3105 b"HY000" User "The value specified for generated column '{column}' in table '{table}' is not allowed.",
@@ -291,8 +303,12 @@ codes! {
         "Grant the role first. SHOW GRANTS lists the roles that the account has.";
     cannot_rename_role() = 3532 b"HY000" User "Renaming of a role identifier is forbidden",
         "Create a role with the new name, or first revoke the role from every account that has it.";
+    gtid_purged_refused(reason) = 3546 b"HY000" User "@@GLOBAL.GTID_PURGED cannot be changed: {reason}",
+        "To start from another GTID set, run RESET BINARY LOGS AND GTIDS first.";
     system_object_skipped(name) = 3554 b"HY000" User "Skipped a statement on the system object '{name}'. Accounts and privileges are not loaded from system tables.",
         "Create the accounts with CREATE USER and GRANT.";
+    binlog_index_out_of_range(number, max) = 3567 b"HY000" User "The requested value '{number}' for the next binary log index is out of range. Please use a value between '1' and '{max}'.",
+        "Choose a number in the range.";
     unresolved_table_lock(table) = 3568 b"HY000" User "Unresolved table name `{table}` in locking clause.",
         "Use a table name from the FROM clause, or the table's alias if it has one.";
     lock_nowait() = 3572 b"HY000" Transient "Statement aborted because lock(s) could not be acquired immediately and NOWAIT is set.",

@@ -207,8 +207,16 @@ pub(super) const FEATURES: &[Feature] = &[
     done(Statement, "SHUTDOWN", "SHUTDOWN"),
     refused(Statement, "SIGNAL", "SIGNAL SQLSTATE '45000'"),
     refused(Statement, "START GROUP_REPLICATION", "START GROUP_REPLICATION"),
-    done(Statement, "START REPLICA", "START REPLICA SQL_THREAD; STOP REPLICA; RESET REPLICA"),
-    done(Statement, "START SLAVE", "START SLAVE SQL_THREAD; STOP SLAVE; RESET SLAVE"),
+    done(
+        Statement,
+        "START REPLICA",
+        "START REPLICA SQL_THREAD; STOP REPLICA; RESET REPLICA",
+    ),
+    done(
+        Statement,
+        "START SLAVE",
+        "START SLAVE SQL_THREAD; STOP SLAVE; RESET SLAVE",
+    ),
     refused(Statement, "STOP GROUP_REPLICATION", "STOP GROUP_REPLICATION"),
     done(Statement, "STOP", "STOP REPLICA"),
     refused(Statement, "UNINSTALL", "UNINSTALL PLUGIN p"),
