@@ -88,9 +88,39 @@ async fn every_kind_of_schema_change_reaches_the_replica() {
     assert_eq!(logged_statements(conn).await[before..], [expected]);
 }
 
+/// MySQL 8.4 refuses all but the first two of these views with error 1368.
+#[tokio::test(flavor = "multi_thread")]
+async fn check_option_that_mysql_would_refuse_reaches_only_an_ilmenite_replica() {
+    let (source, replica) = (start_source(&[]).await, Server::start().await);
+    let (conn, replica) = (&mut source.connect().await, &mut replica.connect().await);
+    follow(replica, source.address().port()).await;
+    run(
+        conn,
+        "CREATE TABLE t (id INT, a INT); CREATE TABLE u (id INT, b INT)",
+    )
+    .await;
+    let queries = [
+        "SELECT * FROM t WHERE a > 0",
+        "SELECT LEFT(a, 1) x, u.b AS y FROM t JOIN u USING (id)",
+        "SELECT a, b FROM t LEFT JOIN u USING (id)",
+        "SELECT a + 1 x, COALESCE(1, a, 2) y FROM t",
+        "SELECT a FROM t WHERE a IN (SELECT id FROM t)",
+        "SELECT a FROM v2",
+    ];
+    for (at, query) in queries.iter().enumerate() {
+        run(conn, &format!("CREATE VIEW v{at} AS {query} WITH CHECK OPTION")).await;
+        let logged = logged_statements(conn).await.pop().expect("a statement");
+        assert_eq!(logged.ends_with("CHECK OPTION"), at < 2, "{logged}");
+    }
+    catch_up(conn, replica).await;
+    let views = "SELECT TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION FROM information_schema.views \
+                 WHERE TABLE_SCHEMA = 'test' ORDER BY 1";
+    assert_eq!(rows(replica, views).await, rows(conn, views).await);
+}
+
 async fn index_names(conn: &mut Conn) -> String {
-    let names = "SELECT GROUP_CONCAT(DISTINCT INDEX_NAME ORDER BY INDEX_NAME) FROM information_schema.statistics \
-                 WHERE TABLE_NAME = 't' AND INDEX_NAME <> 'PRIMARY'";
+    let names = "SELECT GROUP_CONCAT(DISTINCT INDEX_NAME ORDER BY INDEX_NAME) FROM \
+                 information_schema.statistics WHERE TABLE_NAME = 't' AND INDEX_NAME <> 'PRIMARY'";
     value(conn, names).await
 }
 

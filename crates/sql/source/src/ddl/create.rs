@@ -6,7 +6,7 @@ use std::fmt::Write;
 use ilmenite_auth::quote::{authorization, identifier, quoted};
 use ilmenite_catalog::{Name, SchemaState, SchemaView, ViewCheck, ViewInfo};
 use ilmenite_infoschema::show::{check_line, column_line, partition_by};
-use ilmenite_parser::{LexMode, source_tokens};
+use ilmenite_parser::{LexMode, SourceToken, source_tokens};
 use jiff::tz::TimeZone;
 
 use super::mysql_table::MysqlTable;
@@ -126,9 +126,78 @@ pub(super) fn view(log: &mut Script, new: &Located, before: &SchemaView, after: 
         with_stored_spelling(view, after),
     );
     if view.check != ViewCheck::None {
-        let _ = write!(sql, "\nWITH {} CHECK OPTION", view.check.as_str());
+        let clause = format!("WITH {} CHECK OPTION", view.check.as_str());
+        let _ = match is_updatable_in_mysql(view, after) {
+            true => write!(sql, "\n{clause}"),
+            // MySQL skips this comment, and an Ilmenite replica executes it.
+            false => write!(sql, "\n/*T! {clause} */"),
+        };
     }
     log.run_with(&new.database, sql, view.sql_mode, UTC);
+}
+
+fn tokens(view: &ViewInfo) -> Vec<SourceToken> {
+    let has = |mode: &str| view.sql_mode & ilmenite_binlog::sql_mode_bits(mode) != 0;
+    let mode = LexMode {
+        ansi_quotes: has("ANSI_QUOTES"),
+        no_backslash_escapes: has("NO_BACKSLASH_ESCAPES"),
+        ..LexMode::default()
+    };
+    source_tokens(view.select.as_bytes(), mode)
+}
+
+/// Returns whether MySQL certainly accepts a CHECK OPTION for the view. Unlike Ilmenite, it refuses one for a
+/// view with an outer join, without a plain column, or with a subquery on its own table. Any subquery or
+/// nested view can hide these.
+fn is_updatable_in_mysql(view: &ViewInfo, schema: &SchemaView) -> bool {
+    let tokens = tokens(view);
+    let is_base_table = |name: &String| {
+        let table = name
+            .split_once('.')
+            .and_then(|(database, table)| schema.table(database, table));
+        table.is_some_and(|table| table.has_rows())
+    };
+    let is_outer_join = |pair: &[SourceToken]| {
+        pair[1].is("JOIN") && ["LEFT", "RIGHT", "OUTER"].iter().any(|word| pair[0].is(word))
+    };
+    let is_query = |token: &&SourceToken| token.is("SELECT") || token.is("TABLE");
+    view.known_columns.keys().all(is_base_table)
+        && !tokens.windows(2).any(is_outer_join)
+        && tokens.iter().filter(is_query).count() == 1
+        && has_plain_column(view, &tokens)
+}
+
+/// Returns whether an item of the select list is a column or an asterisk, with an optional qualifier and
+/// alias.
+fn has_plain_column(view: &ViewInfo, tokens: &[SourceToken]) -> bool {
+    let is_column = |token: &SourceToken| {
+        let (name, mut tables) = (token.text.to_lowercase(), view.known_columns.values());
+        token.is("*") || (token.is_name() && tables.any(|columns| columns.contains(&name)))
+    };
+    let is_plain = |mut item: &[SourceToken]| {
+        while item.len() > 2 && item[0].is_name() && item[1].is(".") {
+            item = &item[2..];
+        }
+        match item {
+            [column] | [column, _] => is_column(column),
+            [column, word, _] => is_column(column) && word.is("AS"),
+            _ => false,
+        }
+    };
+    let list = tokens.iter().position(|token| token.is("SELECT"));
+    let (list, mut start, mut depth) = (&tokens[list.map_or(0, |at| at + 1)..], 0, 0);
+    for (at, token) in list.iter().enumerate() {
+        depth += i32::from(token.is("(")) - i32::from(token.is(")"));
+        if depth == 0 && (token.is(",") || token.is("FROM")) {
+            if is_plain(&list[start..at]) {
+                return true;
+            } else if token.is("FROM") {
+                break;
+            }
+            start = at + 1;
+        }
+    }
+    false
 }
 
 /// Returns the view's query with the names of its tables and databases spelled as in the catalog. A column or
@@ -139,18 +208,8 @@ fn with_stored_spelling(view: &ViewInfo, schema: &SchemaView) -> String {
         names.extend(schema.table(database, table).map(|table| &table.name));
         names.extend(schema.schema(database).map(|database| &database.name));
     }
-    let has = |mode: &str| view.sql_mode & ilmenite_binlog::sql_mode_bits(mode) != 0;
-    let mode = LexMode {
-        ansi_quotes: has("ANSI_QUOTES"),
-        no_backslash_escapes: has("NO_BACKSLASH_ESCAPES"),
-        ..LexMode::default()
-    };
     let mut query = view.select.clone();
-    for token in source_tokens(view.select.as_bytes(), mode)
-        .iter()
-        .rev()
-        .filter(|token| token.is_name())
-    {
+    for token in tokens(view).iter().rev().filter(|token| token.is_name()) {
         let lower = token.text.to_lowercase();
         let is_exact = names.iter().any(|name| name.original == token.text);
         if let Some(name) = names
