@@ -8,6 +8,7 @@
 //! 5. `step` runs each step exactly once. `adapt` fits the step to the source's dialect and the current schema,
 //!    `local_indexes` moves local indexes out of its way, and `rebuild` copies the table if the change cannot
 //!    run online or would give other values than on the source. `conversion` converts the copied values.
+//!    `repeated_times` refuses the statements that give a TIMESTAMP an unknown value.
 //!
 //! A statement that cannot be followed fails, which stops the replica.
 
@@ -16,6 +17,7 @@ mod classify;
 mod conversion;
 mod local_indexes;
 mod rebuild;
+mod repeated_times;
 mod settings;
 mod skipped;
 mod step;
@@ -27,14 +29,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use ilmenite_alter::JobRequest;
 use ilmenite_base::ErrorClass;
-use ilmenite_binlog::Query;
 pub use ilmenite_ddl::SkippedObject;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{Ddl, Statement as Parsed, parse_single};
 use ilmenite_session::{NodeServices, SessionContext};
 
 use crate::statement::Statement;
-use crate::{ApplyMode, Filter, SourceInfo};
 use classify::{StatementKind, classify};
 use settings::SourceSettings;
 use text::SourceText;
@@ -62,34 +62,12 @@ struct Follower<'a> {
 
 /// Follows one statement. Repeating the call with the same `statement.id` has no further effect, and dropping
 /// the future leaves a submitted job running.
-pub(crate) fn follow<'a>(
+pub fn follow_statement<'a>(
     engine: &'a Arc<NodeServices>,
     translator: &'a dyn StatementTranslator,
     statement: &'a Statement<'a>,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move { Follower::new(engine, translator, statement)?.run().await })
-}
-
-/// Follows one statement of `source` outside any channel, as if it had been logged at `timestamp`, in seconds
-/// since the epoch. `id` identifies the statement, as it does in a channel.
-pub async fn run_source_ddl(
-    engine: &Arc<NodeServices>,
-    translator: &dyn StatementTranslator,
-    source: &SourceInfo,
-    id: &str,
-    (query, timestamp): (&Query, u32),
-) -> Result<()> {
-    let statement = Statement {
-        query,
-        timestamp,
-        id,
-        position: id,
-        filter: &Filter::default(),
-        source,
-        mode: ApplyMode::Strict,
-        fence: &[],
-    };
-    follow(engine, translator, &statement).await
 }
 
 /// Returns the source's objects that do not exist here.

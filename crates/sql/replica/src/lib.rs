@@ -3,14 +3,14 @@
 //! 1. Statements and migrations change the stored channel (`state`) through [`Channel`] (`channel`), on any
 //!    node. `options` and `filter` define its settings, and `position` defines points in the source's log.
 //! 2. On the DDL owner, `service` starts the two tasks that the channel asks for.
-//! 3. `receiver` logs in to the source (`connection`, `source_info`) and reads its log. `framing` groups the
-//!    events into whole transactions, and writes them to the `spool` on the owner's disk.
+//! 3. `receiver` logs in to the source (`connection`, `source_info`, `system_zone`) and reads its log.
+//!    `framing` groups the events into whole transactions, and writes them to the owner's `spool` on disk.
 //! 4. `replay` reads the spool, and commits batches of transactions together with their position. It passes
 //!    rows to `apply`, and schema changes to `ddl`. `statement` classifies statements, and `xa` stores
 //!    prepared XA transactions.
 //! 5. `status`, `show` and `metrics` report the progress, and the `errors` that stop it.
 //!
-//! `sql_connection` opens ordinary connections to the source for a migration.
+//! `sql_connection` asks the same questions over a migration's ordinary connections.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.
 #![recursion_limit = "256"]
@@ -35,10 +35,11 @@ mod sql_connection;
 mod state;
 mod statement;
 mod status;
+mod system_zone;
 mod xa;
 
 pub use channel::Channel;
-pub use ddl::{SkippedObject, StatementTranslator, record_skipped, run_source_ddl, skipped_objects};
+pub use ddl::{SkippedObject, StatementTranslator, follow_statement, record_skipped, skipped_objects};
 pub use filter::Filter;
 pub use ilmenite_parser::ReplicaThreads as Threads;
 pub use options::{Password, SourceOptions, TlsMode, TlsOptions};
@@ -48,4 +49,5 @@ pub use show::status_rows;
 pub use source_info::{Flavor, SourceInfo};
 pub use sql_connection::{source_error, source_info, source_position};
 pub use state::{ApplyMode, CatchUp, ChannelConfig, ChannelError, TableStart};
+pub use statement::Statement as SourceStatement;
 pub use status::{ReceiverState, Status};

@@ -92,12 +92,25 @@ impl Replay {
             if std::mem::take(&mut attempts.has_committed) {
                 retries = None;
             }
+            let announce = |table| {
+                tracing::warn!(%table, "a large replicated transaction waits for an index build");
+                self.show_waiting(Some(format!(
+                    "Waiting for the index build on table {table}, because the transaction is too large to \
+                     be applied during it"
+                )));
+            };
+            if attempts.applier.wait_for_build(announce).await {
+                self.show_waiting(None);
+                retries = None;
+                continue;
+            }
             if is_retryable(&error) {
                 METRICS.retries.inc();
                 tracing::debug!(%error, "the replica retries a batch");
-                let reason = Some(error.message.clone());
-                self.activity
-                    .send_modify(|activity| activity.retry_reason = reason);
+                self.show_waiting(Some(format!(
+                    "Retrying after a temporary error: {}",
+                    error.message
+                )));
                 if retries.get_or_insert_with(|| RETRIES.begin()).again().await {
                     continue;
                 }
@@ -112,6 +125,11 @@ impl Replay {
             }
             return Err(error);
         }
+    }
+
+    fn show_waiting(&self, reason: Option<String>) {
+        self.activity
+            .send_modify(|activity| activity.wait_reason = reason);
     }
 
     async fn attempt(&self, attempts: &mut Attempts) -> Result<()> {
@@ -250,7 +268,7 @@ impl Pass<'_> {
         self.attempts.has_committed = true;
         self.replay
             .activity
-            .send_if_modified(|activity| activity.retry_reason.take().is_some());
+            .send_if_modified(|activity| activity.wait_reason.take().is_some());
         Ok(())
     }
 
@@ -368,7 +386,7 @@ impl Pass<'_> {
                     mode: statement_mode(config, start),
                     fence: &self.state.fence(self.replay.term.guard()),
                 };
-                ddl::follow(&self.replay.engine, &*self.replay.translator, &statement).await
+                ddl::follow_statement(&self.replay.engine, &*self.replay.translator, &statement).await
             }
         }
     }

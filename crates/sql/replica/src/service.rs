@@ -285,7 +285,7 @@ impl Run {
         if let Some(task) = self.applier.take_if(|task| task.key != state.stored_config) {
             task.cancel().await;
             self.activity
-                .send_modify(|activity| (activity.applying_since, activity.retry_reason) = (None, None));
+                .send_modify(|activity| (activity.applying_since, activity.wait_reason) = (None, None));
         }
         if !state.config.apply || self.applier.is_some() {
             return Ok(());

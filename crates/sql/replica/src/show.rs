@@ -147,9 +147,9 @@ fn position_columns(status: &Status) -> Vec<(&'static str, Value)> {
 
 fn remaining_columns(status: &Status) -> Vec<(&'static str, Value)> {
     let (options, source) = (&status.config.options, status.source.as_ref());
-    let applier_state = match &status.retry_reason {
+    let applier_state = match &status.wait_reason {
         _ if !status.applier_running => String::new(),
-        Some(reason) => format!("Retrying after a temporary error: {reason}"),
+        Some(reason) => reason.clone(),
         None if status.spool_bytes > 0 => "Applying batch of row changes".into(),
         None => "Replica has read all relay log; waiting for more updates".into(),
     };

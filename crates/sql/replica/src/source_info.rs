@@ -7,6 +7,7 @@ use ilmenite_error::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::errors::{FATAL, permanent};
+use crate::system_zone;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -30,7 +31,7 @@ pub struct SourceInfo {
     pub utf8mb4_collation: String,
     pub server_collation: String,
     pub lower_case_table_names: u8,
-    /// The current UTC offset of the source's `SYSTEM` time zone, such as `+01:00`.
+    /// The source's `SYSTEM` time zone, as a value of `time_zone`.
     pub time_zone: String,
 }
 
@@ -60,15 +61,13 @@ pub(crate) fn parsed<T: FromStr>(text: &str, what: &str) -> Result<T> {
 impl SourceInfo {
     pub(crate) async fn read(conn: &mut dyn Queries) -> Result<SourceInfo> {
         let query = "SELECT VERSION(), @@GLOBAL.server_id, COLLATION(CONVERT('' USING utf8mb4)), \
-                     @@GLOBAL.collation_server, @@GLOBAL.lower_case_table_names, \
-                     TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', 'SYSTEM'))";
+                     @@GLOBAL.collation_server, @@GLOBAL.lower_case_table_names";
         let [
             version,
             server_id,
             utf8mb4_collation,
             server_collation,
             lower_case,
-            minutes,
         ] = values(conn, query).await?;
         let flavor = if version.contains("MariaDB") {
             Flavor::Mariadb
@@ -83,8 +82,11 @@ impl SourceInfo {
         };
         let mut numbers = version.split(|c: char| !c.is_ascii_digit());
         let mut number = || parsed::<u16>(numbers.next().unwrap_or_default(), "version");
-        let minutes: i32 = parsed(&minutes, "time zone offset")?;
-        let sign = if minutes < 0 { '-' } else { '+' };
+        let time_zone = match flavor {
+            // Ilmenite logs each statement with a UTC offset.
+            Flavor::Ilmenite => "+00:00".to_owned(),
+            _ => system_zone::read(conn).await?,
+        };
         Ok(SourceInfo {
             flavor,
             version: (number()?, number()?, number()?),
@@ -94,7 +96,7 @@ impl SourceInfo {
             utf8mb4_collation,
             server_collation,
             lower_case_table_names: parsed(&lower_case, "lower_case_table_names")?,
-            time_zone: format!("{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60),
+            time_zone,
         })
     }
 

@@ -1,72 +1,20 @@
-//! Ordinary SQL connections to the source, with the same options as the replication connection.
-
-use std::path::PathBuf;
-use std::time::Duration;
+//! Asks the source questions over the ordinary SQL connections of a migration.
 
 use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
 use mysql_async::prelude::Queryable;
-use mysql_async::{ClientIdentity, Conn, OptsBuilder, Row, SslOpts, Value};
+use mysql_async::{Conn, Row, Value};
 
-use crate::errors::{CANNOT_CONNECT, CONNECTION_LOST, FATAL, permanent, transient};
-use crate::options::{SourceOptions, TlsMode, TlsOptions};
+use crate::errors::{CONNECTION_LOST, FATAL, permanent, transient};
 use crate::position::Position;
 use crate::source_info::{Queries, SourceInfo, parsed, values};
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The server errors after which a retry may succeed: too many connections, shutdown, network errors, lock
 /// conflicts and killed statements.
 const TRANSIENT_CODES: &[u16] = &[
     1040, 1053, 1158, 1159, 1160, 1161, 1203, 1205, 1213, 1317, 1927, 9007,
 ];
-
-impl SourceOptions {
-    /// Opens a connection over TCP.
-    pub fn connect(&self) -> BoxFuture<'_, Result<Conn>> {
-        Box::pin(async move {
-            let tls = (self.tls.mode != TlsMode::Disabled).then(|| ssl_options(&self.tls));
-            let mut connected = self.connect_with(tls).await?;
-            let has_answered = matches!(connected, Ok(_) | Err(mysql_async::Error::Server(_)));
-            if self.tls.mode == TlsMode::Preferred && !has_answered {
-                connected = self.connect_with(None).await?;
-            }
-            connected.map_err(source_error)
-        })
-    }
-
-    async fn connect_with(&self, tls: Option<SslOpts>) -> Result<mysql_async::Result<Conn>> {
-        let options = OptsBuilder::default()
-            .ip_or_hostname(self.host.clone())
-            .tcp_port(self.port)
-            .user(Some(self.user.clone()))
-            .pass(Some(self.password.expose().to_owned()))
-            .prefer_socket(false)
-            .ssl_opts(tls);
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, Conn::new(options)).await;
-        connected.map_err(|_| {
-            let message = format!("the source {}:{} did not answer", self.host, self.port);
-            transient(CANNOT_CONNECT, message)
-        })
-    }
-}
-
-fn ssl_options(tls: &TlsOptions) -> SslOpts {
-    let mut options = SslOpts::default()
-        .with_danger_accept_invalid_certs(tls.mode < TlsMode::VerifyCa)
-        .with_danger_skip_domain_validation(tls.mode < TlsMode::VerifyIdentity);
-    if !tls.ca.is_empty() {
-        options = options
-            .with_root_certs(vec![PathBuf::from(&tls.ca).into()])
-            .with_disable_built_in_roots(true);
-    }
-    if !tls.cert.is_empty() {
-        let identity = ClientIdentity::new(PathBuf::from(&tls.cert).into(), PathBuf::from(&tls.key).into());
-        options = options.with_client_identity(Some(identity));
-    }
-    options
-}
 
 /// Converts an error of a connection to the source. An error that the source sent keeps its code.
 pub fn source_error(error: mysql_async::Error) -> Error {

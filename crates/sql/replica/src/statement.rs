@@ -13,7 +13,7 @@ use crate::source_info::SourceInfo;
 use crate::state::ApplyMode;
 
 /// A statement of the source that is neither transaction control nor DML.
-pub(crate) struct Statement<'a> {
+pub struct Statement<'a> {
     pub query: &'a Query,
     /// The time of the event, in seconds since the epoch.
     pub timestamp: u32,

@@ -46,8 +46,8 @@ pub(crate) struct Activity {
     pub applier_revision: u64,
     /// The commit time of the transaction that is being applied.
     pub applying_since: Option<i64>,
-    /// The error after which the applier is retrying.
-    pub retry_reason: Option<String>,
+    /// Why the applier cannot continue yet, as the status shows it.
+    pub wait_reason: Option<String>,
 }
 
 impl Activity {
@@ -139,7 +139,7 @@ pub struct Status {
     /// The error that stopped the receiver, or after which it is reconnecting.
     pub receiver_error: Option<ChannelError>,
     pub applier_error: Option<ChannelError>,
-    pub(crate) retry_reason: Option<String>,
+    pub(crate) wait_reason: Option<String>,
     pub(crate) skips_next: bool,
 }
 
@@ -193,7 +193,7 @@ impl Status {
             source: received.source,
             receiver_error,
             applier_error: config.applier_error.clone(),
-            retry_reason: activity.retry_reason,
+            wait_reason: activity.wait_reason,
             skips_next: progress.skips_next,
             config,
         }))

@@ -6,7 +6,7 @@ use ilmenite_testkit::by_tier;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
-use super::support::{assert_same_rows, catch_up, follow, start_source, stop_reason};
+use super::support::{assert_same_rows, catch_up, follow, replica_status, start_source, stop_reason};
 use crate::support::cluster::Cluster;
 use crate::support::load::{self, WriteWorkload};
 use crate::support::{Server, admin_check, code, job, rows, run, value, wait_until};
@@ -335,14 +335,43 @@ async fn indexes_built_while_the_stream_applies_match_their_table() {
     assert_eq!(pair.is_unique("by_id").await, Some(true));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn large_transaction_waits_for_an_index_build() {
+    let mut pair = Pair::start(&["--memory-limit", "256MiB"]).await;
+    pair.replicate(&["CREATE TABLE t (id INT PRIMARY KEY, a INT, v MEDIUMTEXT)"])
+        .await;
+    // An open transaction keeps the replica's build from finishing.
+    let mut reader = pair.replica_server.connect().await;
+    run(&mut reader, "BEGIN; SELECT * FROM t").await;
+    pair.replicate(&["CREATE INDEX slow ON t (a)"]).await;
+    let server = &pair.replica_server;
+    let has_begun = || async {
+        let job = rows(&mut server.connect().await, "ADMIN SHOW DDL JOBS 1").await;
+        job.concat().contains(&"delete only".to_owned())
+    };
+    wait_until(60, "the build has begun", has_begun).await;
+    let fill = "INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 700) \
+                SELECT i, i, REPEAT('x', 60000) FROM n";
+    run(&mut pair.source, fill).await;
+    let is_waiting = || async {
+        let status = replica_status(&mut server.connect().await).await;
+        status["Replica_SQL_Running_State"].starts_with("Waiting for the index build on table test.t")
+    };
+    wait_until(120, "the applier waits", is_waiting).await;
+    run(&mut reader, "COMMIT").await;
+    pair.replicate(&[]).await;
+    let indexed = "SELECT COUNT(a) FROM t FORCE INDEX (slow)";
+    assert_eq!(value(&mut pair.replica, indexed).await, "700");
+}
+
 #[tokio::test]
 async fn transaction_larger_than_the_write_buffer_is_applied_atomically() {
     // With this memory limit, a transaction moves its writes to the store every 8 MiB.
     let mut pair = Pair::start(&["--memory-limit", "512MiB"]).await;
     let count = by_tier(200, 4000);
     let fill = format!(
-        "INSERT INTO t (v) WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count}) \
-         SELECT REPEAT('x', 60000) FROM n"
+        "INSERT INTO t (v) WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < \
+         {count}) SELECT REPEAT('x', 60000) FROM n"
     );
     pair.replicate(&[
         "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, u INT UNIQUE, v MEDIUMTEXT)",

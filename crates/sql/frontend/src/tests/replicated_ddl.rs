@@ -1,8 +1,8 @@
 //! Tests how a replica follows the statements of MySQL and MariaDB, which an Ilmenite source never logs.
 
-use ilmenite_binlog::{Query, QueryStatus, sql_mode_bits};
+use ilmenite_binlog::{Query, QueryCharsets, QueryStatus, sql_mode_bits};
 use ilmenite_error::Result;
-use ilmenite_replica::{Flavor, SourceInfo, run_source_ddl};
+use ilmenite_replica::{ApplyMode, Filter, Flavor, SourceInfo, SourceStatement, follow_statement};
 use ilmenite_session::SessionContext;
 
 use super::{ok, rows};
@@ -55,14 +55,17 @@ impl Source {
             ..Query::default()
         };
         let id = self.statements.to_string();
-        run_source_ddl(
-            &self.node.engine,
-            &SourceTranslator,
-            &self.info,
-            &id,
-            (&query, LOGGED_AT),
-        )
-        .await
+        let statement = SourceStatement {
+            query: &query,
+            timestamp: LOGGED_AT,
+            id: &id,
+            position: &id,
+            filter: &Filter::default(),
+            source: &self.info,
+            mode: ApplyMode::Strict,
+            fence: &[],
+        };
+        follow_statement(&self.node.engine, &SourceTranslator, &statement).await
     }
 
     /// Follows each statement twice, as a replica does that crashes before it commits its position.
@@ -154,7 +157,7 @@ async fn mysql_statements_run_once_under_the_sources_settings() {
 async fn copied_table_keeps_its_foreign_keys_and_converts_as_alter_table_does() {
     let (mut source, mut ctx) = Source::open(Flavor::Mysql, (8, 4, 2), "utf8mb4_0900_ai_ci").await;
     let ctx = &mut ctx;
-    source.log(&["CREATE TABLE p (id INT PRIMARY KEY)", "CREATE TABLE c (p INT, e INT, y DATE, s TEXT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE)"]).await;
+    source.log(&["CREATE TABLE p (id INT PRIMARY KEY)", "CREATE TABLE c (p INT, e INT NOT NULL UNIQUE, y DATE, s TEXT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE)"]).await;
     ok(ctx, "INSERT INTO p VALUES (8), (9)").await;
     ok(
         ctx,
@@ -165,7 +168,6 @@ async fn copied_table_keeps_its_foreign_keys_and_converts_as_alter_table_does() 
     source.log(&["ALTER TABLE c ADD id INT AUTO_INCREMENT KEY FIRST, CHANGE p q INT, MODIFY e ENUM('2', '1'), MODIFY y YEAR"]).await;
     ok(ctx, "SET GLOBAL super_read_only = OFF").await;
     assert_eq!(rows(ctx, "TABLE c").await, ["1|9|1|0000|1", "2|8|2|NULL|NULL"]);
-    assert_eq!(rows(ctx, SKIPPED).await, ["CLAUSE|c|AUTO_INCREMENT"]);
     assert_eq!(
         source
             .stops_at("ALTER TABLE c MODIFY s BIT(8), MODIFY e ENUM('1')")
@@ -174,6 +176,97 @@ async fn copied_table_keeps_its_foreign_keys_and_converts_as_alter_table_does() 
     );
     ok(ctx, "DELETE FROM p WHERE id = 9").await;
     assert_eq!(rows(ctx, "SELECT id FROM c").await, ["2"]);
+    source.node.stop().await;
+}
+
+/// The expected values are those of MySQL 8.4.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_are_numbered_only_in_an_order_that_is_certainly_the_sources() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mysql, (8, 4, 2), "utf8mb4_0900_ai_ci").await;
+    let ctx = &mut ctx;
+    source
+        .log(&[
+            "CREATE TABLE keyless (n INT, m INT)",
+            "CREATE TABLE heap (u INT PRIMARY KEY) ENGINE = MyISAM",
+            "CREATE TABLE uniq (u INT NOT NULL UNIQUE, n INT, KEY (n))",
+            "CREATE TABLE prefix (s VARCHAR(9), u INT, PRIMARY KEY (s(1), u))",
+        ])
+        .await;
+    for insert in [
+        "INSERT INTO keyless VALUES (0, 7), (NULL, 5)",
+        "INSERT INTO heap VALUES (2), (1)",
+        "INSERT INTO uniq VALUES (6, 0), (5, NULL), (4, 100), (3, 3), (2, 0), (1, 5)",
+        "INSERT INTO prefix VALUES ('ab', 2), ('az', 1)",
+    ] {
+        ok(ctx, insert).await;
+    }
+    for uncertain in [
+        "ALTER TABLE heap ADD id INT AUTO_INCREMENT UNIQUE",
+        "ALTER TABLE keyless ADD id INT AUTO_INCREMENT KEY",
+        "ALTER TABLE keyless MODIFY n INT AUTO_INCREMENT KEY",
+    ] {
+        assert_eq!(source.stops_at(uncertain).await, 1235);
+    }
+    source
+        .log(&[
+            "ALTER TABLE keyless MODIFY m INT AUTO_INCREMENT KEY",
+            "ALTER TABLE heap ENGINE = InnoDB",
+            "ALTER TABLE heap ADD id INT AUTO_INCREMENT UNIQUE",
+            "ALTER TABLE uniq MODIFY n INT AUTO_INCREMENT",
+            "ALTER TABLE prefix ADD n INT AUTO_INCREMENT UNIQUE",
+        ])
+        .await;
+    assert_eq!(rows(ctx, "TABLE keyless ORDER BY m").await, ["NULL|5", "0|7"]);
+    let numbers = rows(ctx, "SELECT n FROM uniq ORDER BY u").await;
+    assert_eq!(numbers, ["5", "6", "3", "100", "101", "102"]);
+    assert_eq!(rows(ctx, "SELECT s FROM prefix ORDER BY n").await, ["az", "ab"]);
+    source.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chinese_collations_are_replaced_and_the_system_zone_keeps_its_changes() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mysql, (8, 4, 2), "utf8mb4_0900_ai_ci").await;
+    let ctx = &mut ctx;
+    source.info.time_zone = "SYSTEM[3600,1585443600:7200,1603587600:3600]".into();
+    source
+        .log(&["CREATE TABLE t (at DATETIME, s CHAR(1) CHARACTER SET gbk COLLATE gbk_chinese_ci)"])
+        .await;
+    assert_eq!(rows(ctx, SKIPPED).await, ["CLAUSE|t|COLLATE gbk_chinese_ci"]);
+    ok(
+        ctx,
+        "INSERT INTO t (at) VALUES ('2020-01-01 12:00'), ('2020-07-01 12:00')",
+    )
+    .await;
+    source.log(&["ALTER TABLE t MODIFY at TIMESTAMP NULL"]).await;
+    let converted = rows(ctx, "SELECT at FROM t ORDER BY at").await;
+    assert_eq!(converted, ["2020-01-01 11:00:00", "2020-07-01 10:00:00"]);
+
+    ok(ctx, "INSERT INTO t (at) VALUES ('2020-10-25 01:30')").await;
+    source.status.time_zone = Some("SYSTEM".into());
+    for copying in [
+        "ALTER TABLE t MODIFY s TEXT",
+        "ALTER TABLE t FORCE, ALGORITHM = COPY",
+    ] {
+        assert_eq!(source.stops_at(copying).await, 1235);
+    }
+    source
+        .log(&["ALTER TABLE t ADD n INT", "ALTER TABLE t MODIFY at DATETIME"])
+        .await;
+    for ambiguous in [
+        "ALTER TABLE t MODIFY at TIMESTAMP NULL",
+        "ALTER TABLE t ADD b TIMESTAMP DEFAULT '2020-10-25 02:00:00'",
+    ] {
+        assert_eq!(source.stops_at(ambiguous).await, 1235);
+    }
+
+    // The UTF-8 bytes of this letter are another character in the client's gb18030_chinese_ci.
+    source.status.charsets = Some(QueryCharsets {
+        client: 248,
+        connection: 248,
+        server: 255,
+    });
+    source.log(&["ALTER TABLE t ADD c VARCHAR(2) DEFAULT 'é'"]).await;
+    assert_eq!(rows(ctx, "SELECT DISTINCT c FROM t").await, ["茅"]);
     source.node.stop().await;
 }
 

@@ -18,6 +18,8 @@ use ilmenite_session::statement::{DiscardSink, run_query_or_dml};
 use ilmenite_types::{FieldFlags, TypeCode};
 
 use super::conversion::converted;
+use super::settings::is_substitute;
+use super::steps::ENGINE_OPTION;
 use super::{Follower, cannot_follow};
 
 /// The name of the new table while it is private. No other table has it, because it ends with a space.
@@ -77,11 +79,8 @@ impl Follower<'_> {
                     was.tp == TypeCode::Date || (has_seconds(was.tp) && was.decimal <= is.decimal);
                 let truncates = has_seconds(is.tp) && !keeps_fraction && self.settings.truncates_fractions();
                 let name = identifier(&name.original);
-                if is_numbered(column)
-                    && !is_numbered(old)
-                    && !self.settings.has_mode("NO_AUTO_VALUE_ON_ZERO")
-                {
-                    return Some(format!("{name} = 0"));
+                if is_numbered(column) && !is_numbered(old) {
+                    return Some(self.is_unnumbered(old));
                 }
                 // The source combines a TIME with the statement's date.
                 let dates_a_time = was.tp == TypeCode::Duration && is_date;
@@ -96,7 +95,16 @@ impl Follower<'_> {
         Ok(!conditions.is_empty() && self.has_row(name, &conditions.join(" OR ")).await?)
     }
 
-    async fn has_row(&self, table: &TableName, condition: &str) -> Result<bool> {
+    /// Returns the condition for the rows that get a new number when `column` becomes AUTO_INCREMENT.
+    fn is_unnumbered(&self, column: &ColumnInfo) -> String {
+        let name = identifier(&column.name.original);
+        match self.settings.has_mode("NO_AUTO_VALUE_ON_ZERO") {
+            true => format!("{name} IS NULL"),
+            false => format!("{name} IS NULL OR {name} = 0"),
+        }
+    }
+
+    pub(super) async fn has_row(&self, table: &TableName, condition: &str) -> Result<bool> {
         let sql = format!("SELECT 1 FROM {} WHERE {condition} LIMIT 1", quoted(table));
         Ok(run(&mut self.settings.session(self.engine, &sql)?, &sql).await? > 0)
     }
@@ -112,7 +120,15 @@ impl Follower<'_> {
         for (column, source) in rebuilt.table.columns.iter().zip(&rebuilt.sources) {
             let value = match source {
                 _ if column.is_generated() => continue,
-                Some(source) => self.copied_value(name, source, column).await?,
+                Some(source) => {
+                    if is_numbered(column)
+                        && !is_numbered(source)
+                        && self.has_row(name, &self.is_unnumbered(source)).await?
+                    {
+                        order = self.numbering_order(name, old).await?;
+                    }
+                    self.copied_value(name, source, column).await?
+                }
                 None if is_numbered(column) => {
                     order = self.numbering_order(name, old).await?;
                     "NULL".to_owned()
@@ -154,23 +170,19 @@ impl Follower<'_> {
 
     /// Returns the ORDER BY clause under which the rows get the source's AUTO_INCREMENT values.
     async fn numbering_order(&self, name: &TableName, table: &TableInfo) -> Result<String> {
-        if table.partition.is_some() && self.has_row(name, "TRUE").await? {
-            return Err(cannot_follow(format!(
-                "The order in which the source numbered the rows of partitioned table {name} is unknown. Copy the \
-                 table again"
-            )));
-        }
-        if let Some(key) = clustered_key(table) {
+        let is_innodb = table.options.iter().all(|(name, _)| name != ENGINE_OPTION);
+        if let Some(key) = clustered_key(table).filter(|_| is_innodb && table.partition.is_none()) {
             return Ok(format!(" ORDER BY {key}"));
         }
-        if self.has_row(name, "TRUE").await? {
-            let reason = "The table had no key, so its rows were numbered in the order of their insertion. The source \
-                          may have used another order; verify the table";
-            let table = (name.schema.original.as_str(), name.table.original.as_str());
-            self.change_skipped(&[], &[self.skipped("CLAUSE", table, "AUTO_INCREMENT", reason)])
-                .await?;
+        let sql = format!("SELECT 1 FROM {} LIMIT 2", quoted(name));
+        match run(&mut self.settings.session(self.engine, &sql)?, &sql).await? {
+            0 | 1 => Ok(String::new()),
+            _ => Err(cannot_follow(format!(
+                "The order in which the source gave AUTO_INCREMENT values to the rows of table {name} is \
+                 unknown, because the table has partitions, another engine than InnoDB, or no key that sorts \
+                 as on the source. Copy the table again"
+            ))),
         }
-        Ok(String::new())
     }
 
     pub(super) async fn rebuild(
@@ -255,7 +267,7 @@ fn loadable(mut table: TableInfo) -> TableInfo {
 }
 
 /// Returns the columns by which InnoDB orders the rows: those of the primary key, or else of the first unique
-/// key without NULLs.
+/// key without NULLs. Returns `None` if there is no such key, or if it may sort differently on the source.
 fn clustered_key(table: &TableInfo) -> Option<String> {
     if let Some(column) = table.handle_column() {
         return Some(identifier(&column.name.original));
@@ -268,12 +280,20 @@ fn clustered_key(table: &TableInfo) -> Option<String> {
     let key = table
         .primary_index()
         .or_else(|| unique.find(|index| index.columns.iter().all(is_whole)))?;
+    let is_reordered =
+        |part: &ilmenite_catalog::IndexColumn| is_substitute(table.columns[part.offset].field_type.collation);
+    if key.columns.iter().any(is_reordered) {
+        return None;
+    }
     let parts = key.columns.iter().map(|part| {
-        format!(
-            "{}{}",
+        let (name, direction) = (
             identifier(&part.name.original),
-            if part.descending { " DESC" } else { "" }
-        )
+            if part.descending { " DESC" } else { "" },
+        );
+        match part.length {
+            ..0 => format!("{name}{direction}"),
+            length => format!("LEFT({name}, {length}){direction}"),
+        }
     });
     Some(parts.collect::<Vec<_>>().join(", "))
 }

@@ -8,6 +8,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::LexMode;
 use ilmenite_session::{NodeServices, SessionContext};
 use ilmenite_types::{Collation, time_zone};
+use jiff::tz::TimeZone;
 
 use super::cannot_follow;
 use crate::Flavor;
@@ -42,6 +43,7 @@ pub(super) struct SourceSettings {
     connection_collation: Option<Collation>,
     utf8mb4_collation: String,
     time_zone: String,
+    pub is_system_zone: bool,
     /// The statement's time in the form of the variable `timestamp`.
     timestamp: String,
     auto_increment: (u16, u16),
@@ -51,7 +53,7 @@ impl SourceSettings {
     pub(super) fn of(statement: &Statement<'_>) -> SourceSettings {
         let (source, status) = (statement.source, &statement.query.status);
         let is_mariadb = source.flavor == Flavor::Mariadb;
-        let named = |id: Option<u16>, default: &str| match id.and_then(Collation::by_id) {
+        let named = |id: Option<u16>, default: &str| match id.map(nearest_id).and_then(Collation::by_id) {
             Some(collation) => collation.name().to_owned(),
             None => default.to_owned(),
         };
@@ -68,12 +70,15 @@ impl SourceSettings {
             explicit_defaults_for_timestamp: status
                 .explicit_defaults_for_timestamp
                 .unwrap_or(has_explicit_defaults),
-            client_collation: status.charsets.map(|ids| ids.client),
+            client_collation: status.charsets.map(|ids| nearest_id(ids.client)),
             server_collation: named(status.charsets.map(|ids| ids.server), &source.server_collation),
             modes: sql_mode_names(status.sql_mode.unwrap_or(0), is_mariadb),
-            connection_collation: status.charsets.and_then(|ids| Collation::by_id(ids.connection)),
+            connection_collation: status
+                .charsets
+                .and_then(|ids| Collation::by_id(nearest_id(ids.connection))),
             utf8mb4_collation: named(status.default_utf8mb4_collation, &source.utf8mb4_collation),
             time_zone: zone.unwrap_or(&source.time_zone).clone(),
+            is_system_zone: zone.is_none(),
             timestamp: format!("{}.{:06}", statement.timestamp, status.microseconds.unwrap_or(0)),
             auto_increment: status.auto_increment.unwrap_or((1, 1)),
         }
@@ -81,6 +86,10 @@ impl SourceSettings {
 
     pub(super) fn is_mariadb(&self) -> bool {
         self.flavor == Flavor::Mariadb
+    }
+
+    pub(super) fn zone(&self) -> Option<TimeZone> {
+        time_zone(&self.time_zone)
     }
 
     pub(super) fn has_mode(&self, name: &str) -> bool {
@@ -162,7 +171,22 @@ impl SourceSettings {
     }
 }
 
-/// Returns the collation with this name, or the nearest one for a collation that only MariaDB has.
+/// Replaces the ids of the Chinese collations as `nearest_collation` replaces their names.
+fn nearest_id(id: u16) -> u16 {
+    match id {
+        28 => 87,
+        248 | 250 => 249,
+        _ => id,
+    }
+}
+
+/// Returns whether the collation may stand for one of the source's that sorts in a quite different order.
+pub(super) fn is_substitute(collation: Collation) -> bool {
+    matches!(collation.name(), "gbk_bin" | "gb18030_bin")
+}
+
+/// Returns the collation with this name, or the nearest one for a Chinese collation or one that only MariaDB
+/// has.
 pub(super) fn nearest_collation(name: &str) -> Result<Collation> {
     let lower = name.to_ascii_lowercase();
     let nearest = match lower.strip_prefix("utf8mb4_").unwrap_or(&lower) {
@@ -174,6 +198,8 @@ pub(super) fn nearest_collation(name: &str) -> Result<Collation> {
         "uca1400_as_ci" | "uca1400_nopad_as_ci" => "utf8mb4_0900_as_ci",
         "uca1400_as_cs" | "uca1400_nopad_as_cs" => "utf8mb4_0900_as_cs",
         "utf8mb3_uca1400_ai_ci" => "utf8mb3_unicode_520_ci",
+        "gbk_chinese_ci" => "gbk_bin",
+        "gb18030_chinese_ci" | "gb18030_unicode_520_ci" => "gb18030_bin",
         _ => &lower,
     };
     Collation::by_name(nearest).ok_or_else(|| Error::unknown_collation(name))

@@ -28,6 +28,7 @@ impl Follower<'_> {
             self.engine.catalog.refresh().await?;
             let view = self.engine.catalog.view();
             self.check_catch_up(step, &view)?;
+            self.check_copied_times(step, &view).await?;
             let present = self.without_missing_tables(step, &view).await?;
             let adapted = present
                 .map(|step| adapt(&step, &view, &self.text, &self.settings))
@@ -182,6 +183,7 @@ impl Follower<'_> {
         (name, table): (&TableName, &TableRef),
         actions: &[AlterAction],
     ) -> Result<()> {
+        self.check_repeated_times(name, table, actions).await?;
         let background = self.background_indexes(name, actions);
         let mut copies = self.needs_copy(name, table, actions).await?;
         let mut dropped: Vec<Name> = Vec::new();

@@ -14,6 +14,14 @@ use crate::Filter;
 /// The hidden table option that records that the source places the rows by LINEAR HASH, which we do not.
 pub(super) const LINEAR_OPTION: &str = "PARTITION_LINEAR";
 
+/// The hidden table option that records the source's engine, unless it is InnoDB.
+pub(super) const ENGINE_OPTION: &str = "SOURCE_ENGINE";
+
+fn other_engine(options: &TableOptions) -> Option<String> {
+    let engine = options.engine.clone();
+    engine.filter(|engine| !engine.eq_ignore_ascii_case("InnoDB"))
+}
+
 /// Returns the table names in a statement. The first is the statement's own object.
 fn names_mut(ddl: &mut Ddl) -> Vec<&mut TableName> {
     match ddl {
@@ -96,6 +104,9 @@ pub(super) fn split(
         }
         Ddl::CreateTable(mut create) => {
             create.options.kept.append(&mut linear.kept);
+            if let Some(engine) = other_engine(&create.options) {
+                create.options.kept.push((ENGINE_OPTION, Some(engine)));
+            }
             let drop = text.replaces.then(|| Ddl::DropTables {
                 tables: vec![create.table.clone()],
                 if_exists: true,
@@ -155,6 +166,11 @@ fn split_alter(table: &TableName, actions: Vec<AlterAction>, linear: TableOption
                 after.push(action);
             }
             AlterAction::Partitions(_) => after.push(action),
+            AlterAction::Options(mut options) if options.engine.is_some() => {
+                let engine = other_engine(&options);
+                options.kept.push((ENGINE_OPTION, engine));
+                others.push(AlterAction::Options(options));
+            }
             _ => others.push(action),
         }
     }

@@ -235,9 +235,6 @@ impl SourceText {
             ));
             return Some((value_at - at + 1, "ENCRYPTION='N'".to_owned()));
         }
-        if !settings.is_mariadb() {
-            return None;
-        }
         if let Some(value) =
             value.filter(|value| self.has_at(at, &["COLLATE"]) && Collation::by_name(&value.text).is_none())
         {
@@ -247,6 +244,9 @@ impl SourceText {
                 format!("The collation is replaced by {nearest}"),
             ));
             return Some((value_at - at + 1, format!("COLLATE {nearest}")));
+        }
+        if !settings.is_mariadb() {
+            return None;
         }
         // The words below are not reserved, so they must not be in the place of a name.
         let previous = &self.tokens[at - 1];
