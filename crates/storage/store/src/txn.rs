@@ -4,7 +4,7 @@
 
 mod locked_row;
 mod merged_scan;
-mod prefetch;
+mod point_reads;
 mod read_checks;
 mod snapshot_corrections;
 mod spilling;
@@ -211,69 +211,6 @@ impl Transaction {
     /// Returns the buffered writes in key order. A `None` value is a deletion.
     pub fn buffered_writes(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
         self.writes.iter().map(|(key, w)| (key, w.value.as_ref()))
-    }
-
-    pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.record_keys(std::iter::once(key));
-        self.get_at(key, self.start_ts).await
-    }
-
-    /// Reads like `get`, but at `ts` instead of the start timestamp. Pessimistic transactions use this for
-    /// current reads.
-    pub async fn get_at(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
-        if let Some(value) = self.own(key, ts)? {
-            return Ok(value);
-        }
-        let locked = self.locked_value(key, ts);
-        match locked.or_else(|| self.prefetched_value(key, ts)) {
-            Some(value) => Ok(value),
-            None => match &self.large.stage {
-                Some(stage) => {
-                    let values = stage.batch_get(&[Bytes::copy_from_slice(key)], ts).await?;
-                    Ok(values.into_iter().next().flatten())
-                }
-                None => self.store.get(key, ts).await,
-            },
-        }
-    }
-
-    /// Looks up a key without reading the store. It checks the transaction's writes, and the index entries
-    /// that are shown or hidden to keep snapshot reads consistent (see `snapshot_corrections`).
-    fn own(&self, key: &[u8], ts: Timestamp) -> Result<Option<Option<Bytes>>> {
-        Ok(self.written(key)?.or_else(|| self.corrections(ts)?.get(key)))
-    }
-
-    pub async fn batch_get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
-        self.record_keys(keys.iter().map(|key| &key[..]));
-        self.batch_get_at(keys, self.start_ts).await
-    }
-
-    pub async fn batch_get_at(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
-        if self.writes.is_empty() && self.spill.runs.is_empty() && self.corrections(ts).is_none() {
-            return self.read(keys, ts).await;
-        }
-        let mut own = Vec::with_capacity(keys.len());
-        for key in keys {
-            own.push(self.own(key, ts)?);
-        }
-        let missing = keys.iter().zip(&own).filter(|(_, own)| own.is_none());
-        let missing: Vec<Bytes> = missing.map(|(key, _)| key.clone()).collect();
-        let mut read = self.read(&missing, ts).await?.into_iter();
-        let values = own.into_iter();
-        Ok(values
-            .map(|own| own.unwrap_or_else(|| read.next().flatten()))
-            .collect())
-    }
-
-    /// Reads from the store, including staged writes, and bypasses the write buffer.
-    async fn read(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
-        if let Some(values) = self.prefetched_values(keys, ts) {
-            return Ok(values);
-        }
-        match &self.large.stage {
-            Some(stage) => stage.batch_get(keys, ts).await,
-            None => self.store.batch_get(keys, ts).await,
-        }
     }
 
     /// Scans the snapshot overlaid with the transaction's current writes. Later writes are not visible to the
