@@ -5,11 +5,14 @@ mod table_checksum;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use ilmenite_alter::{JobChange, JobId};
 use ilmenite_catalog::{TableInfo, TableRef};
 use ilmenite_ddl::JobRow;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
+use ilmenite_migrate::SessionFactory;
 use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
@@ -31,6 +34,7 @@ const MAX_HISTORY_JOBS: u64 = 10_000;
 pub(crate) async fn run(
     ctx: &mut SessionContext,
     statement: &Admin,
+    sessions: Arc<dyn SessionFactory>,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     if let Admin::Unsupported(what) = statement {
@@ -118,7 +122,11 @@ pub(crate) async fn run(
             Ok(StatementOutcome::default())
         }
         Admin::ChecksumTables(tables) => checksum(ctx, tables).await?.send(sink).await,
-        Admin::Migration(statement) => crate::replication::migration::run(ctx, statement, sink).await,
+        Admin::Migration(statement) => {
+            let running = ilmenite_migrate::execute(ctx, statement, sessions);
+            let rows = ctx.statement.cancel.run_until_cancelled(running).await;
+            rows.ok_or_else(|| ctx.statement.stop_error())??.send(sink).await
+        }
         Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
     }
 }

@@ -22,6 +22,8 @@ use ilmenite_session::{Counter, SessionContext};
 use ilmenite_types::Datum;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::replication::internal_session::InternalSessions;
+use crate::replication::{binary_log, replica};
 use crate::session::Session;
 use crate::statement::{binding, bulk_copy, explain, load, recommend};
 use crate::{
@@ -369,7 +371,7 @@ impl Session {
             }
             Statement::Export(export) => export::run(ctx, export, sink).boxed().await,
             Statement::Show(show) => show::run(ctx, show, sink).await,
-            Statement::Admin(statement) => Box::pin(admin::run(ctx, statement, sink)).await,
+            Statement::Admin(it) => Box::pin(admin::run(ctx, it, Arc::new(InternalSessions), sink)).await,
             Statement::Set(items) => Box::pin(set::run_set(ctx, items, params)).await,
             Statement::Transaction(statement) => self.transaction(statement).await,
             Statement::Prepare { name, source } => {
@@ -407,12 +409,8 @@ impl Session {
                 Box::pin(accounts::run_account(ctx, statement)).await
             }
             Statement::Flush(targets) => server_control::flush(ctx, targets).boxed().await,
-            Statement::Replica(it) => crate::replication::replica::run(ctx, it, sink).boxed().await,
-            Statement::BinaryLog(it) => {
-                crate::replication::binary_log::run(ctx, it, params, sink)
-                    .boxed()
-                    .await
-            }
+            Statement::Replica(it) => replica::run(ctx, it, sink).boxed().await,
+            Statement::BinaryLog(it) => binary_log::run(ctx, it, params, sink).boxed().await,
             Statement::Shutdown => server_control::shut_down(ctx),
             Statement::FlushWithReadLock(tables) => Box::pin(lock_tables::flush(ctx, tables))
                 .await

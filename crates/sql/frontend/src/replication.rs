@@ -2,6 +2,7 @@
 //! `ilmenite_migrate`.
 
 pub(crate) mod binary_log;
+mod dump;
 pub(crate) mod gtids;
-pub(crate) mod migration;
+pub(crate) mod internal_session;
 pub(crate) mod replica;

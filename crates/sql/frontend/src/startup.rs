@@ -9,7 +9,8 @@ use ilmenite_infoschema::SystemTables;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 
 use crate::ddl_translate::SourceTranslator;
-use crate::replication::{gtids, migration};
+use crate::replication::gtids;
+use crate::replication::internal_session::InternalSessions;
 
 /// Opens the services that all sessions of a node share, with the system tables of `ilmenite_infoschema`.
 /// A SQL node also resumes the replica and migrations whenever it is the DDL owner.
@@ -20,7 +21,7 @@ pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeSer
         gtids::install(&services);
         if role == NodeRole::Sql {
             ilmenite_replica::start(&services, Arc::new(SourceTranslator)).await?;
-            migration::start(&services);
+            ilmenite_migrate::start(&services, Arc::new(InternalSessions));
         }
         Ok(services)
     })

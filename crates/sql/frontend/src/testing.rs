@@ -19,6 +19,7 @@ use ilmenite_store::StoreRef;
 use ilmenite_testkit::data_directory;
 use ilmenite_types::Datum;
 
+use crate::replication::internal_session::InternalSessions;
 use crate::{admin, analyze, backup, import, lock_tables};
 
 pub(crate) struct Node {
@@ -198,7 +199,9 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
             StatementOutcome::default()
         }
         Statement::Ddl(ddl) => crate::statement::bulk_copy::change_or_copy(ctx, ddl, &mut captured).await?,
-        Statement::Admin(statement) => admin::run(ctx, statement, &mut captured).await?,
+        Statement::Admin(statement) => {
+            admin::run(ctx, statement, Arc::new(InternalSessions), &mut captured).await?
+        }
         Statement::Maintain {
             kind,
             tables,

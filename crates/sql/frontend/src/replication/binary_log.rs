@@ -1,6 +1,5 @@
-//! The statements and protocol commands that read or manage this server's binary log.
+//! The statements that read or manage this server's binary log.
 
-use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::value::to_time;
@@ -11,7 +10,7 @@ use ilmenite_replica::Channel;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{eval_context, evaluate};
 use ilmenite_source::BinaryLog;
-use ilmenite_source::serve::{Dump, listing, register_replica, show_events};
+use ilmenite_source::serve::{listing, show_events};
 use ilmenite_types::Datum;
 
 /// The user variable in which the output of `mysqldump` saves `sql_log_bin` before it turns logging off.
@@ -79,31 +78,4 @@ pub(crate) fn accept_unlogged(ctx: &mut SessionContext) -> Result<bool> {
     );
     ctx.warnings.warn(&refusal);
     Ok(false)
-}
-
-impl crate::Session {
-    /// Handles `COM_REGISTER_SLAVE`.
-    pub fn register_replica(&mut self, payload: &[u8]) -> Result<()> {
-        self.check_may_go_on()?;
-        register_replica(&self.ctx, &self.entry.dump, payload)
-    }
-
-    /// Handles `COM_BINLOG_DUMP` or `COM_BINLOG_DUMP_GTID`. The dump counts as the session's running
-    /// statement until the session closes, so that KILL QUERY reaches it.
-    pub fn start_dump<'a>(&'a mut self, command: u8, payload: &'a [u8]) -> BoxFuture<'a, Result<Dump>> {
-        Box::pin(async move {
-            self.check_may_go_on()?;
-            self.ctx.renew_statement("".into());
-            self.entry.begin(self.ctx.statement.clone(), &self.ctx.database);
-            let starting = Dump::start(&self.ctx, &self.entry.dump, command, payload);
-            self.ctx.interruptible(starting).await
-        })
-    }
-
-    /// Fails if the session's dump was interrupted, or if its account may no longer read the log.
-    pub fn check_dump(&mut self) -> Result<()> {
-        self.ctx.statement.check()?;
-        self.check_may_go_on()?;
-        self.ctx.check(Privilege::ReplicationSlave, "", "")
-    }
 }

@@ -1,4 +1,4 @@
-//! Runs the ADMIN statements for migrations, and gives migration jobs their internal sessions.
+//! Gives migration jobs the internal sessions in which they run SQL on this server.
 
 use std::sync::Arc;
 
@@ -6,30 +6,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::JobSettings;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
+use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_migrate::{LocalRows, LocalSession, SessionFactory};
-use ilmenite_parser::MigrationStatement;
 use ilmenite_plan::ResultColumn;
 use ilmenite_session::{NodeServices, SessionContext};
 
 use crate::Session;
 use crate::ddl_translate::job_settings;
 
-pub(crate) fn start(services: &Arc<NodeServices>) {
-    ilmenite_migrate::start(services, Arc::new(InternalSessions));
-}
-
-pub(crate) async fn run(
-    ctx: &mut SessionContext,
-    statement: &MigrationStatement,
-    sink: &mut dyn ResultSink,
-) -> Result<StatementOutcome> {
-    let running = ilmenite_migrate::execute(ctx, statement, Arc::new(InternalSessions));
-    let rows = ctx.statement.cancel.run_until_cancelled(running).await;
-    rows.ok_or_else(|| ctx.statement.stop_error())??.send(sink).await
-}
-
-struct InternalSessions;
+pub(crate) struct InternalSessions;
 
 impl SessionFactory for InternalSessions {
     fn open(&self, services: &Arc<NodeServices>) -> Box<dyn LocalSession> {
