@@ -225,7 +225,7 @@ impl Collector {
     fn add_macro(&mut self, item: &syn::ItemMacro) {
         if let Some(name) = &item.ident {
             let text = item.mac.tokens.to_string();
-            if text.contains("Serialize") || text.contains("Deserialize") {
+            if text.contains("derive") && (text.contains("Serialize") || text.contains("Deserialize")) {
                 self.macros.insert(name.to_string(), item.mac.tokens.clone());
             }
             return;
