@@ -8,7 +8,7 @@ use ilmenite_types::{Datum, FieldType};
 use super::cascade::{cascade, is_in_cycle};
 use super::event::DecodedEvent;
 use super::row_writer::RowWriter;
-use super::search::{Lookup, read_row};
+use super::search::{Lookup, json_key, read_row};
 use super::target::{StoredRow, TargetTable};
 use crate::ApplyMode;
 
@@ -125,7 +125,11 @@ async fn read_by_key(
 /// keeps only six digits of a FLOAT and not the types inside a JSON document, so those may match as text.
 fn is_same_value(ty: &FieldType, ours: &Datum, theirs: &Datum) -> bool {
     ours == theirs
-        || (matches!(ours, Datum::Float(_) | Datum::Json(_)) && ours.to_text(ty) == theirs.to_text(ty))
+        || match ours {
+            Datum::Float(_) => ours.to_text(ty) == theirs.to_text(ty),
+            Datum::Json(_) => json_key(ty, ours) == json_key(ty, theirs),
+            _ => false,
+        }
 }
 
 /// Makes the rows equal to the after images, whatever the table holds. This replays the log over a copy that

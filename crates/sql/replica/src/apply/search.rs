@@ -171,6 +171,7 @@ fn fingerprint(table: &TargetTable, datums: &[Datum], columns: &[usize]) -> Vec<
             // Adding zero turns -0 into 0, as storing the value does.
             Datum::Float(value) => bytes.extend((value + 0.0).to_be_bytes()),
             Datum::Double(value) => bytes.extend((value + 0.0).to_be_bytes()),
+            value @ Datum::Json(_) => bytes.extend(json_key(&table.info().columns[*at].field_type, value)),
             Datum::Enum(value) | Datum::Set(value) => bytes.extend(value.to_be_bytes()),
             value => _ = value.write_text(&table.info().columns[*at].field_type, &mut bytes),
         }
@@ -178,6 +179,18 @@ fn fingerprint(table: &TargetTable, datums: &[Datum], columns: &[usize]) -> Vec<
         bytes.push(u8::from(datums[*at].is_null()));
     }
     bytes
+}
+
+/// Returns bytes that are the same for a JSON document and for its copy through SQL text, in which the decimal
+/// 1.50 has become the double 1.5.
+pub(super) fn json_key(ty: &ilmenite_types::FieldType, document: &Datum) -> Vec<u8> {
+    let text = document.to_text(ty).unwrap_or_default();
+    let Ok(copy) = ilmenite_types::Json::parse(&text) else {
+        return text;
+    };
+    let mut key = Vec::new();
+    copy.root().append_equal_key(&mut key);
+    key
 }
 
 /// The rows that match one image.
