@@ -1,4 +1,4 @@
-//! Tests `ilmenite take-over`, `import` and `export` against a real MariaDB server.
+//! Tests `ilmenite take-over`, `migrate`, `import` and `export` against a real MariaDB server.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -47,7 +47,10 @@ struct MariaDb {
 }
 
 impl MariaDb {
-    async fn start(program: &Path) -> MariaDb {
+    /// Starts a server with a row-based log if `logs` is set. Returns `None` if MariaDB is not installed.
+    async fn start(logs: bool) -> Option<MariaDb> {
+        let of_debian = Path::new("/usr/sbin/mariadbd");
+        let program = installed("mariadbd").or_else(|| of_debian.exists().then(|| of_debian.into()))?;
         let dir = tempfile::tempdir().unwrap();
         let at = |option: &str, name: &str| format!("--{option}={}", dir.path().join(name).display());
         let user = rustix::process::geteuid().is_root().then_some("--user=root");
@@ -67,6 +70,9 @@ impl MariaDb {
             &at("socket", "socket"),
             "--bind-address=127.0.0.1",
         ]);
+        if logs {
+            server.args(["--log-bin=binlog", "--relay-log=relay", "--binlog-format=ROW"]);
+        }
         let process = server
             .args(["--port", &port])
             .args(user)
@@ -76,7 +82,7 @@ impl MariaDb {
         let started = MariaDb { process, port, dir };
         let answers = || async { output(started.client("mariadb", &["-e", "DO 0"]), 60).await.0 == Some(0) };
         wait_until(120, "MariaDB answers", answers).await;
-        started
+        Some(started)
     }
 
     fn client(&self, program: &str, args: &[&str]) -> Command {
@@ -139,11 +145,10 @@ async fn succeeds(command: Command) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_round_trips_from_and_back_to_mariadb() {
-    let of_debian = Path::new("/usr/sbin/mariadbd");
-    let Some(program) = installed("mariadbd").or_else(|| of_debian.exists().then(|| of_debian.into())) else {
+    let Some(theirs) = MariaDb::start(false).await else {
         return println!("skipped: mariadbd is not installed");
     };
-    let (theirs, server) = (MariaDb::start(&program).await, Server::start().await);
+    let server = Server::start().await;
     let (port, conn) = (server.address().port().to_string(), &mut server.connect().await);
     let ours = |args: &[&str]| {
         let mut command = binary();
@@ -253,4 +258,48 @@ async fn account_that_cannot_see_every_object_is_refused_before_anything_is_copi
     let (status, said) = take_over(&["--skip-privilege-check"]).await;
     assert_eq!(status, Some(0), "{said}");
     assert_eq!(rows(ours, "SHOW TABLES FROM shop").await, [["seen\tone"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_from_mariadb_waits_for_writers_and_can_fall_back() {
+    let Some(theirs) = MariaDb::start(true).await else {
+        return println!("skipped: mariadbd is not installed");
+    };
+    let server = Server::with_args(&["--log-bin"]).await;
+    let from = format!("mysql://root@127.0.0.1:{}", theirs.port);
+    let migrate = |args: &[&str]| {
+        let mut command = binary();
+        command.arg("migrate").args(args);
+        command.args(["--port", &server.address().port().to_string()]);
+        succeeds(command)
+    };
+    let old = &mut mysql_async::Conn::from_url(format!("{from}?prefer_socket=false"))
+        .await
+        .unwrap();
+    run(old, "CREATE DATABASE shop").await;
+    run(old, "CREATE TABLE shop.t (id INT PRIMARY KEY)").await;
+    run(old, "BEGIN").await;
+    run(old, "INSERT INTO shop.t VALUES (1)").await;
+
+    // A file position can include a transaction that is not visible yet, so the copy waits for every writer.
+    let commit = async {
+        let locks = "SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'LOCK TABLES%'";
+        let is_waiting = || async {
+            !succeeds(theirs.client("mariadb", &["-e", locks]))
+                .await
+                .is_empty()
+        };
+        wait_until(120, "the migration waits for the transaction", is_waiting).await;
+        run(old, "COMMIT").await;
+    };
+    let (said, ()) = tokio::join!(migrate(&["--follow", "shop", "--from", &from]), commit);
+    assert!(said.contains("shop.t: 1 rows copied"), "{said}");
+
+    migrate(&["cut-over", "--yes", "--timeout=200"]).await;
+    run(&mut server.connect().await, "INSERT INTO shop.t VALUES (2)").await;
+    migrate(&["fall-back", "--yes", "--timeout=200"]).await;
+    assert_eq!(
+        rows(old, "SELECT id FROM shop.t ORDER BY id").await,
+        [["1"], ["2"]]
+    );
 }

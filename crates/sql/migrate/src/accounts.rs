@@ -9,12 +9,11 @@ use ilmenite_error::Result;
 use mysql_async::Conn;
 
 use crate::context::LocalSession;
-use crate::definitions::hash;
 use crate::job::{ObjectName, is_about_object};
 use crate::object::{ACCOUNT, MigrationObject, ObjectState};
 use crate::run::Run;
 use crate::source_server::{cell, execute, query, value};
-use crate::sql_text::split_unquoted;
+use crate::sql_text::{hash, split_unquoted};
 
 /// The user with which the old server reads this server's log after a cut-over.
 pub(crate) const REVERSE_USER: &str = "ilmenite_migration";

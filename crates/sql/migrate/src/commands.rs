@@ -385,7 +385,8 @@ async fn switch(
     } else if job.phase != before {
         return Err(wrong_state(&job, before));
     } else {
-        let context = JobContext::new(services, sessions, &job).await?;
+        let url = records::url(&services.store, job.id).await?;
+        let context = JobContext::new(services, sessions, &job, &url)?;
         match is_cut_over {
             true => plan::cut_over(&context, &job, reverse.as_ref()).await?,
             false => plan::fall_back(&context, &job).await?,

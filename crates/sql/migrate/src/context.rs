@@ -12,7 +12,6 @@ use ilmenite_session::{NodeServices, SessionContext};
 use ilmenite_types::Datum;
 
 use crate::job::{MigrationJob, MigrationRequest, Submitter, interrupted, refused};
-use crate::records;
 use crate::source_server::SourceServer;
 
 /// The session settings. They are permissive so that all of the source's data is accepted. If the import
@@ -69,15 +68,15 @@ pub(crate) struct JobContext {
 }
 
 impl JobContext {
-    pub(crate) async fn new(
+    pub(crate) fn new(
         services: &Arc<NodeServices>,
         sessions: &Arc<dyn SessionFactory>,
         job: &MigrationJob,
+        url: &str,
     ) -> Result<JobContext> {
-        let url = records::url(&services.store, job.id).await?;
         Ok(JobContext {
             services: services.clone(),
-            source: SourceServer::new(&url, job.relay, job.flavor, job.version)?,
+            source: SourceServer::new(url, job.relay, job.flavor, job.version)?,
             request: job.request.clone(),
             channel: Channel::new(services),
             submitter: job.submitter.clone(),

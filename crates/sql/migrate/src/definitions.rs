@@ -1,7 +1,6 @@
 //! Lists the source's objects, and creates its databases, tables and views on this server.
 
 use ilmenite_error::Result;
-use ilmenite_store::EntryDigest;
 use mysql_async::Conn;
 
 use crate::collations::DefaultCollations;
@@ -10,7 +9,7 @@ use crate::job::{ObjectName, is_about_object, refused};
 use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
 use crate::source_server::{cell, execute, query};
-use crate::sql_text::{literal, name, split_unquoted};
+use crate::sql_text::{hash, literal, name, split_unquoted};
 
 /// Returns the tables and views of the databases, and the objects that Ilmenite does not support. The latter
 /// are already marked as failed.
@@ -56,12 +55,6 @@ pub(crate) async fn of_table(source: &mut Conn, table: &ObjectName) -> Result<St
     // The default database determines how foreign keys are shown.
     execute(source, &format!("USE {}", name(&table.database))).await?;
     show_create(source, &format!("TABLE {}", name(&table.name))).await
-}
-
-pub(crate) fn hash(text: &str) -> u64 {
-    let mut digest = EntryDigest::default();
-    digest.add(text.as_bytes(), &[]);
-    digest.sum as u64
 }
 
 /// Returns the hash of a table's definition without its AUTO_INCREMENT counter, which every insert changes.
@@ -152,7 +145,7 @@ impl<'a> ObjectCreator<'a> {
             false => self.collations.spell_out(definition),
         };
         let created = self.session.query(&definition).await;
-        // After a definite failure, an object of this name is somebody else's.
+        // If the statement was refused, the job has created nothing, so it must never drop this name.
         object.is_owned &= !created.as_ref().is_err_and(is_about_object);
         created.map(drop)
     }

@@ -44,4 +44,5 @@ mod verify;
 
 pub use commands::execute;
 pub use context::{LocalRows, LocalSession, SessionFactory};
+pub use records::end_after_restore;
 pub use service::start;

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_store::rows::{self, RowError, StoredMetadataRow};
-use ilmenite_store::{KeyRange, ScanOptions, StoreRef};
+use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode};
 
-use crate::job::{MigrationJob, refused};
+use crate::job::{MigrationJob, Phase, refused};
 use crate::object::{ACCOUNT, MigrationObject, VIEW};
 
 const JOBS: &str = "i/migration/job/";
@@ -44,6 +44,27 @@ pub(crate) async fn jobs(store: &StoreRef) -> Result<Vec<StoredMetadataRow<Migra
     rows::scan(store, range, ScanOptions::default())
         .await
         .map_err(row_error)
+}
+
+/// Ends the unfinished jobs of a store that has been restored from another cluster's log, because the
+/// original may still be running them against the same source. Nothing is sent to the source.
+pub async fn end_after_restore(store: &StoreRef) -> Result<()> {
+    let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
+    for row in jobs(store).await? {
+        let mut job = row.value;
+        if !job.phase.is_final() {
+            let state = job.state();
+            job.enter(Phase::Failed);
+            job.error = Some(format!(
+                "the store was restored from a log while the migration was in the state '{state}'; the \
+                 source was not changed, and the copy may be incomplete"
+            ));
+            txn.put(row.key, rows::encode(&job)?, Check::Unchanged)?;
+            txn.delete(url_key(job.id), Check::None)?;
+        }
+    }
+    txn.commit(CommitOptions::default()).await?;
+    Ok(())
 }
 
 pub(crate) async fn job(store: &StoreRef, id: u64) -> Result<StoredMetadataRow<MigrationJob>> {

@@ -16,7 +16,7 @@ use crate::context::{JobContext, SessionFactory};
 use crate::job::{MigrationJob, Phase, Severity, refused};
 use crate::run::Run;
 use crate::source_server::SOURCE_OUTAGE;
-use crate::{check, copy, follow, one_time, switch, verification};
+use crate::{check, copy, follow, one_time, records, switch, verification};
 
 /// An attempt that lasts this long has made progress, so its failure starts a new series of retries.
 const PROGRESS_TIME: Duration = Duration::from_secs(120);
@@ -37,8 +37,9 @@ pub(crate) fn run(
         let mut attempts = STORE_OUTAGE.begin();
         loop {
             let driven = async {
+                let url = records::url(&services.store, job.id).await?;
                 let run = Run {
-                    context: JobContext::new(&services, &sessions, &job).await?,
+                    context: JobContext::new(&services, &sessions, &job, &url)?,
                     id: job.id,
                     generation: job.generation,
                     term: term.clone(),

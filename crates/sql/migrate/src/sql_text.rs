@@ -1,6 +1,13 @@
 //! Builds and takes apart SQL text.
 
 pub(crate) use ilmenite_auth::quote::{identifier as name, quoted as literal};
+use ilmenite_store::EntryDigest;
+
+pub(crate) fn hash(text: &str) -> u64 {
+    let mut digest = EntryDigest::default();
+    digest.add(text.as_bytes(), &[]);
+    digest.sum as u64
+}
 
 /// Splits `text` at each `separator` that is outside of quotes and parentheses. With a line break as the
 /// separator, parentheses do not count, so that the result has one element for each column and index of a

@@ -20,12 +20,12 @@ const SCHEMA: [&str; 10] = [
     "USE shop",
     "CREATE TABLE ledger (id INT AUTO_INCREMENT PRIMARY KEY, token VARCHAR(20) UNIQUE, f FLOAT, KEY (f))",
     "CREATE TABLE names (a VARCHAR(9) COLLATE utf8mb4_general_ci, b INT, n INT, PRIMARY KEY (a, b))",
-    "CREATE TABLE kinds (e ENUM('z', 'a') PRIMARY KEY, n INT, UNIQUE KEY (n))",
+    "CREATE TABLE kinds (e ENUM('z', 'a') PRIMARY KEY, n INT, at TIMESTAMP NULL, UNIQUE KEY (n))",
     "CREATE TABLE keyless (n INT)",
     "CREATE TABLE parent (id INT AUTO_INCREMENT PRIMARY KEY)",
     "CREATE TABLE child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES parent(id) ON DELETE CASCADE)",
     "CREATE VIEW tokens AS SELECT token FROM ledger",
-    "INSERT INTO kinds VALUES ('z', 1), ('a', 2)",
+    "INSERT INTO kinds VALUES ('z', 1, '2020-06-01 12:00:00'), ('a', 2, NULL)",
 ];
 /// At this speed, the import of `names` takes minutes, and that of each other table a few seconds at most.
 const THROTTLE: &str = "SET GLOBAL tidb_ddl_reorg_max_write_speed = 128";
@@ -175,6 +175,8 @@ async fn migration_follows_verifies_cuts_over_and_falls_back_without_losing_a_wr
     )
     .await;
     run(old, "GRANT SELECT ON shop.* TO app").await;
+    // The copy must not depend on the time zone of new sessions, which differs from that of `old` and `new`.
+    run(old, "SET GLOBAL time_zone = '+05:45'").await;
 
     let stop = CancellationToken::new();
     let writer = write(&source, "a", &stop);
@@ -260,7 +262,7 @@ async fn migration_follows_verifies_cuts_over_and_falls_back_without_losing_a_wr
     .await;
     run(
         &mut target.connect().await,
-        "ADMIN FALL BACK MIGRATION WITH timeout = 120",
+        "ADMIN FALL BACK MIGRATION WITH timeout = 3000",
     )
     .await;
     wait_for_job(&target, "ACTIVITY", "this server's open transactions").await;
@@ -287,6 +289,14 @@ async fn migration_follows_verifies_cuts_over_and_falls_back_without_losing_a_wr
         2,
         "the servers did not take writes in turn: {stored:?}"
     );
+
+    // A client that leaves its transaction open is disconnected, and does not prevent the fall-back.
+    migrate(&source, &target, &["cut-over", "--yes", "--timeout=300"], 0).await;
+    let idle = &mut target.connect().await;
+    run(idle, "BEGIN; DELETE FROM shop.kinds").await;
+    migrate(&source, &target, &["fall-back", "--yes", "--timeout=120"], 0).await;
+    assert!(idle.query_drop("COMMIT").await.is_err());
+    assert_same_tables(old, new).await;
 
     assert!(
         migrate(&source, &target, &["cancel"], 0)
@@ -382,4 +392,51 @@ async fn copy_without_replication_resumes_with_a_new_snapshot() {
     }
     let objects = rows(new, "ADMIN SHOW MIGRATION OBJECTS").await.concat().concat();
     assert_eq!(objects.matches(": equal").count(), 6, "{objects}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_store_does_not_continue_a_migration() {
+    let archive = tempfile::tempdir().unwrap();
+    let uri = format!("file://{}", archive.path().display());
+    let shipping = ["--ship-to", &uri, "--ship", "sync"];
+    let (source, mut target) = tokio::join!(start_source(&[]), Server::with_args(&shipping));
+    let old = &mut source.connect().await;
+    run(old, "CREATE TABLE t (id INT PRIMARY KEY)").await;
+    let from = format!("mysql://root@{}", source.address());
+    migrate(&source, &target, &["--follow", "test", "--from", &from], 0).await;
+    target.stop().await;
+
+    let (mut copy, mut restore) = (Server::stopped(None, &[]), binary());
+    restore
+        .args(["restore-store", &uri, "--store"])
+        .arg(copy.data_dir());
+    let (status, printed) = output(restore, 120).await;
+    assert_eq!(status, Some(0), "{printed}");
+    copy.restart().await;
+    let said = migrate(&source, &copy, &["status"], 0).await;
+    assert!(said.contains("failed") && said.contains("restored"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_decimal_that_was_copied_as_text_does_not_stop_the_replica() {
+    let (source, target) = tokio::join!(start_source(&[]), Server::start());
+    let (old, new) = (&mut source.connect().await, &mut target.connect().await);
+    run(
+        old,
+        "CREATE TABLE t (id INT PRIMARY KEY, d JSON); CREATE TABLE keyless (id INT, d JSON)",
+    )
+    .await;
+    run(
+        old,
+        "INSERT INTO t VALUES (1, JSON_ARRAY(1.50)); INSERT INTO keyless SELECT * FROM t",
+    )
+    .await;
+    let from = format!("mysql://root@{}", source.address());
+    migrate(&source, &target, &["--follow", "test", "--from", &from], 0).await;
+    run(old, "UPDATE t SET id = 2; UPDATE keyless SET id = 2").await;
+    catch_up(old, new).await;
+    assert_eq!(
+        rows(new, "SELECT t.id, keyless.id FROM t, keyless").await,
+        [["2", "2"]]
+    );
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_replica::{Threads, source_info};
 use tokio::time::Instant;
 
@@ -17,6 +17,8 @@ use crate::run::Run;
 
 /// Writes are stopped only when the old server has caught up with this one within this time.
 const SMALL_LAG: Duration = Duration::from_secs(3);
+/// Open transactions have this part of the time limit to end before their connections are closed.
+const GRACE_DIVISOR: u32 = 10;
 const JOB_POLL: Duration = Duration::from_millis(100);
 
 pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
@@ -39,7 +41,11 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     protect_tables(context, &[], &info, old.position().await?).await?;
     run.report("waiting for this server's open transactions to end")
         .await?;
-    wait_for_writers(context).await?;
+    let grace = Duration::from_secs(job.switch.timeout_seconds) / GRACE_DIVISOR;
+    tokio::select! {
+        waited = wait_for_writers(context) => waited?,
+        error = end_blockers(context, grace) => return Err(error),
+    }
     run.report("waiting for the old server to apply the last transactions")
         .await?;
     flush_reverse_stream(context, &mut old, true).await?;
@@ -66,6 +72,37 @@ async fn wait_for_writers(context: &JobContext) -> Result<()> {
             .query(&format!("LOCK TABLES {}", locks.join(", ")))
             .await?;
         session.query("UNLOCK TABLES").await?;
+    }
+    Ok(())
+}
+
+/// Closes, after `grace`, the connections whose transactions block the tables. Those transactions can no
+/// longer commit, and their row locks would stop the applier. Returns only with an error.
+async fn end_blockers(context: &JobContext, grace: Duration) -> Error {
+    tokio::time::sleep(grace).await;
+    loop {
+        if let Err(error) = kill_blockers(context).await {
+            return error;
+        }
+        tokio::time::sleep(JOB_POLL).await;
+    }
+}
+
+async fn kill_blockers(context: &JobContext) -> Result<()> {
+    let (services, mut session) = (&context.services, context.session().await?);
+    for blocker in services.ddl.blockers().await?.into_iter().map(|row| row.blocker) {
+        let schema = services.catalog.view().schema_of(blocker.table_id).cloned();
+        let mut databases = context.request.databases.iter();
+        let is_migrated = schema.is_some_and(|it| databases.any(|name| name.to_lowercase() == it.name.lower));
+        let connection = blocker.connection_id;
+        if is_migrated && connection != 0 {
+            tracing::warn!(
+                connection,
+                "closing a connection whose transaction blocks a fall-back"
+            );
+            // The connection may have ended meanwhile.
+            drop(session.query(&format!("KILL {connection}")).await);
+        }
     }
     Ok(())
 }

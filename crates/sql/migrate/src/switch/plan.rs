@@ -97,6 +97,7 @@ pub(crate) async fn fall_back(context: &JobContext, job: &MigrationJob) -> Resul
         format!(
             "Make {databases} read-only on this server, and wait until {source} has applied every write."
         ),
+        "Close the connections that keep transactions on those databases open.".to_owned(),
         format!("Reset replication on {source}, and open it for writes."),
         format!("Follow {source} again."),
     ];

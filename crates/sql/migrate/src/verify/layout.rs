@@ -103,10 +103,11 @@ impl Column {
     fn normalize(&self, cell: &Cell) -> Cell {
         let bytes = cell.as_ref()?;
         let normal = match self.kind {
+            // Adding zero turns -0 into 0, as storing the value does.
             Kind::Float => text(cell)
                 .parse()
                 .ok()
-                .map(|number: f64| number.to_le_bytes().to_vec()),
+                .map(|number: f64| (number + 0.0).to_le_bytes().to_vec()),
             Kind::Json => Json::parse(bytes).ok().map(|document| {
                 let mut key = Vec::new();
                 document.root().append_equal_key(&mut key);
@@ -205,7 +206,7 @@ impl Layout {
                     .map(|column| format!("{} {:?}", column.name, column.kind)),
                 ", ",
             ),
-            false => format!("{:x}", crate::definitions::hash(&self.bucket())),
+            false => format!("{:x}", crate::sql_text::hash(&self.bucket())),
         }
     }
 

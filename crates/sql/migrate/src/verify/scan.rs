@@ -178,7 +178,7 @@ async fn compare_buckets(sides: &mut Sides<'_>, layout: &Layout, first: u64) -> 
     Ok((total, differing, ScanPosition::End))
 }
 
-/// Groups locations into queries. Each query for buckets scans the table, so it takes as many as it may.
+/// Groups locations into queries. A query for buckets scans the whole table, so its groups are larger.
 fn batches<'a>(layout: &Layout, locations: &'a BTreeSet<Vec<String>>) -> Vec<Vec<&'a Vec<String>>> {
     let size = if layout.has_key() {
         KEYS_PER_QUERY
