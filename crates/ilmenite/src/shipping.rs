@@ -325,6 +325,9 @@ pub(crate) async fn restore_store(args: RestoreStoreArgs) -> Result<(), String> 
     ilmenite_source::end_after_restore(&store)
         .await
         .map_err(|e| e.to_string())?;
+    ilmenite_replica::stop_after_restore(&store)
+        .await
+        .map_err(|e| e.to_string())?;
     ilmenite_migrate::end_after_restore(&store)
         .await
         .map_err(|e| e.to_string())?;

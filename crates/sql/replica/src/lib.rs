@@ -48,6 +48,6 @@ pub use service::start;
 pub use show::status_rows;
 pub use source_info::{Flavor, SourceInfo};
 pub use sql_connection::{source_error, source_info, source_position};
-pub use state::{ApplyMode, CatchUp, ChannelConfig, ChannelError, TableStart};
+pub use state::{ApplyMode, CatchUp, ChannelConfig, ChannelError, TableStart, stop_after_restore};
 pub use statement::Statement as SourceStatement;
 pub use status::{ReceiverState, Status};

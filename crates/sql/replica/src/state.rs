@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ilmenite_base::{ErrorClass, clock};
+use ilmenite_base::{ErrorClass, clock, rng};
 use ilmenite_binlog::{GtidSet, ServerUuid};
 use ilmenite_error::{Error, Result};
 use ilmenite_store::rows::{self, RowError};
@@ -165,6 +165,22 @@ impl State {
             writes: vec![(Bytes::from_static(PROGRESS_KEY), self.stored_progress.clone())],
         })
     }
+}
+
+/// Stops the replica of a store that was restored from an archive, and gives it a new identity, because the
+/// original may still follow the same source. No node may be running on the store.
+pub async fn stop_after_restore(store: &StoreRef) -> Result<()> {
+    let mut config = State::read(store).await?.config;
+    if !config.has_source() {
+        return Ok(());
+    }
+    (config.receive, config.apply) = (false, false);
+    config.replica_uuid = ServerUuid(rng::bytes());
+    let write = StateWrite {
+        conditions: Vec::new(),
+        writes: vec![(Bytes::from_static(CHANNEL_KEY), Some(rows::encode(&config)?))],
+    };
+    write.commit(store, CommitOptions::default()).await
 }
 
 fn unchanged(key: &'static [u8], value: &Option<Bytes>) -> Precondition {

@@ -415,6 +415,12 @@ async fn restored_store_does_not_continue_a_migration() {
     copy.restart().await;
     let said = migrate(&source, &copy, &["status"], 0).await;
     assert!(said.contains("failed") && said.contains("restored"), "{said}");
+    let (old, new) = (&mut source.connect().await, &mut copy.connect().await);
+    assert_eq!(replica_status(new).await["Replica_IO_Running"], "No");
+    run(old, "INSERT INTO t VALUES (1)").await;
+    run(new, "START REPLICA").await;
+    catch_up(old, new).await;
+    assert_eq!(rows(new, "SELECT id FROM t").await, [["1"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
