@@ -310,7 +310,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("require_secure_transport", Bool, "OFF"),
     both("resultset_metadata", Enum(&["NONE", "FULL"]), "FULL").only_default(),
     fixed("secure_file_priv", Text, ""),
-    global("server_id", uint(0, U32_MAX), "1").no_effect(),
+    global("server_id", uint(0, U32_MAX), "1"),
     fixed("server_uuid", Text, ""),
     both(
         "session_track_gtids",

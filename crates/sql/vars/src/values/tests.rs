@@ -36,6 +36,8 @@ fn sources() -> String {
         crates.join("sql/vars/src"),
         crates.join("sql/session/src"),
         crates.join("sql/infoschema/src"),
+        crates.join("sql/source/src"),
+        crates.join("sql/replica/src"),
         crates.join("sql/frontend/src"),
         crates.join("language/expr/src"),
         crates.join("server/server/src"),
@@ -63,12 +65,19 @@ fn sources() -> String {
 /// user who sets it.
 #[test]
 fn settable_variables_are_read_by_code_or_marked_as_ignored() {
+    // The code names these only to report the binary log's own settings instead of the stored values.
+    let overridden = [
+        "binlog_format",
+        "binlog_row_image",
+        "enforce_gtid_consistency",
+        "gtid_mode",
+    ];
     let sources = sources();
     for def in VARIABLES
         .iter()
         .filter(|def| !def.read_only && def.alias_of.is_none())
     {
-        let read = sources.contains(&format!("\"{}\"", def.name));
+        let read = sources.contains(&format!("\"{}\"", def.name)) && !overridden.contains(&def.name);
         assert_eq!(
             read,
             def.effect == VariableEffect::Done,
