@@ -26,11 +26,8 @@ impl FilePosition {
         let is_in_file = header.flags & EventHeader::ARTIFICIAL == 0;
         match &event.body {
             EventBody::Rotate(next) => self.clone_from(next),
-            EventBody::Heartbeat(at) if at.file != self.file => {
-                if *at > *self {
-                    self.clone_from(at);
-                }
-            }
+            EventBody::Heartbeat(at) if at.file != self.file && *at > *self => self.clone_from(at),
+            EventBody::Heartbeat(at) if at.file != self.file => {}
             EventBody::Heartbeat(at) => match u32::try_from(at.offset) {
                 Ok(low_bits) => self.move_forward(low_bits),
                 Err(_) => self.offset = self.offset.max(at.offset),

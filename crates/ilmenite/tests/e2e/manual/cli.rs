@@ -11,7 +11,7 @@ pub(crate) async fn help(args: &[&str]) -> String {
     lines.join("\n")
 }
 
-/// Returns the subcommands that the top-level help lists, except `help` itself.
+/// Returns the subcommands that a help text lists, except `help` itself.
 fn subcommands(overview: &str) -> Vec<&str> {
     let list = overview.lines().skip_while(|line| *line != "Commands:").skip(1);
     let list = list.take_while(|line| !line.is_empty());
@@ -30,7 +30,15 @@ async fn cli_page_matches_the_help() {
         // The short help (`-h`) has a different layout, which must also fit the maximum output width.
         help(&[name, "-h"]).await;
         page.block(&format!("## `ilmenite {name}`"));
-        page.block(&format!("```text\n{}\n```", help(&[name, "--help"]).await));
+        let text = help(&[name, "--help"]).await;
+        page.block(&format!("```text\n{text}\n```"));
+        for action in subcommands(&text) {
+            page.block(&format!("### `ilmenite {name} {action}`"));
+            page.block(&format!(
+                "```text\n{}\n```",
+                help(&[name, action, "--help"]).await
+            ));
+        }
     }
     page.check("cli.md");
 }

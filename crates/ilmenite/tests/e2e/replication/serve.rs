@@ -109,7 +109,7 @@ async fn a_dump_continues_from_a_position_or_gtid_set_unless_the_log_lacks_it() 
     run(conn, "PURGE BINARY LOGS BEFORE NOW() - INTERVAL 1 DAY").await;
     assert_eq!(file_names(conn).await, [start.file.clone(), end.file.clone()]);
     run(conn, &format!("PURGE MASTER LOGS TO '{}'", end.file)).await;
-    assert_eq!(file_names(conn).await, [end.file.clone()]);
+    assert_eq!(file_names(conn).await, [end.file.as_str()]);
     let uuid = value(conn, "SELECT @@server_uuid").await;
     let first = |count| GtidSet::first(uuid.parse().unwrap(), count);
     let purged = value(conn, "SELECT @@GLOBAL.gtid_purged").await;

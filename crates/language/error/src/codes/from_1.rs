@@ -205,14 +205,14 @@ codes! {
         "Rewrite the statement without the unsupported feature.";
     array_outside_index() = 1235 b"42000" User "This version of Ilmenite doesn't yet support 'Use of CAST( .. AS .. ARRAY) outside of functional index in CREATE(non-SELECT)/ALTER TABLE or in general expressions'",
         "Use the cast only to define a multi-valued index. Query the array with MEMBER OF, JSON_CONTAINS or JSON_OVERLAPS.";
+    binlog_read(detail) = 1236 b"HY000" Permanent "{detail}",
+        "The binary log cannot be read from the requested position. If the position is purged or unknown, give the reader a new copy of the data.";
     wrong_variable_scope(name, kind) = 1238 b"HY000" User "Variable '{name}' is a {kind} variable",
         "Use the scope that the message names. A read-only variable cannot be set.";
     session_variable_read_only(name) = 1238 b"HY000" User "SESSION variable '{name}' is read-only. Use SET GLOBAL to assign the value",
         "Use SET GLOBAL.";
     wrong_foreign_key(name, reason) = 1239 b"42000" User "Incorrect foreign key definition for '{name}': {reason}",
         "List the same number of referencing and referenced columns.";
-    binlog_read(detail) = 1236 b"HY000" Permanent "{detail}",
-        "The binary log cannot be read from the requested position. If the position is purged or unknown, give the reader a new copy of the data.";
     operand_columns(count) = 1241 b"21000" User "Operand should contain {count} column(s)",
         "Use operands with the same number of columns.";
     subquery_more_than_one_row() = 1242 b"21000" User "Subquery returns more than 1 row",
@@ -321,12 +321,12 @@ codes! {
         "Store a value of the column's type and character set.";
     illegal_value_for_type(kind, value) = 1367 b"22007" User "Illegal {kind} '{value}' value found during parsing",
         "Specify a valid value of that type.";
-    unknown_target_binlog() = 1373 b"HY000" User "Target log not found in binlog index",
-        "Name a file that SHOW BINARY LOGS lists.";
     view_check_not_updatable(view) = 1368 b"HY000" User "CHECK OPTION on non-updatable view '{view}'",
         "Remove WITH CHECK OPTION.";
     view_check_failed(view) = 1369 b"HY000" User "CHECK OPTION failed '{view}'",
         "The row does not satisfy the view's WHERE clause. Correct the row, or write it to the base table.";
+    unknown_target_binlog() = 1373 b"HY000" User "Target log not found in binlog index",
+        "Name a file that SHOW BINARY LOGS lists.";
     too_many_placeholders() = 1390 b"HY000" User "Prepared statement contains too many placeholders",
         "Use at most 65535 placeholders in a statement.";
     key_part_zero(column) = 1391 b"HY000" User "Key part '{column}' length cannot be 0",
