@@ -2,7 +2,7 @@
 //!
 //! 1. [`prepare`] creates the tables, reads the position G0 and starts to spool the log from there. Every
 //!    transaction before G0 is visible to the copy.
-//! 2. [`copy`] reads each table in short transactions, and then reads the position G1.
+//! 2. [`copy()`] reads each table in short transactions, and then reads the position G1.
 //! 3. [`catch_up`] replays the log up to G1 as puts and deletes by primary key. A row that changed during the
 //!    copy thus ends with its last image, whichever version the copy saw. From G1 on, the log is applied
 //!    strictly.

@@ -73,7 +73,7 @@ fn count_events(data: &[u8], events_len: usize) -> Result<usize> {
 
 #[test]
 fn a_damaged_compressed_transaction_is_never_a_shorter_one() {
-    let mut xid = vec![0; HEADER_LEN + 8];
+    let mut xid = [0; HEADER_LEN + 8];
     (xid[4], xid[9]) = (16, xid.len() as u8);
     let events = xid.repeat(6_000);
     let data = zstd::encode_all(&events[..], 1).unwrap();
