@@ -548,7 +548,8 @@ async fn missing_base_backup_is_rewritten() {
     world.ship.retention = Duration::from_secs(16);
     let leader = world.lead().await;
     shipped(&leader).await;
-    std::fs::remove_dir_all(world.path("objects/base")).unwrap();
+    // A rename cannot collide with the leader's writes, as a recursive removal can.
+    std::fs::rename(world.path("objects/base"), world.path("lost")).unwrap();
     let began = std::time::Instant::now();
     until("there is another", || world.path("objects/base").exists()).await;
     assert!(
