@@ -27,6 +27,8 @@ const SCHEMA: [&str; 10] = [
     "CREATE VIEW tokens AS SELECT token FROM ledger",
     "INSERT INTO kinds VALUES ('z', 1, '2020-06-01 12:00:00'), ('a', 2, NULL)",
 ];
+/// The rows of `names` in a throttled import. They fill more than one batch, because the first never waits.
+const THROTTLED_ROWS: u32 = 10_000;
 /// At this speed, the import of `names` takes minutes, and that of each other table a few seconds at most.
 const THROTTLE: &str = "SET GLOBAL tidb_ddl_reorg_max_write_speed = 128";
 const TABLES: [&str; 6] = ["ledger", "names", "kinds", "keyless", "parent", "child"];
@@ -311,7 +313,7 @@ async fn migration_follows_verifies_cuts_over_and_falls_back_without_losing_a_wr
 async fn copy_survives_crashes_and_restarts_after_a_schema_change_on_the_source() {
     let (mut source, mut target) = tokio::join!(start_source(&[]), start_source(&[]));
     let old = &mut source.connect().await;
-    create_shop(old, 1000).await;
+    create_shop(old, THROTTLED_ROWS).await;
     run(&mut target.connect().await, THROTTLE).await;
     let mut client = command(&source, &target, &["--follow", "shop"]);
     let mut client = client
@@ -363,7 +365,7 @@ async fn copy_survives_crashes_and_restarts_after_a_schema_change_on_the_source(
 async fn copy_without_replication_resumes_with_a_new_snapshot() {
     let (source, mut target) = tokio::join!(Server::start(), start_source(&[]));
     let (old, new) = (&mut source.connect().await, &mut target.connect().await);
-    create_shop(old, 1000).await;
+    create_shop(old, THROTTLED_ROWS).await;
     assert!(
         migrate(&source, &target, &["--follow", "shop"], 1)
             .await
