@@ -77,9 +77,21 @@ async fn create_table(engine: &NodeServices, name: &str, clustered: bool) -> Tab
 
 /// Applies the changes as one batch, with one row event for each.
 async fn apply(applier: &mut Applier, table: &TableInfo, changes: &[Change], mode: ApplyMode) -> Result<()> {
-    let columns = table.columns.iter().map(|column| TableColumn {
-        name: &column.name.original,
-        field_type: &column.field_type,
+    apply_with_extra_column(applier, table, changes, mode, None).await
+}
+
+/// Works like `apply`, for a source that also logs the column `extra` after the table's own.
+async fn apply_with_extra_column(
+    applier: &mut Applier,
+    table: &TableInfo,
+    changes: &[Change],
+    mode: ApplyMode,
+    extra: Option<&str>,
+) -> Result<()> {
+    let names = table.columns.iter().map(|column| column.name.original.as_str());
+    let columns = names.chain(extra).map(|name| TableColumn {
+        name,
+        field_type: &table.columns[0].field_type,
         visible: true,
     });
     let columns: Vec<_> = columns.collect();
@@ -90,7 +102,8 @@ async fn apply(applier: &mut Applier, table: &TableInfo, changes: &[Change], mod
     for change in changes {
         let mut images = Vec::new();
         for row in change.iter().flatten() {
-            encoder.encode_row(&row.map(Datum::Int), &mut images).unwrap();
+            let values = [row[0], row[1], 99].map(Datum::Int);
+            encoder.encode_row(&values[..columns.len()], &mut images).unwrap();
         }
         let kind = match change {
             [None, _] => RowsKind::Insert,
@@ -154,16 +167,42 @@ fn history(rng: &mut StdRng, rows: &mut BTreeMap<i64, i64>) -> (Vec<Change>, Vec
     (changes, copy)
 }
 
-#[tokio::test]
-async fn idempotent_replay_over_a_fuzzy_copy_reaches_the_state_that_strict_mode_continues() {
-    let dir = tempfile::tempdir().unwrap();
+async fn open_node(dir: &std::path::Path) -> Arc<NodeServices> {
     let options = EmbeddedOptions {
         sync: false,
         ..EmbeddedOptions::default()
     };
-    let store = Arc::new(EmbeddedStore::open(dir.path().join("data"), options).unwrap());
-    let config = NodeServicesConfig::new(store, dir.path().join("scratch"));
-    let engine = NodeServices::open(config, &SystemTables).await.unwrap();
+    let store = Arc::new(EmbeddedStore::open(dir.join("data"), options).unwrap());
+    let config = NodeServicesConfig::new(store, dir.join("scratch"));
+    NodeServices::open(config, &SystemTables).await.unwrap()
+}
+
+#[tokio::test]
+async fn hidden_index_columns_of_the_source_are_skipped_and_other_extra_columns_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open_node(dir.path()).await;
+    let mut applier = Applier::new(engine.clone());
+    let table = create_table(&engine, "t", true).await;
+    for (id, extra) in [(1, "!hidden!by_sum!0!0"), (2, "DB_ROW_HASH_1")] {
+        let changes = [[None, Some([id, 0])], [Some([id, 0]), Some([id, id])]];
+        let applied = apply_with_extra_column(&mut applier, &table, &changes, ApplyMode::Strict, Some(extra));
+        applied.await.unwrap();
+    }
+    let changes = [[None, Some([3, 3])]];
+    let refused = apply_with_extra_column(&mut applier, &table, &changes, ApplyMode::Strict, Some("added"));
+    assert_eq!(refused.await.unwrap_err().code, 1677);
+    applier.rollback().await;
+    assert_eq!(
+        stored_rows(&engine, &table).await,
+        BTreeMap::from([(1, 1), (2, 2)])
+    );
+    engine.shutdown().await;
+}
+
+#[tokio::test]
+async fn idempotent_replay_over_a_fuzzy_copy_reaches_the_state_that_strict_mode_continues() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open_node(dir.path()).await;
     let mut applier = Applier::new(engine.clone());
     let mut rng = StdRng::seed_from_u64(58);
     for (name, clustered) in [("clustered", true), ("nonclustered", false)] {
