@@ -187,7 +187,7 @@ fn single_grants(grant: &str) -> Vec<String> {
     split_unquoted(&privileges, ',').into_iter().map(single).collect()
 }
 
-/// Grants what this server supports, and records the rest as the account's result.
+/// Grants the privileges that this server supports, and records the others in the account's result.
 async fn grant(session: &mut dyn LocalSession, account: &mut SourceAccount) -> Result<()> {
     let mut missing = Vec::new();
     for statement in &account.grants {

@@ -310,7 +310,7 @@ impl Framer {
 }
 
 impl OpenTransaction {
-    /// Forgets what happened after the spool offset `savepoint`, and returns that offset.
+    /// Discards the state recorded after the spool offset `savepoint`, and returns that offset.
     fn roll_back_to(&mut self, savepoint: u64) -> u64 {
         self.has_partial_rollback |= self.last_dml.is_some_and(|dml| dml >= savepoint);
         self.savepoints.retain(|_, offset| *offset <= savepoint);

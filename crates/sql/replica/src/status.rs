@@ -1,4 +1,4 @@
-//! The replica's status. The DDL owner stores a report of what only it knows, so that any node can answer
+//! The replica's status. The DDL owner stores a report of its in-memory state, so that any node can answer
 //! SHOW REPLICA STATUS.
 
 use std::sync::Arc;

@@ -39,7 +39,7 @@ impl Sides<'_> {
         self.both("ROLLBACK").await.map(drop)
     }
 
-    /// Pauses before a further round, until the source's readers see what the replica has applied. Returns
+    /// Pauses before a further round, until all applied transactions are visible on the source. Returns
     /// false if that takes too long.
     ///
     /// A server sends a transaction to its replicas before the transaction is visible, and semi-synchronous

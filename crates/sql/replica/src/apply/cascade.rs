@@ -20,7 +20,7 @@ use super::target::{TargetIndex, TargetTable, values_at};
 /// The maximum depth of a cascade. InnoDB's limit is 15, so only different data can reach this one.
 const MAX_DEPTH: usize = 20;
 
-/// What one foreign key does to the children of a changed parent row.
+/// The action of one foreign key on the children of a changed parent row.
 struct CascadeAction<'a> {
     referral: &'a ForeignKeyBackReference,
     /// The offsets of the referenced columns in the parent.

@@ -132,7 +132,7 @@ fn is_same_value(ty: &FieldType, ours: &Datum, theirs: &Datum) -> bool {
         }
 }
 
-/// Makes the rows equal to the after images, whatever the table holds. This replays the log over a copy that
+/// Makes the rows equal to the after images, without checking old rows. This replays the log over a copy that
 /// was taken during the replayed transactions. Nothing cascades, because the children may be newer than the
 /// event.
 async fn apply_idempotent(writer: &mut RowWriter, event: &DecodedEvent) -> Result<()> {

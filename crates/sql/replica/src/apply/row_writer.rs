@@ -1,4 +1,4 @@
-//! Writes row changes to a batch's transaction through `TableWriter`, and tracks what they imply.
+//! Writes row changes to a batch's transaction through `TableWriter`, and tracks their side effects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

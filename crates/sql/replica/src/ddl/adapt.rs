@@ -146,7 +146,7 @@ fn name_foreign_key(key: &mut ForeignKeyDef, settings: &SourceSettings) {
     }
 }
 
-/// Spells out what the source's column definition implies. `is_first_timestamp` is whether no TIMESTAMP
+/// Makes the implied attributes of a source column explicit. `is_first_timestamp` is whether no TIMESTAMP
 /// column precedes this one.
 fn adapt_column(column: &mut ColumnDef, is_first_timestamp: bool, settings: &SourceSettings) -> Result<()> {
     use TypeName as T;

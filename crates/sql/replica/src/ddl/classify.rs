@@ -1,7 +1,7 @@
 //! Finds the kind and the object of a statement from its first tokens.
 //!
 //! This needs no complete parse, so a statement about an object that is not followed never stops the replica,
-//! whatever its syntax.
+//! regardless of its syntax.
 
 use ilmenite_parser::{SourceToken, SourceTokenKind};
 

@@ -15,7 +15,7 @@ use crate::Flavor;
 use crate::statement::Statement;
 
 /// The modes that are passed on to the session. The others have no effect on a schema change, or would only
-/// reject what the source has accepted.
+/// reject statements that the source has accepted.
 const APPLIED_MODES: &[&str] = &[
     "REAL_AS_FLOAT",
     "PIPES_AS_CONCAT",

@@ -1,5 +1,5 @@
-//! Parses the spooled events of a transaction, pairs row events with their table maps, and drops what the
-//! replica does not follow.
+//! Parses the spooled events of a transaction, pairs row events with their table maps, and drops the events
+//! of tables that the replica does not follow.
 
 use std::sync::Arc;
 
