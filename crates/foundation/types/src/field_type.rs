@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Charset, Collation};
+use crate::{BlobSubtype, Charset, Collation};
 
 /// A column's type code. It is the MySQL protocol's number for the type, which TiDB's schema JSON also
 /// stores.
@@ -111,6 +111,10 @@ pub struct FieldType {
     /// Whether this is an array of the described type. Only multi-valued indexes use arrays, and rows never
     /// store them.
     pub array: bool,
+    /// Marks a binary LONGBLOB as a geometry or VECTOR type.
+    pub subtype: Option<BlobSubtype>,
+    /// The SRID attribute of a geometry column: the spatial reference system that all its values must have.
+    pub srid: Option<u32>,
 }
 
 /// The serialized form of a column type in schema JSON, with TiDB's field names.
@@ -144,6 +148,10 @@ struct StoredFieldType {
         skip_serializing_if = "std::ops::Not::not"
     )]
     first_weights: bool,
+    #[serde(rename = "IlmeniteSubtype", default, skip_serializing_if = "Option::is_none")]
+    subtype: Option<BlobSubtype>,
+    #[serde(rename = "IlmeniteSrid", default, skip_serializing_if = "Option::is_none")]
+    srid: Option<u32>,
 }
 
 impl TryFrom<StoredFieldType> for FieldType {
@@ -167,6 +175,8 @@ impl TryFrom<StoredFieldType> for FieldType {
             },
             elems: stored.elems.map(Arc::from),
             array: stored.array,
+            subtype: stored.subtype,
+            srid: stored.srid,
         })
     }
 }
@@ -187,6 +197,8 @@ impl From<FieldType> for StoredFieldType {
             binary_elems: None,
             array: ty.array,
             first_weights: ty.collation.has_first_weights(),
+            subtype: ty.subtype,
+            srid: ty.srid,
         }
     }
 }
@@ -221,6 +233,8 @@ impl FieldType {
             collation,
             elems: None,
             array: false,
+            subtype: None,
+            srid: None,
         }
     }
 
@@ -273,6 +287,7 @@ impl FieldType {
         )
     }
 
+    /// Returns whether this is a BLOB or TEXT type, which includes the geometry and VECTOR subtypes.
     pub fn is_blob(&self) -> bool {
         matches!(
             self.tp,
@@ -309,7 +324,9 @@ impl FieldType {
             return least <= others_least && greatest >= others_greatest;
         }
         if self.is_string() && other.is_string() {
-            return self.charset().holds_all_of(other.charset()) && self.has_room_of(other);
+            return self.charset().holds_all_of(other.charset())
+                && self.has_room_of(other)
+                && self.subtype_holds_all_of(other);
         }
         if self.tp != other.tp || (self.is_unsigned() && !other.is_unsigned()) {
             return false;
@@ -396,6 +413,7 @@ impl FieldType {
             TypeCode::TinyBlob => return 255,
             TypeCode::Blob => return 65_535,
             TypeCode::MediumBlob => return 16_777_215,
+            TypeCode::LongBlob if self.is_vector() => return self.flen.unsigned_abs(),
             TypeCode::LongBlob | TypeCode::Json => return u32::MAX,
             TypeCode::Null => 0,
             _ => 255,
