@@ -1,0 +1,194 @@
+//! Maps geometries in SRID 4326 onto the plane of longitudes and latitudes, so that planar algorithms give
+//! the answers for the ellipsoid.
+//!
+//! An edge is a geodesic, which is a curve in that plane unless it follows a meridian or the equator.
+//! `flatten` replaces each curved edge with chords that stay within about a centimetre of it. The plane is cut
+//! at the antimeridian, or at the prime meridian if a geometry crosses the antimeridian. Geometries that fit
+//! neither cut, such as a polygon around a pole, cannot be mapped.
+
+use std::ops::RangeInclusive;
+
+use geo::{Bearing, BoundingRect, Coord, Geodesic, InterpolatePoint, LineString, Point, Rect};
+
+use crate::geometry::{Path, Shape, for_each_coord, for_each_path};
+
+pub(crate) const SEMI_MAJOR_AXIS: f64 = 6_378_137.0;
+pub(crate) const FLATTENING: f64 = 1.0 / 298.257_223_563;
+
+/// The maximum distance between the middle of a chord and the middle of its geodesic, in degrees.
+const TOLERANCE: f64 = 1e-7;
+/// The maximum extent of a chord in degrees. The tolerance alone would accept a long edge that is centred on
+/// the equator, because such an edge is S-shaped and crosses its chord in the middle.
+const MAX_CHORD: f64 = 0.1;
+/// The maximum number of vertices that `flatten` adds to two geometries.
+const MAX_ADDED_VERTICES: usize = 1 << 19;
+
+/// Gives each place a single pair of coordinates. Returns `false` if an edge ends at a pole, where its
+/// direction in the plane is undefined.
+fn normalize(shape: &mut Shape) -> bool {
+    let mut is_mappable = true;
+    for_each_path(shape, &mut |mut path| {
+        let is_point = matches!(path, Path::Point(_));
+        for coord in path.coords() {
+            if coord.y.abs() == 90.0 {
+                is_mappable &= is_point;
+                coord.x = 0.0;
+            } else if coord.x == -180.0 {
+                coord.x = 180.0;
+            }
+        }
+    });
+    is_mappable
+}
+
+/// Chooses the cut of the plane so that `fits` holds for both shapes. Returns `None` if there is no such cut.
+fn choose_cut(a: &mut Shape, b: &mut Shape, fits: fn(&mut Shape) -> bool) -> Option<()> {
+    if !normalize(a) || !normalize(b) {
+        return None;
+    }
+    if fits(a) && fits(b) {
+        return Some(());
+    }
+    let mut shift = |coord: &mut Coord| {
+        if coord.x < 0.0 {
+            coord.x += 360.0;
+        }
+    };
+    for_each_coord(a, &mut shift);
+    for_each_coord(b, &mut shift);
+    (fits(a) && fits(b)).then_some(())
+}
+
+/// Returns whether no edge crosses the cut, and every ring is narrower than a hemisphere.
+fn has_whole_edges(shape: &mut Shape) -> bool {
+    let mut fits = true;
+    for_each_path(shape, &mut |path| {
+        fits &= match path {
+            Path::Point(_) => true,
+            Path::Line(line) => line.lines().all(|edge| edge.dx().abs() < 180.0),
+            Path::Ring(ring) => ring.bounding_rect().is_none_or(|bounds| bounds.width() < 180.0),
+        };
+    });
+    fits
+}
+
+/// Rewrites two geographic shapes so that their planar relation is their relation on the ellipsoid. Returns
+/// `None` if they cannot be mapped, or would need too many vertices.
+pub(crate) fn flatten(a: &mut Shape, b: &mut Shape) -> Option<()> {
+    choose_cut(a, b, has_whole_edges)?;
+    // The position of a point depends only on the edges at its own longitude, so locating one takes a
+    // logarithmic number of steps.
+    let longitudes = match (&*a, &*b) {
+        (Shape::Point(point), _) | (_, Shape::Point(point)) => point.x()..=point.x(),
+        _ => f64::MIN..=f64::MAX,
+    };
+    let mut splitter = EdgeSplitter { longitudes, added: 0 };
+    for shape in [a, b] {
+        for_each_path(shape, &mut |path| {
+            if let Path::Line(line) | Path::Ring(line) = path {
+                *line = splitter.line(line);
+            }
+        });
+    }
+    (splitter.added < MAX_ADDED_VERTICES).then_some(())
+}
+
+fn is_straight(a: Coord, b: Coord) -> bool {
+    a.x == b.x || a.y == 0.0 && b.y == 0.0
+}
+
+struct EdgeSplitter {
+    /// The longitudes at which edges must be accurate.
+    longitudes: RangeInclusive<f64>,
+    added: usize,
+}
+
+impl EdgeSplitter {
+    fn line(&mut self, line: &LineString) -> LineString {
+        let mut coords: Vec<Coord> = line.0.iter().take(1).copied().collect();
+        for edge in line.lines() {
+            // Always split from west to east, so that an edge that two geometries share gets the same
+            // vertices in both.
+            if edge.start.x < edge.end.x {
+                self.split(edge.start, edge.end, &mut coords);
+            } else {
+                let first = coords.len();
+                self.split(edge.end, edge.start, &mut coords);
+                coords[first..].reverse();
+            }
+            coords.push(edge.end);
+        }
+        LineString::new(coords)
+    }
+
+    /// Appends the vertices between `west` and `east`.
+    fn split(&mut self, west: Coord, east: Coord, out: &mut Vec<Coord>) {
+        let is_relevant = west.x <= *self.longitudes.end() && east.x >= *self.longitudes.start();
+        if is_straight(west, east) || !is_relevant || self.added >= MAX_ADDED_VERTICES {
+            return;
+        }
+        let mut middle = Geodesic.point_at_ratio_between(Point(west), Point(east), 0.5).0;
+        if middle.x < west.x - 90.0 {
+            middle.x += 360.0;
+        }
+        let (chord, offset) = (east - west, middle - (west + east) / 2.0);
+        let is_accurate = chord.x.hypot(chord.y) <= MAX_CHORD && offset.x.hypot(offset.y) <= TOLERANCE;
+        // The second condition ends the recursion at the limit of floating-point precision.
+        if is_accurate || middle.x <= west.x || middle.x >= east.x {
+            return;
+        }
+        self.added += 1;
+        self.split(west, middle, out);
+        out.push(middle);
+        self.split(middle, east, out);
+    }
+}
+
+/// Returns the bounding rectangles of two non-empty geographic shapes, in a plane whose cut crosses neither.
+pub(crate) fn envelopes(a: &mut Shape, b: &mut Shape) -> Option<(Rect, Rect)> {
+    choose_cut(a, b, |shape| {
+        let is_regular =
+            |bounds: Rect| bounds.width() < 180.0 && bounds.min().y > -90.0 && bounds.max().y < 90.0;
+        shape.bounding_rect().is_some_and(is_regular)
+    })?;
+    Some((envelope(a)?, envelope(b)?))
+}
+
+fn envelope(shape: &mut Shape) -> Option<Rect> {
+    let bounds = shape.bounding_rect()?;
+    let (mut min, mut max) = (bounds.min(), bounds.max());
+    for_each_path(shape, &mut |mut path| {
+        for edge in path.coords().windows(2) {
+            if let Some(latitude) = extreme_latitude(edge[0], edge[1]) {
+                (min.y, max.y) = (min.y.min(latitude), max.y.max(latitude));
+            }
+        }
+    });
+    Some(Rect::new(min, max))
+}
+
+/// Returns the latitude at which an edge is nearest to a pole, if that place is between its ends.
+fn extreme_latitude(a: Coord, b: Coord) -> Option<f64> {
+    if is_straight(a, b) {
+        return None;
+    }
+    let (west, east) = if a.x < b.x {
+        (Point(a), Point(b))
+    } else {
+        (Point(b), Point(a))
+    };
+    let (sin, cos) = Geodesic.bearing(west, east).to_radians().sin_cos();
+    // The edge turns only if it heads for the same pole from both ends.
+    if cos * Geodesic.bearing(east, west).to_radians().cos() <= 0.0 {
+        return None;
+    }
+    // By Clairaut's relation, cos(reduced latitude) * sin(azimuth) is constant along a geodesic.
+    let reduced = ((1.0 - FLATTENING) * west.y().to_radians().tan()).atan();
+    let (height, radius) = (cos.hypot(sin * reduced.sin()), (sin * reduced.cos()).abs());
+    Some(
+        height
+            .atan2((1.0 - FLATTENING) * radius)
+            .to_degrees()
+            .copysign(cos),
+    )
+}

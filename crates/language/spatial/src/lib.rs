@@ -1,0 +1,32 @@
+//! Implements geometry and VECTOR values in MySQL's formats, and the computations on them.
+//!
+//! All functions are pure. Those that can fail take the name of the calling SQL function for their error
+//! messages. The main parts are:
+//!
+//! - [`Geometry`]: a decoded geometry, with its accessors and constructors
+//! - `wkb`, `wkt` and `geojson`: the stored form and the three exchange formats
+//! - `srs`: the spatial reference systems, and the axis order of their coordinates
+//! - `relate`, `envelope` and `distance`: predicates and distances, built on the `geo` crate
+//! - `geodesic`: maps geometries in SRID 4326 onto a plane, where `geo`'s predicates apply
+//! - [`vector`]: VECTOR values and their distances
+
+mod distance;
+mod envelope;
+mod geodesic;
+mod geojson;
+mod geometry;
+mod relate;
+mod srs;
+pub mod vector;
+mod wkb;
+mod wkt;
+
+#[cfg(test)]
+mod tests;
+
+pub use envelope::MbrPredicate;
+pub use geojson::{GeoJsonInput, GeoJsonOutput};
+pub use geometry::{Axis, Geometry, type_name};
+pub use relate::Predicate;
+pub use srs::{AxisOrder, is_known_srid, srs_name};
+pub use wkb::inspect;
