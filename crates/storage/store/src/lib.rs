@@ -53,5 +53,5 @@ pub use pending_ingest::{IngestConflict, PendingIngestScan, PendingIngests};
 pub use read_log::{ReadLog, ReadRecorder, ReadRole};
 pub use scan_diff::{KeyChange, ScanDiff};
 pub use spill::{FallibleIter, SpillDir, SpillFile, SpillSupport, SpilledLocks, SpilledWrites, join_sorted};
-pub use txn::{CommitOptions, Savepoint, Transaction, TxnMode, run_txn};
+pub use txn::{CommitOptions, ReadMark, Savepoint, SuspendedStatement, Transaction, TxnMode, run_txn};
 pub use validation::{RangeRead, RowPredicate, SnapshotSource, validate_reads};

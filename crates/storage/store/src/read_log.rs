@@ -70,6 +70,8 @@ pub(crate) struct ReadList {
     pub reads: Vec<LoggedRead>,
     /// The number of reads that remained after the last merge.
     merged: usize,
+    /// The number of merges so far. A merge reorders the reads.
+    pub merges: u32,
     /// Whether reads were discarded because there were more than `MAX_READS`.
     pub overflowed: bool,
 }
@@ -100,6 +102,7 @@ impl ReadList {
             (self.reads, self.overflowed) = (Vec::new(), true);
         }
         self.merged = self.reads.len();
+        self.merges = self.merges.wrapping_add(1);
     }
 }
 

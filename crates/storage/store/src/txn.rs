@@ -4,6 +4,7 @@
 
 mod locked_row;
 mod merged_scan;
+mod nesting;
 mod point_reads;
 mod read_checks;
 mod snapshot_corrections;
@@ -28,6 +29,8 @@ use read_checks::ReadTracking;
 use snapshot_corrections::SnapshotCorrections;
 use spilling::SpillState;
 use staging::{ROOM_BYTES, StagingState};
+
+pub use nesting::{ReadMark, SuspendedStatement};
 
 use crate::spill::{RunSet, Write};
 use crate::{

@@ -38,15 +38,16 @@ const MAX_TRACED_KEYS: usize = 256;
 #[derive(Default)]
 pub(super) struct ReadTracking {
     /// The log, which is created by the first statement that needs it.
-    log: Option<ReadLog>,
+    pub log: Option<ReadLog>,
     serializable: bool,
-    guards: Option<Guards>,
+    pub guards: Option<Guards>,
     /// Whether the current statement is an INSERT.
     pub inserting: bool,
 }
 
 /// A summary of the transaction's guards.
-struct Guards {
+#[derive(Clone, Copy)]
+pub(super) struct Guards {
     first_ts: Timestamp,
     last_ts: Timestamp,
     /// The savepoint epoch and the number of locked keys at the end of the first guard's statement. No other

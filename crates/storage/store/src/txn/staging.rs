@@ -52,8 +52,8 @@ pub(super) struct StagingState {
     /// memory.
     has_savepoints: bool,
     /// Whether the current statement is processing a batch of rows that it may need to roll back separately,
-    /// which prevents spilling.
-    in_batch: bool,
+    /// or is nested in another statement. Both prevent staging.
+    pub in_batch: bool,
     /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. `locked_before` is how many of them were
     /// locked before the current statement. The keys are copied, because they may be slices that keep a whole
     /// batch of rows in memory.
