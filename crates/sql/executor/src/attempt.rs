@@ -1,35 +1,36 @@
-//! Executes one attempt of a DML statement or a locking read.
+//! Executes one attempt of a DML statement or a locking read. `dispatch` starts and ends the attempt, and
+//! this module writes its rows in batches.
+
+mod dispatch;
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::EvalContext;
+use ilmenite_error::Result;
 use ilmenite_plan::{
-    DeletePlan, EvalRequirements, InsertPlan, InsertSource, Node, PlannedStatement, PlannedStatementKind,
-    QueryPlan, ResultColumn, TargetTable, UpdatePlan,
+    DeletePlan, EvalRequirements, InsertPlan, InsertSource, Node, QueryPlan, ResultColumn, TargetTable,
+    UpdatePlan,
 };
-use ilmenite_store::{Timestamp, Transaction, TxnMode};
-use ilmenite_table::is_record_key;
+use ilmenite_store::{Transaction, TxnMode};
 use ilmenite_types::FieldType;
 
 use crate::build::build;
-use crate::cte::MaterializedRows;
 use crate::env::StatementEnv;
 use crate::insert::{
     DuplicateKeyAction, InsertSummary, OnDuplicate, WRITE_ROWS, literal_rows, query_rows, value_rows,
     write_rows,
 };
-use crate::query;
 use crate::read_tracking::ReadTracker;
 use crate::result::{ResultSink, Row, StatementOutcome};
-use crate::row_locks::{CorrelatedLocks, PhantomFilter, RowLocker, lock_modes};
+use crate::row_locks::{CorrelatedLocks, PhantomFilter, RowLocker};
 use crate::row_queue::RowQueue;
-use crate::runtime::{BATCH_ROWS, MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, row_bytes};
+use crate::runtime::{BATCH_ROWS, ReadView, Runtime, SubqueryRunner};
 use crate::scan::TableAccess;
+use crate::shared_transaction::{ProgramHost, TxnHandle};
 use crate::table_cache::WritableTable;
-use crate::update::{SeenRows, UpdateCounts, delete_rows, update_rows, with_new_values};
+use crate::update::{RowAssigner, SeenRows, UpdateCounts, assign_rows, delete_rows, update_rows};
 use crate::write::{WriteContext, check_row, derived};
+
+pub use dispatch::{CurrentReadOptions, attempt};
 
 /// The result of one successful attempt to execute a DML statement or a locking read.
 pub enum AttemptResult {
@@ -48,72 +49,6 @@ pub enum AttemptResult {
     },
 }
 
-/// How an attempt reads the latest committed data, as opposed to the transaction's snapshot.
-#[derive(Debug, Clone, Copy)]
-pub struct CurrentReadOptions {
-    pub as_of: Timestamp,
-    /// Whether the isolation level is at least REPEATABLE READ. A statement that accesses a single row by key
-    /// then locks the row before reading it, even if the row is not written, and other statements record the
-    /// ranges that they read.
-    pub locks_first: bool,
-}
-
-/// Runs a planned statement in `transaction`. After an error the transaction may contain partial writes, so
-/// the caller must roll it back to its state before the attempt.
-pub fn attempt<'a>(
-    env: &'a StatementEnv<'a>,
-    planned: &'a PlannedStatement,
-    rows: Arc<SubqueryRows>,
-    eval: &'a EvalContext,
-    transaction: &'a mut Transaction,
-    newest: CurrentReadOptions,
-) -> BoxFuture<'a, Result<AttemptResult>> {
-    Box::pin(async move {
-        transaction.begin_attempt(matches!(planned.kind, PlannedStatementKind::Insert(_)));
-        let reads = match ReadTracker::serializable(transaction, newest.as_of) {
-            None if newest.locks_first => ReadTracker::repeatable_read(planned, transaction, newest.as_of),
-            reads => reads,
-        };
-        if !env.store.has_shared_locks() && lock_modes(planned).any(|mode| !mode.is_for_update) {
-            eval.warn(Error::not_supported_yet(
-                "shared row locks on a remote store (FOR SHARE takes exclusive locks)",
-            ));
-        }
-        let correlated_locks = CorrelatedLocks::of(planned, env, newest.as_of)?;
-        let runner = SubqueryRunner::new(planned.subqueries(), rows);
-        let work = AttemptContext {
-            runner: &runner,
-            reads: reads.as_ref(),
-            correlated_locks: correlated_locks.as_ref(),
-            write: WriteContext {
-                env,
-                eval,
-                for_update_ts: newest.as_of,
-                locks_first: newest.locks_first,
-                partitions: match &planned.kind {
-                    PlannedStatementKind::Insert(plan) => plan.partitions.as_deref(),
-                    _ => None,
-                },
-            },
-        };
-        let (result, found_none) = work.run(planned, transaction).await?;
-        // A scan records its range when it is dropped, and the subquery runner may still have open scans.
-        drop(runner);
-        if let Some(locks) = &correlated_locks {
-            Box::pin(locks.lock(transaction)).await?;
-        }
-        match (&reads, &result) {
-            (Some(reads), AttemptResult::Insert(inserted)) if inserted.records == 1 => {
-                reads.inserted_one_row()
-            }
-            (Some(reads), AttemptResult::Locked { .. }) => reads.locked_rows(planned, found_none),
-            _ => {}
-        }
-        transaction.end_attempt(newest.as_of, is_record_key);
-        Ok(result)
-    })
-}
-
 /// The context of one attempt to execute a DML statement or a locking read, excluding the transaction.
 pub(crate) struct AttemptContext<'a> {
     runner: &'a SubqueryRunner<'a>,
@@ -123,35 +58,18 @@ pub(crate) struct AttemptContext<'a> {
 }
 
 impl AttemptContext<'_> {
-    /// Runs the statement. Also returns whether one of its locking reads found no rows.
-    async fn run(
-        &self,
-        planned: &PlannedStatement,
-        transaction: &mut Transaction,
-    ) -> Result<(AttemptResult, bool)> {
-        let mut found_none = false;
-        for (id, subquery) in planned.subqueries().iter().enumerate() {
-            if subquery.plan.lock.is_some() {
-                // Box the future so that it does not enlarge the future of every statement. Few statements
-                // have locking subqueries.
-                found_none |= Box::pin(self.lock_within(id, &subquery.plan, transaction)).await? == 0;
-            }
+    /// Works like `reading`, for a statement that runs stored programs.
+    pub(crate) fn reading_shared<'t>(&'t self, host: &'t dyn ProgramHost) -> Runtime<'t> {
+        let mut rt = self.reading_before();
+        rt.view.shared = Some(host.transaction());
+        rt
+    }
+
+    pub(crate) fn reading_through<'t>(&'t self, transaction: &'t TxnHandle<'_>) -> Runtime<'t> {
+        match transaction {
+            TxnHandle::Exclusive(txn) => self.reading(txn),
+            TxnHandle::Shared(host) => self.reading_shared(*host),
         }
-        let result = match &planned.kind {
-            PlannedStatementKind::Query { plan, .. } => {
-                let (rows, found) = query::read_and_lock(plan, self, transaction).await?;
-                found_none |= found == 0 && plan.lock.is_some();
-                AttemptResult::Locked {
-                    columns: plan.columns.clone(),
-                    rows,
-                    found,
-                }
-            }
-            PlannedStatementKind::Insert(plan) => self.insert(plan, transaction).await?,
-            PlannedStatementKind::Update(plan) => self.update(plan, transaction).await?,
-            PlannedStatementKind::Delete(plan) => self.delete(plan, transaction).await?,
-        };
-        Ok((result, found_none))
     }
 
     /// Returns a runtime in which operators read the latest committed rows, overlaid with the transaction's
@@ -171,6 +89,7 @@ impl AttemptContext<'_> {
             view: ReadView {
                 store: self.write.env.store,
                 txn: None,
+                shared: None,
                 ts: self.write.for_update_ts,
             },
             eval: self.write.eval.clone(),
@@ -181,18 +100,12 @@ impl AttemptContext<'_> {
         }
     }
 
-    /// Reads and locks the rows of a locking subquery, and caches them for the operator that reads the
-    /// subquery. Returns the number of rows that it found.
-    async fn lock_within(&self, id: usize, plan: &QueryPlan, transaction: &mut Transaction) -> Result<u64> {
-        let (rows, found) = query::read_and_lock(plan, self, transaction).await?;
-        let mut memory = MemoryGuard::new(&self.reading(transaction));
-        memory.grow(rows.iter().map(|row| row_bytes(row)).sum())?;
-        self.runner.keep(id, MaterializedRows::Memory(rows, memory))?;
-        Ok(found)
-    }
-
     async fn update(&self, plan: &UpdatePlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let tables = self.tables(&plan.targets)?;
+        let mut assigners = Vec::with_capacity(tables.len());
+        for (at, table) in tables.iter().enumerate() {
+            assigners.push(RowAssigner::new(table, &plan.assignments, &plan.checks, at));
+        }
         let mut updated = UpdateCounts::default();
         let locked = self.lock_first(&plan.rows, self.locker(), transaction).await?;
         let phantoms = PhantomFilter::of(&plan.targets, &plan.rows, transaction);
@@ -206,7 +119,7 @@ impl AttemptContext<'_> {
                 self.env().statement.turn().await?;
                 skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
                 let input = std::mem::take(&mut batch);
-                let rows = with_new_values(plan, &tables, input, read, &mut seen, &rt).await?;
+                let rows = assign_rows(plan, &assigners, input, read, &mut seen, &rt).await?;
                 read += rows.len() as u64;
                 update_rows(plan, 0, &tables[0], &rows, transaction, &self.write, &mut updated).await?;
                 self.wrote(read, transaction).await?;
@@ -217,7 +130,7 @@ impl AttemptContext<'_> {
                 self.env().statement.turn().await?;
                 skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
                 let input = std::mem::take(&mut batch);
-                let rows = with_new_values(plan, &tables, input, read, &mut seen, &rt).await?;
+                let rows = assign_rows(plan, &assigners, input, read, &mut seen, &rt).await?;
                 read += rows.len() as u64;
                 queue.push(rows)?;
             }
@@ -318,7 +231,7 @@ impl AttemptContext<'_> {
     }
 
     /// Returns the lock parameters for the rows that the statement writes.
-    fn locker(&self) -> RowLocker {
+    pub(crate) fn locker(&self) -> RowLocker {
         RowLocker {
             shared: false,
             wait: self.write.env.settings.lock_wait_timeout,
@@ -443,34 +356,39 @@ impl AttemptContext<'_> {
         inserted: &mut InsertSummary,
     ) -> Result<()> {
         if !plan.checks.is_empty() {
-            (rows, beyond) = self.checked(plan, table, rows, beyond, transaction).await?;
+            let rt = self.reading(transaction);
+            (rows, beyond) = self.checked(plan, table, rows, beyond, &rt).await?;
         }
-        let collision = match (&plan.on_duplicate, plan.replace, plan.ignore) {
+        let collision = self.collision(plan, &beyond);
+        write_rows(table, rows, collision, transaction, &self.write, inserted).await
+    }
+
+    pub(crate) fn collision<'p>(&'p self, plan: &'p InsertPlan, beyond: &'p [Row]) -> DuplicateKeyAction<'p> {
+        match (&plan.on_duplicate, plan.replace, plan.ignore) {
             (Some(plan), ..) => DuplicateKeyAction::Update(OnDuplicate {
                 plan,
                 work: self,
-                beyond: &beyond,
+                beyond,
             }),
             (None, true, _) => DuplicateKeyAction::Replace,
             (None, false, true) => DuplicateKeyAction::Skip,
             _ => DuplicateKeyAction::Fail,
-        };
-        write_rows(table, rows, collision, transaction, &self.write, inserted).await
+        }
     }
 }
 
 impl AttemptContext<'_> {
     /// Enforces the target view's WITH CHECK OPTION. Returns the rows that pass, and their extra query
     /// columns from `beyond`. A failing row is an error, or is skipped with a warning under IGNORE.
-    async fn checked(
+    pub(crate) async fn checked(
         &self,
         plan: &InsertPlan,
         table: &WritableTable,
         rows: Vec<Row>,
         beyond: Vec<Row>,
-        transaction: &Transaction,
+        rt: &Runtime<'_>,
     ) -> Result<(Vec<Row>, Vec<Row>)> {
-        let (rt, eval) = (self.reading(transaction), self.write.eval);
+        let eval = self.write.eval;
         let needs = EvalRequirements::of(plan.checks.iter().map(|check| &check.condition));
         let (mut kept, mut beyond) = ((Vec::new(), Vec::new()), beyond.into_iter());
         for row in rows {

@@ -75,7 +75,7 @@ pub trait PinnedTables: Sync {
 pub trait VirtualRows: Sync {
     /// Returns the table's rows, optionally omitting those that `filter` rejects. Each row has one datum per
     /// column.
-    async fn rows(&self, table: &dyn VirtualTable, filter: &VirtualFilter) -> Result<Vec<Row>>;
+    async fn rows(&self, table: &Arc<dyn VirtualTable>, filter: &VirtualFilter) -> Result<Vec<Row>>;
 }
 
 /// Predicates pushed down to a virtual table, so that it can produce fewer rows. The table may still return

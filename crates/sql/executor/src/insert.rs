@@ -15,7 +15,7 @@ use super::table_cache::WritableTable;
 use super::update::{RowAssigner, changed};
 use super::write::{
     GeneratedRowIds, RowInsertOutcome, WriteContext, changed_handle, column_value, constant_default,
-    default_value, derived, follow, id_of, number_rows, positive,
+    default_value, derived, follow, id_of, number_rows, omitted_value, positive,
 };
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
@@ -26,7 +26,7 @@ use ilmenite_plan::{EvalRequirements, InsertPlan, OnDuplicatePlan};
 pub(crate) const WRITE_ROWS: usize = 1024;
 /// An upper bound on the conflicting rows that REPLACE deletes for one new row. Deleting one may reveal
 /// another, but there is at most one per unique key.
-const MAX_COLLISIONS: usize = 70;
+pub(crate) const MAX_COLLISIONS: usize = 70;
 
 /// The counters and AUTO_INCREMENT state of an INSERT, REPLACE or LOAD DATA statement.
 #[derive(Debug, Clone, Default)]
@@ -48,7 +48,7 @@ pub struct InsertSummary {
     /// The AUTO_INCREMENT value of the last row, whether generated or explicit.
     last_id: Option<u64>,
     /// The largest explicit AUTO_INCREMENT value inserted since the table's counter was last advanced.
-    greatest_given: Option<u64>,
+    pub(crate) greatest_given: Option<u64>,
     /// Whether any row was inserted or changed.
     wrote: bool,
     /// Whether the statement can insert several rows, in which case the client receives the "Records: …"
@@ -66,7 +66,7 @@ impl InsertSummary {
     }
 
     /// Records that a row was inserted. `numbers` holds the IDs generated for it.
-    fn written(&mut self, table: &WritableTable, row: &[Datum], numbers: &GeneratedRowIds) {
+    pub(crate) fn written(&mut self, table: &WritableTable, row: &[Datum], numbers: &GeneratedRowIds) {
         self.affected += 1;
         self.wrote = true;
         self.met(table, row);
@@ -76,16 +76,37 @@ impl InsertSummary {
         }
     }
 
+    /// Passes the AUTO_INCREMENT value that was generated last on to the next row, because its own row was not
+    /// inserted.
+    pub(crate) fn reuse_id(&mut self, numbers: &GeneratedRowIds) {
+        if let Some(id) = numbers.auto_id {
+            self.reserved.start = id;
+        }
+    }
+
+    /// Records that ON DUPLICATE KEY UPDATE changed a row.
+    pub(crate) fn updated(&mut self) {
+        self.affected += 2;
+        self.duplicates += 1;
+        self.wrote = true;
+    }
+
+    /// Returns whether ON DUPLICATE KEY UPDATE fails on NULL for a NOT NULL column even outside strict mode.
+    /// MySQL tolerates it only with multi-row VALUES, not with a single row or INSERT … SELECT.
+    pub(crate) fn refuses_null_on_update(&self) -> bool {
+        !self.several || self.are_of_query
+    }
+
     /// Returns whether a later row of the statement gets the last row's AUTO_INCREMENT value, and would
     /// therefore update that row instead of being inserted. `later_ids` are those of the current batch.
-    fn last_id_is_taken(&self, later_ids: &BTreeSet<u64>) -> bool {
+    pub(crate) fn last_id_is_taken(&self, later_ids: &BTreeSet<u64>) -> bool {
         let is_reserved = |id: &u64| self.to_come > 0 && self.reserved.contains(id);
         self.last_id
             .is_some_and(|id| later_ids.contains(&id) || is_reserved(&id))
     }
 
     /// Records the row's AUTO_INCREMENT value as the last one seen.
-    fn met(&mut self, table: &WritableTable, row: &[Datum]) {
+    pub(crate) fn met(&mut self, table: &WritableTable, row: &[Datum]) {
         if let Some(at) = table.auto_increment {
             self.last_id = positive(&row[at]);
         }
@@ -206,7 +227,7 @@ async fn defaults(plan: &InsertPlan, table: &WritableTable, eval: &EvalContext, 
         if plan.columns.len() < table.public {
             for column in 0..table.public {
                 if !plan.columns.contains(&column) && !plan.late_defaults.contains(&column) {
-                    row[column] = default_value(table, column, &plan.defaults[column], &row, eval)?;
+                    row[column] = omitted_value(table, column, &plan.defaults[column], &row, eval)?;
                 }
             }
         }
@@ -368,7 +389,7 @@ pub(crate) async fn write_rows(
 }
 
 /// Decodes the public columns of an existing row, with TIMESTAMP values in the session's time zone.
-fn in_zone(
+pub(crate) fn in_zone(
     table: &WritableTable,
     RowId { handle, .. }: &RowId,
     stored: &bytes::Bytes,
@@ -380,9 +401,19 @@ fn in_zone(
     Ok(row)
 }
 
-/// Replaces the conflicting rows with `row`. Returns `false` only if IGNORE skipped the row. An identical
-/// existing row is left in place if the table has only one unique key and no foreign key references the
-/// table.
+/// Returns whether REPLACE leaves an identical existing row in place. It does if the table has only one
+/// unique key and no foreign key references the table.
+pub(crate) fn replaces_in_place(table: &WritableTable) -> bool {
+    let info = table.info();
+    let keys = info.indexes.iter().filter(|index| index.unique).count() + usize::from(info.pk_is_handle);
+    keys == 1 && info.foreign_keys.referred_by.is_empty()
+}
+
+pub(crate) fn too_many_collisions() -> Error {
+    Error::bug("REPLACE found more conflicting rows than the table has unique keys")
+}
+
+/// Replaces the conflicting rows with `row`. Returns `false` only if IGNORE skipped the row.
 async fn replace(
     table: &WritableTable,
     row: &WriteRow<'_>,
@@ -390,9 +421,7 @@ async fn replace(
     write: &WriteContext<'_>,
     inserted: &mut InsertSummary,
 ) -> Result<bool> {
-    let info = table.info();
-    let keys = info.indexes.iter().filter(|index| index.unique).count() + usize::from(info.pk_is_handle);
-    let is_by_itself = keys == 1 && info.foreign_keys.referred_by.is_empty();
+    let is_by_itself = replaces_in_place(table);
     for _ in 0..MAX_COLLISIONS {
         let outcomes = table
             .writer
@@ -432,9 +461,7 @@ async fn replace(
         inserted.affected += 1;
         inserted.duplicates += 1;
     }
-    Err(Error::bug(
-        "REPLACE found more conflicting rows than the table has unique keys",
-    ))
+    Err(too_many_collisions())
 }
 
 /// Inserts `row`, or applies ON DUPLICATE KEY UPDATE to the conflicting row. Returns whether a new row was
@@ -467,9 +494,7 @@ async fn insert_or_update(
     working.extend(beyond.iter().cloned());
     working.resize(plan.width.max(working.len()), Datum::Null);
     let mut assigning = RowAssigner::new(table, &plan.assignments, &plan.checks, 0);
-    // In ON DUPLICATE KEY UPDATE, non-strict MySQL tolerates assigning NULL to a NOT NULL column only with
-    // multi-row VALUES, not with a single row or INSERT … SELECT.
-    assigning.refuses_null = !inserted.several || inserted.are_of_query;
+    assigning.refuses_null = inserted.refuses_null_on_update();
     let (new, failed) = assigning.apply(&working, &old, &work.reading(txn)).await?;
     if let Some(error) = failed {
         if !write.eval.ignores() {
@@ -506,9 +531,7 @@ async fn insert_or_update(
     if let Some(error) = refused {
         return write.forgive(error).map(|()| false);
     }
-    inserted.affected += 2;
-    inserted.duplicates += 1;
-    inserted.wrote = true;
+    inserted.updated();
     follow(
         table,
         id_of(table, &new).filter(|id| id_of(table, &old) != Some(*id)),

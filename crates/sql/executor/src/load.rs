@@ -13,6 +13,7 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
+use ilmenite_catalog::TriggerEvent;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::EvalContext;
 use ilmenite_formats::{MAX_RECORD_BYTES, RecordReader};
@@ -25,13 +26,15 @@ use crate::env::StatementEnv;
 use crate::insert::{DuplicateKeyAction, InsertSummary, WRITE_ROWS, write_rows};
 use crate::result::{ResultSink, Row};
 use crate::retry::Retries;
+use crate::shared_transaction::{ProgramHost, TxnHandle};
 use crate::table_cache::WritableTable;
+use crate::triggers::TriggeredTable;
 use crate::write::WriteContext;
 
 pub use encoded_rows::{EncodedRowReader, encode_row};
 pub use field_rules::{FieldRules, LoadInput};
-use rows::TextRows;
 pub use rows::{StoredRows, syntax_of};
+use rows::{TextRows, value_for_null};
 
 const READ_BYTES: usize = 256 << 10;
 /// A batch is written when its fields reach this many bytes, even if it has few rows.
@@ -53,7 +56,7 @@ pub fn load<'a>(
     path: Option<&'a Path>,
     plan: &'a LoadPlan,
     eval: &'a EvalContext,
-    transaction: &'a mut Transaction,
+    transaction: TxnHandle<'a>,
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<LoadDataSummary>> {
     Box::pin(async move {
@@ -66,6 +69,13 @@ pub fn load<'a>(
             ),
             rules: FieldRules::LoadData,
             place: String::new(),
+        };
+        let transaction = match transaction {
+            TxnHandle::Exclusive(transaction) => transaction,
+            TxnHandle::Shared(host) => {
+                let input = Input::open(load, path, sink);
+                return Box::pin(load_by_row(env, plan, eval, host, records, input)).await;
+            }
         };
         let table = env.target(&plan.table.info)?;
         let mut input = Input::open(load, path, sink).await?;
@@ -97,6 +107,84 @@ pub fn load<'a>(
         loader.write(text.read).await?;
         Ok(loader.loaded)
     })
+}
+
+/// Writes each row before the next one is computed, because the statement runs stored programs.
+async fn load_by_row<'s>(
+    env: &StatementEnv<'_>,
+    plan: &LoadPlan,
+    eval: &EvalContext,
+    host: &dyn ProgramHost,
+    records: LoadInput,
+    input: impl Future<Output = Result<Input<'s>>>,
+) -> Result<LoadDataSummary> {
+    let (mode, start_ts) = {
+        let txn = host.transaction().read()?;
+        (txn.mode(), txn.start_ts())
+    };
+    let write = WriteContext {
+        env,
+        eval,
+        for_update_ts: match mode {
+            TxnMode::Optimistic => start_ts,
+            TxnMode::Pessimistic => env.store.timestamp().await?,
+        },
+        locks_first: false,
+        partitions: plan.partitions.as_deref(),
+    };
+    let mut target = TriggeredTable::new(host, write, &plan.table)?;
+    target.retries_writes = true;
+    let (table, mut input) = (target.table.clone(), input.await?);
+    let mut text = TextRows::new(records, plan, target.input_table(TriggerEvent::Insert), eval);
+    let on_null = |column| value_for_null(plan, &table, column, eval);
+    let mut loaded = LoadDataSummary::default();
+    loop {
+        let bytes = input.read().await?;
+        env.statement.progress.read(bytes.len());
+        text.feed(&bytes);
+        while let Some(made) = text.next().await? {
+            if let Some(mut row) = loaded.accept(made.row, plan, eval)? {
+                match target.before_insert(&mut row, &on_null).await? {
+                    true => target.insert(row, collision(plan), &mut loaded.inserted).await?,
+                    false => loaded.skipped += 1,
+                }
+            }
+            target.wrote(text.read).await?;
+        }
+        if bytes.is_empty() {
+            return Ok(loaded);
+        }
+    }
+}
+
+fn collision(plan: &LoadPlan) -> DuplicateKeyAction<'static> {
+    if plan.replace {
+        DuplicateKeyAction::Replace
+    } else if plan.ignore {
+        DuplicateKeyAction::Skip
+    } else {
+        DuplicateKeyAction::Fail
+    }
+}
+
+impl LoadDataSummary {
+    /// Returns the row of a converted record, or `None` if IGNORE skips the record.
+    fn accept(&mut self, made: Result<Row>, plan: &LoadPlan, eval: &EvalContext) -> Result<Option<Row>> {
+        const NEVER_IGNORED: [u16; 4] = [
+            code::invalid_character_string,
+            code::invalid_geometry_for_column,
+            code::wrong_srid_for_column,
+            code::invalid_vector_for_column,
+        ];
+        match made {
+            Err(e) if plan.ignore && !NEVER_IGNORED.contains(&e.code) => {
+                eval.warn(e);
+                self.skipped += 1;
+                Ok(None)
+            }
+            made => made.map(Some),
+        }
+    }
 }
 
 /// The source of the file's bytes.
@@ -151,14 +239,7 @@ struct Loader<'a> {
 impl Loader<'_> {
     fn take(&mut self, made: Result<Row>, bytes: usize) -> Result<()> {
         self.bytes += bytes;
-        match made {
-            Ok(row) => self.rows.push(row),
-            Err(e) if self.plan.ignore && e.code != code::invalid_character_string => {
-                self.eval.warn(e);
-                self.loaded.skipped += 1;
-            }
-            Err(e) => return Err(e),
-        }
+        self.rows.extend(self.loaded.accept(made, self.plan, self.eval)?);
         Ok(())
     }
 
@@ -168,13 +249,6 @@ impl Loader<'_> {
         if self.rows.is_empty() {
             return Ok(());
         }
-        let collision = if self.plan.replace {
-            DuplicateKeyAction::Replace
-        } else if self.plan.ignore {
-            DuplicateKeyAction::Skip
-        } else {
-            DuplicateKeyAction::Fail
-        };
         let rows = std::mem::take(&mut self.rows);
         self.bytes = 0;
         let mode = self.transaction.mode();
@@ -198,7 +272,7 @@ impl Loader<'_> {
             let written = write_rows(
                 self.table,
                 rows.clone(),
-                collision,
+                collision(self.plan),
                 self.transaction,
                 &write,
                 &mut inserted,

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
 use ilmenite_plan::{LockWait, QueryPlan, SubqueryPlan};
-use ilmenite_store::{self as store, Transaction, TxnMode};
+use ilmenite_store::{self as store, TxnMode};
 use ilmenite_types::Datum;
 
 use super::basic_operators::limit_values;
@@ -18,6 +18,7 @@ use crate::env::StatementEnv;
 use crate::read_tracking::ReadTracker;
 use crate::result::{ResultSink, Row};
 use crate::row_locks::RowLocker;
+use crate::shared_transaction::TxnHandle;
 use crate::write::WriteContext;
 
 pub struct SentRowCounts {
@@ -74,7 +75,9 @@ pub fn send<'a>(
 ) -> BoxFuture<'a, Result<SentRowCounts>> {
     Box::pin(async move {
         let runner = SubqueryRunner::new(subqueries, rows);
-        let reads = view.txn.and_then(|txn| ReadTracker::serializable(txn, view.ts));
+        let reads = view
+            .inspect(|txn| ReadTracker::serializable(txn, view.ts))
+            .flatten();
         let rt = Runtime {
             env,
             view,
@@ -82,7 +85,7 @@ pub fn send<'a>(
             subqueries: &runner,
             reads: reads.as_ref(),
             correlated_locks: None,
-            is_plain_read: plan.lock.is_none(),
+            is_plain_read: plan.lock.is_none() && view.shared.is_none(),
         };
         let mut executor = build(&plan.root)?;
         let mut window = ResultLimit::of(plan, env, eval)?;
@@ -131,7 +134,7 @@ pub fn send<'a>(
 pub(crate) async fn read_and_lock(
     plan: &QueryPlan,
     work: &AttemptContext<'_>,
-    transaction: &mut Transaction,
+    transaction: &mut TxnHandle<'_>,
 ) -> Result<(Vec<Row>, u64)> {
     let WriteContext {
         env,
@@ -139,16 +142,17 @@ pub(crate) async fn read_and_lock(
         for_update_ts,
         ..
     } = work.write;
-    let locks = !plan.lock_keys.is_empty() && transaction.mode() == TxnMode::Pessimistic;
+    let locks = !plan.lock_keys.is_empty() && transaction.lock()?.mode() == TxnMode::Pessimistic;
     let mode = plan.lock.filter(|_| locks);
     let locker = mode.map(|mode| RowLocker::new(mode, env, for_update_ts));
     if let Some(locker) = locker {
         if mode.is_some_and(|mode| mode.wait == LockWait::SkipLocked) {
             return lock_free_rows(plan, work, locker, transaction).await;
         }
-        work.lock_first(&plan.root, locker, transaction).await?;
+        work.lock_first(&plan.root, locker, &mut *transaction.lock()?)
+            .await?;
     }
-    let (mut rows, memory) = collect(&plan.root, &work.reading(transaction), usize::MAX).await?;
+    let (mut rows, memory) = collect(&plan.root, &work.reading_through(transaction), usize::MAX).await?;
     let found = rows.len() as u64;
     let mut window = ResultLimit::of(plan, env, eval)?;
     window.cut(&mut rows);
@@ -156,7 +160,7 @@ pub(crate) async fn read_and_lock(
         let mut keys: Vec<Bytes> = rows.iter().flat_map(|row| lock_keys(plan, row)).collect();
         keys.sort_unstable();
         keys.dedup();
-        locker.lock(keys, transaction).await?;
+        locker.lock(keys, &mut *transaction.lock()?).await?;
     }
     rows.iter_mut().for_each(|row| row.truncate(plan.columns.len()));
     drop(memory);
@@ -169,17 +173,17 @@ async fn lock_free_rows(
     plan: &QueryPlan,
     work: &AttemptContext<'_>,
     locker: RowLocker,
-    transaction: &mut Transaction,
+    transaction: &mut TxnHandle<'_>,
 ) -> Result<(Vec<Row>, u64)> {
     let WriteContext { env, eval, .. } = work.write;
     let mut window = ResultLimit::of(plan, env, eval)?;
     let mut executor = build(&plan.root)?;
-    let mut memory = MemoryGuard::new(&work.reading(transaction));
+    let mut memory = MemoryGuard::of(env.statement);
     let mut kept = Vec::new();
     let mut found = 0;
     let mut batch = Vec::new();
     while !window.done() {
-        let mut rt = work.reading(transaction);
+        let mut rt = work.reading_through(transaction);
         rt.reads = None;
         if !executor.next(&rt, &mut batch).await? {
             break;
@@ -188,7 +192,7 @@ async fn lock_free_rows(
         for mut row in batch.drain(..) {
             env.statement.turn().await?;
             let keys = lock_keys(plan, &row).collect();
-            match locker.lock(keys, transaction).await {
+            match locker.lock(keys, &mut *transaction.lock()?).await {
                 Ok(()) => {}
                 Err(store::Error::LockNotAvailable { .. } | store::Error::LockTimeout { .. }) => continue,
                 Err(e) => return Err(e.into()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ahash::AHashMap;
-use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef};
+use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef, TriggerTiming};
 use ilmenite_codec::{Handle, HandleRef, RowColumn, RowDecoder};
 use ilmenite_table::{HandleMaker, RowExtender, TableWriter};
 use ilmenite_types::Datum;
@@ -40,7 +40,15 @@ impl TableCache {
         {
             return Ok(found.clone());
         }
-        let made = Arc::new(WritableTable::new(table)?);
+        let mut made = WritableTable::new(table)?;
+        let mut triggers = table.triggers.iter();
+        if triggers.any(|trigger| trigger.timing == TriggerTiming::Before) {
+            made.deferring_nulls = Some(Arc::new(WritableTable {
+                defers_nulls: true,
+                ..WritableTable::new(table)?
+            }));
+        }
+        let made = Arc::new(made);
         self.opened.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.writable.lock();
         if kept.len() >= KEPT_TABLES {
@@ -63,6 +71,11 @@ pub(crate) struct WritableTable {
     pub auto_increment: Option<usize>,
     pub public: usize,
     pub has_timestamps: bool,
+    /// Whether NOT NULL columns accept NULL and stay NULL when omitted, because BEFORE triggers may still
+    /// assign them.
+    pub defers_nulls: bool,
+    /// The same table with `defers_nulls` set, if it has BEFORE triggers.
+    pub deferring_nulls: Option<Arc<WritableTable>>,
 }
 
 impl WritableTable {
@@ -82,6 +95,8 @@ impl WritableTable {
             extension: RowExtender::new(table, ColumnInfo::is_virtual)?,
             handles: HandleMaker::new(table)?,
             auto_increment,
+            defers_nulls: false,
+            deferring_nulls: None,
             public: table.public_columns().count(),
             has_timestamps: table
                 .columns

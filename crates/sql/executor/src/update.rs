@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ilmenite_catalog::TableId;
 use ilmenite_codec::Handle;
 use ilmenite_codec::key::{self, TableKey};
-use ilmenite_store::{Transaction, TxnMode};
+use ilmenite_store::{Timestamp, Transaction, TxnMode};
 use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowOutcome};
 use ilmenite_types::{Datum, TimeKind};
 
@@ -53,6 +53,8 @@ pub(crate) struct RowAssigner<'p> {
     needs: EvalRequirements,
     /// Whether assigning NULL to a NOT NULL column is an error even outside strict mode.
     pub refuses_null: bool,
+    /// Whether the caller computes the generated columns and checks the constraints, after BEFORE triggers.
+    pub defers_checks: bool,
 }
 
 /// The new row as it will be stored (TIMESTAMP values in UTC), and the error if it violates a view's CHECK
@@ -77,6 +79,7 @@ impl<'p> RowAssigner<'p> {
             checks,
             target,
             refuses_null: false,
+            defers_checks: false,
         }
     }
 
@@ -139,7 +142,7 @@ impl<'p> RowAssigner<'p> {
         }
         let value = value_of(table, assignment, working, eval, self.refuses_null)?;
         let info = &table.info().columns[assignment.column];
-        if value == Datum::Null && info.field_type.is_not_null() {
+        if value == Datum::Null && info.field_type.is_not_null() && !table.defers_nulls {
             return Err(Error::column_cannot_be_null(&info.name));
         }
         if let Some(slot) = assignment.slot {
@@ -156,10 +159,14 @@ impl<'p> RowAssigner<'p> {
         mut new: Vec<Datum>,
         eval: &EvalContext,
     ) -> Result<AssignedRow> {
-        if changed(old, &new) {
-            for assignment in self.own(true) {
-                self.assign(assignment, &mut working, &mut new, eval)?;
-            }
+        let differs = changed(old, &new);
+        for assignment in self.own(true).filter(|_| differs) {
+            self.assign(assignment, &mut working, &mut new, eval)?;
+        }
+        if self.defers_checks {
+            return Ok((new, None));
+        }
+        if differs {
             if !derived(self.table, &mut new, None, eval)? {
                 new = old.to_vec();
             }
@@ -193,16 +200,33 @@ fn value_of(
 }
 
 /// A row to update or delete, with its handle and stored value.
-struct StoredTargetRow {
+pub(crate) struct StoredTargetRow {
     /// The ID of the table or partition that holds the row.
-    table: TableId,
-    handle: Handle,
-    stored: Bytes,
-    key: Bytes,
+    pub table: TableId,
+    pub handle: Handle,
+    pub stored: Bytes,
+    pub key: Bytes,
+}
+
+/// Returns the stored value of a row that the statement read at `ts`, after the transaction's later writes.
+pub(crate) async fn current_value(
+    found: &StoredTargetRow,
+    txn: &Transaction,
+    ts: Timestamp,
+) -> Result<Option<Bytes>> {
+    Ok(match txn.buffered(&found.key) {
+        Some(own) => own.cloned(),
+        None if txn.has_unbuffered_writes() => txn.get_at(&found.key, ts).await?,
+        None => Some(found.stored.clone()),
+    })
+}
+
+pub(crate) fn moved_row() -> Error {
+    Error::not_supported_yet("updating a row that the same statement has already moved to another key")
 }
 
 /// Extracts the target table's row from an input row. Returns `None` if an outer join found no match.
-fn found(row: &[Datum], target: &TargetTable) -> Result<Option<StoredTargetRow>> {
+pub(crate) fn found(row: &[Datum], target: &TargetTable) -> Result<Option<StoredTargetRow>> {
     match (&row[target.key_slot], &row[target.raw_slot]) {
         (Datum::Bytes(key), Datum::Bytes(stored)) => match key::decode_table_key(key)? {
             TableKey::Record { table_id, handle } => Ok(Some(StoredTargetRow {
@@ -318,15 +342,8 @@ async fn changed_before(
     write: &WriteContext<'_>,
 ) -> Result<(StoredTargetRow, Vec<Datum>, Vec<Datum>)> {
     let eval = write.eval;
-    let moved = || {
-        Error::not_supported_yet("updating a row that the same statement has already moved to another key")
-    };
-    let stored = match txn.buffered(&found.key) {
-        Some(own) => own.cloned(),
-        None if txn.has_unbuffered_writes() => txn.get_at(&found.key, write.for_update_ts).await?,
-        None => Some(found.stored.clone()),
-    };
-    let stored = stored.ok_or_else(moved)?;
+    let stored = current_value(&found, txn, write.for_update_ts).await?;
+    let stored = stored.ok_or_else(moved_row)?;
     let found = StoredTargetRow { stored, ..found };
     let old = table.decode(found.handle.as_ref(), &found.stored, None)?;
     let mut now = old.clone();
@@ -381,7 +398,7 @@ impl SeenRows {
     }
 
     /// Returns whether this is the first occurrence of the record key within `group`.
-    fn is_new(&mut self, group: usize, key: &[u8]) -> Result<bool> {
+    pub(crate) fn is_new(&mut self, group: usize, key: &[u8]) -> Result<bool> {
         let Some((keys, memory)) = &mut self.0 else {
             return Ok(true);
         };
@@ -396,18 +413,14 @@ impl SeenRows {
 
 /// Pairs each input row with the new values for each target table. `before` is the number of rows in earlier
 /// batches.
-pub(crate) async fn with_new_values(
+pub(crate) async fn assign_rows(
     plan: &UpdatePlan,
-    tables: &[std::sync::Arc<WritableTable>],
+    targets: &[RowAssigner<'_>],
     read: Vec<Row>,
     before: u64,
     seen: &mut SeenRows,
     rt: &Runtime<'_>,
 ) -> Result<Vec<ChangedRow>> {
-    let mut targets = Vec::with_capacity(tables.len());
-    for (at, table) in tables.iter().enumerate() {
-        targets.push(RowAssigner::new(table, &plan.assignments, &plan.checks, at));
-    }
     let mut rows = Vec::with_capacity(read.len());
     for (number, row) in (before + 1..).zip(read) {
         rt.env.statement.turn_at(number as usize).await?;

@@ -208,13 +208,14 @@ pub(crate) fn column_value(
     if !matches!(value, Datum::Null)
         || !ty.flags.has(FieldFlags::NOT_NULL)
         || table.auto_increment == Some(column)
+        || table.defers_nulls
     {
         return Ok(value);
     }
     let error = Error::column_cannot_be_null(&info.name);
     // NULL is an error in strict mode and in a single-row INSERT. Otherwise it becomes the type's implicit
-    // default.
-    if eval.is_strict() || (single_row && !eval.ignores()) {
+    // default, which a geometry does not have.
+    if eval.is_strict() || (single_row && !eval.ignores()) || ty.is_geometry() {
         return Err(error);
     }
     eval.warn(error);
@@ -248,13 +249,29 @@ pub(crate) fn default_value(
         None if info.field_type.tp == TypeCode::Enum => Ok(Datum::implicit_default(&info.field_type)),
         None => {
             let error = Error::no_default_for_field(&info.name);
-            if eval.is_strict() {
+            if eval.is_strict() || info.field_type.is_geometry() {
                 return Err(error);
             }
             eval.warn(error);
             Ok(Datum::implicit_default(&info.field_type))
         }
     }
+}
+
+/// Works like `default_value`, for a column that the statement does not name. If the column has no default,
+/// BEFORE triggers get the chance to supply a value.
+pub(crate) fn omitted_value(
+    table: &WritableTable,
+    column: usize,
+    default: &Option<Expr>,
+    row: &[Datum],
+    eval: &EvalContext,
+) -> Result<Datum> {
+    if table.defers_nulls && default.is_none() && table.info().columns[column].field_type.tp != TypeCode::Enum
+    {
+        return Ok(Datum::Null);
+    }
+    default_value(table, column, default, row, eval)
 }
 
 /// The errors that make IGNORE skip a whole row: CHECK violations, and values that a functional or
