@@ -8,6 +8,7 @@
 //!   error 1213 unless all reads would have the same results at the commit timestamp. The module `validation`
 //!   of the store crate explains why that is sufficient, also for read-only and autocommit transactions.
 
+pub(crate) mod nesting;
 mod pushdown;
 pub(crate) mod statement;
 
@@ -30,6 +31,7 @@ use crate::followed::FollowedState;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::row_locks::RowLocks;
 use crate::user_locks::UserLockTable;
+use nesting::OuterStatement;
 use statement::{TxnReturnSlot, TxnSlot};
 
 pub use statement::{Access, StatementTxn};
@@ -39,8 +41,18 @@ pub struct SessionTxn {
     store: StoreRef,
     catalog: Arc<Catalog>,
     followed: Arc<FollowedState>,
-    pins: Mutex<TransactionPins>,
+    pins: Arc<Mutex<TransactionPins>>,
+    /// Whether the outermost statement restarts its own transaction when a table lock blocks one of its
+    /// programs. Waiting with row locks could form a deadlock with the table lock that nothing detects.
+    pub(crate) yields_to_table_locks: bool,
+    /// The table whose lock caused that restart, and whether the program wanted to write to the table.
+    blocked_table: Mutex<Option<(TableId, bool)>>,
     open: Option<OpenTxn>,
+    /// The statements that are waiting for a trigger or stored function, outermost first.
+    outer: Vec<OuterStatement>,
+    /// The snapshot of the query that is calling stored functions. Under READ COMMITTED they read from it too,
+    /// until one of them writes or locks newer rows.
+    query_snapshot: Option<Timestamp>,
     next: Characteristics,
     /// The connection's memory tracker.
     memory: Arc<MemoryTracker>,
@@ -82,13 +94,17 @@ impl SessionTxn {
         user: &str,
     ) -> Self {
         let memory = statement.memory.clone();
-        let pins = Mutex::new(catalog.pins(memory.owner(), user));
+        let pins = Arc::new(Mutex::new(catalog.pins(memory.owner(), user)));
         SessionTxn {
             store,
             catalog,
             followed,
             pins,
+            yields_to_table_locks: false,
+            blocked_table: Mutex::new(None),
             open: None,
+            outer: Vec::new(),
+            query_snapshot: None,
             next: Characteristics::default(),
             memory,
             spill_dir,
@@ -167,6 +183,11 @@ impl SessionTxn {
         let pinned = pins.pin(view, table, writes);
         if pins.lease_was_lost() {
             return Err(Error::lease_lost());
+        }
+        let is_blocked = matches!(pinned, PinOutcome::Locked | PinOutcome::Deadlocked);
+        if is_blocked && self.yields_to_table_locks && self.is_nested() {
+            *self.blocked_table.lock() = Some((table, writes));
+            return Ok(PinOutcome::Deadlocked);
         }
         Ok(pinned)
     }
@@ -327,6 +348,9 @@ impl SessionTxn {
     /// Commits the open transaction, if any, for COMMIT or an implicit commit. The transaction always ends:
     /// on an error it is rolled back, although with a remote store its outcome may be unknown.
     pub async fn commit(&mut self) -> Result<()> {
+        if self.is_nested() {
+            return Err(Error::commit_in_function_or_trigger());
+        }
         let Some(open) = self.open.take() else {
             self.release_pins();
             // Schema changes commit implicitly, so this also stops them after the loss of a named lock.
@@ -343,6 +367,9 @@ impl SessionTxn {
 
     /// Rolls back the open transaction, if any.
     pub async fn rollback(&mut self) -> Result<()> {
+        // A connection that closes can abandon a statement in the middle of a trigger.
+        self.outer.clear();
+        self.yields_to_table_locks = false;
         let open = self.open.take();
         let txn = open.and_then(|open| open.txn.lock().take());
         let result = match txn {
@@ -413,9 +440,14 @@ impl SessionTxn {
             return Ok(StatementTxn {
                 txn: None,
                 home: None,
+                access,
+                read_only: false,
                 isolation: vars.isolation,
                 read_ts: Timestamp::ZERO,
             });
+        }
+        if access != Access::Read {
+            self.query_snapshot = None;
         }
         if self.open.is_none() && !vars.autocommit {
             self.open = Some(self.new_open(vars, None, None));
@@ -436,14 +468,15 @@ impl SessionTxn {
             true => open.take_with_snapshot(store).await?,
             false => open.take(store).await?,
         };
-        self.attach(&mut txn);
-        txn.begin_statement(!open.savepoints.is_empty());
+        self.begin_statement(&mut txn, open);
         let whole = txn.check_whole();
         let mut work = StatementTxn {
             home: Some(TxnReturnSlot {
                 slot: open.txn.clone(),
-                has_savepoints: !open.savepoints.is_empty(),
+                has_savepoints: self.keeps_savepoints(open),
             }),
+            access,
+            read_only: open.read_only,
             isolation: open.isolation,
             read_ts: match txn.snapshot_ts() {
                 None if access == Access::Read && open.has_own_snapshot() => Timestamp::MAX,
@@ -452,7 +485,10 @@ impl SessionTxn {
             txn: Some(txn),
         };
         if open.reads_committed() {
-            work.read_ts = store.timestamp().await?;
+            work.read_ts = match self.query_snapshot {
+                Some(ts) => ts,
+                None => store.timestamp().await?,
+            };
         }
         // Fail the statement if the transaction has lost some of its buffered writes, because the statement
         // could not read them back. The transaction is then rolled back like a deadlock victim.
@@ -481,7 +517,8 @@ impl SessionTxn {
         next: Characteristics,
         access: Access,
     ) -> Result<StatementTxn> {
-        if !access.is_read_only() && next.read_only.unwrap_or(vars.transaction_read_only) {
+        let read_only = next.read_only.unwrap_or(vars.transaction_read_only);
+        if !access.is_read_only() && read_only {
             return Err(Error::read_only_transaction());
         }
         let isolation = next.isolation.unwrap_or(vars.isolation);
@@ -499,6 +536,8 @@ impl SessionTxn {
         Ok(StatementTxn {
             txn,
             home: None,
+            access,
+            read_only,
             isolation,
             read_ts,
         })

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Result, code};
 use ilmenite_executor::{
-    AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, StatementEnv, StatementOutcome,
-    SubqueryRows, attempt, send,
+    AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, SentRowCounts, StatementEnv,
+    StatementOutcome, SubqueryRows, TxnHandle, attempt, fires_triggers, send,
 };
 use ilmenite_expr::{EvalContext, Subqueries};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
@@ -14,6 +14,7 @@ use ilmenite_store::TxnMode;
 use ilmenite_vars::Isolation;
 
 use super::eval_context::{RunVariables, begin_run_with, take_over};
+use super::with_programs::{ReadyStatement, check_nested, run_with_programs};
 use crate::context::SessionContext;
 use crate::txn::statement::StatementTxn;
 
@@ -25,7 +26,9 @@ pub async fn run_planned(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.vars.guards.check(planned)?;
-    if let Some(profile) = Profile::current() {
+    if ctx.is_nested() {
+        check_nested(ctx, planned)?;
+    } else if let Some(profile) = Profile::current() {
         let env = ctx.statement_env();
         let txn = work.view(env.store).txn;
         profile.set_plan(ilmenite_plan::explain(planned, eval, &|table| {
@@ -46,6 +49,15 @@ pub async fn run_planned(
         .warnings
         .iter()
         .for_each(|warning| eval.warn(warning.clone()));
+    if planned.calls_stored_functions() || fires_triggers(planned) {
+        let statement = ReadyStatement {
+            planned,
+            eval,
+            rows,
+            variables: &variables,
+        };
+        return Box::pin(run_with_programs(ctx, statement, work, sink)).await;
+    }
     let locks_within = planned.locks_within();
     if locks_within && work.is_own() {
         // A statement with locking subqueries needs a pessimistic transaction, because the rows that they
@@ -69,12 +81,7 @@ pub async fn run_planned(
             let set = take_over(ctx, eval, &variables);
             let sent = result?;
             ctx.txn.confirm_read(read_ts)?;
-            Ok(StatementOutcome {
-                found_rows: (sent.found != sent.rows).then_some(sent.found),
-                rows_sent: Some(sent.rows),
-                last_insert_id: set.unwrap_or_default(),
-                ..StatementOutcome::default()
-            })
+            Ok(query_outcome(&sent, set))
         }
         _ => {
             Box::pin(run_transactional(
@@ -82,6 +89,16 @@ pub async fn run_planned(
             ))
             .await
         }
+    }
+}
+
+/// Returns the outcome of a query. `set` is the argument of LAST_INSERT_ID(n), if the query called it.
+pub(super) fn query_outcome(sent: &SentRowCounts, set: Option<u64>) -> StatementOutcome {
+    StatementOutcome {
+        found_rows: (sent.found != sent.rows).then_some(sent.found),
+        rows_sent: Some(sent.rows),
+        last_insert_id: set.unwrap_or_default(),
+        ..StatementOutcome::default()
     }
 }
 
@@ -167,7 +184,14 @@ async fn try_once(
     // An autocommit statement needs no savepoint, because a retry restarts its whole transaction.
     let savepoint = (!own).then(|| transaction.savepoint());
     let attempted = {
-        let attempting = attempt(&env, planned, rows, eval, transaction, newest);
+        let attempting = attempt(
+            &env,
+            planned,
+            rows,
+            eval,
+            TxnHandle::Exclusive(transaction),
+            newest,
+        );
         until_stopped(&env, attempting).await
     };
     match attempted {
@@ -191,7 +215,7 @@ async fn try_once(
     }
 }
 
-async fn finish(
+pub(super) async fn finish(
     ctx: &mut SessionContext,
     eval: &EvalContext,
     variables: &RunVariables,

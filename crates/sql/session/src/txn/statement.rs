@@ -22,6 +22,9 @@ pub struct StatementTxn {
     pub(super) txn: Option<Transaction>,
     /// The slot to which the transaction is returned on drop. `None` for a single-statement transaction.
     pub(super) home: Option<TxnReturnSlot>,
+    pub(crate) access: Access,
+    /// Whether the transaction is READ ONLY.
+    pub(super) read_only: bool,
     pub(crate) isolation: Isolation,
     /// The snapshot timestamp for plain reads. For an autocommit read or a transaction's first read, it is
     /// `Timestamp::MAX` until `settle_read` chooses it.
@@ -30,7 +33,7 @@ pub struct StatementTxn {
 
 pub(super) struct TxnReturnSlot {
     pub slot: TxnSlot,
-    /// Whether the user has created savepoints, whose undo data must be retained after the statement.
+    /// Whether the user or an outer statement has savepoints, whose undo data must be retained after the statement.
     pub has_savepoints: bool,
 }
 
@@ -99,6 +102,7 @@ impl StatementTxn {
         ReadView {
             store,
             txn: self.txn.as_ref(),
+            shared: None,
             ts: self.read_ts,
         }
     }
@@ -136,8 +140,12 @@ impl StatementTxn {
         }
     }
 
-    /// Rolls back the whole transaction after it was chosen as a deadlock victim.
+    /// Rolls back the whole transaction after it was chosen as a deadlock victim. Inside a trigger or stored
+    /// function, that is left to the outermost statement.
     pub async fn abandon(mut self, session: &mut SessionTxn) {
+        if session.is_nested() {
+            return;
+        }
         if let Some(txn) = self.txn.take()
             && let Err(e) = txn.rollback().await
         {

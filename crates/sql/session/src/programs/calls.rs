@@ -1,0 +1,266 @@
+//! Passes a running statement's requests for triggers and stored functions to its session, and serves them.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::ops::ControlFlow;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::task::Poll;
+
+use async_trait::async_trait;
+use futures::FutureExt;
+use ilmenite_catalog::TableId;
+use ilmenite_error::{Error, Result, Warnings};
+use ilmenite_executor::{
+    ProgramHost, Row, Settings, SharedTransaction, StatementContext, StatementEnv, TriggerCall,
+    VirtualFilter, VirtualRows,
+};
+use ilmenite_expr::{FunctionFuture, StoredFunctionCall, StoredFunctions};
+use ilmenite_plan::VirtualTable;
+use ilmenite_types::{Collation, Datum};
+use parking_lot::Mutex;
+use tokio::sync::oneshot::{self, Sender};
+
+use super::{StoredPrograms, TriggerFiring};
+use crate::context::SessionContext;
+use crate::node_services::NodeServices;
+use crate::statement::RunVariables;
+use crate::summary::recorder::DigestedPlan;
+use crate::txn::nesting::SharedPins;
+
+/// A request and the channel for its result. A request that fails gets no reply, because its error ends the
+/// statement. Neither IGNORE nor a subquery whose result is unused can therefore hide that error.
+enum Request {
+    Triggers(TriggerCall, Sender<TriggerCall>),
+    Function(Arc<StoredFunctionCall>, Vec<Datum>, Sender<Datum>),
+    VirtualRows(Arc<dyn VirtualTable>, VirtualFilter, Sender<Vec<Row>>),
+}
+
+/// Everything that a statement with stored programs uses while its session is busy with those programs.
+pub(crate) struct ProgramCalls {
+    engine: Arc<NodeServices>,
+    statement: Arc<StatementContext>,
+    settings: Settings,
+    pins: SharedPins,
+    transaction: Arc<SharedTransaction>,
+    /// The tables that the statement reads or writes.
+    tables: Arc<[TableId]>,
+    /// The requests for which the statement is waiting.
+    requests: Mutex<VecDeque<Request>>,
+}
+
+impl ProgramCalls {
+    pub(crate) fn new(
+        ctx: &SessionContext,
+        transaction: Arc<SharedTransaction>,
+        tables: Arc<[TableId]>,
+    ) -> Arc<Self> {
+        Arc::new(ProgramCalls {
+            engine: ctx.engine.clone(),
+            statement: ctx.statement.clone(),
+            settings: ctx.statement_env().settings,
+            pins: ctx.txn.shared_pins(),
+            transaction,
+            tables,
+            requests: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn env(&self) -> StatementEnv<'_> {
+        StatementEnv {
+            store: &self.engine.store,
+            catalog: &self.engine.catalog,
+            tables: &self.engine.table_cache,
+            pins: &self.pins,
+            virtual_rows: self,
+            spill_dir: &self.engine.spill_dir,
+            statement: &self.statement,
+            settings: self.settings,
+        }
+    }
+
+    /// Runs `statement`, and serves its requests whenever it waits. A program always runs to its end, even if
+    /// the statement is interrupted, because it has session state to restore.
+    pub(crate) async fn drive<T>(
+        &self,
+        ctx: &mut SessionContext,
+        variables: &RunVariables,
+        statement: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let mut statement = std::pin::pin!(without_panic(statement));
+        self.requests.lock().clear();
+        loop {
+            let next = poll_fn(|cx| match statement.as_mut().poll(cx) {
+                Poll::Ready(result) => Poll::Ready(ControlFlow::Break(result)),
+                Poll::Pending => match self.requests.lock().pop_front() {
+                    Some(request) => Poll::Ready(ControlFlow::Continue(request)),
+                    None => Poll::Pending,
+                },
+            });
+            let request = match next.await {
+                ControlFlow::Break(result) => return result,
+                ControlFlow::Continue(request) => request,
+            };
+            variables.exchange(ctx);
+            let served = self.serve(ctx, request).await;
+            variables.exchange(ctx);
+            served?;
+        }
+    }
+
+    /// Serves one request. A reply is dropped if the operator that asked for it no longer waits.
+    async fn serve(&self, ctx: &mut SessionContext, request: Request) -> Result<()> {
+        match request {
+            Request::VirtualRows(table, filter, reply) => {
+                drop(reply.send(without_panic(ctx.rows(&table, &filter)).await?));
+            }
+            Request::Function(call, arguments, reply) => {
+                let (runner, outer) = self.enter(ctx, "function")?;
+                let result = without_panic(runner.call_function(ctx, &call, arguments)).await;
+                drop(reply.send(self.leave(ctx, outer, result, true)?));
+            }
+            Request::Triggers(mut call, reply) => {
+                for trigger in call.table.triggers_for(call.timing, call.event) {
+                    let firing = TriggerFiring {
+                        database: &call.database,
+                        table: &call.table,
+                        trigger,
+                        old: call.old.as_deref(),
+                        new: call.new.as_deref_mut(),
+                        assigned: &mut call.assigned,
+                    };
+                    let (runner, outer) = self.enter(ctx, "trigger")?;
+                    let result = without_panic(runner.run_trigger(ctx, firing)).await;
+                    self.leave(ctx, outer, result, false)?;
+                }
+                drop(reply.send(call));
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares the session for a program. `kind` is "trigger" or "function".
+    fn enter(
+        &self,
+        ctx: &mut SessionContext,
+        kind: &'static str,
+    ) -> Result<(&dyn StoredPrograms, OuterState)> {
+        let missing = || Error::bug("the node has no interpreter for triggers and stored functions");
+        let runner = self.engine.programs.get().ok_or_else(missing)?;
+        ctx.txn
+            .enter_program(kind, &self.transaction, self.tables.clone())?;
+        Ok((&**runner, OuterState::take(ctx)))
+    }
+
+    /// Restores the session after a program. As in MySQL, the statement gets the program's remaining warnings
+    /// only after an error, or if `keeps_warnings` is set for a function.
+    fn leave<T>(
+        &self,
+        ctx: &mut SessionContext,
+        outer: OuterState,
+        result: Result<T>,
+        keeps_warnings: bool,
+    ) -> Result<T> {
+        let warnings = outer.restore(ctx);
+        if keeps_warnings || result.is_err() {
+            // The error itself is recorded when the statement ends, after the statement's own warnings.
+            let error = result.as_ref().err();
+            for warning in warnings.kept() {
+                if !error.is_some_and(|error| warning.is_error(error)) {
+                    ctx.warnings.add(warning.clone());
+                }
+            }
+        }
+        ctx.txn.leave_program(&self.transaction)?;
+        result
+    }
+
+    async fn request<T>(&self, request: impl FnOnce(Sender<T>) -> Request) -> Result<T> {
+        let (reply, result) = oneshot::channel();
+        self.requests.lock().push_back(request(reply));
+        let abandoned = |_| Error::bug("a statement continued after its stored program had failed");
+        result.await.map_err(abandoned)
+    }
+}
+
+/// Turns a panic into an error, so that the session takes its transaction back and undoes the statement.
+async fn without_panic<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let result = AssertUnwindSafe(work).catch_unwind().await;
+    result.unwrap_or_else(|_| {
+        Err(Error::bug(
+            "internal error in a statement with a trigger or stored function",
+        ))
+    })
+}
+
+#[async_trait]
+impl ProgramHost for ProgramCalls {
+    fn transaction(&self) -> &SharedTransaction {
+        &self.transaction
+    }
+
+    async fn fire(&self, call: TriggerCall) -> Result<TriggerCall> {
+        self.request(|reply| Request::Triggers(call, reply)).await
+    }
+}
+
+impl StoredFunctions for ProgramCalls {
+    fn call(self: Arc<Self>, call: Arc<StoredFunctionCall>, arguments: Vec<Datum>) -> FunctionFuture {
+        Box::pin(async move {
+            self.request(|reply| Request::Function(call, arguments, reply))
+                .await
+        })
+    }
+}
+
+#[async_trait]
+impl VirtualRows for ProgramCalls {
+    async fn rows(&self, table: &Arc<dyn VirtualTable>, filter: &VirtualFilter) -> Result<Vec<Row>> {
+        self.request(|reply| Request::VirtualRows(table.clone(), filter.clone(), reply))
+            .await
+    }
+}
+
+/// The session state of a statement, which its programs must not change.
+struct OuterState {
+    warnings: Warnings,
+    last_insert_id: u64,
+    row_count: i64,
+    found_rows: u64,
+    insert_id: Option<u64>,
+    plan: Option<Arc<DigestedPlan>>,
+    digest: u64,
+    param_collations: Vec<(usize, Collation)>,
+}
+
+impl OuterState {
+    fn take(ctx: &mut SessionContext) -> Self {
+        let mut warnings = Warnings::default();
+        warnings.configure(ctx.vars.max_error_count, ctx.vars.sql_notes);
+        let insert_id = ctx.vars.insert_id;
+        if insert_id.is_some() {
+            ctx.vars.set_by_name("insert_id", "0");
+        }
+        OuterState {
+            warnings: std::mem::replace(&mut ctx.warnings, warnings),
+            last_insert_id: ctx.last_insert_id,
+            row_count: ctx.row_count,
+            found_rows: ctx.found_rows,
+            insert_id,
+            plan: ctx.plan.take(),
+            digest: ctx.digest,
+            param_collations: std::mem::take(&mut ctx.param_collations),
+        }
+    }
+
+    /// Restores the state, and returns the program's diagnostics.
+    fn restore(self, ctx: &mut SessionContext) -> Warnings {
+        if let Some(id) = self.insert_id {
+            ctx.vars.set_by_name("insert_id", &id.to_string());
+        }
+        ctx.last_insert_id = self.last_insert_id;
+        (ctx.row_count, ctx.found_rows) = (self.row_count, self.found_rows);
+        (ctx.plan, ctx.digest, ctx.param_collations) = (self.plan, self.digest, self.param_collations);
+        std::mem::replace(&mut ctx.warnings, self.warnings)
+    }
+}
