@@ -2,6 +2,8 @@
 //! because they are stored in the schema. Each is acquired by a job that waits for open transactions, like a
 //! schema change.
 
+mod implicit;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -50,6 +52,7 @@ pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName,
         named.push((database.to_owned(), table.name.clone(), mode));
         named.extend(behind(ctx, database, &table.name, mode)?);
     }
+    implicit::add_tables_of_triggers(ctx, &mut named)?;
     ctx.txn.commit().await?;
     unlock(ctx, false).await?;
     // Virtual tables need no lock, because no session can modify them.
