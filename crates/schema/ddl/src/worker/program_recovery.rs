@@ -1,0 +1,101 @@
+//! Retains the routines and events of a dropped database, and restores stored programs for FLASHBACK DATABASE
+//! and RECOVER TABLE.
+//!
+//! The programs are retained for as long as any of the database's tables, because only its tables record a
+//! dropped database. Triggers need no rows of their own, because they are part of a retained table's
+//! definition.
+
+use bytes::Bytes;
+use ilmenite_alter::{JobId, JobWarning, Result};
+use ilmenite_backfill::job_rows::key_of;
+use ilmenite_catalog::{DatabaseProgram, Name, SchemaInfo, TableInfo};
+use ilmenite_error::Error;
+use ilmenite_store::rows::{self, StoredMetadataRow, encode};
+use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef};
+
+use super::step::Step;
+
+/// Returns the key prefix of the programs that a job has dropped. The program's id follows it.
+fn prefix(job: JobId) -> Bytes {
+    key_of(b"i/ddl/dropped_program/", job)
+}
+
+/// Returns the routines and events that the DROP DATABASE job `job` has retained.
+pub(super) async fn retained_programs(
+    store: &StoreRef,
+    job: JobId,
+) -> Result<Vec<StoredMetadataRow<DatabaseProgram>>> {
+    Ok(rows::scan(store, KeyRange::prefix(&prefix(job)), ScanOptions::default()).await?)
+}
+
+impl Step<'_> {
+    /// Drops the routines and events of a database whose tables this step has already dropped.
+    pub(super) async fn drop_programs(&mut self, schema: &SchemaInfo) -> Result<()> {
+        let view = self.names.current_view(self.txn).await?;
+        for program in view.programs(&schema.name.lower) {
+            self.names.drop_program(self.txn, program.id())?;
+            if !self.job.kept_tables.is_empty() {
+                let key = key_of(&prefix(self.job.id), program.id());
+                self.txn.put(key, encode(program)?, Check::None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes and returns the routines and events that `job` has retained.
+    pub(super) async fn take_retained_programs(&mut self, job: JobId) -> Result<Vec<DatabaseProgram>> {
+        let mut programs = Vec::new();
+        for row in retained_programs(self.txn.store(), job).await? {
+            self.txn.delete(row.key, Check::None)?;
+            programs.push(row.value);
+        }
+        Ok(programs)
+    }
+
+    /// Restores into `schema` the routines and events that `job` dropped with the database `old_name`.
+    pub(super) async fn recover_programs(
+        &mut self,
+        job: JobId,
+        old_name: &Name,
+        schema: &SchemaInfo,
+    ) -> Result<()> {
+        for program in self.take_retained_programs(job).await? {
+            match self.may_move_programs(old_name, schema) {
+                true => self.add_program(schema, program).await?,
+                false => self.note_not_recovered(program.kind().as_str(), program.name(), OTHER_DATABASE),
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares the triggers of a table that was dropped from the database `old_name` and is recovered into
+    /// `schema`. A trigger that cannot be restored is removed with a note.
+    pub(super) async fn recover_triggers(
+        &mut self,
+        old_name: &Name,
+        schema: &SchemaInfo,
+        table: &mut TableInfo,
+    ) -> Result<()> {
+        let (refused, reason) = match self.may_move_programs(old_name, schema) {
+            true => (self.adopt_triggers(schema, table).await?, "its name is taken"),
+            false => (std::mem::take(&mut table.triggers), OTHER_DATABASE),
+        };
+        for trigger in refused {
+            self.note_not_recovered("TRIGGER", &trigger.name, reason);
+        }
+        Ok(())
+    }
+
+    /// Returns whether programs of the database `old_name` may be restored into `schema`. A program runs with
+    /// its definer's privileges, so moving it to a database that the submitter controls could lend them.
+    fn may_move_programs(&self, old_name: &Name, schema: &SchemaInfo) -> bool {
+        old_name.lower == schema.name.lower || self.job.by_administrator
+    }
+
+    fn note_not_recovered(&mut self, kind: &str, name: &Name, reason: &str) {
+        let note = Error::program_not_recovered(kind, name, reason);
+        self.job.warnings.push(JobWarning::of(&note));
+    }
+}
+
+const OTHER_DATABASE: &str = "only an administrator can recover it into another database";
