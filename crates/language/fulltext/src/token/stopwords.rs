@@ -1,0 +1,79 @@
+//! Recognizes stopwords, which a FULLTEXT index omits.
+
+use ilmenite_types::Collation;
+
+/// InnoDB's default stopwords, in the order of `information_schema.INNODB_FT_DEFAULT_STOPWORD`, which lists
+/// "the" twice. The list determines stored index entries, so it must never change.
+pub const DEFAULT_STOPWORDS: [&str; 36] = [
+    "a", "about", "an", "are", "as", "at", "be", "by", "com", "de", "en", "for", "from", "how", "i", "in",
+    "is", "it", "la", "of", "on", "or", "that", "the", "this", "to", "was", "what", "when", "where", "who",
+    "will", "with", "und", "the", "www",
+];
+
+/// The stopwords of an index.
+#[derive(Debug, Clone, Copy)]
+pub enum Stopwords<'a> {
+    Default,
+    /// The words of a stopword table, which are compared in that table's collation. The list may be empty.
+    List {
+        words: &'a [String],
+        collation: Collation,
+    },
+}
+
+/// Stopwords, prepared for lookups.
+#[derive(Debug)]
+pub(super) struct StopwordSet {
+    collation: Collation,
+    /// Whether ASCII letters are converted to lower case before a comparison by bytes.
+    folds_case: bool,
+    /// The sort keys of the words, ordered by length and then by bytes.
+    keys: Vec<Vec<u8>>,
+}
+
+impl StopwordSet {
+    /// Prepares the stopwords of an index on columns with the collation `column`.
+    pub(super) fn new(stopwords: Stopwords<'_>, column: Collation) -> StopwordSet {
+        let (words, collation, folds_case) = match stopwords {
+            // InnoDB compares a word's bytes with the default list in `latin1_swedish_ci`. That ignores case
+            // in every column, but ignores accents only in `latin1` columns.
+            Stopwords::Default => {
+                let latin1 = Collation::by_name("latin1_swedish_ci");
+                let latin1 = latin1.filter(|latin1| latin1.charset() == column.charset());
+                let words = DEFAULT_STOPWORDS.to_vec();
+                (words, latin1.unwrap_or(Collation::BINARY), true)
+            }
+            Stopwords::List { words, collation } => {
+                let words: Vec<&str> = words.iter().map(String::as_str).collect();
+                (words, collation, !column.is_bin())
+            }
+        };
+        let key = |word: &str| {
+            let mut key = Vec::new();
+            collation.sort_key(word.as_bytes(), &mut key);
+            key
+        };
+        let mut keys: Vec<Vec<u8>> = words.into_iter().map(key).collect();
+        keys.sort_unstable_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+        StopwordSet {
+            collation,
+            folds_case: folds_case && collation.has_text_as_key(),
+            keys,
+        }
+    }
+
+    /// Returns whether `word` is a stopword. Overwrites `scratch`.
+    pub(super) fn contains(&self, word: &[u8], scratch: &mut Vec<u8>) -> bool {
+        if self.keys.is_empty() {
+            return false;
+        }
+        scratch.clear();
+        self.collation.sort_key(word, scratch);
+        if self.folds_case {
+            scratch.make_ascii_lowercase();
+        }
+        let wanted = (scratch.len(), &scratch[..]);
+        let order = |key: &Vec<u8>| (key.len(), &key[..]).cmp(&wanted);
+        self.keys.binary_search_by(order).is_ok()
+    }
+}
