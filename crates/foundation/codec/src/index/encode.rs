@@ -1,16 +1,21 @@
 //! Encodes index entries from stored rows. This is the hot loop of an index build.
 
+use std::sync::Arc;
+
 use jiff::tz::TimeZone;
 
+use super::words::WordCounter;
 use super::{
     COMMON_HANDLE_FLAG, IndexLayout, MAX_PLAIN_LEN, PARTITION_FLAG, PartitionIdLocation, VERSION_FLAG, invert,
 };
 use crate::array;
 use crate::column::{ValueEncoding, put_int, put_uint};
+use crate::fulltext::{WordSplitter, append_handle, append_word};
 use crate::key::{INDEX_PREFIX_LEN, TABLE_PREFIX_LEN, index_prefix, table_prefix};
 use crate::memcomparable::{INT_FLAG, NULL_FLAG, UINT_FLAG, i64_bytes};
-use crate::row::{Cell, HandleColumn, HandleLayout, RowView, RowWriter, column_id, handle_column};
-use crate::{ColumnCodec, ColumnId, Handle, HandleRef};
+use crate::row::{Cell, HandleLayout, RowView, RowWriter, column_id, handle_column};
+use crate::{ColumnCodec, ColumnId, HandleRef};
+use ilmenite_types::uvarint::write_uvarint;
 use ilmenite_types::{Datum, Error, Result};
 
 /// The location of a column's value: the row or its handle.
@@ -85,6 +90,8 @@ pub struct IndexEncoder {
     array: Option<usize>,
     /// The byte offset, within the encoded array, of the element whose index entry is being encoded.
     element: usize,
+    /// The words of the current row, if this is a FULLTEXT index.
+    words: Option<Box<WordCounter>>,
 }
 
 /// A cursor over the entries that one row has in an index.
@@ -92,7 +99,8 @@ pub struct RowEntries<'a> {
     encoder: &'a mut IndexEncoder,
     row: RowView<'a>,
     handle: HandleRef<'a>,
-    /// The byte offset of the next array element, or `None` if there are no more entries.
+    /// The byte offset of the next array element or the position of the next word, or `None` if there are no
+    /// more entries.
     next: Option<usize>,
 }
 
@@ -104,6 +112,19 @@ impl RowEntries<'_> {
         let Some(at) = self.next.take() else {
             return Ok(None);
         };
+        if let Some(words) = &self.encoder.words {
+            let Some((word, frequency)) = words.get(at) else {
+                return Ok(None);
+            };
+            self.next = Some(at + 1);
+            key.clear();
+            key.extend_from_slice(&self.encoder.prefix);
+            append_word(word, key);
+            append_handle(self.handle, key);
+            value.clear();
+            write_uvarint(frequency.into(), value);
+            return Ok(Some(false));
+        }
         if let Some(column) = self.encoder.array
             && let Cell::Value(cell) = self.row.find(self.encoder.columns[column].id)?
         {
@@ -150,7 +171,31 @@ impl IndexEncoder {
             table: layout.table_id,
             buffers: Buffers::default(),
             writer: RowWriter::new(),
+            words: None,
         })
+    }
+
+    /// Creates the encoder of a FULLTEXT index on the layout's columns, which must be strings. Only
+    /// [`entries`](Self::entries) returns the entries of such an index.
+    pub fn for_words(layout: &IndexLayout, splitter: Arc<dyn WordSplitter>) -> Result<IndexEncoder> {
+        Ok(IndexEncoder {
+            words: Some(Box::new(WordCounter::new(splitter))),
+            ..IndexEncoder::new(layout)?
+        })
+    }
+
+    /// Returns whether this is a FULLTEXT index, and two versions of a row have the same text in its columns.
+    pub fn has_same_words(&self, a: &[u8], b: &[u8]) -> Result<bool> {
+        if self.words.is_none() {
+            return Ok(false);
+        }
+        let (a, b) = (RowView::new(a)?, RowView::new(b)?);
+        for column in &self.columns {
+            if a.find(column.id)? != b.find(column.id)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Returns the common prefix of all keys of the index.
@@ -170,9 +215,17 @@ impl IndexEncoder {
     /// Returns a cursor over all index entries of a stored row.
     #[inline]
     pub fn entries<'a>(&'a mut self, row: &'a [u8], handle: HandleRef<'a>) -> Result<RowEntries<'a>> {
+        let row = RowView::new(row)?;
+        if let Some(words) = &mut self.words {
+            words.clear();
+            for column in &self.columns {
+                words.add(column.text(&row, handle, &mut self.buffers.cell)?);
+            }
+            words.finish();
+        }
         Ok(RowEntries {
             encoder: self,
-            row: RowView::new(row)?,
+            row,
             handle,
             next: Some(0),
         })
@@ -222,13 +275,7 @@ impl IndexEncoder {
             if self.partition_in == PartitionIdLocation::KeyAndValue {
                 self.push_partition(key);
             }
-            match handle {
-                HandleRef::Int(id) => {
-                    key.push(INT_FLAG);
-                    key.extend_from_slice(&i64_bytes(id));
-                }
-                HandleRef::Common(bytes) => key.extend_from_slice(bytes),
-            }
+            append_handle(handle, key);
         }
         Ok(distinct)
     }
@@ -539,6 +586,26 @@ impl Column {
         })
     }
 
+    /// Returns the row's value for a string column, which is empty for NULL. `buffer` receives a value that
+    /// only the handle contains.
+    fn text<'a>(
+        &'a self,
+        row: &RowView<'a>,
+        handle: HandleRef<'a>,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<&'a [u8]> {
+        Ok(match self.find(row, handle, 0)? {
+            ColumnLookup::Cell(cell) => cell,
+            ColumnLookup::Missing => self.missing_cell.as_deref().unwrap_or_default(),
+            ColumnLookup::Part(part) => {
+                buffer.clear();
+                self.codec.key_to_cell(part, buffer)?;
+                &buffer[..]
+            }
+            ColumnLookup::Null | ColumnLookup::Int(_) => &[],
+        })
+    }
+
     /// Looks up this column in a row and its handle. For an array column, `element` is the byte offset of the
     /// element within the cell.
     fn find<'a>(&self, row: &RowView<'a>, handle: HandleRef<'a>, element: usize) -> Result<ColumnLookup<'a>> {
@@ -565,47 +632,5 @@ impl Column {
                 _ => ColumnLookup::Missing,
             },
         })
-    }
-}
-
-/// An encoder for common handles, which are the encoded columns of a clustered primary key.
-#[derive(Debug)]
-pub struct HandleEncoder {
-    codecs: Vec<ColumnCodec>,
-}
-
-impl HandleEncoder {
-    pub fn new(columns: &[HandleColumn]) -> Result<HandleEncoder> {
-        let codecs = columns
-            .iter()
-            .map(|c| ColumnCodec::with_prefix(&c.field_type, c.prefix_len))
-            .collect::<Result<_>>()?;
-        Ok(HandleEncoder { codecs })
-    }
-
-    /// Returns the handle of the row with these primary key values. Fails if a value is NULL.
-    pub fn encode(&self, values: &[Datum], zone: Option<&TimeZone>) -> Result<Handle> {
-        if values.len() != self.codecs.len() || values.iter().any(|v| matches!(v, Datum::Null)) {
-            return Err(Error::Invalid {
-                what: "primary key",
-                value: format!(
-                    "got {} values, expected {} non-NULL values",
-                    values.len(),
-                    self.codecs.len()
-                ),
-            });
-        }
-        let mut encoded = Vec::new();
-        self.encode_prefix(values, zone, &mut encoded)?;
-        Ok(Handle::common(&encoded))
-    }
-
-    /// Appends the values of the leading key columns as a handle prefix, for range scans over rows. The
-    /// result is not padded.
-    pub fn encode_prefix(&self, values: &[Datum], zone: Option<&TimeZone>, out: &mut Vec<u8>) -> Result<()> {
-        for (codec, value) in self.codecs.iter().zip(values) {
-            codec.encode_key(value, zone, out)?;
-        }
-        Ok(())
     }
 }

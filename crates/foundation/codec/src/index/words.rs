@@ -1,0 +1,123 @@
+//! Counts the distinct words of one row, for the entries of a FULLTEXT index.
+
+use std::sync::Arc;
+
+use crate::fulltext::WordSplitter;
+
+/// The least number of words at which repeated words are merged before the row ends. Merging keeps the memory
+/// for a large row proportional to its distinct words.
+const MERGE_AT_LEAST: usize = 1 << 14;
+
+/// A word, whose key is stored in `WordList::keys`.
+#[derive(Debug, Clone, Copy)]
+struct Word {
+    /// The first eight bytes of the key, padded with zeros. They decide most comparisons.
+    head: u64,
+    start: usize,
+    len: u32,
+    count: u32,
+}
+
+impl Word {
+    fn key(self, keys: &[u8]) -> &[u8] {
+        &keys[self.start..][..self.len as usize]
+    }
+}
+
+#[derive(Debug, Default)]
+struct WordList {
+    keys: Vec<u8>,
+    words: Vec<Word>,
+    /// The number of words that remained after the previous merge.
+    merged: usize,
+}
+
+impl WordList {
+    fn push(&mut self, key: &[u8]) {
+        let (mut head, len) = ([0; 8], key.len().min(8));
+        head[..len].copy_from_slice(&key[..len]);
+        self.words.push(Word {
+            head: u64::from_be_bytes(head),
+            start: self.keys.len(),
+            len: key.len() as u32,
+            count: 1,
+        });
+        self.keys.extend_from_slice(key);
+        if self.words.len() >= MERGE_AT_LEAST.max(2 * self.merged) {
+            self.merge();
+            self.compact();
+        }
+    }
+
+    /// Sorts the words by key, and replaces repeated words with one.
+    fn merge(&mut self) {
+        let keys = &self.keys[..];
+        let order = |a: &Word, b: &Word| a.head.cmp(&b.head).then_with(|| a.key(keys).cmp(b.key(keys)));
+        self.words.sort_unstable_by(order);
+        self.words.dedup_by(|next, first| {
+            let is_same = order(next, first).is_eq();
+            if is_same {
+                first.count = first.count.saturating_add(next.count);
+            }
+            is_same
+        });
+        self.merged = self.words.len();
+    }
+
+    /// Releases the keys of the words that `merge` removed.
+    fn compact(&mut self) {
+        let old = std::mem::take(&mut self.keys);
+        for word in &mut self.words {
+            let key = word.key(&old);
+            word.start = self.keys.len();
+            self.keys.extend_from_slice(key);
+        }
+    }
+}
+
+/// The distinct words of a row in key order, with their frequencies. Its buffers are reused for every row.
+#[derive(Debug)]
+pub(super) struct WordCounter {
+    splitter: Arc<dyn WordSplitter>,
+    list: WordList,
+    scratch: Vec<u8>,
+}
+
+impl WordCounter {
+    pub(super) fn new(splitter: Arc<dyn WordSplitter>) -> WordCounter {
+        WordCounter {
+            splitter,
+            list: WordList::default(),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Starts a new row.
+    pub(super) fn clear(&mut self) {
+        // Encoders are cached, so the buffers of an unusually large row are released.
+        if self.list.words.capacity() > MERGE_AT_LEAST {
+            self.list = WordList::default();
+        }
+        self.list.keys.clear();
+        self.list.words.clear();
+        self.list.merged = 0;
+    }
+
+    /// Adds the words of one column.
+    pub(super) fn add(&mut self, text: &[u8]) {
+        let list = &mut self.list;
+        self.splitter
+            .split(text, &mut self.scratch, &mut |key| list.push(key));
+    }
+
+    /// Ends the row. It must be called before `get`.
+    pub(super) fn finish(&mut self) {
+        self.list.merge();
+    }
+
+    /// Returns the key and the frequency of the word at this position in key order.
+    pub(super) fn get(&self, position: usize) -> Option<(&[u8], u32)> {
+        let word = self.list.words.get(position)?;
+        Some((word.key(&self.list.keys), word.count))
+    }
+}
