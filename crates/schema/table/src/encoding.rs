@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, IndexInfo, RetainedColumn, TableInfo};
+use ilmenite_codec::fulltext::{Posting, WordSplitter};
 use ilmenite_codec::row::{Cell, RowWriter};
 use ilmenite_codec::{
     ColumnCodec, Handle, HandleColumn, HandleLayout, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout,
@@ -14,7 +15,9 @@ use jiff::tz::TimeZone;
 
 use crate::change::RowId;
 use crate::error::{Error, Result};
+use crate::fulltext::{IndexedWords, fulltext_tokenizer, posting_text};
 use crate::generated_columns::{array_of, cell_type};
+use crate::spatial_index::NoEntries;
 
 /// The row handle layout of a table whose clustered primary key was a common handle and has been dropped. The
 /// handles remain as opaque byte strings that encode no columns.
@@ -279,20 +282,37 @@ impl TableCodec {
 pub struct IndexCodec {
     layout: Arc<IndexLayout>,
     decoder: Arc<IndexDecoder>,
+    /// The tokenizer, if this is a FULLTEXT index. A SPATIAL index has one that finds no words.
+    words: Option<Arc<dyn WordSplitter>>,
 }
 
 impl IndexCodec {
     pub fn new(table: &TableInfo, index: &IndexInfo) -> Result<Self> {
         let layout = index_layout(table, index)?;
-        let decoder = IndexDecoder::for_index_columns(&layout)?;
+        let (decoder, words) = if !index.has_column_keys() {
+            // The key of an entry has one word in place of all the columns.
+            let mut of_keys = layout.clone();
+            of_keys.columns.truncate(1);
+            let words: Arc<dyn WordSplitter> = match index.spatial {
+                true => Arc::new(NoEntries),
+                false => Arc::new(IndexedWords(fulltext_tokenizer(table, index)?)),
+            };
+            (IndexDecoder::new(&of_keys, &[])?, Some(words))
+        } else {
+            (IndexDecoder::for_index_columns(&layout)?, None)
+        };
         Ok(IndexCodec {
             layout: Arc::new(layout),
             decoder: Arc::new(decoder),
+            words,
         })
     }
 
     pub fn encoder(&self) -> Result<IndexEncoder> {
-        Ok(IndexEncoder::new(&self.layout)?)
+        Ok(match &self.words {
+            Some(words) => IndexEncoder::for_words(&self.layout, words.clone())?,
+            None => IndexEncoder::new(&self.layout)?,
+        })
     }
 
     /// Returns the handle of the row that an index entry points to.
@@ -308,8 +328,14 @@ impl IndexCodec {
         })
     }
 
-    /// Decodes the column values of an index entry. For a prefix index, only the prefixes are returned.
+    /// Decodes the column values of an index entry. For a prefix index, only the prefixes are returned. For a
+    /// FULLTEXT index, the only value is a description of the entry's word and frequency.
     pub fn values(&self, key: &[u8], value: &Bytes, zone: Option<&TimeZone>) -> Result<Vec<Datum>> {
+        if self.words.is_some() {
+            let int_handle = matches!(self.layout.handle, HandleLayout::Int { .. });
+            let text = posting_text(&Posting::decode(key, value, int_handle)?)?;
+            return Ok(vec![Datum::text(text)]);
+        }
         let mut values = Vec::with_capacity(self.layout.columns.len());
         self.decoder.decode(key, value, zone, &mut values)?;
         for (column, value) in self.layout.columns.iter().zip(&mut values) {
