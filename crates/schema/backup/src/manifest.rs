@@ -6,9 +6,13 @@
 //! complete backup, although backups may share runs.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_catalog::{MetaReader, SchemaInfo, Settings, TableInfo};
+use ilmenite_catalog::{
+    DatabaseProgram, EventSchedule, EventStatus, MetaReader, SchemaId, SchemaInfo, Settings, TableInfo,
+    last_executions_at,
+};
 use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
 use ilmenite_sort::RunMeta;
 use ilmenite_store::{StoreRef, Timestamp};
@@ -21,8 +25,11 @@ use crate::scope::BackupScope;
 
 pub(crate) const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
-/// The manifest format version. Since version 2, a run may consist of several objects.
-const FORMAT: u32 = 2;
+/// The newest manifest format. Since version 2, a run may consist of several objects. Version 3 adds stored
+/// programs, FULLTEXT indexes, and geometry and vector columns.
+const FORMAT: u32 = 3;
+/// The format of a backup that has none of the objects of version 3, so that older releases can restore it.
+const PLAIN_FORMAT: u32 = 2;
 const BEGIN: &str = "ilmenite backup ";
 /// The size limit of a manifest. It is large enough for the definitions and runs of any realistic number of
 /// tables.
@@ -45,6 +52,9 @@ pub struct Manifest {
 pub struct DatabaseBackup {
     pub info: SchemaInfo,
     pub tables: Vec<TableBackup>,
+    /// The routines and events. Triggers are part of their tables' definitions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub programs: Vec<DatabaseProgram>,
 }
 
 /// The definition and counters of a backed-up table, view or sequence.
@@ -67,6 +77,10 @@ impl Manifest {
         runs: Vec<RunMeta>,
     ) -> Result<Manifest> {
         let reader = MetaReader::at(store, snapshot);
+        let mut programs = match scope.has_whole_databases() {
+            true => programs_at(store, snapshot).await?,
+            false => Vec::new(),
+        };
         let mut databases = Vec::new();
         for (info, found) in scope.read(store, snapshot).await? {
             let mut tables = Vec::with_capacity(found.len());
@@ -82,7 +96,13 @@ impl Manifest {
                     row_id,
                 });
             }
-            databases.push(DatabaseBackup { info, tables });
+            let own = programs.extract_if(.., |(schema, _)| *schema == info.id);
+            let programs = own.map(|(_, program)| program).collect();
+            databases.push(DatabaseBackup {
+                info,
+                tables,
+                programs,
+            });
         }
         let mut settings = Vec::new();
         for of in Settings::ALL.into_iter().filter(|_| with_settings) {
@@ -105,10 +125,31 @@ impl Manifest {
         self.runs.iter().map(|run| run.stored_bytes).sum()
     }
 
+    /// Returns the oldest format that can hold the backup. An older release would ignore the fields that it
+    /// does not know, so it must refuse a backup that needs them.
+    fn format(&self) -> u32 {
+        let is_plain = |table: &TableInfo| {
+            table.triggers.is_empty()
+                && !table.indexes.iter().any(|index| index.is_fulltext())
+                && table
+                    .columns
+                    .iter()
+                    .all(|column| column.field_type.subtype.is_none())
+        };
+        let has_programs = self
+            .databases
+            .iter()
+            .any(|database| !database.programs.is_empty());
+        match !has_programs && self.tables().all(|table| is_plain(&table.info)) {
+            true => PLAIN_FORMAT,
+            false => FORMAT,
+        }
+    }
+
     fn encode(&self) -> Result<Bytes> {
         let json = serde_json::to_vec(self)
             .map_err(|e| Error::Bug(format!("cannot encode the backup manifest: {e}")))?;
-        let mut out = format!("{BEGIN}{FORMAT} {:016x}\n", xxh3_64(&json)).into_bytes();
+        let mut out = format!("{BEGIN}{} {:016x}\n", self.format(), xxh3_64(&json)).into_bytes();
         out.extend_from_slice(&json);
         Ok(out.into())
     }
@@ -271,6 +312,24 @@ impl Manifest {
     }
 }
 
+/// Returns the routines and events of all databases. A one-time event that has already started is disabled,
+/// because a restored event has no last execution and would run again.
+async fn programs_at(store: &StoreRef, snapshot: Timestamp) -> Result<Vec<(SchemaId, DatabaseProgram)>> {
+    let mut programs = MetaReader::at(store, snapshot).programs().await?;
+    let last_executions = last_executions_at(store, snapshot).await?;
+    for (_, program) in &mut programs {
+        if let DatabaseProgram::Event(event) = program
+            && let EventSchedule::Once { at_seconds } = event.schedule
+            && last_executions
+                .get(&event.id)
+                .is_some_and(|last| *last >= at_seconds)
+        {
+            Arc::make_mut(event).status = EventStatus::Disabled;
+        }
+    }
+    Ok(programs)
+}
+
 fn path_of(snapshot: Timestamp, follows: bool) -> String {
     match follows {
         true => format!("{FOLLOWING}/{:020}", snapshot.0),
@@ -318,7 +377,8 @@ mod tests {
         assert_eq!(Manifest::decode(&whole).unwrap(), manifest);
         for at in 0..whole.len() {
             let mut data = whole.clone();
-            data[at] ^= 1;
+            // The lowest bit of the version would turn it into another valid version.
+            data[at] ^= if at == BEGIN.len() { 4 } else { 1 };
             assert!(Manifest::decode(&data).is_err(), "byte {at}");
             assert!(Manifest::decode(&whole[..at]).is_err(), "cut at {at}");
         }
@@ -326,8 +386,8 @@ mod tests {
 
     #[test]
     fn newer_manifest_format_is_reported_with_its_version() {
-        let text = format!("{BEGIN}3 0000000000000000\n{{}}");
+        let text = format!("{BEGIN}4 0000000000000000\n{{}}");
         let error = Manifest::decode(text.as_bytes()).unwrap_err();
-        assert!(matches!(error, Error::Newer { found: 3, known: 2 }), "{error}");
+        assert!(matches!(error, Error::Newer { found: 4, known: 3 }), "{error}");
     }
 }

@@ -26,6 +26,11 @@ impl BackupScope {
         }
     }
 
+    /// Returns whether the scope includes the routines and events of its databases.
+    pub fn has_whole_databases(&self) -> bool {
+        !matches!(self, BackupScope::Tables(_))
+    }
+
     pub fn has_table(&self, database: &str, name: &str) -> bool {
         match self {
             BackupScope::Tables(tables) => tables.iter().any(|(d, t)| d == database && t == name),

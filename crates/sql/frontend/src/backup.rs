@@ -3,6 +3,7 @@
 //! The data is copied by a task of `ilmenite_backup`. This module resolves names, checks privileges and,
 //! after all data is restored, submits the schema change that makes the tables visible.
 
+mod programs;
 mod rename;
 
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ use ilmenite_store::Timestamp;
 use ilmenite_task::Task;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, Time, TimeKind};
 
-use crate::ddl_translate::submit_and_wait;
+use crate::ddl_translate::{check_definer, submit_and_wait};
 use crate::storage::{StorageAccess, open_storage};
 use rename::{free_constraint_names, rename};
 
@@ -288,7 +289,9 @@ async fn restore(
     rename(ctx, backup, &mut manifest)?;
     check_restorable(ctx, &manifest)?;
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
+    programs::omit_existing(ctx, &mut manifest)?;
     free_constraint_names(ctx, &mut manifest);
+    programs::free_trigger_names(ctx, &mut manifest);
 
     let old = TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info));
     let claimed = ctx.claim_tables(old.len()).await?;
@@ -367,7 +370,7 @@ async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &TableIdMapp
     Ok(())
 }
 
-/// Removes from the manifest all databases, tables and settings that are not to be restored.
+/// Removes from the manifest all databases, tables, programs and settings that are not to be restored.
 fn choose(
     mut manifest: Manifest,
     scope: &BackupScope,
@@ -390,28 +393,33 @@ fn choose(
         database
             .tables
             .retain(|table| scope.has_table(name, &table.info.name.lower));
+        database.programs.retain(|_| scope.has_whole_databases());
         scope.has_database(name)
     });
     Ok(manifest)
 }
 
 /// Checks that the user may create the objects in the backup. The manifest is untrusted, because anyone who
-/// can write to the storage can forge it. A view with another definer therefore requires SUPER, as in CREATE
-/// VIEW.
+/// can write to the storage can forge it. A view or stored program with another definer therefore requires
+/// SUPER, as its CREATE statement does.
 fn check_restorable(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
-    let own = &ctx.privileges;
     for database in &manifest.databases {
         // Reject a restore into a virtual schema such as `information_schema`. The exception is `mysql`,
         // which is treated as an ordinary database, as in CREATE TABLE.
         if virtual_schema(&database.info.name.lower).is_some_and(|name| name != "mysql") {
             return Err(Error::db_access_denied(&ctx.user, &ctx.host, &database.info.name));
         }
-        let mut views = database
+        let programs = programs::definitions(database);
+        let views = database
             .tables
             .iter()
             .filter_map(|table| table.info.view.as_ref());
-        if views.any(|view| (&view.definer.user, &view.definer.host) != (&own.user, &own.account_host)) {
-            ctx.check(Privilege::Super, "", "")?;
+        let mut definers = views
+            .map(|view| &view.definer)
+            .chain(programs.iter().map(|program| &program.context.definer));
+        definers.try_for_each(|definer| check_definer(ctx, definer))?;
+        for program in &programs {
+            program.check_text(&database.info.name)?;
         }
     }
     Ok(())
@@ -482,9 +490,14 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &TableIdMapping) ->
         charset: database.info.charset.clone(),
         collate: database.info.collate.clone(),
     };
+    let programs = databases.clone().flat_map(|database| {
+        let programs = database.programs.iter();
+        programs.map(|program| (database.info.name.clone(), program.clone()))
+    });
     AdoptTables {
         databases: databases.map(new).collect(),
         tables,
+        programs: programs.collect(),
     }
 }
 

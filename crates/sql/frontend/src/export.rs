@@ -1,6 +1,8 @@
 //! Executes EXPORT. Tables are exported with their definitions by a task of `ilmenite_backup` that runs on
 //! all nodes. A query's rows are exported by the session itself.
 
+mod programs;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -12,7 +14,7 @@ use ilmenite_backup::{
 };
 use ilmenite_base::{memory, rng};
 use ilmenite_catalog::directory_of;
-use ilmenite_catalog::{MetaReader, SchemaInfo, TableInfo};
+use ilmenite_catalog::{DatabaseProgram, MetaReader, SchemaInfo, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};
@@ -260,7 +262,7 @@ fn layout(export: &Export) -> Result<ExportLayout> {
 
 /// Writes the schema definition files and returns the specification of the task that writes the data.
 async fn write_definitions(
-    ctx: &SessionContext,
+    ctx: &mut SessionContext,
     export: &Export,
     of: &BackupSelection,
     layout: ExportLayout,
@@ -273,7 +275,15 @@ async fn write_definitions(
     let snapshot = snapshot_of(ctx, &export.snapshot, Transfer::Export).await?;
     let found = scope.read_known(&ctx.engine.store, snapshot).await;
     let found = found.map_err(|error| export_failed(ctx, error))?;
-    let definitions = definitions(ctx, &found, snapshot).await?;
+    let mut definitions = definitions(ctx, &found, snapshot).await?;
+    let mut stored = MetaReader::at(&ctx.engine.store, snapshot).programs().await?;
+    for database in &found {
+        let own = stored.extract_if(.., |(schema, _)| *schema == database.0.id);
+        let mut own: Vec<_> = own.map(|(_, program)| program).collect();
+        // An event may run as soon as it is created, so the events follow the routines.
+        own.sort_by_key(DatabaseProgram::kind);
+        definitions.extend(programs::files(ctx, &scope, database, &own));
+    }
     let spec = ExportSpec {
         scope,
         snapshot,

@@ -17,6 +17,7 @@ use ilmenite_alter::{
 use ilmenite_auth::quote::identifier;
 use ilmenite_base::ErrorClass;
 use ilmenite_base::redact::redact_uri;
+use ilmenite_catalog::{TriggerEvent, TriggerInfo};
 use ilmenite_ddl::{ImportPreview, ImportRowSample};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
@@ -173,6 +174,7 @@ async fn open_source(
 ) -> Result<(LoadData, Import, Option<StatementTempDir>)> {
     let mut load = import.load.clone();
     let table = check_target(ctx, &mut load, !import.infers_table)?;
+    check_triggers(ctx, import, &table)?;
     if matches!(import.source, ImportSource::Uri) {
         check_uri(ctx, &load.file)?;
     }
@@ -385,6 +387,29 @@ fn check_target(ctx: &SessionContext, load: &mut LoadData, must_exist: bool) -> 
     check_variables(load)?;
     load.table.database = Some(database.clone());
     Ok(TableName::new(database, &load.table.name))
+}
+
+/// Checks that the statement allows skipping the triggers that INSERT or REPLACE would fire for its rows.
+/// Skipping them requires the TRIGGER privilege, as dropping them would.
+fn check_triggers(ctx: &SessionContext, import: &ImportInto, name: &TableName) -> Result<()> {
+    let view = ctx.engine.catalog.view();
+    let would_fire = |trigger: &&TriggerInfo| match trigger.event {
+        TriggerEvent::Insert => true,
+        TriggerEvent::Delete => import.on_duplicate == OnDuplicate::Replace,
+        TriggerEvent::Update => false,
+    };
+    let table = view.table(&name.schema.lower, &name.table.lower);
+    match table.and_then(|table| table.triggers.iter().find(would_fire)) {
+        None => Ok(()),
+        Some(_) if import.skips_triggers => {
+            ctx.check(Privilege::Trigger, &name.schema.original, &name.table.original)
+        }
+        Some(trigger) => Err(Error::import_precheck_failed(format!(
+            "table {name} has the trigger {}, and IMPORT INTO fires no triggers; use LOAD DATA to fire them, \
+             or add WITH skip_triggers",
+            trigger.name
+        ))),
+    }
 }
 
 /// Returns the size of the parts into which files are split, or `None` if files are not split.

@@ -18,6 +18,7 @@ pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut M
     let (Some(to), Some(only)) = (&backup.to, manifest.databases.first_mut()) else {
         return Ok(());
     };
+    let old_database = only.info.name.clone();
     if let BackupSelection::Tables(_) = backup.of {
         only.info.name = Name::new(database_of(ctx, to)?);
         check_table_name(&to.name)?;
@@ -26,11 +27,12 @@ pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut M
             rename_constraints(&mut table.info, &from);
         }
     } else {
-        let from = std::mem::replace(&mut only.info.name, Name::new(&to.name));
+        only.info.name = Name::new(&to.name);
         for table in &mut only.tables {
-            leave_database(ctx, &mut table.info, &from, &to.name)?;
+            leave_database(ctx, &mut table.info, &old_database, &to.name)?;
         }
     }
+    super::programs::leave_database(ctx, only, &old_database);
     Ok(check_database_name(&only.info.name.original)?)
 }
 
@@ -53,11 +55,11 @@ fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, 
             Some((format!("{}.{table}", to.to_lowercase()), columns))
         }));
     }
-    let text = table
+    if table
         .view
         .as_ref()
-        .map(|view| view.select.to_lowercase().replace('`', ""));
-    if text.is_some_and(|text| text.contains(&format!("{}.", from.lower))) {
+        .is_some_and(|view| mentions_database(&view.select, from))
+    {
         let said = format!(
             "view {to}.{} was restored with its original definition, so its references to database {from} \
              still read from that database",
@@ -66,6 +68,12 @@ fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, 
         ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
     }
     Ok(())
+}
+
+/// Returns whether the SQL text appears to qualify a name with `database`.
+pub(super) fn mentions_database(text: &str, database: &Name) -> bool {
+    let text = text.to_lowercase().replace('`', "");
+    text.contains(&format!("{}.", database.lower))
 }
 
 /// Gives a generated name to each restored foreign key whose name an existing table already uses. Foreign key
