@@ -25,13 +25,14 @@ pub(crate) struct SchemaChange<'a> {
 
 /// One transaction that a schema change adds to the log.
 pub(crate) enum LogAction {
-    /// A statement, which runs without foreign key checks.
+    /// A statement, with the settings of the session in which it must run.
     Statement {
-        /// The default database, or an empty string.
+        /// The database of the statement's object, by which replicas filter the statement.
         database: String,
+        /// Whether `database` is also the default database. It cannot be for CREATE DATABASE.
+        uses_database: bool,
         sql: String,
-        sql_mode: u64,
-        time_zone: String,
+        status: Box<QueryStatus>,
     },
     /// The row changes that turn `old` into `new`, as rows of `table`. All three must have the same public
     /// columns.
@@ -64,22 +65,20 @@ impl LogAction {
         match self {
             LogAction::Statement {
                 database,
+                uses_database,
                 sql,
-                sql_mode,
-                time_zone,
+                status,
             } => {
-                let status = QueryStatus {
-                    flags2: Some(QueryStatus::NO_FOREIGN_KEY_CHECKS),
-                    time_zone: Some(time_zone),
-                    require_primary_key: Some(false),
-                    ..QueryStatus::utf8mb4(sql_mode)
-                };
-                stamp.writer(&mut event, 0).query(&Query {
+                let query = Query {
                     database,
-                    status,
+                    status: *status,
                     text: sql.into(),
                     ..Query::default()
-                });
+                };
+                match uses_database {
+                    true => stamp.writer(&mut event, 0).query(&query),
+                    false => stamp.writer(&mut event, 0).query_without_use(&query),
+                }
             }
             LogAction::Incident { message } => stamp.writer(&mut event, 0).incident(&message),
             LogAction::Rows {

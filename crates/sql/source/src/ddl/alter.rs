@@ -6,6 +6,7 @@
 //! - A column whose default depends on the time is added with the value that the existing rows received, and
 //!   then gets its real default.
 //! - A column that an undo restores is added first, then filled by row events, and then gets its indexes.
+//! - Each new FULLTEXT index gets a statement of its own, because InnoDB builds only one at a time.
 //! - If MySQL's values cannot be predicted, the table is truncated, altered and filled again.
 
 use std::sync::Arc;
@@ -47,8 +48,13 @@ impl ReplicaTable<'_> {
         let zone = time_zone(&self.zone).unwrap_or(TimeZone::UTC);
         let mut clauses = clauses(&self.definition, &next, &self.name.database, &zone);
         clauses.extend(extra);
+        let fulltext = clauses.extract_if(.., |clause| clause.starts_with("ADD FULLTEXT"));
+        let fulltext: Vec<String> = fulltext.collect();
         if !clauses.is_empty() {
             self.run(&clauses.join(", "));
+        }
+        for clause in fulltext {
+            self.run(&clause);
         }
         self.definition = next;
     }
@@ -129,9 +135,14 @@ fn uses_time_zone(old: &TableInfo, new: &TableInfo) -> bool {
 /// Returns the zone as a UTC offset, or `None` if its offset varies. A replica may lack the time zone tables.
 fn utc_offset(zone: &str) -> Option<String> {
     let zone = time_zone(zone).filter(|zone| zone.following(Timestamp::UNIX_EPOCH).next().is_none())?;
-    let seconds = zone.to_offset(Timestamp::UNIX_EPOCH).seconds();
+    Some(offset_at(&zone, Timestamp::UNIX_EPOCH))
+}
+
+/// Returns the zone's UTC offset at `instant`, as a value of `time_zone`.
+pub(super) fn offset_at(zone: &TimeZone, instant: Timestamp) -> String {
+    let seconds = zone.to_offset(instant).seconds();
     let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
-    Some(format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60))
+    format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60)
 }
 
 /// Returns whether the statement could give existing rows other values on MySQL. `zone` is the job's zone.
@@ -229,6 +240,10 @@ fn restore_columns(replica: &mut ReplicaTable<'_>, target: &MysqlTable, change: 
     };
     for column in added.columns.iter_mut().filter(|column| is_restored(column)) {
         (column.default, column.default_is_expr) = (None, false);
+        // MySQL cannot add a NOT NULL geometry column to existing rows. A later statement restores NOT NULL.
+        if column.field_type.is_geometry() {
+            column.field_type.flags.set(FieldFlags::NOT_NULL, false);
+        }
     }
     // In this definition, the restored columns have ids that no row has, so they read as on the replica.
     let mut unfilled = TableInfo::clone(&replica.name.table);
@@ -242,7 +257,7 @@ fn restore_columns(replica: &mut ReplicaTable<'_>, target: &MysqlTable, change: 
         let ty = &column.field_type;
         column.origin_default = Datum::implicit_default(ty)
             .to_default(ty)
-            .filter(|_| ty.is_not_null());
+            .filter(|_| ty.is_not_null() && !ty.is_geometry());
     }
     replica.change_to(added, None);
     let filled = replica.name.rows(change.commit_ts);

@@ -1,4 +1,4 @@
-//! Logs new databases, tables and views.
+//! Logs new databases, tables and views, together with their stored programs.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -10,7 +10,7 @@ use ilmenite_parser::{LexMode, SourceToken, source_tokens};
 use jiff::tz::TimeZone;
 
 use super::mysql_table::MysqlTable;
-use super::{Located, Script, UTC};
+use super::{Located, Script, UTC, programs};
 use crate::schema_change::SchemaChange;
 
 /// Logs the databases, tables and views whose names did not exist before the change. `has_rows` is whether the
@@ -29,8 +29,8 @@ pub(super) fn new_objects(log: &mut Script, change: &SchemaChange<'_>, has_rows:
             &schema.charset,
             &schema.collate,
         );
-        log.run(
-            "",
+        log.run_on_database(
+            &schema.name.original,
             format!("CREATE DATABASE {name} CHARACTER SET {charset} COLLATE {collate}"),
         );
     }
@@ -49,7 +49,12 @@ pub(super) fn new_objects(log: &mut Script, change: &SchemaChange<'_>, has_rows:
     for new in tables.iter().filter(|new| has_rows && new.table.has_rows()) {
         log.insert_all(new, change.commit_ts);
     }
-    // MySQL resolves a view's query when it creates the view, so a view follows the views that it reads.
+    for new in &tables {
+        programs::changed_triggers(log, &[], new);
+    }
+    programs::changed_programs(log, change);
+    // MySQL resolves a view's query when it creates the view, so a view follows the functions that it calls
+    // and the views that it reads.
     while !views.is_empty() {
         let is_ready = |one: &Located| !views.iter().any(|other| reads(one, other));
         let next = views.remove(views.iter().position(is_ready).unwrap_or(0));
