@@ -2,8 +2,8 @@
 //!
 //! 1. `settings` recovers the session in which the source ran the statement.
 //! 2. `text` decodes the statement, and rewrites the syntax that the parser lacks.
-//! 3. `classify` finds the statement's object. Triggers, routines, events and accounts are recorded by
-//!    `skipped`, and statements that change no data are ignored.
+//! 3. `classify` finds the statement's object. `programs` follows routines, triggers and events. Accounts are
+//!    recorded by `skipped`, and statements that change no data are ignored.
 //! 4. `steps` applies the filter, and splits the statement into steps that each need one job.
 //! 5. `step` runs each step exactly once. `adapt` fits the step to the source's dialect and the current schema,
 //!    `local_indexes` moves local indexes out of its way, and `rebuild` copies the table if the change cannot
@@ -16,6 +16,7 @@ mod adapt;
 mod classify;
 mod conversion;
 mod local_indexes;
+mod programs;
 mod rebuild;
 mod repeated_times;
 mod settings;
@@ -36,6 +37,7 @@ use ilmenite_session::{NodeServices, SessionContext};
 
 use crate::statement::Statement;
 use classify::{StatementKind, classify};
+pub use programs::has_program;
 use settings::SourceSettings;
 use text::SourceText;
 
@@ -110,7 +112,8 @@ impl<'a> Follower<'a> {
         let (filter, database) = (self.statement.filter, self.settings.database.as_str());
         let is_followed = match classify(&self.text.tokens, database) {
             StatementKind::Harmless => return Ok(()),
-            StatementKind::Unsupported(object) => return self.note_unsupported(object).await,
+            StatementKind::Unsupported(object) => return self.note_unsupported(&object).await,
+            StatementKind::Program(program) => return self.follow_program(&program).await,
             StatementKind::Schema(Some((database, None))) => filter.follows_database(&database),
             StatementKind::Schema(Some((database, Some(table)))) => filter.follows(&database, &table),
             StatementKind::Schema(None) => true,

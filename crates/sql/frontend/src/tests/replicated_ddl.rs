@@ -142,7 +142,7 @@ async fn mysql_statements_run_once_under_the_sources_settings() {
         source.stops_at("CREATE TABLE IF NOT EXISTS U (a INT)").await,
         1235
     );
-    assert_eq!(source.stops_at("CREATE TABLE g (g GEOMETRY)").await, 1235);
+    assert_eq!(source.stops_at("CREATE TABLE g (g GEOMETRY SRID 1)").await, 3548);
     source
         .log(&[
             "DROP TABLE IF EXISTS U",
@@ -276,9 +276,9 @@ async fn skipped_objects_follow_a_table_swap_and_never_show_a_password() {
     let ctx = &mut ctx;
     source
         .log(&[
-            "CREATE TABLE t (id INT PRIMARY KEY CHECK (id < 0), body TEXT, a TIMESTAMP, b TIMESTAMP, FULLTEXT (body))",
+            "CREATE TABLE t (id INT PRIMARY KEY CHECK (id < 0), body TEXT, a TIMESTAMP, b TIMESTAMP, FULLTEXT (body) WITH PARSER mecab)",
             "CREATE TABLE `d`.`_t_new` LIKE t",
-            "CREATE DEFINER=`root`@`%` TRIGGER `pt_osc_d_t_ins` AFTER INSERT ON `d`.`t` FOR EACH ROW BEGIN SET @a = 1; END",
+            "CREATE DEFINER=`root`@`%` TRIGGER `pt_osc_d_t_ins` AFTER INSERT ON `d`.`t` FOR EACH ROW BEGIN NO SUCH STATEMENT; END",
             "CREATE VIEW v AS SELECT stored_function(id) FROM t",
             "CREATE USER 'u'@'%' IDENTIFIED WITH 'mysql_native_password' AS '*SECRET'",
             "RENAME TABLE t TO _t_old, _t_new TO t, v TO w",
@@ -316,6 +316,61 @@ async fn skipped_objects_follow_a_table_swap_and_never_show_a_password() {
         ])
         .await;
     assert_eq!(rows(ctx, SKIPPED).await, ["ACCOUNT||u@%"]);
+    source.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_are_followed_or_skipped_and_keep_the_sources_definer() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mariadb, (10, 11, 6), "utf8mb4_general_ci").await;
+    let ctx = &mut ctx;
+    source.status.sql_mode = Some(sql_mode_bits("ONLY_FULL_GROUP_BY"));
+    source
+        .log(&[
+            "CREATE TABLE t (id INT PRIMARY KEY, body TEXT, FULLTEXT (body))",
+            "CREATE DEFINER=`a`@`%` TRIGGER bad BEFORE INSERT ON t FOR EACH ROW FOR i IN 1..3 DO DO i; END FOR",
+            "CREATE DEFINER=`a`@`%` TRIGGER good BEFORE INSERT ON t FOR EACH ROW FOLLOWS bad SET NEW.id = 0",
+            "CREATE DEFINER=`a`@`%` PROCEDURE p() DO 1",
+            "CREATE OR REPLACE DEFINER=`a`@`%` PROCEDURE p() DO 2",
+            "CREATE DEFINER=`a`@`%` PROCEDURE IF NOT EXISTS p() DO 3",
+            "CREATE DEFINER=`a`@`%` PROCEDURE q() DO 1",
+            "CREATE OR REPLACE DEFINER=`a`@`%` PROCEDURE q() FOR i IN 1..3 DO DO i; END FOR",
+            "ALTER PROCEDURE q COMMENT 'skipped'",
+            "CREATE DEFINER=`a`@`%` EVENT e ON SCHEDULE AT NOW() + INTERVAL 1 HOUR DO DELETE FROM t",
+            "ALTER EVENT e COMMENT 'logged without its user'",
+        ])
+        .await;
+    assert_eq!(rows(ctx, SKIPPED).await, ["PROCEDURE||q", "TRIGGER|t|bad"]);
+    let routines = "SELECT ROUTINE_NAME, ROUTINE_DEFINITION, SQL_MODE FROM information_schema.ROUTINES";
+    assert_eq!(rows(ctx, routines).await, ["p|DO 2|ONLY_FULL_GROUP_BY"]);
+    let events = "SELECT DEFINER, STATUS, EXECUTE_AT FROM information_schema.EVENTS";
+    assert_eq!(
+        rows(ctx, events).await,
+        ["a@%|REPLICA_SIDE_DISABLED|2020-09-13 15:26:40"]
+    );
+    source.status.invoker = Some(("b".into(), "%".into()));
+    source
+        .log(&["ALTER EVENT e DISABLE", "DROP PROCEDURE q", "DROP TRIGGER bad"])
+        .await;
+    assert_eq!(rows(ctx, events).await, ["b@%|DISABLED|2020-09-13 15:26:40"]);
+    assert!(rows(ctx, SKIPPED).await.is_empty());
+
+    // A change that copies the table keeps its triggers and indexes, and fires nothing.
+    source.log(&["DROP TRIGGER good"]).await;
+    ok(ctx, "INSERT INTO t VALUES (1, 'apple'), (2, 'pear')").await;
+    source
+        .log(&[
+            "CREATE DEFINER=`a`@`%` TRIGGER good BEFORE INSERT ON t FOR EACH ROW SET NEW.id = 0",
+            "ALTER TABLE t ADD n INT AUTO_INCREMENT UNIQUE",
+        ])
+        .await;
+    assert_eq!(
+        rows(ctx, "SELECT id, n FROM t WHERE MATCH (body) AGAINST ('pear')").await,
+        ["2|2"]
+    );
+    assert_eq!(
+        rows(ctx, "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS").await,
+        ["good"]
+    );
     source.node.stop().await;
 }
 

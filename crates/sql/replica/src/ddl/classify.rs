@@ -48,20 +48,26 @@ pub(super) enum StatementKind {
     /// The statement changes a database, table, index, view or sequence. The database and table are given
     /// unless the statement can name several.
     Schema(Option<(String, Option<String>)>),
-    Unsupported(UnsupportedObject),
+    /// The statement creates, alters or drops a routine, trigger or event.
+    Program(SourceObject),
+    /// The statement concerns an object of a type that this server lacks, or does not replicate.
+    Unsupported(SourceObject),
     /// Any other statement, with its first word.
     Unknown(String),
 }
 
-/// An object of a type that this server lacks, or does not replicate.
+/// The stored program, account or similar object that a statement concerns.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct UnsupportedObject {
+pub(super) struct SourceObject {
     /// The statement's first word in upper case.
     pub verb: String,
     pub kind: &'static str,
     pub database: String,
+    /// The table of a new trigger, or an empty string.
     pub table: String,
     pub name: String,
+    /// Whether the statement has IF EXISTS or IF NOT EXISTS before the name.
+    pub is_conditional: bool,
 }
 
 /// Classifies a statement whose default database is `database`.
@@ -129,13 +135,18 @@ pub(super) fn classify(tokens: &[SourceToken], database: &str) -> StatementKind 
             if object == "TRIGGER" && verb == "CREATE" {
                 (database, table) = name_at(tokens, after("ON"), &database);
             }
-            StatementKind::Unsupported(UnsupportedObject {
+            let found = SourceObject {
                 verb,
                 kind: object,
                 database,
                 table,
                 name,
-            })
+                is_conditional: is(next, "IF"),
+            };
+            match object {
+                "PACKAGE" | "LIBRARY" => StatementKind::Unsupported(found),
+                _ => StatementKind::Program(found),
+            }
         }
         _ => StatementKind::Harmless,
     }
@@ -166,12 +177,13 @@ fn account(verb: String, tokens: &[SourceToken], at: usize) -> StatementKind {
         [user, ..] => format!("{}@%", user.text),
         [] => String::new(),
     };
-    StatementKind::Unsupported(UnsupportedObject {
+    StatementKind::Unsupported(SourceObject {
         verb,
         kind: "ACCOUNT",
         database: String::new(),
         table: String::new(),
         name,
+        is_conditional: false,
     })
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ilmenite_binlog::sql_mode_names;
 use ilmenite_error::{Error, Result};
+use ilmenite_expr::SqlMode;
 use ilmenite_parser::LexMode;
 use ilmenite_session::{NodeServices, SessionContext};
 use ilmenite_types::{Collation, time_zone};
@@ -27,6 +28,9 @@ const APPLIED_MODES: &[&str] = &[
     "STRICT_ALL_TABLES",
     "ALLOW_INVALID_DATES",
 ];
+
+/// The modes of other versions whose behaviour this server always has.
+const IMPLIED_MODES: &[&str] = &["NO_AUTO_CREATE_USER", "TIME_ROUND_FRACTIONAL"];
 
 pub(super) struct SourceSettings {
     pub flavor: Flavor,
@@ -167,6 +171,21 @@ impl SourceSettings {
         ctx.database = Some(self.database.clone()).filter(|name| !name.is_empty());
         ctx.is_replicating = true;
         ctx.renew_statement(text.into());
+        Ok(ctx)
+    }
+
+    /// Creates a session for a statement that defines a stored program. The program keeps the session's
+    /// settings, so the session has all of the source's modes. Fails if this server lacks one of them.
+    pub(super) fn program_session(&self, engine: &Arc<NodeServices>, text: &str) -> Result<SessionContext> {
+        let mut modes = self.modes.clone();
+        modes.retain(|mode| !IMPLIED_MODES.contains(mode));
+        let sql_mode = SqlMode::parse(&modes.join(","))?;
+        let mut ctx = self.session(engine, text)?;
+        ctx.vars.set_by_name("sql_mode", &sql_mode.to_string());
+        if let Some(client) = self.client_collation.and_then(Collation::by_id) {
+            ctx.vars
+                .set_by_name("character_set_client", client.charset().name);
+        }
         Ok(ctx)
     }
 }

@@ -12,6 +12,7 @@ use ilmenite_catalog::{Name, SchemaView, TableRef};
 use ilmenite_ddl::{JobTicket, SkippedObject};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::Ddl;
+use ilmenite_session::SessionContext;
 use tokio_util::sync::CancellationToken;
 
 use super::Follower;
@@ -46,7 +47,7 @@ impl Follower<'_> {
     }
 
     /// Returns whether an earlier attempt has done the step. Waits for that attempt's job if it still runs.
-    async fn has_run(&self, id: &str) -> Result<bool> {
+    pub(super) async fn has_run(&self, id: &str) -> Result<bool> {
         let Some(receipt) = self.engine.ddl.receipt(id).await? else {
             return Ok(false);
         };
@@ -123,7 +124,11 @@ impl Follower<'_> {
     }
 
     pub(super) async fn translate(&self, ddl: &Ddl) -> Result<JobRequest> {
-        let mut ctx = self.settings.session(self.engine, &self.text.shown())?;
+        let ctx = self.settings.session(self.engine, &self.text.shown())?;
+        self.translate_in(ctx, ddl).await
+    }
+
+    pub(super) async fn translate_in(&self, mut ctx: SessionContext, ddl: &Ddl) -> Result<JobRequest> {
         let mut request = self.translator.translate(&mut ctx, ddl).await?;
         request.settings = JobSettings {
             origin: JobOrigin::Replication,
