@@ -344,7 +344,11 @@ async fn verify(args: JobArgs) -> Result<(), String> {
     let mut tables = watcher
         .query(&format!("ADMIN SHOW MIGRATION {id} OBJECTS"))
         .await?;
-    tables.retain(|object| cell(object, "KIND") == "table");
+    // Stored programs are only checked for their presence, so only the missing ones are reported.
+    tables.retain(|object| match cell(object, "KIND").as_str() {
+        "procedure" | "function" | "trigger" | "event" => cell(object, "STATE") == "not migrated",
+        kind => kind == "table",
+    });
     tables.iter().for_each(|table| watcher.print(&result_line(table)));
     match tables
         .iter()
@@ -353,7 +357,7 @@ async fn verify(args: JobArgs) -> Result<(), String> {
     {
         0 => Ok(()),
         count => Err(format!(
-            "{count} tables were not migrated or differ from the source"
+            "{count} objects were not migrated or differ from the source"
         )),
     }
 }

@@ -40,6 +40,10 @@ impl DefaultCollations {
         Ok(DefaultCollations(defaults.collect()))
     }
 
+    pub(crate) fn of(&self, charset: &str) -> Option<&str> {
+        self.0.get(charset).map(String::as_str)
+    }
+
     /// Adds a COLLATE clause to each character set clause of `definition` that lacks one.
     pub(crate) fn spell_out(&self, definition: &str) -> String {
         let (mut explicit, mut rest, mut quote) = (String::new(), definition, None);

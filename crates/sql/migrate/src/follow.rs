@@ -27,13 +27,13 @@ use crate::job::{MigrationJob, ObjectName, Phase, is_about_object, refused};
 use crate::object::{ACCOUNT, MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
 use crate::source_server::Flavor;
-use crate::{accounts, indexes};
+use crate::{accounts, indexes, programs};
 
 /// The number of times that schema changes on the source may restart the copy before the job stops.
 const MAX_RESTARTS: u32 = 3;
 const WAIT_SLICE: Duration = Duration::from_secs(5);
 
-/// Stops following, and drops the tables and views that the job has created.
+/// Stops following, and drops the tables, views and programs that the job has created.
 pub(crate) async fn discard_copy(run: &Run) -> Result<()> {
     copy::cancel_imports(run).await?;
     run.context.channel.release().await?;
@@ -88,7 +88,7 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     run.write(|_| {}, &objects, &[]).await?;
     for table in &mut objects {
         if table.is_migrated_table() {
-            match create_table(run, &mut creator, table).await {
+            match create_table(&mut creator, table).await {
                 Ok(()) => {}
                 Err(error) if is_about_object(&error) => table.fail(&error.message),
                 Err(error) => return Err(error),
@@ -97,6 +97,8 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     }
     indexes::defer(context, &mut objects).await?;
     run.write(|_| {}, &objects, &[]).await?;
+    // A view may call a function.
+    programs::copy(run, MigrationObject::is_routine).await?;
     creator.create_views(&mut objects).await?;
     for view in &objects {
         if view.kind == VIEW && view.state == ObjectState::Failed {
@@ -120,20 +122,17 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     if let Some(table) = changed_table(context, &objects, true).await? {
         return restart(run, &changed(&table)).await;
     }
+    // The programs are read after G0, so the log has every later change. Replaying one twice is harmless.
+    programs::copy(run, MigrationObject::is_program).await?;
     protect_tables(context, &objects, &info, start).await?;
     context.channel.start(Threads::Receiver).await?;
     run.enter(Phase::Copying).await
 }
 
-async fn create_table(run: &Run, creator: &mut ObjectCreator<'_>, table: &mut MigrationObject) -> Result<()> {
-    let mut definition = definitions::of_table(&mut creator.source, &table.name).await?;
+async fn create_table(creator: &mut ObjectCreator<'_>, table: &mut MigrationObject) -> Result<()> {
+    let definition = definitions::of_table(&mut creator.source, &table.name).await?;
     table.definition = table_hash(&definition);
-    let unsupported = definitions::remove_unsupported_indexes(&mut definition);
-    creator.create(table, &definition).await?;
-    for index in &unsupported {
-        indexes::record_missing(run, &table.name, index, "this kind of index is not supported").await?;
-    }
-    Ok(())
+    creator.create(table, &definition).await
 }
 
 /// Returns a table whose definition on the source is no longer the one that was copied. With `includes_new`,

@@ -74,7 +74,12 @@ async fn drop_indexes(
     for index in info.indexes.iter().filter(|index| !index.primary) {
         let start = format!("KEY {} (", name(&index.name.original));
         let mut clauses = lines.iter().map(|line| line.trim_start().trim_end_matches(','));
-        let clause = clauses.find(|clause| clause.trim_start_matches("UNIQUE ").starts_with(&start));
+        let clause = clauses.find(|clause| {
+            let plain = clause
+                .trim_start_matches("UNIQUE ")
+                .trim_start_matches("FULLTEXT ");
+            plain.starts_with(&start)
+        });
         indexes.extend(clause.map(|clause| (index.name.original.clone(), clause.to_owned())));
     }
     if indexes.is_empty() || try_drop(session, table, &indexes).await? {
@@ -172,7 +177,7 @@ async fn finish(run: &Run, table: &mut MigrationObject, built: Result<()>) -> Re
 }
 
 /// Reports an index of the source that this server lacks. The replica then skips a later DROP INDEX for it.
-pub(crate) async fn record_missing(
+async fn record_missing(
     run: &Run,
     table: &ObjectName,
     (index, clause): &(String, String),

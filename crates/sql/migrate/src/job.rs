@@ -108,6 +108,12 @@ pub(crate) struct Switch {
     pub is_reversed: bool,
     /// The lag of the old server in seconds, while it is a replica of this one.
     pub reverse_lag: Option<u64>,
+    /// Whether the old server's `event_scheduler` was on before the cut-over. It is stored before the change.
+    #[serde(default)]
+    pub had_scheduler: bool,
+    /// The events that ran on the former primary, which the new one must enable.
+    #[serde(default)]
+    pub events: Vec<ObjectName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

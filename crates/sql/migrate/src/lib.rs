@@ -5,7 +5,8 @@
 //! 2. On the owner, `service` starts a `runner` for each job that has work to do. A runner may be dropped at
 //!    any await point, so each phase begins by reading the stored state through its `run` handle.
 //! 3. `check` looks for problems. `definitions` creates the databases, tables and views with the source's
-//!    `collations`, and `accounts` copies the accounts. Each of them has a row of its own (`object`).
+//!    `collations`. `programs` copies the routines, triggers and events, and `accounts` the accounts. Each of
+//!    them has a row of its own (`object`).
 //! 4. `copy` fills a table with an import job that reads key ranges from the source.
 //!    - `one_time` copies all tables from one snapshot, and compares them with it.
 //!    - `follow` copies without a common snapshot while the replica spools the log, replays the log, and then
@@ -30,6 +31,7 @@ mod indexes;
 mod job;
 mod object;
 mod one_time;
+mod programs;
 mod records;
 mod relay;
 mod run;

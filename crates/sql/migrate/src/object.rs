@@ -11,6 +11,8 @@ use crate::verify::VerifyCursor;
 pub(crate) const TABLE: &str = "table";
 pub(crate) const VIEW: &str = "view";
 pub(crate) const INDEX: &str = "index";
+pub(crate) const TRIGGER: &str = "trigger";
+pub(crate) const EVENT: &str = "event";
 pub(crate) const ACCOUNT: &str = "account";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,8 +116,19 @@ impl MigrationObject {
 
     /// Returns whether the source's log can have row events for the object.
     pub(crate) fn has_rows(&self) -> bool {
-        let without_rows = [VIEW, INDEX, ACCOUNT, "trigger", "procedure", "function", "event"];
-        !without_rows.contains(&self.kind.as_str())
+        ![VIEW, INDEX, ACCOUNT].contains(&self.kind.as_str()) && !self.is_program()
+    }
+
+    pub(crate) fn is_routine(&self) -> bool {
+        ["procedure", "function"].contains(&self.kind.as_str())
+    }
+
+    pub(crate) fn is_program(&self) -> bool {
+        self.is_routine() || [TRIGGER, EVENT].contains(&self.kind.as_str())
+    }
+
+    pub(crate) fn is_same_object(&self, other: &MigrationObject) -> bool {
+        self.name == other.name && self.kind == other.kind
     }
 
     pub(crate) fn set(&mut self, state: ObjectState, result: impl Into<String>) {

@@ -14,7 +14,7 @@ use crate::job::{Comparison, Phase, is_about_object, refused};
 use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
 use crate::source_server::query;
-use crate::{accounts, collations, verify};
+use crate::{accounts, collations, programs, verify};
 
 pub(crate) async fn copy(run: &Run) -> Result<()> {
     let context = &run.context;
@@ -25,11 +25,7 @@ pub(crate) async fn copy(run: &Run) -> Result<()> {
     accounts::copy(run).await?;
     let known = run.objects().await?;
     let mut listed = definitions::list(&mut creator.source, &context.request.databases).await?;
-    listed.retain(|new| {
-        !known
-            .iter()
-            .any(|old| old.name == new.name && old.kind == new.kind)
-    });
+    listed.retain(|new| !known.iter().any(|old| old.is_same_object(new)));
     run.write(|_| {}, &listed, &[]).await?;
     let mut objects = run.objects().await?;
     // The user may have dropped objects after an interruption.
@@ -51,6 +47,7 @@ pub(crate) async fn copy(run: &Run) -> Result<()> {
         }
         run.save(table).await?;
     }
+    programs::copy(run, MigrationObject::is_program).await?;
     creator.create_views(&mut objects).await?;
     run.enter(Phase::Finished).await
 }

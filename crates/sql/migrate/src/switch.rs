@@ -10,8 +10,10 @@
 //!
 //! At most one server therefore takes writes at any time, and a crash leaves neither of them closed for good.
 //! `plan` lists the obstacles and actions beforehand, and `old_server` has the statements for the source.
+//! `events` moves the scheduled events along with the writes.
 
 mod cut_over;
+mod events;
 mod fall_back;
 mod old_server;
 pub(crate) mod plan;
@@ -78,6 +80,7 @@ fn return_to(job: &mut MigrationJob, phase: Phase) {
         _ => format!("the fall-back was reverted, and this server takes writes again: {reason}"),
     };
     job.enter(phase);
+    job.switch.events.clear();
     job.error = Some(message);
 }
 

@@ -6,11 +6,12 @@ use ilmenite_replica::skipped_objects;
 use crate::job::{ObjectName, Phase, is_about_object};
 use crate::object::{ACCOUNT, INDEX, MigrationObject, ObjectState, TABLE};
 use crate::run::Run;
-use crate::{definitions, verify};
+use crate::{definitions, programs, verify};
 
 /// Runs the verification with the given number.
 pub(crate) async fn run(run: &Run, number: u64) -> Result<()> {
     forget_dropped(run).await?;
+    programs::verify(run).await?;
     for mut table in begin(run, number).await? {
         if table.state != ObjectState::Verifying {
             continue;
@@ -47,9 +48,7 @@ pub(crate) async fn forget_dropped(run: &Run) -> Result<()> {
         INDEX => skipped.iter().any(|index| {
             object.name == ObjectName::new(&index.database, format!("{}.{}", index.table, index.name))
         }),
-        kind => listed
-            .iter()
-            .any(|other| other.name == object.name && other.kind == kind),
+        _ => listed.iter().any(|other| other.is_same_object(object)),
     };
     let mut dropped = run.objects().await?;
     // A table stays listed, because the replica's filter would also exclude a new table of that name.

@@ -10,10 +10,11 @@ use ilmenite_replica::{Position, Threads};
 use mysql_async::Conn;
 
 use super::old_server::{OldServer, ReverseSource};
-use super::{binary_log, flush_reverse_stream, return_to};
+use super::{binary_log, events, flush_reverse_stream, return_to};
 use crate::accounts::{self, REVERSE_USER};
 use crate::context::JobContext;
 use crate::job::{MigrationJob, Phase, refused};
+use crate::programs;
 use crate::run::Run;
 use crate::source_server::{cell, query};
 use crate::sql_text::literal;
@@ -31,6 +32,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     context.channel.start(Threads::Both).await?;
     accounts::copy(run).await?;
     forget_dropped(run).await?;
+    programs::verify(run).await?;
     let password = format!("Il-{}", &rng::hex_id()[..28]);
     if switch.reverse.is_some() {
         run.update(|job| job.switch.is_reversed = true).await?;
@@ -50,6 +52,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
         job.activity = "stopping writes on the source".into();
     })
     .await?;
+    events::stop_on_source(run, &mut old.conn).await?;
     old.stop_writes().await?;
     run.report("waiting for the source's open transactions to end")
         .await?;
@@ -59,6 +62,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     while context.channel.wait_for(&last, SMALL_LAG).await?.is_none() {}
     context.channel.stop(Threads::Both).await?;
     raise_counters(context, &mut old.conn).await?;
+    events::record_on_source(run, &mut old.conn).await?;
     check_no_writes(&mut old, &last).await?;
 
     if let Some((host, port)) = &switch.reverse {
@@ -136,11 +140,16 @@ pub(crate) async fn drop_reverse_account(context: &JobContext) -> Result<()> {
 pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
     run.context.channel.release().await?;
     run.context.wait_for_nodes().await?;
+    events::enable_here(run, job).await?;
     let next = match job.switch.reverse {
         Some(_) => Phase::CutOver,
         None => Phase::Finished,
     };
-    run.enter(next).await
+    run.update(move |job| {
+        job.switch.events.clear();
+        job.enter(next);
+    })
+    .await
 }
 
 pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
@@ -151,6 +160,7 @@ pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
         let mut old = OldServer::control(run, switch.timeout_seconds).await?;
         old.end_reverse().await?;
         old.restore(former).await?;
+        events::restart_on_source(job, &mut old.conn).await?;
     }
     context.channel.start(Threads::Both).await?;
     if switch.is_reversed {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::cut_over::drop_reverse_account;
 use super::old_server::OldServer;
 use super::plan::schema_changes;
-use super::{flush_reverse_stream, return_to};
+use super::{events, flush_reverse_stream, return_to};
 use crate::context::JobContext;
 use crate::follow::protect_tables;
 use crate::job::{MigrationJob, ObjectName, Phase};
@@ -46,6 +46,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
         waited = wait_for_writers(context) => waited?,
         error = end_blockers(context, grace) => return Err(error),
     }
+    events::disable_here(run).await?;
     run.report("waiting for the old server to apply the last transactions")
         .await?;
     flush_reverse_stream(context, &mut old, true).await?;
@@ -115,6 +116,7 @@ pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
         old.restore(former).await?;
     }
     run.context.channel.start(Threads::Both).await?;
+    events::enable_on_source(&run.context, job, &mut old.conn).await?;
     drop_reverse_account(&run.context).await?;
     run.update(|job| {
         job.switch = Default::default();
@@ -126,6 +128,7 @@ pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
 pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
     // The old server has never stopped being read-only, so this one can reopen even if the old one is down.
     run.context.channel.release().await?;
+    events::enable_here(run, job).await?;
     let restarted = async {
         OldServer::control(run, job.switch.timeout_seconds)
             .await?

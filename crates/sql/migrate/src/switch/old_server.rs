@@ -12,7 +12,7 @@ use crate::context::JobContext;
 use crate::job::{WriteMode, interrupted, is_about_object, refused};
 use crate::run::Run;
 use crate::source_server::{Flavor, cell, execute, query, value};
-use crate::sql_text::literal;
+use crate::sql_text::{literal, name};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time by which the old server's session outlives the switch's time limit if this node disappears.
@@ -229,10 +229,6 @@ impl<'a> OldServer<'a> {
     /// Makes the server a replica of this one, for the migrated databases only. It replicates by file and
     /// position, so that its own GTID history needs no change.
     pub(super) async fn begin_reverse(&mut self, source: ReverseSource<'_>) -> Result<()> {
-        let databases = self.context.request.databases.iter();
-        let escaped =
-            databases.map(|name| name.replace('\\', "\\\\").replace('_', "\\_").replace('%', "\\%"));
-        let patterns: Vec<String> = escaped.map(|database| database + ".%").collect();
         let (verb, term) = match self.has_old_terms() {
             true => ("CHANGE MASTER TO", "MASTER"),
             false => ("CHANGE REPLICATION SOURCE TO", "SOURCE"),
@@ -267,21 +263,21 @@ impl<'a> OldServer<'a> {
             }
             error
         })?;
-        self.set_filter(&patterns).await?;
+        let context = self.context;
+        self.set_filter(&context.request.databases).await?;
         self.start_reverse().await
     }
 
-    async fn set_filter(&mut self, patterns: &[String]) -> Result<()> {
+    /// Restricts replication to `databases`. A filter by table would let the routines and events of all other
+    /// databases pass.
+    async fn set_filter(&mut self, databases: &[String]) -> Result<()> {
         let sql = match self.context.source.flavor {
-            Flavor::MariaDb => format!(
-                "SET GLOBAL replicate_wild_do_table = {}",
-                literal(&patterns.join(","))
-            ),
+            Flavor::MariaDb => format!("SET GLOBAL replicate_do_db = {}", literal(&databases.join(","))),
             _ => {
-                let patterns: Vec<String> = patterns.iter().map(|pattern| literal(pattern)).collect();
+                let names: Vec<String> = databases.iter().map(|database| name(database)).collect();
                 format!(
-                    "CHANGE REPLICATION FILTER REPLICATE_WILD_DO_TABLE = ({})",
-                    patterns.join(", ")
+                    "CHANGE REPLICATION FILTER REPLICATE_DO_DB = ({})",
+                    names.join(", ")
                 )
             }
         };

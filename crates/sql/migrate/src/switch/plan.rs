@@ -1,16 +1,18 @@
 //! Lists the obstacles to a cut-over or fall-back, and the actions that it would take. Nothing is changed.
 
+use ilmenite_catalog::Definer;
 use ilmenite_error::Result;
 use ilmenite_replica::{skipped_objects, source_info};
 use ilmenite_source::BinaryLog;
 
+use super::events;
 use super::old_server::OldServer;
 use crate::accounts::REVERSE_USER;
 use crate::context::JobContext;
 use crate::job::{Finding, MigrationJob, Severity};
 use crate::object::{ACCOUNT, ObjectState, TABLE, VIEW};
 use crate::source_server::{Flavor, cell, query, value};
-use crate::{check, definitions, records};
+use crate::{check, definitions, programs, records};
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
 
@@ -49,6 +51,7 @@ pub(crate) async fn cut_over(
     let mut old = OldServer::observe(context).await?;
     check_replica(context, &mut plan).await?;
     check_objects(context, job, &mut old, &mut plan).await?;
+    check_definers(context, &mut plan);
     plan.findings.extend(schema_changes(context).await?);
     check_source(context, &mut old, &mut plan).await?;
     let (source, databases) = (&job.source, context.request.databases.join(", "));
@@ -56,6 +59,14 @@ pub(crate) async fn cut_over(
         format!("Make the whole server {source} read-only, and wait for its open transactions."),
         format!("Apply its last transactions, and open {databases} for writes on this server."),
     ];
+    let enabled = events::enabled_on_source(context, &mut old.conn).await?.len();
+    if enabled > 0 && events::is_scheduler_on(&mut old.conn).await? {
+        let action = format!("Turn off event_scheduler on {source}, and enable its {enabled} events here.");
+        plan.actions.push(action);
+    } else if enabled > 0 {
+        let message = "event_scheduler is off on the source, so its events stay disabled here";
+        plan.add(Severity::Warning, "", message);
+    }
     match reverse {
         Some((host, port)) => {
             check_reverse(context, &mut old, &mut plan).await?;
@@ -98,7 +109,7 @@ pub(crate) async fn fall_back(context: &JobContext, job: &MigrationJob) -> Resul
             "Make {databases} read-only on this server, and wait until {source} has applied every write."
         ),
         "Close the connections that keep transactions on those databases open.".to_owned(),
-        format!("Reset replication on {source}, and open it for writes."),
+        format!("Reset replication on {source}, open it for writes, and move the enabled events to it."),
         format!("Follow {source} again."),
     ];
     Ok(plan)
@@ -148,7 +159,7 @@ async fn check_replica(context: &JobContext, plan: &mut SwitchPlan) -> Result<()
     Ok(())
 }
 
-/// Looks for tables and views of the source that this server lacks, or that were found to differ.
+/// Looks for tables, views and programs of the source that this server lacks, or that were found to differ.
 async fn check_objects(
     context: &JobContext,
     job: &MigrationJob,
@@ -158,17 +169,14 @@ async fn check_objects(
     let known = records::objects(&context.services.store, job.id).await?;
     let listed = definitions::list(&mut old.conn, &context.request.databases).await?;
     let view = context.services.catalog.view();
-    for object in listed
-        .iter()
-        .filter(|object| object.has_rows() || object.kind == VIEW)
-    {
+    for object in &listed {
         let name = &object.name;
-        let record = known
-            .iter()
-            .find(|known| known.name == *name && known.kind == object.kind);
+        let record = known.iter().find(|known| known.is_same_object(object));
         let problem = record.filter(|record| record.state.is_problem());
-        let is_supported = [TABLE, VIEW].contains(&object.kind.as_str());
-        let exists = is_supported && view.table(&name.database, &name.name).is_some();
+        let exists = match object.kind.as_str() {
+            TABLE | VIEW => view.table(&name.database, &name.name).is_some(),
+            _ => object.is_program() && programs::exists(context, object),
+        };
         match problem {
             Some(record) if record.state == ObjectState::Different => {
                 plan.add(
@@ -177,7 +185,7 @@ async fn check_objects(
                     format!("{}; repair it and verify again", record.result),
                 );
             }
-            Some(record) if record.has_rows() || !exists => {
+            Some(record) if record.has_rows() || !exists || programs::is_name_taken(record) => {
                 plan.add(Severity::Obstacle, name, &record.result)
             }
             _ if !exists => plan.add(
@@ -198,6 +206,29 @@ async fn check_objects(
         plan.add(Severity::Warning, "", "the tables have not been verified");
     }
     Ok(())
+}
+
+/// Looks for programs whose definer has no account here. Such a trigger would make every write fail.
+fn check_definers(context: &JobContext, plan: &mut SwitchPlan) {
+    let (view, accounts) = (context.services.catalog.view(), context.services.accounts());
+    // With this option, the cut-over copies the accounts again.
+    let severity = match context.request.accounts {
+        true => Severity::Warning,
+        false => Severity::Obstacle,
+    };
+    for database in &context.request.databases {
+        let triggers = view.tables(database).flat_map(|table| &table.triggers);
+        let triggers = triggers.map(|trigger| (&trigger.name, &trigger.context.definer));
+        let others = view
+            .programs(database)
+            .map(|program| (program.name(), &program.context().definer));
+        for (name, Definer { user, host, .. }) in triggers.chain(others) {
+            if accounts.definer(user, host).is_none() {
+                let message = format!("its definer {user}@{host} does not exist here; create the account");
+                plan.add(severity, format!("{database}.{name}"), message);
+            }
+        }
+    }
 }
 
 /// Returns an obstacle for each running DDL job in the migrated databases.
