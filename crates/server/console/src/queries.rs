@@ -111,9 +111,21 @@ fn among(tables: Option<&[&str]>) -> String {
 pub(crate) fn indexes(database: &str, tables: Option<&[&str]>) -> String {
     let (database, among) = (quoted(database), among(tables));
     format!(
-        "SELECT TABLE_NAME, INDEX_NAME, NON_UNIQUE, COLUMN_NAME, SUB_PART, EXPRESSION, IS_VISIBLE \
-         FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = {database}{among} \
+        "SELECT TABLE_NAME, INDEX_NAME, NON_UNIQUE, COLUMN_NAME, SUB_PART, EXPRESSION, IS_VISIBLE, \
+         INDEX_TYPE FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = {database}{among} \
          ORDER BY TABLE_NAME, INDEX_NAME, SEQ_IN_INDEX"
+    )
+}
+
+/// Lists the triggers of a database's tables, in the order in which they fire.
+pub(crate) fn triggers(database: &str, tables: &[&str]) -> String {
+    let names: Vec<String> = tables.iter().map(|name| quoted(name)).collect();
+    format!(
+        "SELECT EVENT_OBJECT_TABLE, TRIGGER_NAME, ACTION_TIMING, EVENT_MANIPULATION, ACTION_STATEMENT \
+         FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = {} AND EVENT_OBJECT_TABLE IN ({}) \
+         ORDER BY EVENT_MANIPULATION, ACTION_TIMING = 'AFTER', ACTION_ORDER",
+        quoted(database),
+        names.join(", ")
     )
 }
 

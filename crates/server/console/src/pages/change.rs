@@ -122,6 +122,10 @@ impl Page for Change {
                     @match explained {
                         Ok(plan) => { (plan_table(plan)) (self.run_form(viewer, "Run", is_destructive(plan))) },
                         // A statement that EXPLAIN does not support can still be run.
+                        Err(_) if defines_program(&self.statement) => {
+                            p.notice { "The definition of a stored program has no preview. It changes no rows." }
+                            (self.run_form(viewer, "Run without a preview", false))
+                        },
                         Err(error) if error.code == 1235 => {
                             p.notice { (error.message) "." }
                             (self.run_form(viewer, "Run without a preview", false))
@@ -159,6 +163,21 @@ impl Change {
             },
         )
     }
+}
+
+/// Returns whether the statement is CREATE or ALTER of a routine, trigger or event.
+fn defines_program(statement: &str) -> bool {
+    const PROGRAMS: [&str; 4] = ["PROCEDURE", "FUNCTION", "TRIGGER", "EVENT"];
+    let statement = statement.to_ascii_uppercase();
+    let mut words = statement.split_whitespace();
+    let object = match (words.next(), words.next()) {
+        (Some("CREATE" | "ALTER"), Some(word)) if word.starts_with("DEFINER") => {
+            words.find(|word| *word == "VIEW" || PROGRAMS.contains(word))
+        }
+        (Some("CREATE" | "ALTER"), object) => object,
+        _ => None,
+    };
+    object.is_some_and(|object| PROGRAMS.contains(&object))
 }
 
 fn plan_text(plan: &ResultSet) -> &str {

@@ -1,4 +1,4 @@
-//! Renders a database's tables with their sizes, and points out unused and redundant indexes.
+//! Renders a database's tables with their sizes and triggers, and points out unused and redundant indexes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ use crate::sql_client::{BatchResults, FollowUp, QueryBatch};
 use crate::{queries, widgets};
 
 const SHOWN: usize = 100;
+/// The kind of an ordinary index.
+const BTREE: &str = "BTREE";
 /// The time for which index usage must have been counted before the page suggests dropping an index. It is
 /// one week, so that weekly workloads have run.
 const OBSERVATION_SECONDS: f64 = 7.0 * 86_400.0;
@@ -41,13 +43,15 @@ struct Index<'a> {
     columns: Vec<String>,
     is_unique: bool,
     is_visible: bool,
+    /// `BTREE`, `FULLTEXT` or `SPATIAL`.
+    kind: &'a str,
 }
 
 pub(super) async fn show(request: PageRequest, Query(tables): Query<Tables>) -> Response {
     request.show(tables).await
 }
 
-/// Builds the follow-up queries for the indexes of the listed tables and their usage. The queries select the
+/// Builds the follow-up queries for the indexes, index usage and triggers of the listed tables. They select the
 /// tables by name, because repeating the query for the largest tables would compute every table's size again.
 fn index_queries(database: String) -> FollowUp {
     Arc::new(move |results| {
@@ -59,6 +63,7 @@ fn index_queries(database: String) -> FollowUp {
         vec![
             queries::indexes(&database, Some(&names)),
             queries::index_usage(&database, Some(&names)),
+            queries::triggers(&database, &names),
         ]
     })
 }
@@ -119,7 +124,7 @@ impl Page for Tables {
             }
             (widgets::rows_or_message(results.results.get(1), nothing, |tables| {
                 let result = |at: usize| results.results.get(at).and_then(|result| result.as_ref().ok());
-                self.table(tables, result(4), result(5), result(3))
+                self.table(tables, result(4), result(5), result(3), result(6))
             }))
             @for error in results.results.iter().skip(4).filter_map(|result| result.as_ref().err()) { (widgets::error_notice(error)) }
             @if let Some(cells) = results.results.get(2) {
@@ -141,6 +146,7 @@ impl Tables {
         indexes: Option<&ResultSet>,
         usage: Option<&ResultSet>,
         columns: Option<&ResultSet>,
+        triggers: Option<&ResultSet>,
     ) -> Markup {
         let usage: BTreeMap<_, _> = usage
             .into_iter()
@@ -167,6 +173,9 @@ impl Tables {
                                     a href=(format!("/tables?database={}&search={}&table={}#columns", widgets::encoded(&self.database), widgets::encoded(&self.search), widgets::encoded(name))) { strong { (name) } }
                                     @if table.text("TABLE_TYPE") != "BASE TABLE" { " " span.kind { (table.text("TABLE_TYPE").to_lowercase()) } }
                                     @if let Some(columns) = columns.filter(|_| name == self.table) { (self.columns(table, columns)) }
+                                    @for row in triggers.into_iter().flat_map(ResultSet::rows).filter(|row| row.text("EVENT_OBJECT_TABLE") == name) {
+                                        (trigger(row, name == self.table))
+                                    }
                                 }
                                 td.number { (number(table, "TABLE_ROWS", widgets::count)) }
                                 td.number.least { (number(table, "DATA_LENGTH", widgets::size)) }
@@ -216,11 +225,20 @@ impl Tables {
             div.index {
                 (index.name) " " span.dim { "(" (index.columns.join(", ")) ")" }
                 @if index.is_unique { " " span.kind { "unique" } }
+                @if index.kind != BTREE { " " span.kind { (index.kind.to_lowercase()) } }
                 @if !index.is_visible { " " span.kind { "invisible" } }
                 @if let Some(uses) = uses.filter(|uses| *uses > 0.0) { " " span.kind { "uses: " (widgets::count(uses)) } }
                 (index.advice(wider, uses, observed, &address(&self.database, &statement)))
             }
         }
+    }
+}
+
+fn trigger(row: Row<'_>, shows_body: bool) -> Markup {
+    let moment = format!("{} {}", row.text("ACTION_TIMING"), row.text("EVENT_MANIPULATION"));
+    html! {
+        div.index { (row.text("TRIGGER_NAME")) " " span.kind { "trigger " (moment.to_lowercase()) } }
+        @if shows_body { pre { (row.text("ACTION_STATEMENT")) } }
     }
 }
 
@@ -247,6 +265,7 @@ fn indexes_by_table(rows: &ResultSet) -> BTreeMap<&str, Vec<Index<'_>>> {
                 columns: vec![column],
                 is_unique: row.text("NON_UNIQUE") == "0",
                 is_visible: row.text("IS_VISIBLE") != "NO",
+                kind: row.text("INDEX_TYPE"),
             }),
         }
     }
@@ -282,13 +301,15 @@ impl Index<'_> {
     }
 
     /// Returns whether this index serves every query that `other` serves. A unique index is never redundant,
-    /// because it enforces a constraint.
+    /// because it enforces a constraint. Other kinds of index than B-trees are not compared.
     fn makes_redundant(&self, other: &Index<'_>) -> bool {
         let is_longer = self.columns.len() > other.columns.len();
         // Of two identical indexes, the one whose name sorts last is redundant.
         let is_first =
             self.columns.len() == other.columns.len() && (self.is_unique || self.name < other.name);
         self.is_visible
+            && self.kind == BTREE
+            && other.kind == BTREE
             && self.name != other.name
             && !other.is_unique
             && self.columns.starts_with(&other.columns)
@@ -307,6 +328,7 @@ mod tests {
             columns: vec!["x".into()],
             is_unique,
             is_visible: true,
+            kind: BTREE,
         };
         let (plain, unique) = (index("plain", false), index("unique", true));
         let suggests = |index: &Index<'_>, wider: Option<&Index<'_>>, uses: f64, days: Option<f64>| {
@@ -329,6 +351,7 @@ mod tests {
             columns: columns.iter().map(|column| (*column).to_owned()).collect(),
             is_unique,
             is_visible: true,
+            kind: BTREE,
         };
         let all = [
             index("a", &["x"], false),
@@ -345,6 +368,11 @@ mod tests {
             .map(|index| index.name)
             .collect();
         assert_eq!(names, ["a", "b2"]);
+        let fulltext = Index {
+            kind: "FULLTEXT",
+            ..index("f", &["x"], false)
+        };
+        assert!(!all.iter().any(|wider| wider.makes_redundant(&fulltext)));
         assert!(
             !Index {
                 is_visible: false,
