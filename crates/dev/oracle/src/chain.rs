@@ -2,12 +2,14 @@
 //! Ilmenite too.
 //!
 //! 1. [`topology`] starts the three servers and connects them.
-//! 2. [`workload`] runs random DML and DDL on the source, in a new database for each seed.
+//! 2. [`workload`] runs random DML and DDL on the source, in a new database for each seed. Some seeds run
+//!    the triggers, routines and FULLTEXT indexes of [`programs`].
 //! 3. Concurrently, the servers are killed in turn with SIGKILL and restarted.
-//! 4. After each batch of seeds, the chain is drained, and [`contents`] compares the tables of all three.
-//!    The databases are then dropped through the chain.
+//! 4. After each batch of seeds, the chain is drained, and [`contents`] compares the tables and programs of
+//!    all three. The databases are then dropped through the chain.
 
 mod contents;
+mod programs;
 mod topology;
 mod workload;
 

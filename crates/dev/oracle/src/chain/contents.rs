@@ -1,5 +1,6 @@
-//! Compares the tables of one database between the servers of a chain.
+//! Compares the tables and stored programs of one database between the servers of a chain.
 
+use super::programs::SEARCH;
 use super::topology::{Endpoints, rows};
 use crate::client::{Row, ServerEndpoint};
 
@@ -22,6 +23,12 @@ pub(super) async fn compare(endpoints: &Endpoints, database: &str) -> Result<(us
             differences.push(format!("{server} has the tables {found:?} instead of {names:?}"));
             continue;
         }
+        for query in program_queries(database, base.contains(&"doc")) {
+            let (expected, found) = (rows(&endpoints.source, &query).await?, rows(place, &query).await?);
+            if found != expected {
+                differences.push(format!("{query}: {server} has {found:?} instead of {expected:?}"));
+            }
+        }
         for table in &base {
             let expected = contents(&endpoints.source, database, table, is_old).await?;
             let found = contents(place, database, table, is_old).await?;
@@ -39,6 +46,26 @@ pub(super) async fn compare(endpoints: &Endpoints, database: &str) -> Result<(us
         differences.extend(rows(&endpoints.middle, &check).await.err());
     }
     Ok((base.len(), differences))
+}
+
+/// Returns the queries that show the stored programs and the FULLTEXT indexes.
+fn program_queries(database: &str, has_documents: bool) -> Vec<String> {
+    let listings = [
+        (
+            "trigger",
+            "action_timing, event_manipulation, action_order, action_statement",
+        ),
+        ("routine", "routine_definition, routine_comment"),
+        ("event", "event_definition, event_comment, starts"),
+    ];
+    let listing = |(kind, columns): (&str, &str)| {
+        format!(
+            "SELECT {kind}_name, definer, {columns} FROM information_schema.{kind}s \
+             WHERE {kind}_schema = '{database}' ORDER BY 1"
+        )
+    };
+    let search = has_documents.then(|| format!("SELECT id FROM {database}.doc {SEARCH}"));
+    listings.into_iter().map(listing).chain(search).collect()
 }
 
 /// Returns the type and the name of each table and view.

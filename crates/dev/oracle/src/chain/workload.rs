@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::programs;
 use super::topology::{PATIENCE, rows};
 use crate::client::{Client, Outcome, ServerEndpoint};
 use crate::generator::Dialect;
@@ -41,7 +42,12 @@ pub(super) async fn run(source: &ServerEndpoint, dialect: Dialect, seed: u64) ->
         Theme::Any,
         Theme::Counter,
     ];
-    if seed.is_multiple_of(2) {
+    if seed % 5 == 1 {
+        script.greet(vec![using, "SET NAMES utf8mb4".into()]);
+        for sql in programs::script(seed) {
+            script.run(&sql).await?;
+        }
+    } else if seed.is_multiple_of(2) {
         script.greet(vec![using]);
         script.history(seed).await?;
     } else {
