@@ -9,10 +9,12 @@
 pub(crate) mod account;
 pub(crate) mod backup;
 pub(crate) mod binary_log;
+pub(crate) mod compound;
 pub(crate) mod ddl;
 pub(crate) mod load;
 pub(crate) mod migration;
 pub(crate) mod name;
+pub(crate) mod program;
 pub(crate) mod replica;
 pub(crate) mod sequence;
 pub(crate) mod set;
@@ -25,8 +27,8 @@ use ilmenite_error::Error;
 use sqlparser::ast as sql;
 
 pub(crate) use {
-    account::*, backup::*, binary_log::*, ddl::*, load::*, migration::*, name::*, replica::*, sequence::*,
-    set::*, show::*, view::*,
+    account::*, backup::*, binary_log::*, compound::*, ddl::*, load::*, migration::*, name::*, program::*,
+    replica::*, sequence::*, set::*, show::*, view::*,
 };
 
 /// One parsed statement and its metadata.
@@ -94,6 +96,10 @@ pub enum Statement {
         query_only: bool,
     },
     Do(Vec<sql::Expr>),
+    Call(Arc<Call>),
+    /// SIGNAL or RESIGNAL.
+    Signal(Box<Signal>),
+    GetDiagnostics(Box<GetDiagnostics>),
     Account(Account),
     /// FLUSH, with its targets in uppercase (`TABLES`, `PRIVILEGES`, …).
     Flush(Vec<String>),

@@ -25,6 +25,12 @@ pub(crate) enum ParseFailure {
     Error(Error),
 }
 
+impl From<Error> for ParseFailure {
+    fn from(error: Error) -> Self {
+        ParseFailure::Error(error)
+    }
+}
+
 pub(crate) type Parse<T> = std::result::Result<T, ParseFailure>;
 
 static DIALECT: std::sync::LazyLock<Mysql> = std::sync::LazyLock::new(Mysql::default);
@@ -136,6 +142,12 @@ impl Cursor {
 
     pub(crate) fn expect_end(&self) -> Parse<()> {
         if self.at_end() { Ok(()) } else { self.stop() }
+    }
+
+    /// Returns the tokens that have not been consumed, including optimizer hints.
+    pub(crate) fn remaining(&self) -> impl Iterator<Item = &TokenWithSpan> {
+        let tokens = (self.parser.index()..).map(|at| self.parser.token_at(at));
+        tokens.take_while(|token| token.token != Token::EOF)
     }
 
     /// Consumes all remaining tokens without parsing them.

@@ -110,6 +110,11 @@ pub(crate) fn copy_of(operand: &sql::Expr) -> Result<sql::Expr, ParserError> {
     Ok(stacker::maybe_grow(bytes, bytes, || operand.clone()))
 }
 
+/// Clones an expression of a parsed statement, on a stack that is large enough for its depth.
+pub fn copy_of_expression(expr: &sql::Expr) -> ilmenite_error::Result<sql::Expr> {
+    copy_of(expr).map_err(|_| ilmenite_error::Error::stack_overrun())
+}
+
 #[derive(Default)]
 struct DepthCounter {
     now: usize,

@@ -83,7 +83,7 @@ impl Digest {
     }
 }
 
-fn is_value(token: &Token) -> bool {
+pub(crate) fn is_value(token: &Token) -> bool {
     matches!(
         token,
         Token::Number(..)

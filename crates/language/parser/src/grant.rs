@@ -6,6 +6,7 @@ use super::account::account_name;
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::role::{begins_role, role_name};
+use super::stored_programs::routine_kind;
 use ilmenite_error::Error;
 
 /// An entry in the list after GRANT or REVOKE. A single unquoted word may be a privilege or a role, and only
@@ -117,7 +118,11 @@ pub(crate) fn grant_or_revoke(c: &mut Cursor) -> Parse<Statement> {
     if c.word("ON") {
         let privileges: Option<Vec<_>> = entries.into_iter().map(Entry::privilege).collect();
         let privileges = privileges.ok_or(ParseFailure::At(offset))?;
-        let level = level(c)?;
+        let level = match (routine_kind(c), level(c)?) {
+            (None, level) => level,
+            (Some(kind), GrantLevel::Table(name)) => GrantLevel::Routine(kind, name),
+            (Some(_), _) => return Err(Error::illegal_grant().into()),
+        };
         c.expect_word(to)?;
         return finish(c, grant, if_exists, privileges, level);
     }

@@ -7,6 +7,7 @@
 //! plus one. This lets error messages and column names quote the statement as written.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use ilmenite_types::Charset;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Whitespace, Word};
@@ -62,6 +63,7 @@ struct Lexer<'a> {
     /// Whether the lexer is inside an executable comment `/*! … */`.
     in_comment: bool,
     tokens: Vec<TokenWithSpan>,
+    markers: Vec<Range<usize>>,
     /// The number of tokens for which memory has been reserved.
     room: usize,
 }
@@ -78,6 +80,22 @@ pub(crate) fn tokenize(
     mode: LexMode,
     more: &mut dyn FnMut() -> bool,
 ) -> Result<Vec<TokenWithSpan>, LexError> {
+    tokenize_with_markers(text, mode, more).map(|lexed| lexed.tokens)
+}
+
+pub(crate) struct Lexed {
+    pub tokens: Vec<TokenWithSpan>,
+    /// The sorted byte ranges that the text of a stored program omits: the start and the end of each executed
+    /// version comment, and the whole of each version comment that is not executed.
+    pub markers: Vec<Range<usize>>,
+}
+
+/// Works like [`tokenize`], and also locates the version comments.
+pub(crate) fn tokenize_with_markers(
+    text: &[u8],
+    mode: LexMode,
+    more: &mut dyn FnMut() -> bool,
+) -> Result<Lexed, LexError> {
     let mut lexer = Lexer {
         text,
         at: 0,
@@ -85,10 +103,12 @@ pub(crate) fn tokenize(
         mode,
         in_comment: false,
         tokens: Vec::with_capacity(text.len() / 4 + 4),
+        markers: Vec::new(),
         room: TOKENS_AT_ONCE,
     };
     lexer.run(more)?;
-    Ok(lexer.tokens)
+    let Lexer { tokens, markers, .. } = lexer;
+    Ok(Lexed { tokens, markers })
 }
 
 fn is_word_byte(b: u8) -> bool {
@@ -157,6 +177,7 @@ impl Lexer<'_> {
                 b'*' if self.in_comment && self.peek(1) == b'/' => {
                     self.in_comment = false;
                     self.at += 2;
+                    self.markers.push(before..self.at);
                 }
                 b'\'' => self.string()?,
                 b'"' if !self.mode.ansi_quotes => self.string()?,
@@ -215,6 +236,7 @@ impl Lexer<'_> {
                     .fold(0u32, |n, b| n * 10 + u32::from(b - b'0'));
                 if version <= VERSION_NUMBER {
                     self.at += 3 + digits;
+                    self.markers.push(start..self.at);
                     self.in_comment = true;
                     return Ok(());
                 }
@@ -230,6 +252,7 @@ impl Lexer<'_> {
                 };
                 if let Some(skip) = known {
                     self.at += 4 + skip;
+                    self.markers.push(start..self.at);
                     self.in_comment = true;
                     return Ok(());
                 }
@@ -243,7 +266,9 @@ impl Lexer<'_> {
             .ok_or(LexError { offset: start })?;
         self.line += self.text[start..end].iter().filter(|b| **b == b'\n').count() as u64;
         self.at = end + 2;
-        if self.text[body] == b'+' {
+        if self.text[body] == b'!' {
+            self.markers.push(start..self.at);
+        } else if self.text[body] == b'+' {
             let hint = lossy(&self.text[body..end]).into_owned();
             self.push(
                 Token::Whitespace(Whitespace::MultiLineComment(hint)),

@@ -13,8 +13,12 @@
 //!    clauses of UPDATE and DELETE). `column_names` names result columns that have no alias.
 //! 4. Other statements have their own modules: `create`, `alter` and `view` (which share `column`, `index`
 //!    and `options`), `show`, `admin`, `set`, `account`, `password`, `grant`, `role`, `load_data`, `import`,
-//!    `analyze`, `binding` (SQL plan bindings) and `stored_programs` (stored programs, which are not
-//!    supported).
+//!    `analyze`, `binding` (SQL plan bindings), `diagnostics` (SIGNAL and GET DIAGNOSTICS) and
+//!    `stored_programs`.
+//!
+//! `segments` splits the tokens at semicolons between steps 1 and 2. The definition of a stored program spans
+//! several segments, so `stored_programs` receives it unprocessed, and applies steps 2 to 4 to each statement
+//! in its body.
 //!
 //! Supporting modules:
 //!
@@ -50,6 +54,7 @@ mod column_names;
 mod create;
 mod cursor;
 mod depth;
+mod diagnostics;
 mod dialect;
 mod digest;
 mod features;
@@ -59,10 +64,12 @@ mod hint;
 mod import;
 mod index;
 mod insert_prefix_cache;
+mod into_clause;
 mod keywords;
 mod lexer;
 mod literal;
 mod load_data;
+mod match_against;
 mod migration;
 mod modifiers;
 mod options;
@@ -73,6 +80,7 @@ mod reserved;
 mod rewrite;
 mod role;
 mod secrets;
+mod segments;
 mod sequence;
 mod set;
 mod show;
@@ -96,13 +104,14 @@ use std::sync::Arc;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub use ast::{
-    account::*, backup::*, binary_log::*, ddl::*, load::*, migration::*, name::*, replica::*, sequence::*,
-    set::*, show::*, view::*, *,
+    account::*, backup::*, binary_log::*, compound::*, ddl::*, load::*, migration::*, name::*, program::*,
+    replica::*, sequence::*, set::*, show::*, view::*, *,
 };
 pub use binding::Hints;
 pub use cache::{ParseCache, Statements};
 pub use canonical::expression_text;
 use cursor::{Cursor, ParseFailure};
+pub use depth::copy_of_expression;
 pub use digest::Digest;
 pub use features::{Feature, FeatureKind, Support, all_features};
 pub use hint::{Hint, hints};
@@ -113,7 +122,9 @@ pub use lexer::{LexMode, lossy};
 pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use secrets::{has_secrets, masked};
+use segments::{Segment, Segments};
 pub use source_tokens::{SourceToken, SourceTokenKind, own_function_in, source_tokens};
+use stored_programs::ProgramText;
 pub use template::Template;
 pub use update_delete::{is_delete_ignore, with_before};
 pub use values::{Literal, packed_rows};
@@ -140,7 +151,7 @@ fn parse_within(
     held: &mut MemoryReservation,
     heads: Option<&InsertPrefixCache>,
 ) -> Result<Vec<ParsedStatement>> {
-    // A procedure's body contains semicolons, so it must be recognized before the text is split.
+    // These procedures may use MariaDB's own syntax, so they are skipped without parsing.
     if let Some(warning) = stored_programs::skipped_system_procedure(text) {
         let mut skipped = bare(lexer::lossy(text).into(), Statement::Do(Vec::new()));
         skipped.warnings.push(warning);
@@ -151,45 +162,30 @@ fn parse_within(
         let taken = held.grow(lexer::TOKENS_AT_ONCE as u64 * TOKEN_BYTES);
         taken.map_err(|exhausted| full = Some(exhausted)).is_ok()
     };
-    let tokens = lexer::tokenize(text, mode, &mut more);
-    let tokens = tokens.map_err(|e| match full {
+    let lexed = lexer::tokenize_with_markers(text, mode, &mut more);
+    let lexer::Lexed { tokens, markers } = lexed.map_err(|e| match full {
         Some(exhausted) => Error::from(exhausted),
         None => syntax_error(text, e.offset),
     })?;
     let mut statements = Vec::new();
-    let mut start = 0;
-    // The tokens of the current statement.
-    let mut gathered = Vec::new();
-    if tokens.iter().any(|t| t.token == Token::SemiColon) {
-        for token in tokens {
-            if token.token == Token::SemiColon {
-                let stop = token.span.start.column as usize - 1;
-                let one = parse_one(text, start..stop, std::mem::take(&mut gathered), mode, None);
-                start = stop + 1;
-                let one = one.map(|one| {
-                    one.map(|parsed| ParsedStatement {
-                        next_at: start,
-                        ..parsed
-                    })
-                });
-                if !add(&mut statements, one)? {
-                    return Ok(statements);
-                }
-            } else {
-                gathered.push(token);
-            }
+    let mut segments = Segments::new(tokens, text.len());
+    while let Some(segment) = segments.next() {
+        let mut one = if stored_programs::starts_definition(&segment.tokens) {
+            let markers = &markers;
+            let source = ProgramText { text, mode, markers };
+            source.parse_definition(segment, Some(&mut segments)).map(Some)
+        } else {
+            let Segment { place, tokens } = segment;
+            let heads = heads.filter(|_| place.len() == text.len());
+            parse_one(text, place, tokens, mode, heads)
+        };
+        if let Ok(Some(parsed)) = &mut one {
+            parsed.next_at = segments.next_at.unwrap_or(0);
         }
-    } else {
-        gathered = tokens;
+        if !add(&mut statements, one)? {
+            break;
+        }
     }
-    let one = parse_one(
-        text,
-        start..text.len(),
-        gathered,
-        mode,
-        heads.filter(|_| start == 0),
-    );
-    add(&mut statements, one)?;
     if statements.is_empty() {
         return Err(Error::empty_query());
     }
@@ -240,11 +236,7 @@ pub fn parse_roles(text: &str) -> Result<Vec<AccountName>> {
         cursor.expect_end()?;
         Ok(roles)
     });
-    parsed.map_err(|stop| match stop {
-        ParseFailure::At(offset) => wrong(offset),
-        ParseFailure::TooDeep => Error::stack_overrun(),
-        ParseFailure::Error(error) => error,
-    })
+    parsed.map_err(|failure| failure_error(failure, text.as_bytes()))
 }
 
 /// Parses an expression from its text in the catalog.
@@ -258,11 +250,7 @@ pub fn parse_expression(text: &str) -> Result<sqlparser::ast::Expr> {
         cursor.expect_end()?;
         Ok(expr)
     });
-    parsed.map_err(|stop| match stop {
-        ParseFailure::At(offset) => wrong(offset),
-        ParseFailure::TooDeep => Error::stack_overrun(),
-        ParseFailure::Error(error) => error,
-    })
+    parsed.map_err(|failure| failure_error(failure, text.as_bytes()))
 }
 
 /// Parses a text that must contain exactly one statement. Fails with error 1064 if it contains several.
@@ -316,8 +304,7 @@ fn parse_one(
     let aside = modifiers::take(&mut tokens);
     let tokens = rewrite::columns_before_query(rewrite::before_parsing(tokens));
     let mut tokens = table_lists::to_joins(rewrite::open_first_blocks(tokens));
-    let into = rewrite::take_into(&mut tokens)?;
-    let has_into = !into.is_empty();
+    let into = into_clause::user_variables(into_clause::take(&mut tokens)?)?;
     let mut cursor = Cursor::new(tokens, end, mode);
     let mut parsed = depth::with_stack(cursor.depth_bound, || statement::parse(&mut cursor, text));
     if let Ok(Statement::Query(query)) = &mut parsed {
@@ -344,16 +331,14 @@ fn parse_one(
         }
         other => other,
     });
-    if let Ok(Statement::Ddl(ddl)) = &parsed
-        && matches!(**ddl, Ddl::CreateView(_))
-        && has_into
+    if let Ok(Statement::QueryInto { query, .. }) = &parsed
+        && !matches!(**query, sqlparser::ast::Statement::Query(_))
     {
-        return Err(Error::view_select_clause("INTO"));
+        return Err(Error::misplaced_into_clause());
     }
-    let statement = parsed.map_err(|stop| match stop {
+    let statement = parsed.map_err(|failure| match failure {
         ParseFailure::At(offset) => syntax_error(text, offset.min(end)),
-        ParseFailure::TooDeep => Error::stack_overrun(),
-        ParseFailure::Error(error) => error,
+        other => failure_error(other, text),
     })?;
     if params > usize::from(u16::MAX) {
         return Err(Error::too_many_placeholders());
@@ -422,8 +407,23 @@ fn with_rows(
 
 /// Returns whether the statement reads the diagnostics area, as SHOW WARNINGS and SHOW ERRORS do.
 fn is_diagnostic(statement: &Statement) -> bool {
-    matches!(statement, Statement::Show(show)
-        if matches!(show.what, ShowTarget::Warnings { .. } | ShowTarget::WarningCount { .. }))
+    match statement {
+        Statement::Show(show) => matches!(
+            show.what,
+            ShowTarget::Warnings { .. } | ShowTarget::WarningCount { .. }
+        ),
+        Statement::Signal(signal) => signal.resignal,
+        Statement::GetDiagnostics(_) => true,
+        _ => false,
+    }
+}
+
+fn failure_error(failure: ParseFailure, text: &[u8]) -> Error {
+    match failure {
+        ParseFailure::At(offset) => syntax_error(text, offset),
+        ParseFailure::TooDeep => Error::stack_overrun(),
+        ParseFailure::Error(error) => error,
+    }
 }
 
 /// Creates syntax error 1064, which quotes the text from `offset` on.

@@ -1,6 +1,5 @@
 //! Token-level rewrites that bridge small differences between MySQL's grammar and sqlparser's.
 
-use ilmenite_error::{Error, Result};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -284,51 +283,4 @@ pub(crate) fn open_first_blocks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan
     }
     let kept = tokens.into_iter().zip(dropped).filter(|(_, dropped)| !dropped);
     kept.map(|(token, _)| token).collect()
-}
-
-/// Removes `INTO @a, @b` from a top-level SELECT. Returns the variable names in lowercase, without the `@`.
-pub(crate) fn take_into(tokens: &mut Vec<TokenWithSpan>) -> Result<Vec<String>> {
-    if keyword(tokens.first()) != Keyword::SELECT {
-        return Ok(Vec::new());
-    }
-    let variable = |token: Option<&TokenWithSpan>| match token.map(|t| &t.token) {
-        Some(Token::Word(word)) if word.quote_style.is_none() => word
-            .value
-            .strip_prefix('@')
-            .filter(|name| !name.starts_with('@'))
-            .map(str::to_lowercase),
-        _ => None,
-    };
-    let mut depth = 0usize;
-    for at in 0..tokens.len() {
-        match tokens[at].token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        if depth != 0 || keyword(tokens.get(at)) != Keyword::INTO {
-            continue;
-        }
-        if ["OUTFILE", "DUMPFILE"]
-            .iter()
-            .any(|word| word_is(tokens.get(at + 1), word))
-        {
-            return Err(Error::not_supported_yet("SELECT ... INTO a file"));
-        }
-        let mut names = Vec::new();
-        let mut end = at + 1;
-        while let Some(name) = variable(tokens.get(end)) {
-            names.push(name);
-            end += 1;
-            if tokens.get(end).map(|t| &t.token) != Some(&Token::Comma) {
-                break;
-            }
-            end += 1;
-        }
-        if !names.is_empty() {
-            tokens.drain(at..end);
-        }
-        return Ok(names);
-    }
-    Ok(Vec::new())
 }

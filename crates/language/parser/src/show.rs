@@ -103,7 +103,7 @@ fn what(c: &mut Cursor) -> Parse<ShowTarget> {
     if c.word("PROCESSLIST") {
         return Ok(ShowTarget::ProcessList { full });
     }
-    if full {
+    if full && !c.peek_word("TRIGGERS") {
         return c.stop();
     }
     if c.words(&["TABLE", "STATUS"]) {
@@ -172,7 +172,23 @@ fn what(c: &mut Cursor) -> Parse<ShowTarget> {
         };
         return Ok(ShowTarget::Grants { account, using });
     }
-    empty(c)
+    programs(c)?.map_or_else(|| empty(c), Ok)
+}
+
+fn programs(c: &mut Cursor) -> Parse<Option<ShowTarget>> {
+    if c.word("TRIGGERS") {
+        let database = in_database(c)?;
+        return Ok(Some(ShowTarget::Triggers { database }));
+    }
+    if c.word("EVENTS") {
+        let database = in_database(c)?;
+        return Ok(Some(ShowTarget::Events { database }));
+    }
+    let Some(kind) = stored_programs::routine_kind(c) else {
+        return Ok(None);
+    };
+    c.expect_word("STATUS")?;
+    Ok(Some(ShowTarget::RoutineStatus(kind)))
 }
 
 fn transfers(c: &mut Cursor) -> Option<ShowTarget> {
@@ -222,7 +238,7 @@ fn create(c: &mut Cursor) -> Parse<ShowTarget> {
     if c.word("USER") {
         return Ok(ShowTarget::CreateUser(account::account_name(c)?));
     }
-    stored_programs::show(c)
+    stored_programs::show_create(c)
 }
 
 fn variables_and_status(c: &mut Cursor) -> Option<ShowTarget> {
@@ -285,17 +301,7 @@ fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowTarget>> {
 
 fn empty(c: &mut Cursor) -> Parse<ShowTarget> {
     use EmptyShow::*;
-    let found = if c.word("TRIGGERS") {
-        in_database(c)?;
-        Triggers
-    } else if c.word("EVENTS") {
-        in_database(c)?;
-        Events
-    } else if c.words(&["PROCEDURE", "STATUS"]) {
-        ProcedureStatus
-    } else if c.words(&["FUNCTION", "STATUS"]) {
-        FunctionStatus
-    } else if c.word("PROFILES") {
+    let found = if c.word("PROFILES") {
         Profiles
     } else if c.word("PROFILE") {
         c.skip_rest();

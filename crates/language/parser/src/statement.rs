@@ -6,8 +6,8 @@ use sqlparser::tokenizer::Token;
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::{
-    account, admin, alter, analyze, backup, column_names, create, features, grant, import, load_data, set,
-    show, stored_programs, update_delete,
+    account, admin, alter, analyze, backup, column_names, create, diagnostics, features, grant, import,
+    load_data, set, show, stored_programs, update_delete,
 };
 use ilmenite_error::Error;
 
@@ -94,10 +94,9 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             }
         }
         "ANALYZE" | "OPTIMIZE" | "CHECK" | "REPAIR" | "CHECKSUM" => maintain(c),
-        "CALL" => {
-            c.word("CALL");
-            stored_programs::call(c)
-        }
+        "CALL" => stored_programs::call(c),
+        "SIGNAL" | "RESIGNAL" => diagnostics::signal(c),
+        "GET" => diagnostics::get_diagnostics(c),
         _ => c.stop(),
     }
 }

@@ -1,23 +1,41 @@
-//! Handles statements that refer to stored programs. Ilmenite has none, so every reference reports that the
-//! program does not exist.
+//! Parses the statements about stored programs: procedures, functions, triggers and events.
+//!
+//! CALL, DROP and SHOW CREATE are ordinary statements, and are parsed here. A definition differs, because its
+//! body may contain semicolons:
+//!
+//! 1. [`starts_definition`] recognizes CREATE and ALTER in the first segment of a statement.
+//! 2. `body` has the parser's state. It reads further segments whenever the grammar expects a semicolon, and
+//!    passes each embedded SQL statement and expression to the ordinary parser.
+//! 3. `definition` and `event` parse the clauses before the body.
+//! 4. `compound`, `declaration` and `set_statement` parse the statements of the body.
+//!
+//! Names are not resolved here. The `program` crate checks them when it compiles the body.
 
-use super::ast::{Statement, TableName};
-use super::cursor::{Cursor, Parse, ParseFailure};
+mod body;
+mod compound;
+mod declaration;
+mod definition;
+mod event;
+mod set_statement;
+
+use std::sync::Arc;
+
 use ilmenite_error::Error;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-const KINDS: &[&str] = &["PROCEDURE", "FUNCTION", "TRIGGER", "EVENT"];
+use crate::ast::{Call, Ddl, ProgramDdl, ProgramKind, ShowTarget, Statement};
+use crate::cursor::{Cursor, Parse};
+use crate::reserved::RESERVED;
+use crate::segments::is_any_word;
 
-fn missing(kind: &str, TableName { database, name }: TableName) -> Error {
-    let name = match database {
-        Some(database) => format!("{database}.{name}"),
-        None => name,
-    };
-    match kind {
-        "TRIGGER" => Error::no_such_trigger(),
-        "EVENT" => Error::unknown_event(name),
-        _ => Error::does_not_exist(kind, name),
-    }
-}
+pub(crate) use body::ProgramText;
+
+const KINDS: [ProgramKind; 4] = [
+    ProgramKind::Procedure,
+    ProgramKind::Function,
+    ProgramKind::Trigger,
+    ProgramKind::Event,
+];
 
 /// Returns the warning for skipping `text` if it defines one of MariaDB's own procedures, as its dumps of the
 /// `mysql` database do with `--routines`.
@@ -28,30 +46,78 @@ pub(crate) fn skipped_system_procedure(text: &[u8]) -> Option<Error> {
     is_whole.then(|| Error::system_object_skipped(String::from_utf8_lossy(name)))
 }
 
-/// Parses the name after CALL, and fails because the procedure does not exist.
-pub(crate) fn call<T>(c: &mut Cursor) -> Parse<T> {
-    Err(ParseFailure::Error(missing("PROCEDURE", c.table_name()?)))
-}
-
-/// Parses a stored program's type and name after SHOW CREATE, and fails because the program does not exist.
-pub(crate) fn show<T>(c: &mut Cursor) -> Parse<T> {
-    match c.any_word(KINDS) {
-        Some(kind) => Err(ParseFailure::Error(missing(kind, c.table_name()?))),
-        None => c.stop(),
+/// Returns whether the tokens start with CREATE or ALTER of a stored program.
+pub(crate) fn starts_definition(tokens: &[TokenWithSpan]) -> bool {
+    let [verb, second, rest @ ..] = tokens else {
+        return false;
+    };
+    if !is_any_word(verb, &["CREATE", "ALTER"]) {
+        return false;
     }
+    let is_keyword = |token: &&TokenWithSpan| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && !word.value.starts_with('@'));
+    let object = match is_any_word(second, &["DEFINER"]) {
+        // The `=` and the user name are skipped, because a user may be named like an object type.
+        true => rest.iter().skip(2).find(is_keyword),
+        false => Some(second),
+    };
+    object.is_some_and(|object| is_any_word(object, &KINDS.map(ProgramKind::as_str)))
 }
 
-/// Parses a stored program's type and name after DROP. The program never exists, which is an error, or a
-/// warning with IF EXISTS.
+fn program_kind(c: &mut Cursor) -> Option<ProgramKind> {
+    KINDS.into_iter().find(|kind| c.word(kind.as_str()))
+}
+
+/// Parses an optional `PROCEDURE` or `FUNCTION`.
+pub(crate) fn routine_kind(c: &mut Cursor) -> Option<ProgramKind> {
+    let kinds = [ProgramKind::Procedure, ProgramKind::Function];
+    kinds.into_iter().find(|kind| c.word(kind.as_str()))
+}
+
+/// Parses the name of a parameter, variable, condition, cursor or label. `Cursor::identifier` tolerates some
+/// reserved words, but a dump of a program with such a name could not be loaded into MySQL.
+fn declared_name(c: &mut Cursor) -> Parse<String> {
+    if let Token::Word(word) = &c.parser.peek_token_ref().token
+        && word.quote_style.is_none()
+        && RESERVED
+            .binary_search(&word.value.to_ascii_uppercase().as_str())
+            .is_ok()
+    {
+        return c.stop();
+    }
+    c.identifier()
+}
+
+pub(crate) fn call(c: &mut Cursor) -> Parse<Statement> {
+    c.expect_word("CALL")?;
+    let name = c.table_name()?;
+    let mut args = Vec::new();
+    if c.token(&Token::LParen) && !c.token(&Token::RParen) {
+        args = c.list(Cursor::expr)?;
+        c.expect_token(&Token::RParen)?;
+    }
+    Ok(Statement::Call(Arc::new(Call { name, args })))
+}
+
+/// Parses a stored program's type and name after SHOW CREATE.
+pub(crate) fn show_create(c: &mut Cursor) -> Parse<ShowTarget> {
+    let Some(kind) = program_kind(c) else {
+        return c.stop();
+    };
+    let name = c.table_name()?;
+    Ok(ShowTarget::CreateProgram { kind, name })
+}
+
+/// Parses a stored program's type and name after DROP. Returns `None` if another type of object follows.
 pub(crate) fn drop(c: &mut Cursor) -> Parse<Option<Statement>> {
-    let Some(kind) = c.any_word(KINDS) else {
+    let Some(kind) = program_kind(c) else {
         return Ok(None);
     };
     let if_exists = c.if_exists();
-    let missing = missing(kind, c.table_name()?);
-    if !if_exists {
-        return Err(ParseFailure::Error(missing));
-    }
-    c.warnings.push(missing);
-    Ok(Some(Statement::Do(Vec::new())))
+    let name = c.table_name()?;
+    let drop = ProgramDdl::Drop {
+        kind,
+        name,
+        if_exists,
+    };
+    Ok(Some(Ddl::Program(drop).into()))
 }

@@ -1,6 +1,7 @@
 //! Syntax trees for account, role and privilege statements.
 
 use super::name::{AccountName, TableName};
+use super::program::ProgramKind;
 
 /// How an account authenticates.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -98,6 +99,8 @@ pub enum GrantLevel {
     /// All tables of a database. `None` means the current database.
     Database(Option<String>),
     Table(TableName),
+    /// One procedure or function.
+    Routine(ProgramKind, TableName),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

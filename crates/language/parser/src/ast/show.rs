@@ -4,6 +4,7 @@ use sqlparser::ast as sql;
 
 use super::migration::MigrationStatement;
 use super::name::{AccountName, TableName};
+use super::program::ProgramKind;
 
 /// The filter of a SHOW statement: `LIKE 'pattern'` or `WHERE condition`.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,6 +49,19 @@ pub enum ShowTarget {
         if_not_exists: bool,
     },
     CreateUser(AccountName),
+    /// SHOW CREATE PROCEDURE, FUNCTION, TRIGGER or EVENT.
+    CreateProgram {
+        kind: ProgramKind,
+        name: TableName,
+    },
+    /// SHOW PROCEDURE STATUS or SHOW FUNCTION STATUS.
+    RoutineStatus(ProgramKind),
+    Triggers {
+        database: Option<String>,
+    },
+    Events {
+        database: Option<String>,
+    },
     Variables {
         global: bool,
     },
@@ -108,10 +122,6 @@ pub enum StatisticsView {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EmptyShow {
-    Triggers,
-    Events,
-    ProcedureStatus,
-    FunctionStatus,
     Profiles,
     Profile,
 }

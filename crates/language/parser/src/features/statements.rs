@@ -1,14 +1,22 @@
 //! The feature table for whole statements.
 
 use super::row::FeatureKind::*;
-use super::row::{Feature, Support, done, other, refused};
+use super::row::{Feature, done, refused};
 
 pub(super) const FEATURES: &[Feature] = &[
     done(Statement, "ANALYZE TABLE", "ANALYZE TABLE t"),
     done(Statement, "BACKUP", "BACKUP DATABASE * TO 'file:///backup'"),
     done(Statement, "DROP STATS", "DROP STATS t"),
-    refused(Statement, "ALTER EVENT", "ALTER EVENT e ENABLE"),
-    refused(Statement, "ALTER FUNCTION", "ALTER FUNCTION f COMMENT 'x'"),
+    done(
+        Statement,
+        "ALTER EVENT",
+        "CREATE EVENT e2 ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1; ALTER EVENT e2 COMMENT 'x'",
+    ),
+    done(
+        Statement,
+        "ALTER FUNCTION",
+        "CREATE FUNCTION f2() RETURNS INT NO SQL RETURN 1; ALTER FUNCTION f2 COMMENT 'x'",
+    ),
     refused(
         Statement,
         "ALTER INSTANCE ROTATE",
@@ -19,7 +27,11 @@ pub(super) const FEATURES: &[Feature] = &[
         "ALTER LOGFILE GROUP",
         "ALTER LOGFILE GROUP g ADD UNDOFILE 'f' ENGINE NDB",
     ),
-    refused(Statement, "ALTER PROCEDURE", "ALTER PROCEDURE p COMMENT 'x'"),
+    done(
+        Statement,
+        "ALTER PROCEDURE",
+        "CREATE PROCEDURE p2() DO 1; ALTER PROCEDURE p2 COMMENT 'x'",
+    ),
     refused(
         Statement,
         "ALTER RESOURCE GROUP",
@@ -36,7 +48,7 @@ pub(super) const FEATURES: &[Feature] = &[
     done(Statement, "ALTER VIEW", "ALTER VIEW v AS SELECT 2"),
     refused(Statement, "BINLOG", "BINLOG 'x'"),
     refused(Statement, "CACHE INDEX", "CACHE INDEX t IN hot"),
-    other(Statement, Support::Refused(1305), "CALL", "CALL p()"),
+    done(Statement, "CALL", "CREATE PROCEDURE p4() DO 1; CALL p4()"),
     done(Statement, "CHANGE MASTER", "CHANGE MASTER TO MASTER_HOST = 'x'"),
     done(
         Statement,
@@ -53,20 +65,30 @@ pub(super) const FEATURES: &[Feature] = &[
     refused(Statement, "CLONE", "CLONE LOCAL DATA DIRECTORY = '/x'"),
     refused(
         Statement,
+        "CREATE AGGREGATE FUNCTION",
+        "CREATE AGGREGATE FUNCTION f RETURNS REAL SONAME 'f.so'",
+    ),
+    done(
+        Statement,
         "CREATE EVENT",
-        "CREATE EVENT e ON SCHEDULE EVERY 1 DAY DO SELECT 1",
+        "CREATE EVENT e ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1",
+    ),
+    done(
+        Statement,
+        "CREATE FUNCTION",
+        "CREATE FUNCTION f() RETURNS INT NO SQL RETURN 1",
     ),
     refused(
         Statement,
-        "CREATE FUNCTION",
-        "CREATE FUNCTION f() RETURNS INT RETURN 1",
+        "CREATE FUNCTION ... SONAME",
+        "CREATE FUNCTION f RETURNS REAL SONAME 'f.so'",
     ),
     refused(
         Statement,
         "CREATE LOGFILE GROUP",
         "CREATE LOGFILE GROUP g ADD UNDOFILE 'f' ENGINE NDB",
     ),
-    refused(Statement, "CREATE PROCEDURE", "CREATE PROCEDURE p() SELECT 1"),
+    done(Statement, "CREATE PROCEDURE", "CREATE PROCEDURE p() DO 1"),
     refused(
         Statement,
         "CREATE RESOURCE GROUP",
@@ -104,10 +126,10 @@ pub(super) const FEATURES: &[Feature] = &[
         "CREATE TABLE ... SELECT",
         "CREATE TABLE x AS SELECT id FROM t",
     ),
-    refused(
+    done(
         Statement,
         "CREATE TRIGGER",
-        "CREATE TRIGGER r BEFORE INSERT ON t FOR EACH ROW SET @x = 1",
+        "CREATE TABLE x (a INT); CREATE TRIGGER r BEFORE INSERT ON x FOR EACH ROW DO 1",
     ),
     refused(
         Statement,
@@ -116,19 +138,21 @@ pub(super) const FEATURES: &[Feature] = &[
     ),
     done(Statement, "CREATE VIEW", "CREATE VIEW v AS SELECT 1"),
     done(Statement, "DO", "DO 1 + 1"),
-    other(Statement, Support::Refused(1539), "DROP EVENT", "DROP EVENT e"),
-    other(
+    done(
         Statement,
-        Support::Refused(1305),
+        "DROP EVENT",
+        "CREATE EVENT e3 ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1; DROP EVENT e3",
+    ),
+    done(
+        Statement,
         "DROP FUNCTION",
-        "DROP FUNCTION f",
+        "CREATE FUNCTION f3() RETURNS INT NO SQL RETURN 1; DROP FUNCTION f3",
     ),
     refused(Statement, "DROP LOGFILE GROUP", "DROP LOGFILE GROUP g ENGINE NDB"),
-    other(
+    done(
         Statement,
-        Support::Refused(1305),
         "DROP PROCEDURE",
-        "DROP PROCEDURE p",
+        "CREATE PROCEDURE p3() DO 1; DROP PROCEDURE p3",
     ),
     refused(Statement, "DROP RESOURCE GROUP", "DROP RESOURCE GROUP g"),
     done(Statement, "DROP ROLE", "DROP ROLE r"),
@@ -140,11 +164,10 @@ pub(super) const FEATURES: &[Feature] = &[
         "DROP SPATIAL REFERENCE SYSTEM 9999",
     ),
     refused(Statement, "DROP TABLESPACE", "DROP TABLESPACE s"),
-    other(
+    done(
         Statement,
-        Support::Refused(1360),
         "DROP TRIGGER",
-        "DROP TRIGGER r",
+        "CREATE TABLE x (a INT); CREATE TRIGGER r BEFORE INSERT ON x FOR EACH ROW DO 1; DROP TRIGGER r",
     ),
     refused(Statement, "DROP UNDO TABLESPACE", "DROP UNDO TABLESPACE s"),
     done(Statement, "EXPLAIN", "EXPLAIN SELECT 1"),
@@ -173,7 +196,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "FLUSH TABLES t FOR EXPORT",
     ),
     done(Statement, "FLUSH USER_RESOURCES", "FLUSH USER_RESOURCES"),
-    refused(Statement, "GET", "GET DIAGNOSTICS @n = NUMBER"),
+    done(Statement, "GET DIAGNOSTICS", "DO 0; GET DIAGNOSTICS @n = NUMBER"),
     refused(Statement, "HANDLER", "HANDLER t OPEN"),
     refused(Statement, "HELP", "HELP 'SELECT'"),
     done(Statement, "IMPORT INTO", "IMPORT INTO t FROM 'file:///t.csv'"),
@@ -193,7 +216,11 @@ pub(super) const FEATURES: &[Feature] = &[
     done(Statement, "RESET BINARY LOGS", "RESET BINARY LOGS AND GTIDS"),
     refused(Statement, "RESET PERSIST", "RESET PERSIST"),
     done(Statement, "RESET REPLICA", "RESET REPLICA"),
-    refused(Statement, "RESIGNAL", "RESIGNAL"),
+    done(
+        Statement,
+        "RESIGNAL",
+        "CREATE PROCEDURE p5() BEGIN DECLARE EXIT HANDLER FOR 1062 RESIGNAL; END",
+    ),
     refused(Statement, "RESTART", "RESTART"),
     done(Statement, "RESTORE", "RESTORE TABLE t TO u FROM 'file:///saved'"),
     done(Statement, "SAVEPOINT", "SAVEPOINT s"),
@@ -205,7 +232,11 @@ pub(super) const FEATURES: &[Feature] = &[
     ),
     done(Statement, "SHOW BINLOG EVENTS", "SHOW BINLOG EVENTS LIMIT 1"),
     done(Statement, "SHUTDOWN", "SHUTDOWN"),
-    refused(Statement, "SIGNAL", "SIGNAL SQLSTATE '45000'"),
+    done(
+        Statement,
+        "SIGNAL",
+        "CREATE PROCEDURE p6() SIGNAL SQLSTATE '45000'",
+    ),
     refused(Statement, "START GROUP_REPLICATION", "START GROUP_REPLICATION"),
     done(
         Statement,
