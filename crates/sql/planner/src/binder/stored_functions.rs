@@ -1,0 +1,141 @@
+//! Binds calls of stored functions.
+
+use std::sync::Arc;
+
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Expr, Op, StoredFunctionCall, SubqueryId, SubqueryUse};
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::{Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, SubqueryResultMode};
+
+use super::{Binder, Clause};
+use crate::physical::node_builders::project;
+
+impl Binder<'_> {
+    /// Binds a call of a function that is not built in. Inside a view, an unqualified name belongs to the
+    /// view's database, and the view's security context needs the EXECUTE privilege.
+    pub(crate) fn stored_function(
+        &self,
+        database: Option<&str>,
+        name: &str,
+        args: Vec<Expr>,
+    ) -> Result<Expr> {
+        let database = match database {
+            Some(database) => database.into(),
+            None => self.default_database()?,
+        };
+        // The privilege is checked first, so that the error does not reveal whether the function exists.
+        let caller = self.env.check_execute(&database, name)?;
+        let Some(function) = self.env.context.stored_function(&database, name)? else {
+            return Err(Error::does_not_exist("FUNCTION", format!("{database}.{name}")));
+        };
+        let name = &function.name.original;
+        if args.len() != function.parameters.len() {
+            let (expected, given) = (function.parameters.len(), args.len());
+            let name = format!("{database}.{name}");
+            return Err(Error::wrong_argument_count_for_routine(
+                "FUNCTION", name, expected, given,
+            ));
+        }
+        let Some(returns) = &function.returns else {
+            return Err(Error::bug(format!("the function {name} has no result type")));
+        };
+        let typed = args.into_iter().zip(&function.parameters);
+        let args: Vec<Expr> = typed
+            .map(|(arg, parameter)| arg.into_assignment(&parameter.field_type))
+            .collect();
+        let call = Arc::new(StoredFunctionCall {
+            database: database.to_string(),
+            name: name.clone(),
+            id: function.id,
+            returns: returns.field_type.clone(),
+            deterministic: function.deterministic,
+            argument_types: args.iter().map(|arg| arg.field_type().clone()).collect(),
+            caller,
+        });
+        self.env.variables.borrow_mut().functions.push(call.clone());
+        Ok(Expr::new(
+            Op::StoredFunction(call),
+            args,
+            returns.field_type.clone(),
+        ))
+    }
+
+    /// Applies MySQL's rules for the stored function calls in a newly bound expression of `clause`.
+    pub(crate) fn settle_calls(&mut self, level: usize, clause: Clause, expr: &mut Expr) -> Result<()> {
+        if self.env.variables.borrow().functions.is_empty() {
+            return Ok(());
+        }
+        match clause {
+            Clause::Where | Clause::On => self.evaluate_constant_calls_once(expr)?,
+            Clause::GroupBy | Clause::OrderBy => {
+                // A key that repeats a select item is that item, and does not call its functions again.
+                let mut items = self.blocks[level].selected.iter().map(|item| &item.expr);
+                let is_repeated =
+                    |item: &&Expr| matches!(item.op, Op::Selected(_)) && item.args[0].is_written_like(expr);
+                if let Some(item) = items.find(is_repeated) {
+                    *expr = item.clone();
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Moves each call of a DETERMINISTIC function with constant arguments into an uncorrelated subquery. It
+    /// is then evaluated once, and its value can select a range of an index.
+    fn evaluate_constant_calls_once(&mut self, expr: &mut Expr) -> Result<()> {
+        match expr.op {
+            // A call in a branch must not run unless the branch is taken.
+            Op::Case | Op::Coalesce => return Ok(()),
+            Op::StoredFunction(_) if is_constant_call(expr) => {}
+            _ => {
+                let mut args = expr.args.iter_mut();
+                return args.try_for_each(|arg| self.evaluate_constant_calls_once(arg));
+            }
+        }
+        let id = self.subqueries.len();
+        let op = Op::Subquery {
+            id: SubqueryId(id),
+            usage: SubqueryUse::Scalar,
+            comparers: Arc::new([]),
+            rows: 1,
+            fixed: true,
+            has_effect: false,
+        };
+        let value = Expr::new(op, Vec::new(), expr.field_type().clone());
+        let call = std::mem::replace(expr, value);
+        let column = ResultColumn::computed("", call.field_type().clone());
+        let row = project(Node::new(1.0, NodeKind::Dual { width: 0 }), vec![call]);
+        let plan = QueryPlan::of(row, vec![column]);
+        let levels = self.levels(&plan, id + 1, &[])?;
+        self.levels_of_subqueries.insert(id, levels);
+        // IDs are reused after a failed decorrelation attempt.
+        self.joinable.remove(&id);
+        self.origins.remove(&id);
+        self.as_written.remove(&id);
+        self.subqueries.push(Some(SubqueryPlan {
+            plan,
+            outer: Vec::new(),
+            keyed: None,
+            wanted: SubqueryResultMode::First(2),
+            volatile: false,
+        }));
+        Ok(())
+    }
+}
+
+fn is_constant_call(call: &Expr) -> bool {
+    let mut is_constant = true;
+    walk(call, &mut |node| {
+        is_constant &= match &node.op {
+            Op::StoredFunction(call) => call.deterministic,
+            Op::Column { .. }
+            | Op::Outer { .. }
+            | Op::Aggregate { .. }
+            | Op::Window { .. }
+            | Op::Subquery { .. } => false,
+            op => !op.is_volatile(),
+        }
+    });
+    is_constant
+}
