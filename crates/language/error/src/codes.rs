@@ -43,7 +43,7 @@ macro_rules! codes {
                         code: $code,
                         sqlstate: *$state,
                         message: format!($text $(, $arg = $arg)*),
-                        class: ErrorClass::$class,
+                        class: Some(ErrorClass::$class),
                     }
                 }
             )*
@@ -53,16 +53,20 @@ macro_rules! codes {
 
 mod from_1;
 mod from_1400;
+mod from_3000;
 mod from_8000;
 
 /// The error codes as constants, named after their constructors.
 pub mod code {
     pub use super::from_1::code::*;
     pub use super::from_1400::code::*;
+    pub use super::from_3000::code::*;
     pub use super::from_8000::code::*;
 }
 
 /// Returns all errors, sorted by code.
 pub fn codes() -> impl Iterator<Item = &'static CodeInfo> {
-    from_1::ROWS.iter().chain(from_1400::ROWS).chain(from_8000::ROWS)
+    [from_1::ROWS, from_1400::ROWS, from_3000::ROWS, from_8000::ROWS]
+        .into_iter()
+        .flatten()
 }

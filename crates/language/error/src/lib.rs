@@ -3,9 +3,10 @@
 //!
 //! - `codes` holds the table of errors. Each row gives the code, SQLSTATE, class, message and advice for
 //!   the user, and generates a constructor. Errors without a specific code use 1105.
-//! - `warning` defines the entries of SHOW WARNINGS.
+//! - `warning` defines the entries of SHOW WARNINGS, and `diagnostics` the diagnostics area that holds them.
 
 mod codes;
+mod diagnostics;
 mod warning;
 
 use std::fmt;
@@ -14,7 +15,8 @@ use ilmenite_base::ErrorClass;
 use ilmenite_base::memory::{MemoryExhausted, MemoryLimitKind};
 
 pub use codes::{CodeInfo, code, codes};
-pub use warning::{Warning, WarningLevel};
+pub use diagnostics::Warnings;
+pub use warning::{SignalItems, Warning, WarningLevel};
 
 /// An error as a MySQL client sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +24,8 @@ pub struct Error {
     pub code: u16,
     pub sqlstate: [u8; 5],
     pub message: String,
-    class: ErrorClass,
+    /// The class, or `None` for an error that SIGNAL raised. A separate flag would enlarge every `Result`.
+    class: Option<ErrorClass>,
 }
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -46,7 +49,7 @@ impl Error {
                 code,
                 sqlstate: info.sqlstate,
                 message,
-                class: info.class,
+                class: Some(info.class),
             },
             None => Error::unknown(message),
         }
@@ -54,12 +57,28 @@ impl Error {
 
     /// Overrides the error's class, for callers that know the cause more precisely than the code indicates.
     pub fn with_class(mut self, class: ErrorClass) -> Self {
-        self.class = class;
+        self.class = Some(class);
         self
     }
 
     pub fn class(&self) -> ErrorClass {
-        self.class
+        self.class.unwrap_or(ErrorClass::User)
+    }
+
+    /// Creates the error of a SIGNAL or RESIGNAL statement, which can have any code and SQLSTATE.
+    pub fn signalled(code: u16, sqlstate: [u8; 5], message: String) -> Self {
+        Error {
+            code,
+            sqlstate,
+            message,
+            class: None,
+        }
+    }
+
+    /// Returns whether SIGNAL or RESIGNAL raised the error. Its code then says nothing about the server's
+    /// state, so it must not cause a retry or a rollback.
+    pub fn is_signalled(&self) -> bool {
+        self.class.is_none()
     }
 
     /// Returns the SQLSTATE as a string.

@@ -3,6 +3,10 @@
 codes! {
     cannot_stat(file, errno) = 13 b"HY000" User "Can't get stat of '{file}' (OS errno {errno})",
         "Check that the path exists and that the server has permission to read it.";
+    too_many_search_words(place, limit) = 191 b"HY000" User "Too many words in a full-text {place}; the limit is {limit}",
+        "Shorten the phrase or the search string.";
+    search_nested_too_deeply() = 209 b"HY000" User "Too many nested sub-expressions in a full-text search",
+        "Use at most 32 levels of parentheses in the search string.";
     database_exists(name) = 1007 b"HY000" User "Can't create database '{name}'; database exists",
         "Choose another name, or use CREATE DATABASE IF NOT EXISTS.";
     drop_unknown_database(name) = 1008 b"HY000" User "Can't drop database '{name}'; database doesn't exist",
@@ -53,6 +57,8 @@ codes! {
         "Remove the attribute that is not valid for the column's type, or change the type.";
     syntax(near) = 1064 b"42000" User "You have an error in your SQL syntax; check the manual that corresponds to your MySQL server version for the right syntax to use {near}",
         "Correct the statement at the position that the message shows.";
+    search_syntax(found) = 1064 b"42000" User "syntax error, unexpected {found} in the full-text search string",
+        "Remove the characters + - > < ( ) ~ * and @ from user input, or put the input in double quotes.";
     empty_query() = 1065 b"42000" User "Query was empty",
         "Send a non-empty statement.";
     not_unique_table(name) = 1066 b"42000" User "Not unique table/alias: '{name}'",
@@ -121,6 +127,8 @@ codes! {
         "Define at most 1017 columns in a table.";
     row_too_big(max) = 1118 b"42000" User "Row size too large. The maximum row size for the used table type, not counting BLOBs, is {max}. This includes storage overhead, check the manual. You have to change some columns to TEXT or BLOBs",
         "Use TEXT or BLOB.";
+    unknown_fulltext_parser(name) = 1128 b"HY000" User "Function '{name}' is not defined",
+        "Use WITH PARSER ngram, or omit the clause.";
     column_count_mismatch(row) = 1136 b"21S01" User "Column count doesn't match value count at row {row}",
         "Supply exactly one value for each column.";
     invalid_use_of_null() = 1138 b"22004" User "Invalid use of NULL value",
@@ -157,8 +165,12 @@ codes! {
         "Filter on an indexed column, add LIMIT, or run SET sql_safe_updates = 0.";
     key_does_not_exist(key, table) = 1176 b"42000" User "Key '{key}' doesn't exist in table '{table}'",
         "List the table's indexes with SHOW INDEX.";
+    check_not_implemented(what) = 1178 b"42000" User "The storage engine for the table doesn't support {what}",
+        "Do not partition a table that has a geometry column.";
     init_connect_failed(id, user, host, detail) = 1184 b"08S01" User "Aborting connection {id} to db: 'unconnected' user: '{user}' host: '{host}' (init_connect: {detail})",
         "Ask an administrator to correct init_connect. Administrators can still connect, because it does not run for them.";
+    no_matching_fulltext_index() = 1191 b"HY000" User "Can't find FULLTEXT index matching the column list",
+        "Name exactly the columns of a visible FULLTEXT index in MATCH. An index that was built after the transaction's snapshot is usable only in a new transaction.";
     lock_or_active_transaction() = 1192 b"HY000" User "Can't execute the given command because you have active locked tables or an active transaction",
         "Run UNLOCK TABLES or COMMIT first.";
     unknown_system_variable(name) = 1193 b"HY000" User "Unknown system variable '{name}'",
@@ -179,6 +191,10 @@ codes! {
         "Retry the transaction.";
     serialization_failure() = 1213 b"40001" Transient "Serialization failure: another transaction changed rows that this transaction has read; try restarting transaction",
         "The transaction was rolled back. Retry it.";
+    match_on_derived_rows() = 1214 b"HY000" User "The used table type doesn't support FULLTEXT indexes: MATCH needs the rows of a base table",
+        "Move MATCH into the derived table or view, next to the table that has the index.";
+    fulltext_on_partitioned_table() = 1214 b"HY000" User "The used table type doesn't support FULLTEXT indexes",
+        "A table cannot have both partitions and a FULLTEXT index. Remove one of them.";
     cannot_add_foreign_key() = 1215 b"HY000" User "Cannot add foreign key constraint",
         "Temporary tables do not support foreign keys. Remove the constraint.";
     command_failed(command, detail) = 1220 b"HY000" User "Error when executing command {command}: {detail}",
@@ -223,6 +239,8 @@ codes! {
         "Give the subquery in FROM an alias.";
     client_too_old_for_plugin() = 1251 b"08004" User "Client does not support authentication protocol requested by server; consider upgrading MySQL client",
         "Use a newer client, or an account with mysql_native_password.";
+    spatial_index_nullable() = 1252 b"42000" User "All parts of a SPATIAL index must be NOT NULL",
+        "Declare the column NOT NULL.";
     collation_charset_mismatch(collation, charset) = 1253 b"42000" User "COLLATION '{collation}' is not valid for CHARACTER SET '{charset}'",
         "Choose a collation of that character set (SHOW COLLATION).";
     zlib_too_big(max) = 1256 b"HY000" User "Uncompressed data size too large; the maximum size is {max} (probably, length of uncompressed data was corrupted)",
@@ -259,6 +277,8 @@ codes! {
         "Give SQL_BEFORE_GTIDS, SQL_AFTER_GTIDS, or both SOURCE_LOG_FILE and SOURCE_LOG_POS, and start the SQL thread.";
     wrong_index_name(name) = 1280 b"42000" User "Incorrect index name '{name}'",
         "Choose a name of 1 to 64 characters other than PRIMARY.";
+    bad_fulltext_column(column) = 1283 b"HY000" User "Column '{column}' cannot be part of FULLTEXT index",
+        "Use CHAR, VARCHAR or TEXT columns that have the same collation, in a character set other than binary, ucs2, utf16, utf16le and utf32.";
     unknown_engine(engine) = 1286 b"42000" User "Unknown storage engine '{engine}'",
         "Omit the ENGINE option.";
     non_updatable_table(table, statement) = 1288 b"HY000" User "The target table {table} of the {statement} is not updatable",
@@ -285,14 +305,66 @@ codes! {
         "Send text in the connection's character set.";
     allowed_packet_overflowed(function, bytes) = 1301 b"HY000" User "Result of {function}() was larger than max_allowed_packet ({bytes}) - truncated",
         "Produce a smaller result, or raise max_allowed_packet.";
+    nested_program_definition(kind) = 1303 b"2F003" User "Can't create a {kind} from within another stored routine",
+        "Run the CREATE statement outside of any stored program.";
+    routine_exists(kind, name) = 1304 b"42000" User "{kind} {name} already exists",
+        "Choose another name, or drop the existing routine first.";
     does_not_exist(kind, name) = 1305 b"42000" User "{kind} {name} does not exist",
         "Check the spelling.";
+    unknown_label(statement, label) = 1308 b"42000" User "{statement} with no matching label: {label}",
+        "Name the label of an enclosing loop, or for LEAVE an enclosing block. A handler cannot name outer labels.";
+    duplicate_label(label) = 1309 b"42000" User "Redefining label {label}",
+        "Give nested blocks and loops different labels.";
+    end_label_differs(label) = 1310 b"42000" User "End-label {label} without match",
+        "Use the same label at the start and the end.";
+    procedure_cannot_return_results(name) = 1312 b"0A000" User "PROCEDURE {name} can't return a result set in the given context",
+        "Connect with the client flag CLIENT_MULTI_RESULTS, or use SELECT … INTO.";
+    return_outside_function() = 1313 b"42000" User "RETURN is only allowed in a FUNCTION",
+        "Label the outermost block and use LEAVE.";
+    not_allowed_in_stored_program(statement) = 1314 b"0A000" User "{statement} is not allowed in stored procedures",
+        "Run the statement outside of the stored program.";
     query_interrupted() = 1317 b"70100" Cancelled "Query execution was interrupted",
         "The statement was stopped by KILL, a timeout or a shutdown. Run it again if needed.";
     ddl_job_detached(id) = 1317 b"70100" Cancelled "Query execution was interrupted; DDL job {id} continues in the background",
         "Monitor the job with ADMIN SHOW DDL JOBS, or cancel it with ADMIN CANCEL DDL JOBS.";
+    wrong_argument_count_for_routine(kind, name, expected, got) = 1318 b"42000" User "Incorrect number of arguments for {kind} {name}; expected {expected}, got {got}",
+        "Pass one argument for each parameter (SHOW CREATE PROCEDURE or SHOW CREATE FUNCTION).";
+    undefined_condition(name) = 1319 b"42000" User "Undefined CONDITION: {name}",
+        "Declare the condition in an enclosing block.";
+    function_without_return(name) = 1320 b"42000" User "No RETURN found in FUNCTION {name}",
+        "Add a RETURN statement.";
+    function_ended_without_return(name) = 1321 b"2F005" User "FUNCTION {name} ended without RETURN",
+        "Add a RETURN statement to every path through the function.";
+    cursor_with_into() = 1323 b"42000" User "Cursor SELECT must not have INTO",
+        "Remove the INTO clause, and read the rows with FETCH.";
+    undefined_cursor(name) = 1324 b"42000" User "Undefined CURSOR: {name}",
+        "Declare the cursor in an enclosing block.";
+    cursor_already_open() = 1325 b"24000" User "Cursor is already open",
+        "CLOSE the cursor before you open it again.";
+    cursor_not_open() = 1326 b"24000" User "Cursor is not open",
+        "OPEN the cursor first.";
+    undeclared_variable(name) = 1327 b"42000" User "Undeclared variable: {name}",
+        "Declare the variable in an enclosing block, or use a user variable.";
+    wrong_fetch_variable_count() = 1328 b"HY000" User "Incorrect number of FETCH variables",
+        "Name one variable for each column of the cursor's query.";
     no_data() = 1329 b"02000" User "No data - zero rows fetched, selected, or processed",
         "The query returned no rows, so the target variables are unchanged.";
+    duplicate_parameter(name) = 1330 b"42000" User "Duplicate parameter: {name}",
+        "Give each parameter a different name.";
+    duplicate_variable(name) = 1331 b"42000" User "Duplicate variable: {name}",
+        "Give each variable of a block a different name.";
+    duplicate_condition(name) = 1332 b"42000" User "Duplicate condition: {name}",
+        "Give each condition of a block a different name.";
+    duplicate_cursor(name) = 1333 b"42000" User "Duplicate cursor: {name}",
+        "Give each cursor of a block a different name.";
+    not_allowed_in_function_or_trigger(what) = 1336 b"0A000" User "{what} is not allowed in stored function or trigger",
+        "Move the statement to a procedure that no function or trigger calls.";
+    variable_after_cursor_or_handler() = 1337 b"42000" User "Variable or condition declaration after cursor or handler declaration",
+        "Declare variables and conditions first, then cursors, then handlers.";
+    cursor_after_handler() = 1338 b"42000" User "Cursor declaration after handler declaration",
+        "Declare cursors before handlers.";
+    case_not_found() = 1339 b"20000" User "Case not found for CASE statement",
+        "Add an ELSE branch. Its body can be an empty BEGIN END.";
     view_no_explain() = 1345 b"HY000" User "EXPLAIN/SHOW can not be issued; lacking privileges for underlying table",
         "A plan reveals view definitions, so it requires SHOW VIEW on the views and SELECT on their tables.";
     wrong_object(name, kind) = 1347 b"HY000" User "'{name}' is not {kind}",
@@ -311,8 +383,18 @@ codes! {
         "This is a warning. Omit the ALGORITHM clause to avoid it.";
     view_invalid(view) = 1356 b"HY000" User "View '{view}' references invalid table(s) or column(s) or function(s) or definer/invoker of view lack rights to use them",
         "Inspect the definition with SHOW CREATE VIEW, and correct it with CREATE OR REPLACE VIEW.";
+    nested_routine_change(kind) = 1357 b"HY000" User "Can't drop or alter a {kind} from within another stored routine",
+        "Run the statement outside of any stored program.";
+    trigger_exists() = 1359 b"HY000" User "Trigger already exists",
+        "Trigger names are unique within a database. Choose another name, or drop the existing trigger first.";
     no_such_trigger() = 1360 b"HY000" User "Trigger does not exist",
-        "Ilmenite does not support triggers.";
+        "List the triggers of the database with SHOW TRIGGERS.";
+    trigger_on_view_or_temporary(table) = 1361 b"HY000" User "Trigger's '{table}' is view or temporary table",
+        "Create the trigger on a permanent table.";
+    trigger_row_is_read_only(row, timing) = 1362 b"HY000" User "Updating of {row} row is not allowed in {timing}trigger",
+        "Assign only to NEW, and only in a BEFORE trigger.";
+    no_such_trigger_row(row, event) = 1363 b"HY000" User "There is no {row} row in on {event} trigger",
+        "Use NEW in INSERT and UPDATE triggers, and OLD in UPDATE and DELETE triggers.";
     no_default_for_field(column) = 1364 b"HY000" User "Field '{column}' doesn't have a default value",
         "Give the column a value.";
     division_by_zero() = 1365 b"22012" User "Division by 0",
@@ -325,6 +407,8 @@ codes! {
         "Remove WITH CHECK OPTION.";
     view_check_failed(view) = 1369 b"HY000" User "CHECK OPTION failed '{view}'",
         "The row does not satisfy the view's WHERE clause. Correct the row, or write it to the base table.";
+    routine_access_denied(command, user, host, routine) = 1370 b"42000" User "{command} command denied to user '{user}'@'{host}' for routine '{routine}'",
+        "Ask an administrator to grant the privilege on the routine or on its database.";
     unknown_target_binlog() = 1373 b"HY000" User "Target log not found in binlog index",
         "Name a file that SHOW BINARY LOGS lists.";
     too_many_placeholders() = 1390 b"HY000" User "Prepared statement contains too many placeholders",

@@ -81,6 +81,8 @@ codes! {
         "A dropped table is retained for ilmenite_ddl_undo_hours, or less if the store runs low on space.";
     foreign_key_not_recovered(table, clause) = 8293 b"HY000" User "A foreign key was not recovered with table '{table}': {clause}",
         "This is only a note. Add the key again with ALTER TABLE … ADD FOREIGN KEY, which validates the rows.";
+    program_not_recovered(kind, name, reason) = 8293 b"HY000" User "{kind} {name} was not recovered, because {reason}",
+        "This is only a note. Create the stored program again.";
     constraint_not_restored(name, reason) = 8294 b"HY000" User "The column was restored without constraint '{name}': {reason}",
         "Correct the rows inserted since the drop of the column, then add the constraint again.";
     gc_too_early(start, safe_point) = 9006 b"HY000" Permanent "GC life time is shorter than transaction duration, transaction starts at {start}, GC safe point is {safe_point}",

@@ -1,0 +1,102 @@
+//! The interface through which the interpreter reaches variables, the session and its tables.
+
+use std::collections::VecDeque;
+
+use async_trait::async_trait;
+use ilmenite_base::memory::MemoryReservation;
+use ilmenite_error::{Error, Result, Warnings};
+use ilmenite_parser::{Call, ParsedStatement};
+use ilmenite_types::{Datum, FieldType, TypeCode};
+use sqlparser::ast as sql;
+
+use crate::instruction::Target;
+
+/// A value with the type of the expression that produced it.
+#[derive(Debug, Clone)]
+pub struct TypedValue {
+    pub value: Datum,
+    pub field_type: FieldType,
+}
+
+impl TypedValue {
+    pub fn null() -> Self {
+        TypedValue {
+            value: Datum::Null,
+            field_type: FieldType::new(TypeCode::Null),
+        }
+    }
+}
+
+/// The materialized result of a query.
+pub struct RowBuffer {
+    pub types: Vec<FieldType>,
+    pub rows: VecDeque<Vec<Datum>>,
+    /// Whether the query had more rows than the interpreter asked for.
+    pub is_truncated: bool,
+    /// The memory of the rows, which counts against the session's quota until the buffer is dropped.
+    pub memory: MemoryReservation,
+}
+
+impl RowBuffer {
+    /// Removes and returns the first row.
+    pub fn next_row(&mut self) -> Option<impl Iterator<Item = TypedValue> + '_> {
+        let values = self.rows.pop_front()?.into_iter().zip(&self.types);
+        Some(values.map(|(value, field_type)| TypedValue {
+            value,
+            field_type: field_type.clone(),
+        }))
+    }
+}
+
+/// The environment of one running program.
+///
+/// The expressions and statements that the interpreter passes are parts of the [`Program`](crate::Program),
+/// so a host can cache their plans by address. A host adds the warnings that they raise to the diagnostics
+/// area, which the interpreter clears.
+#[async_trait]
+pub trait Host: Send {
+    /// Fails if the statement that runs the program has been stopped, and yields to other tasks if its time
+    /// slice is over.
+    async fn checkpoint(&mut self) -> Result<()>;
+
+    /// Starts an instruction whose expressions see the variables of `scope`.
+    fn begin_instruction(&mut self, scope: usize);
+
+    /// Evaluates an expression. If `strict` is set and `sql_mode` is strict, an invalid value is an error, as
+    /// in a statement that writes.
+    async fn evaluate(&mut self, expr: &sql::Expr, strict: bool) -> Result<TypedValue>;
+
+    /// Returns whether a condition is true. NULL is not.
+    async fn test(&mut self, condition: &sql::Expr) -> Result<bool>;
+
+    /// Stores a value. A slot converts it as a column of the slot's type does.
+    fn assign(&mut self, target: &Target, value: TypedValue) -> Result<()>;
+
+    /// Stores a value like `assign`, but truncates it with a warning even in strict mode.
+    fn assign_leniently(&mut self, target: &Target, value: TypedValue) -> Result<()>;
+
+    /// Runs a statement, and sends its result set to the client.
+    async fn run(&mut self, statement: &ParsedStatement) -> Result<()>;
+
+    /// Runs a query, and stops it if it has more than `max_rows` rows.
+    async fn query(&mut self, query: &ParsedStatement, max_rows: usize) -> Result<RowBuffer>;
+
+    /// Calls a procedure, and assigns its OUT parameters to `targets`.
+    async fn call(&mut self, call: &Call, targets: &[Option<Target>]) -> Result<()>;
+
+    /// Ends the result set that a failed statement had begun to send, if there is one.
+    async fn end_partial_result(&mut self) -> Result<()>;
+
+    /// Returns whether a handler may catch the error. KILL, for example, must end the program.
+    fn may_handle(&self, error: &Error) -> bool;
+
+    /// Returns whether `sql_mode` is strict.
+    fn is_strict(&self) -> bool;
+
+    fn diagnostics(&mut self) -> &mut Warnings;
+
+    /// Returns the value of ROW_COUNT().
+    fn row_count(&self) -> i64;
+
+    fn set_row_count(&mut self, rows: i64);
+}
