@@ -10,7 +10,7 @@ use ilmenite_base::memory;
 use ilmenite_catalog::NodeRole;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::EmbeddedOptions;
-use ilmenite_frontend::Session;
+use ilmenite_frontend::{EventScheduler, Session};
 use ilmenite_server::{Server, ServerConfig};
 use ilmenite_session::NodeServices;
 use ilmenite_store::StoreRef;
@@ -67,6 +67,7 @@ const STORE_SHARE: u64 = 8;
 pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
     pub server: Server,
+    events: EventScheduler,
     store: StoreRef,
     /// The same store as `store`, if it is embedded in this process.
     own: Option<InProcessStore>,
@@ -151,7 +152,7 @@ impl Node {
                 own.store.name_partitions_with(namer);
             }
             match start_server(args, inputs, &engine).await {
-                Ok((server, statements)) => Ok((engine, server, statements)),
+                Ok((server, runtimes, lanes)) => Ok((engine, server, runtimes, lanes)),
                 Err(error) => {
                     engine.shutdown().await;
                     Err(error)
@@ -159,7 +160,8 @@ impl Node {
             }
         };
         match started.await {
-            Ok((engine, server, _statements)) => Ok(Node {
+            Ok((engine, server, _statements, lanes)) => Ok(Node {
+                events: EventScheduler::start(&engine, lanes),
                 engine,
                 server,
                 store,
@@ -177,7 +179,7 @@ impl Node {
     }
 
     pub(crate) async fn stop(self) {
-        self.server.shutdown(self.drain).await;
+        tokio::join!(self.events.stop(), self.server.shutdown(self.drain));
         self.engine.shutdown().await;
         let closed = match self.own {
             Some(own) => own.close().await,
@@ -195,7 +197,7 @@ async fn start_server(
     args: &ServerArgs,
     inputs: CheckedInputs,
     engine: &Arc<NodeServices>,
-) -> Result<(Server, StatementRuntimes), String> {
+) -> Result<(Server, StatementRuntimes, Lanes), String> {
     if let Some((path, text)) = &inputs.init_file {
         let ran = Session::run_unchecked(engine, text).await;
         ran.map_err(|e| format!("--init-file {}: {e}", path.display()))?;
@@ -209,10 +211,10 @@ async fn start_server(
         listen: inputs.listen,
         advertise_address: args.advertise_address.clone(),
         metrics_token: inputs.metrics_token,
-        statements,
+        statements: statements.clone(),
     };
     let server = Server::start(engine.clone(), config).await;
-    Ok((server.map_err(|e| e.to_string())?, runtimes))
+    Ok((server.map_err(|e| e.to_string())?, runtimes, statements))
 }
 
 /// Opens the embedded store. Returns the store and the node's directory for temporary files, which defaults

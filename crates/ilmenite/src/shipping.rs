@@ -331,7 +331,13 @@ pub(crate) async fn restore_store(args: RestoreStoreArgs) -> Result<(), String> 
     ilmenite_migrate::end_after_restore(&store)
         .await
         .map_err(|e| e.to_string())?;
+    let has_events = ilmenite_catalog::pause_events_after_restore(&store)
+        .await
+        .map_err(|e| e.to_string())?;
     store.close().await.map_err(|e| e.to_string())?;
+    if has_events {
+        eprintln!("events do not run in the restored store until you run SET GLOBAL event_scheduler = ON");
+    }
     let time = jiff::Timestamp::from_millisecond(reached.millis() as i64).map_err(|e| e.to_string())?;
     println!(
         "{}: restored all commits up to {time} (timestamp {reached})",

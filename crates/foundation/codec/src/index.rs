@@ -26,15 +26,18 @@
 //! uses the plain layout if its keys lose nothing, that is, if its `_bin` strings have no trailing spaces.
 //!
 //! A row normally has one entry per index. In a multi-valued index, a row has one entry per array element, or
-//! a single NULL entry if the array is NULL.
+//! a single NULL entry if the array is NULL. FULLTEXT indexes have their own format: see [`crate::fulltext`].
 
 mod decode;
 mod encode;
+mod handle_encoder;
 mod key_parts;
 mod partition;
+mod words;
 
 pub use decode::IndexDecoder;
-pub use encode::{HandleEncoder, IndexEncoder, RowEntries};
+pub use encode::{IndexEncoder, RowEntries};
+pub use handle_encoder::HandleEncoder;
 pub use key_parts::KeyPartEncoder;
 pub use partition::renumber_partition;
 

@@ -5,6 +5,7 @@
 //! - `column`: the encoding of one column's values, derived from the column's type
 //! - `row`: TiDB's row format, version 2
 //! - `index`: the keys and values of index entries
+//! - `fulltext`: the entries of FULLTEXT indexes
 //! - `array`: the in-memory encoding of arrays for multi-valued indexes
 //!
 //! All functions are pure: they do no I/O, read no clock and know nothing about schema changes. The encodings
@@ -12,6 +13,7 @@
 
 pub mod array;
 mod column;
+pub mod fulltext;
 pub mod index;
 pub mod key;
 pub mod memcomparable;

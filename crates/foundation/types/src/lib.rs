@@ -6,12 +6,14 @@
 //! - [`Datum`]: a single value
 //! - [`Column`]: a vector of values, for vectorized execution
 //! - [`FieldType`]: the type of a column or expression
+//! - [`BlobSubtype`]: the geometry and VECTOR types
 //! - `decimal`: exact decimals of up to 65 digits
 //! - `time`: dates, times, durations and time zones
 //! - `json`: JSON documents in TiDB's binary format, and JSON paths
 //! - `collation`: character sets, string comparison and sort keys
 //! - `text.rs` and `default.rs`: the text form of values, and column defaults
 
+mod blob_subtype;
 mod collation;
 pub mod column;
 mod datum;
@@ -25,6 +27,7 @@ mod text;
 pub mod time;
 pub mod uvarint;
 
+pub use blob_subtype::{BlobSubtype, GeometryType};
 pub use collation::{Charset, Collation};
 pub use column::Column;
 pub use datum::Datum;

@@ -5,6 +5,7 @@ mod calls;
 mod expansion_limits;
 mod fold;
 mod literal;
+mod match_against;
 mod names;
 mod operators;
 mod predicates;

@@ -80,7 +80,7 @@ impl fmt::Display for Expr {
             Op::Collate => write!(f, "({} collate {})", args[0], self.ty.collation),
             Op::Let => call("let", args, f),
             Op::Bound(at) => write!(f, "${}", at + 1),
-            Op::Selected(_) => write!(f, "{}", args[0]),
+            Op::Selected(_) | Op::Relevance => write!(f, "{}", args[0]),
             Op::Row => call("", args, f),
             Op::Subquery { id, usage, .. } => subquery(id.0, *usage, args, f),
             Op::DateArith { unit, subtract } => {
@@ -100,6 +100,7 @@ impl fmt::Display for Expr {
             }
             Op::JsonValue(_) => call("json_value", args, f),
             Op::Func(def) => call(&def.name.to_lowercase(), args, f),
+            Op::StoredFunction(stored) => call(&stored.name, args, f),
         }
     }
 }

@@ -46,6 +46,7 @@ impl PartialEq for Op {
                 },
             ) => a == b && x == y,
             (Case, Case) | (Coalesce, Coalesce) | (BitNot, BitNot) | (Collate, Collate) | (Row, Row) => true,
+            (Relevance, Relevance) => true,
             (NullIf(a), NullIf(b)) => a == b,
             (Cast { target: a, .. }, Cast { target: b, .. }) => a == b,
             (ArithInt(a), ArithInt(b)) => a == b,

@@ -97,8 +97,7 @@ impl Expr {
             }
             Op::Assign(name) => ctx.waits.once(self.place(), || {
                 let value = self.args[0].eval_exact(row, ctx)?;
-                let variables = ctx.variables.get();
-                let variables = variables.ok_or_else(|| {
+                let variables = ctx.variables.get().ok_or_else(|| {
                     Error::bug("cannot assign to a user variable: the statement has no variable store")
                 })?;
                 variables.set_user_variable(name, UserVariable::new(value.clone(), &self.ty))?;
@@ -131,6 +130,10 @@ impl Expr {
             Op::Let => self.with_bound_values(row, ctx),
             Op::Bound(at) => slot_of(row, row.len().wrapping_sub(at + 1), "operand").cloned(),
             Op::Selected(_) => self.args[0].eval_exact(row, ctx),
+            Op::Relevance => self.args[0].eval_exact(row, ctx).map(|value| match value {
+                Datum::Null => Datum::Double(0.0),
+                relevance => relevance,
+            }),
             Op::Row => Err(Error::operand_columns(1)),
             Op::Subquery {
                 id, usage, comparers, ..
@@ -146,6 +149,7 @@ impl Expr {
                 .waits
                 .once(self.place(), || Args { expr: self, row, ctx }.call(def)),
             Op::Func(def) => Args { expr: self, row, ctx }.call(def),
+            Op::StoredFunction(call) => self.call_stored(call, row, ctx),
         }
     }
 

@@ -18,9 +18,11 @@ mod math;
 mod misc;
 mod regexp;
 mod sequence;
+mod spatial;
 pub(crate) mod string;
 mod string_types;
 mod time;
+mod vector;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -47,6 +49,8 @@ static TABLES: &[(&str, &[FuncDef])] = &[
     ("JSON", json::FUNCTIONS),
     ("JSON", json_search::FUNCTIONS),
     ("JSON", json_schema::FUNCTIONS),
+    ("Spatial", spatial::FUNCTIONS),
+    ("Vector", vector::FUNCTIONS),
     ("Miscellaneous", misc::FUNCTIONS),
     ("Encryption", crypt::FUNCTIONS),
     ("IP address and UUID", inet_uuid::FUNCTIONS),

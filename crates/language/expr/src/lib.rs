@@ -15,6 +15,7 @@
 //! 5. `eval` evaluates an `Expr` for one row. It evaluates the operands and passes their values to a kernel
 //!    or a function. The kernels and the evaluation context are in [`ilmenite_kernel`].
 //! 6. `func` is the registry of built-in functions, with the result type and implementation of each.
+//!    `stored_function.rs` evaluates calls of all other functions.
 //! 7. `agg` implements aggregate calls, their accumulators and group keys. `json_table.rs` and
 //!    `json_value.rs` implement `JSON_TABLE` and `JSON_VALUE`.
 //! 8. `vectorized` evaluates expressions and aggregates over batches of rows.
@@ -36,6 +37,7 @@ mod nullability;
 mod options;
 mod scope;
 mod sort_order;
+mod stored_function;
 #[cfg(test)]
 mod tests;
 mod typing;
@@ -45,6 +47,7 @@ mod window;
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
 pub use build::{ExprBuilder, words_of_call};
 pub use func::function_names;
+pub use ilmenite_fulltext::SearchMode;
 pub use json_elements::RequiredElements;
 pub use json_table::JsonTable;
 pub use node::{Coercibility, Expr, Op, SubqueryUse};
@@ -67,4 +70,5 @@ pub use ilmenite_kernel::context::{
     SubqueryId, UserLocks, UserNames, UserVariable, Variables,
 };
 pub use ilmenite_kernel::mode::SqlMode;
+pub use ilmenite_kernel::stored_functions::{FunctionFuture, StoredFunctionCall, StoredFunctions};
 pub use ilmenite_kernel::value::{self, text_of};

@@ -10,6 +10,7 @@ use ilmenite_kernel::cast::CastTarget;
 use ilmenite_kernel::compare::{CmpOp, Comparer, InSet};
 use ilmenite_kernel::context::{EvalContext, SubqueryId};
 use ilmenite_kernel::like::LikePattern;
+use ilmenite_kernel::stored_functions::StoredFunctionCall;
 use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_kernel::{types, value};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
@@ -194,7 +195,11 @@ pub enum Op {
     Extract(IntervalUnit),
     TimestampDiff(IntervalUnit),
     JsonValue(Arc<JsonValue>),
+    /// `MATCH … AGAINST`. The operand reads the relevance that the scan of the searched table has computed.
+    /// The result is 0 if the operand is NULL, as in the unmatched rows of an outer join.
+    Relevance,
     Func(&'static FuncDef),
+    StoredFunction(Arc<StoredFunctionCall>),
 }
 
 /// The volatility class of a function, which determines how long its result stays valid.
@@ -267,7 +272,7 @@ impl Op {
             Op::Func(def) => def.purity >= Purity::Volatile,
             Op::UserVariable { assigned, .. } => *assigned,
             Op::Subquery { has_effect, .. } => *has_effect,
-            Op::Assign(_) | Op::Bound(_) => true,
+            Op::Assign(_) | Op::Bound(_) | Op::StoredFunction(_) => true,
             _ => false,
         }
     }
@@ -542,6 +547,7 @@ impl Expr {
                 def.purity == Purity::Waiting || (def.name == "LAST_INSERT_ID" && !self.args.is_empty())
             }
             Op::Assign(_)
+            | Op::StoredFunction(_)
             | Op::UserVariable { assigned: true, .. }
             | Op::Subquery { has_effect: true, .. } => true,
             _ => false,
@@ -553,6 +559,7 @@ impl Expr {
     /// [`EvalContext::waiting`].
     pub fn may_wait(&self) -> bool {
         matches!(self.op, Op::Func(def) if def.purity == Purity::Waiting)
+            || matches!(self.op, Op::StoredFunction(_))
             || self.args.iter().any(Expr::may_wait)
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_fulltext::SearchMode;
 use ilmenite_kernel::compare::Comparer;
 use ilmenite_kernel::context::SubqueryId;
 use ilmenite_kernel::types;
@@ -77,6 +78,11 @@ pub trait Scope {
     ) {
     }
 
+    /// Resolves `MATCH (columns) AGAINST (text)` to an `Expr::relevance`.
+    fn relevance(&mut self, _columns: &[ColumnName<'_>], _text: Expr, _mode: SearchMode) -> Result<Expr> {
+        Err(Error::not_supported_yet("MATCH outside a query on a table"))
+    }
+
     /// Notifies the scope that the arguments of an aggregate are about to be compiled.
     fn aggregate_begins(&mut self) {}
 
@@ -132,6 +138,17 @@ pub trait Scope {
     /// Checks that this sequence may be read here, or modified if `moves` is set.
     fn check_sequence(&mut self, _database: &str, _name: &str, _moves: bool) -> Result<()> {
         Ok(())
+    }
+
+    /// Binds a call of a function that is not built in. The database and the name are as written. Returns
+    /// `None` if the scope has no stored functions.
+    fn stored_function(
+        &mut self,
+        _database: Option<&str>,
+        _name: &str,
+        _args: Vec<Expr>,
+    ) -> Result<Option<Expr>> {
+        Ok(None)
     }
 
     /// Returns the type of a system variable. Fails with error 1193 if the variable does not exist.

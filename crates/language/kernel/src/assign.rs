@@ -1,5 +1,6 @@
 //! Converts values to a column's type for storage, following MySQL's rules for assignment.
 
+mod blob_subtype;
 mod enum_set;
 pub mod fast_path;
 
@@ -70,7 +71,10 @@ pub fn convert_for_column(
         TypeCode::Bit => to.bits(&value),
         TypeCode::Json => to.json(value, from),
         TypeCode::Null => Ok(Datum::Null),
-        _ => to.text(value, from),
+        _ => match target.subtype {
+            Some(subtype) => to.of_subtype(subtype, value, from),
+            None => to.text(value, from),
+        },
     }
 }
 

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking_calls::BlockingCalls;
 use crate::mode::SqlMode;
+use crate::stored_functions::StoredFunctions;
 use crate::types;
 use crate::value::text_of;
 
@@ -41,11 +42,7 @@ impl WarningSink {
         self.total.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.kept.lock();
         if kept.len() < self.max_kept {
-            kept.push(Warning {
-                level,
-                code: error.code,
-                message: error.message,
-            });
+            kept.push(Warning::new(level, error));
         }
     }
 
@@ -274,6 +271,8 @@ pub struct StatementFacts {
     pub gtids: Option<Arc<dyn Gtids>>,
     /// The provider of subquery results. Set after planning.
     pub subqueries: OnceLock<Arc<dyn Subqueries>>,
+    /// The runner of stored functions. Set after planning, and only if the statement calls one.
+    pub functions: OnceLock<Arc<dyn StoredFunctions>>,
     /// The 1-based number of the row being written, for error messages.
     pub row_number: AtomicU64,
     /// The state of blocking function calls, such as `SLEEP` and `GET_LOCK`. It is empty when the statement
@@ -346,6 +345,7 @@ impl Default for StatementFacts {
             sequences: None,
             gtids: None,
             subqueries: OnceLock::new(),
+            functions: OnceLock::new(),
             row_number: AtomicU64::new(1),
             waits: BlockingCalls::default(),
             random: Mutex::new(RandomState::default()),

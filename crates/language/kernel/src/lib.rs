@@ -7,7 +7,7 @@
 //! 1. [`mode`] defines the SQL mode, and [`types`] classifies and constructs result types.
 //! 2. [`context`] holds the state that evaluation needs besides the operands: the statement's time, session
 //!    values and warnings. Evaluation is synchronous, so [`blocking_calls`] handles functions that must
-//!    block, such as `SLEEP`.
+//!    block, such as `SLEEP` and the calls in [`stored_functions`].
 //! 3. [`value`] converts implicitly between value types, and raises MySQL's warnings.
 //! 4. The kernels compute the results:
 //!    - Numbers and comparison: [`arith`], [`binary_bitwise`] and [`compare`].
@@ -27,6 +27,7 @@ pub mod like;
 pub mod mode;
 pub mod regex;
 pub mod search;
+pub mod stored_functions;
 pub mod time_arith;
 pub mod time_format;
 pub mod time_unit;

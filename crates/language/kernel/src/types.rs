@@ -1,6 +1,6 @@
 //! Result types: constructors, the evaluation type of each SQL type, and the common type of several types.
 
-use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{Collation, FieldFlags, FieldType, GeometryType, TypeCode};
 
 /// The representation in which values of a SQL type are computed and compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -239,6 +239,9 @@ pub fn common(types: &[&FieldType]) -> FieldType {
     if known.len() == 1 {
         return without_key_flags(first);
     }
+    if let Some(subtype) = common_subtype(&known) {
+        return subtype;
+    }
     let kinds: Vec<EvalType> = known.iter().map(|ty| eval_type(ty)).collect();
     let all = |kind: EvalType| kinds.iter().all(|k| *k == kind);
     let all_of = |tp: TypeCode| known.iter().all(|ty| ty.tp == tp);
@@ -297,6 +300,22 @@ pub fn common(types: &[&FieldType]) -> FieldType {
     ascii(flen)
 }
 
+/// Returns the common type if all `types` are geometries, or all are vectors.
+fn common_subtype(types: &[&FieldType]) -> Option<FieldType> {
+    if let Some(kind) = types[0].geometry_type() {
+        let is_uniform = types.iter().all(|ty| ty.subtype == types[0].subtype);
+        let kind = if is_uniform { kind } else { GeometryType::Geometry };
+        return types
+            .iter()
+            .all(|ty| ty.is_geometry())
+            .then(|| FieldType::geometry(kind, None));
+    }
+    let widest = types
+        .iter()
+        .try_fold(0, |widest, ty| Some(ty.vector_dimension()?.max(widest)));
+    widest.map(FieldType::vector)
+}
+
 fn common_int(types: &[&FieldType]) -> FieldType {
     if types.iter().all(|ty| ty.tp == TypeCode::Bit) {
         let mut ty = make(
@@ -339,6 +358,7 @@ fn common_int(types: &[&FieldType]) -> FieldType {
 /// NOT NULL and ZEROFILL.
 pub fn without_key_flags(ty: &FieldType) -> FieldType {
     let mut ty = ty.clone();
+    ty.srid = None;
     // Client drivers treat `TINYINT(1)` as a boolean. Widen the type so that computed values, such as MAX of
     // the column, are read as numbers.
     if ty.tp == TypeCode::Tiny {

@@ -73,7 +73,7 @@ fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
         return c.stop();
     };
     c.token(&Token::Eq);
-    let count = |c: &mut Cursor| Ok(u32::try_from(c.unsigned()?).unwrap_or(u32::MAX));
+    let count = |c: &mut Cursor| c.unsigned().map(|count| u32::try_from(count).unwrap_or(u32::MAX));
     match name {
         "RATE_LIMIT" => {
             backup.bytes_per_second = c.unsigned()?.saturating_mul(1 << 20);

@@ -500,6 +500,11 @@ impl CanonicalPrinter {
                 self.push(",0)");
             }
             ("mod", Some([left, right])) => self.infix(left, " % ", right),
+            // No stored expression can contain a search. It only has to parse, so that the binder refuses it.
+            ("match", Some([columns @ .., text, _mode])) => {
+                self.call("match", columns.iter().copied());
+                self.call(" against", [*text]);
+            }
             ("isnull", Some([x])) => self.is(x, "null"),
             ("instr", Some([text, part])) => self.call("locate", [*part, *text]),
             ("date_add" | "adddate", Some([date, by @ Expr::Interval(_)])) => self.infix(date, " + ", by),

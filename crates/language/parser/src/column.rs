@@ -1,5 +1,6 @@
 //! Parses column definitions and data types.
 
+use ilmenite_types::GeometryType;
 use sqlparser::tokenizer::Token;
 
 use super::ast::*;
@@ -71,6 +72,13 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
         column.global |= global(c);
     } else if c.word("COMMENT") {
         column.comment = c.string()?;
+    } else if c.word("SRID") {
+        column.data_type.srid = Some(c.unsigned()?);
+    } else if c.word("REF_SYSTEM_ID") {
+        // MariaDB's attribute does not restrict the values, so it is not an SRID attribute.
+        c.token(&Token::Eq);
+        c.unsigned()?;
+        c.ignore("REF_SYSTEM_ID");
     } else if c.word("COLLATE") {
         column.data_type.collate = Some(c.name_or_string()?);
     } else if charset_words(c) {
@@ -242,21 +250,18 @@ fn type_name(c: &mut Cursor) -> Parse<TypeName> {
         ("ENUM", Enum),
         ("SET", Set),
         ("JSON", Json),
-        ("GEOMETRY", Spatial),
-        ("POINT", Spatial),
-        ("LINESTRING", Spatial),
-        ("POLYGON", Spatial),
-        ("MULTIPOINT", Spatial),
-        ("MULTILINESTRING", Spatial),
-        ("MULTIPOLYGON", Spatial),
-        ("GEOMETRYCOLLECTION", Spatial),
+        ("VECTOR", Vector),
+        ("GEOMETRYCOLLECTION", Geometry(GeometryType::GeomCollection)),
     ];
     for (word, name) in NAMES {
         if c.word(word) {
             return Ok(*name);
         }
     }
-    c.stop()
+    match GeometryType::ALL.into_iter().find(|kind| c.word(kind.name())) {
+        Some(kind) => Ok(Geometry(kind)),
+        None => c.stop(),
+    }
 }
 
 pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
@@ -270,6 +275,7 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
         charset: None,
         collate: None,
         members: Vec::new(),
+        srid: None,
     };
     match found.name {
         TypeName::Enum | TypeName::Set => {
@@ -277,7 +283,7 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
             found.members = c.list(Cursor::string_or_hex)?;
             c.expect_token(&Token::RParen)?;
         }
-        TypeName::Date | TypeName::Json | TypeName::Serial | TypeName::Bool | TypeName::Spatial => {}
+        TypeName::Date | TypeName::Json | TypeName::Serial | TypeName::Bool | TypeName::Geometry(_) => {}
         _ => {
             if c.token(&Token::LParen) {
                 found.length = Some(c.unsigned()?);

@@ -14,7 +14,7 @@ use super::partition::partition_by;
 use super::role;
 use super::sequence::sequence;
 use super::stored_programs;
-use super::view::{self, LONGEST_PREFIX};
+use super::view;
 use ilmenite_error::Error;
 
 pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
@@ -58,19 +58,9 @@ pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         return Ok(sequence(c, false)?.into());
     }
     c.words(&["OR", "REPLACE"]);
-    let place = c.offset();
-    // `DEFINER = …` and AGGREGATE precede the object type, so skip ahead to find it.
-    let mut left = match c.peek_word("DEFINER") || c.peek_word("AGGREGATE") {
-        true => LONGEST_PREFIX,
-        false => 0,
-    };
-    loop {
-        match refused_statement(c, "CREATE ") {
-            Some(name) => return Err(ParseFailure::Error(Error::not_supported_yet(name))),
-            None if left == 0 => return Err(ParseFailure::At(place)),
-            None => c.parser.advance_token(),
-        }
-        left -= 1;
+    match refused_statement(c, "CREATE ") {
+        Some(name) => Err(ParseFailure::Error(Error::not_supported_yet(name))),
+        None => c.stop(),
     }
 }
 

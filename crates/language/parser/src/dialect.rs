@@ -9,6 +9,7 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use super::lexer::NotText;
+use super::match_against;
 use super::reserved::is_reserved;
 use super::special_syntax;
 
@@ -79,7 +80,6 @@ impl Dialect for Mysql {
         supports_insert_set,
         supports_user_host_grantee,
         supports_table_hints,
-        supports_match_against,
         supports_select_modifiers,
         supports_update_order_by,
         supports_data_type_signed_suffix,
@@ -133,6 +133,9 @@ impl Dialect for Mysql {
             {
                 let introducer = word.value.clone();
                 return not_text(parser, introducer, 1).map(Ok);
+            }
+            Token::Word(word) if word.keyword == Keyword::MATCH && match_against::is_next(parser) => {
+                return Some(match_against::parse(parser));
             }
             Token::Word(word) if word.quote_style.is_none() => {
                 return special_syntax::parse(parser, word.keyword);

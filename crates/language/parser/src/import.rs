@@ -77,6 +77,7 @@ fn option(import: &mut ImportInto, with: &WithOption) -> Result<(), Error> {
         }
         "group_key" => import.group_key = with.text(1..=256)?,
         "detached" => import.detached = with.flag()?,
+        "skip_triggers" => import.skips_triggers = with.flag()?,
         "disable_precheck" => import.without_precheck = with.flag()?,
         // Ilmenite has no TiKV import mode, so this option has no effect.
         "disable_tikv_import_mode" => drop(with.flag()?),

@@ -13,11 +13,27 @@ pub(crate) fn starts_key(c: &Cursor) -> bool {
     ["PRIMARY", "UNIQUE", "INDEX", "KEY", "FULLTEXT", "SPATIAL"]
         .iter()
         .any(|word| c.peek_word(word))
+        || starts_vector_index(c)
+}
+
+/// Returns whether the `VECTOR INDEX` of MariaDB and TiDB comes next. A column may also be named `vector`.
+fn starts_vector_index(c: &Cursor) -> bool {
+    c.peek_word("VECTOR") && (c.peek_word_at(1, "INDEX") || c.peek_word_at(1, "KEY"))
+}
+
+fn refuse_vector_index(c: &Cursor) -> Parse<()> {
+    match starts_vector_index(c) {
+        true => Err(ParseFailure::Error(Error::not_supported_yet(
+            "VECTOR indexes; searches are exact and need no index",
+        ))),
+        false => Ok(()),
+    }
 }
 
 /// Parses `[UNIQUE | FULLTEXT | SPATIAL] {INDEX | KEY} [IF NOT EXISTS] [name] [USING …] (parts)
 /// options` or `PRIMARY KEY …`.
 pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
+    refuse_vector_index(c)?;
     let kind = if c.word("PRIMARY") {
         c.expect_word("KEY")?;
         IndexKind::Primary
@@ -48,6 +64,7 @@ pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
         clustered: None,
         condition: None,
         global: false,
+        parser: None,
     };
     index_type(c)?;
     index_parts(c, &mut index)?;
@@ -68,6 +85,7 @@ fn index_type(c: &mut Cursor) -> Parse<()> {
 
 fn index_parts(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
     c.expect_token(&Token::LParen)?;
+    let is_fulltext = index.kind == IndexKind::Fulltext;
     index.parts = c.list(|c| {
         if c.peek_token(&Token::LParen) {
             return Ok(IndexPartDef::Expression {
@@ -80,6 +98,10 @@ fn index_parts(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
         if c.token(&Token::LParen) {
             length = Some(c.unsigned()?);
             c.expect_token(&Token::RParen)?;
+        }
+        if is_fulltext && (c.peek_word("ASC") || c.peek_word("DESC")) {
+            let error = Error::wrong_usage("spatial/fulltext/hash index", "explicit index order");
+            return Err(ParseFailure::Error(error));
         }
         Ok(IndexPartDef::Column {
             name,
@@ -105,8 +127,11 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
         } else if c.peek_word("USING") || c.peek_word("TYPE") {
             index_type(c)?;
         } else if c.words(&["WITH", "PARSER"]) {
-            c.identifier()?;
-            c.ignore("WITH PARSER");
+            let name = c.identifier()?;
+            match index.kind {
+                IndexKind::Fulltext => index.parser = Some(name),
+                _ => c.ignore("WITH PARSER"),
+            }
         } else if column::engine_attribute(c)? {
             // ENGINE_ATTRIBUTE is ignored with a warning.
         } else if let Some(clustered) = column::clustered(c) {
@@ -123,6 +148,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
 
 /// Parses `[UNIQUE] INDEX …` after CREATE. Returns `None` if another kind of object is being created.
 pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
+    refuse_vector_index(c)?;
     let kind = if c.words(&["UNIQUE", "INDEX"]) {
         IndexKind::Unique
     } else if c.words(&["FULLTEXT", "INDEX"]) {
@@ -145,6 +171,7 @@ pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
         clustered: None,
         condition: None,
         global: false,
+        parser: None,
     };
     index_type(c)?;
     c.expect_word("ON")?;

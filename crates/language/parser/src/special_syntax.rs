@@ -165,7 +165,7 @@ fn interval(parser: &mut Parser) -> SqlparserResult<Expr> {
     }))
 }
 
-fn function(name: &str, args: Vec<Expr>) -> Expr {
+pub(crate) fn function(name: &str, args: Vec<Expr>) -> Expr {
     let args = args
         .into_iter()
         .map(|arg| sql::FunctionArg::Unnamed(sql::FunctionArgExpr::Expr(arg)))

@@ -18,7 +18,7 @@ const OBJECTS: &[&str] = &[
 ];
 
 /// The maximum number of tokens between CREATE and the object type.
-pub(crate) const LONGEST_PREFIX: usize = 20;
+const LONGEST_PREFIX: usize = 20;
 
 /// Returns whether the tokens after CREATE or ALTER define a view.
 pub(crate) fn is_next(c: &Cursor) -> bool {

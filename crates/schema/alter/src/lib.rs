@@ -24,6 +24,7 @@ pub use error::{CommentedObject, DdlError, Result};
 pub use failure::{BuildFailure, Conflict};
 pub use ids::JobId;
 pub use import::{ImportInto, ImportJobState, OnDuplicate, SourceFile};
+pub use statement::program::{EventChange, ProgramAction, ProgramChange, TriggerPosition};
 pub use statement::properties::InvolvedObject;
 pub use statement::{
     AdoptTable, AdoptTables, AlterAction, ColumnDefault, ColumnPosition, CreateTable, CreateView,

@@ -2,16 +2,18 @@
 //! Names are resolved to ids only in the job's first step, because earlier jobs in the queue may create,
 //! rename or drop the objects.
 
+pub(crate) mod program;
 pub(crate) mod properties;
 
 use ilmenite_catalog::{
-    CheckInfo, ColumnId, ColumnInfo, IndexId, LockMode, Name, PartitionDefinition, PartitionInfo, ReadOnly,
-    ReferentialAction, SessionId, TableId, TableInfo,
+    CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, IndexId, LockMode, Name, PartitionDefinition,
+    PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableId, TableInfo,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
 use crate::import::ImportInto;
+use program::ProgramChange;
 
 /// A table name qualified with its database.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -84,6 +86,8 @@ pub enum DdlStatement {
         sequences: Vec<TableName>,
         if_exists: bool,
     },
+    /// Creates, alters or drops a procedure, function, trigger or event.
+    Program(Box<ProgramChange>),
     /// Drops all the tables atomically. If a table is missing and `if_exists` is not set, no table is
     /// dropped.
     DropTables {
@@ -212,6 +216,9 @@ pub struct AdoptTables {
     /// The databases to create if they do not exist.
     pub databases: Vec<NewDatabase>,
     pub tables: Vec<AdoptTable>,
+    /// The routines and events to add, each with the name of its database. The job assigns their ids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub programs: Vec<(Name, DatabaseProgram)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -286,6 +293,12 @@ pub struct IndexSpec {
     /// Whether the index is created implicitly for a foreign key. See `IndexInfo::implicit`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub implicit: bool,
+    /// The tokenizer settings, if this is a FULLTEXT index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fulltext: Option<Box<ilmenite_catalog::FulltextInfo>>,
+    /// Whether the statement specifies SPATIAL. An index on a geometry column is a SPATIAL index in any case.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spatial: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Stores schema metadata, caches it on each node, and coordinates schema versions across the cluster.
 //!
-//! - `model`, `meta`: the stored definitions of databases, tables and indexes, and their keys.
+//! - `model`, `meta`: the stored definitions of databases, tables, indexes and programs, and their keys.
 //! - `bootstrap`, `format`: initializing a new store, and upgrading the format of its metadata.
 //! - `view`: an in-memory snapshot of one schema version.
 //! - `pins`, `mdl`: metadata locks, which record the table versions that open transactions use.
@@ -19,6 +19,7 @@
 //! - `schema_sync`: the owner's wait until every SQL node uses a new schema version.
 //! - `auto_id`, `sequences`: AUTO_INCREMENT values, row ids and sequence values.
 //! - `settings`: global variables, accounts and SQL bindings.
+//! - `event_runs`: the last execution of each event.
 //! - `node_requests`: requests between nodes.
 //! - `temporary_tables`: session temporary tables.
 //!
@@ -34,6 +35,7 @@ mod bootstrap;
 mod catalog;
 mod clock;
 mod error;
+mod event_runs;
 mod format;
 mod keys;
 mod locks;
@@ -62,6 +64,7 @@ pub use bootstrap::{InitialSettings, bootstrap_with};
 pub use catalog::{Catalog, CatalogConfig};
 pub use clock::{Clock, SystemClock};
 pub use error::{Error, Result};
+pub use event_runs::{LastExecutions, last_executions_at, pause_events_after_restore};
 pub use locks::{ALL_TABLES, LockHolder, LockMode, ReadOnly, SessionId, TableLock, TemporaryTableRecord};
 pub use mdl::{PinOutcome, TransactionPins};
 pub use meta::{AffectedTable, Meta, MetaReader, SchemaDiff, schema_version_key};

@@ -7,6 +7,7 @@
 //! - Hash `DB:<id>`: `Table:<id>` → `TableInfo`; `TID:<id>` → the last reserved AUTO_INCREMENT value, in
 //!   decimal; `RowID:<id>` → the last reserved hidden row id.
 //! - Hash `IlmeniteSequences`: `<counter>` → the number of values that nodes have reserved.
+//! - Hash `IlmenitePrograms`: `<id>` → a routine or event and the id of its database.
 //! - Strings `IlmeniteLocks:<n>`: the list of all `TableLock`s, split into chunks.
 //! - String `IlmeniteReadOnly`: the `ReadOnly` mode.
 //! - String `IlmeniteBinaryLog`: the `BinaryLogInfo`, while the binary log is on.
@@ -23,12 +24,13 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::error::{Error, Result};
 use crate::model::null_as_empty;
 use crate::{
-    BinaryLogInfo, Name, ReadOnly, SchemaId, SchemaInfo, SchemaVersion, TableId, TableInfo, TableLock,
-    UnusableReason,
+    BinaryLogInfo, DatabaseProgram, Name, ProgramId, ReadOnly, SchemaId, SchemaInfo, SchemaVersion, TableId,
+    TableInfo, TableLock, UnusableReason,
 };
 
 const DBS: &[u8] = b"DBs";
 const SEQUENCES: &[u8] = b"IlmeniteSequences";
+const PROGRAMS: &[u8] = b"IlmenitePrograms";
 const READ_ONLY: &[u8] = b"IlmeniteReadOnly";
 const BINARY_LOG: &[u8] = b"IlmeniteBinaryLog";
 const NEXT_GLOBAL_ID: &[u8] = b"NextGlobalID";
@@ -85,6 +87,16 @@ pub struct SchemaDiff {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub auto_ids: bool,
+    /// The routines and events that were created, changed or dropped.
+    #[serde(rename = "ilmenite_programs", default, skip_serializing_if = "Vec::is_empty")]
+    pub programs: Vec<ProgramId>,
+}
+
+/// The stored row of a routine or event.
+#[derive(Serialize, Deserialize)]
+struct ProgramRow {
+    schema_id: SchemaId,
+    program: DatabaseProgram,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -161,6 +173,10 @@ pub(crate) fn sequence_key(counter: i64) -> Vec<u8> {
 
 pub(crate) fn table_key(schema: SchemaId, table: TableId) -> Vec<u8> {
     hash_key(&schema_field(schema), &table_field(table))
+}
+
+fn program_key(id: ProgramId) -> Vec<u8> {
+    hash_key(PROGRAMS, id.to_string().as_bytes())
 }
 
 fn locks_key(part: usize) -> Vec<u8> {
@@ -309,6 +325,17 @@ impl<'a> MetaReader<'a> {
         Ok(raw.map(|raw| read_table(id, &key, &raw)))
     }
 
+    /// Returns the routines and events of all databases, each with the id of its database.
+    pub async fn programs(&self) -> Result<Vec<(SchemaId, DatabaseProgram)>> {
+        let rows: Vec<ProgramRow> = self.hash(PROGRAMS, b"").await?;
+        Ok(rows.into_iter().map(|row| (row.schema_id, row.program)).collect())
+    }
+
+    pub(crate) async fn program(&self, id: ProgramId) -> Result<Option<(SchemaId, DatabaseProgram)>> {
+        let row: Option<ProgramRow> = self.row(&program_key(id)).await?;
+        Ok(row.map(|row| (row.schema_id, row.program)))
+    }
+
     /// Returns the table's last reserved AUTO_INCREMENT value and last reserved row id.
     pub async fn counters(&self, schema: SchemaId, table: TableId) -> Result<(u64, u64)> {
         let auto_id = self.get(&auto_id_key(schema, table)).await?;
@@ -436,6 +463,17 @@ impl<'a> Meta<'a> {
         self.delete(table_key(schema, id))?;
         self.delete(row_id_key(schema, id))?;
         self.delete(auto_id_key(schema, id))
+    }
+
+    /// Stores a routine or event. The schema diff must list its id.
+    pub fn put_program(&mut self, schema_id: SchemaId, program: DatabaseProgram) -> Result<()> {
+        let key = program_key(program.id());
+        self.put(key, encode(&ProgramRow { schema_id, program })?)
+    }
+
+    /// Removes a routine or event. The schema diff must list its id.
+    pub fn delete_program(&mut self, id: ProgramId) -> Result<()> {
+        self.delete(program_key(id))
     }
 
     /// Replaces all table locks with `locks`, which is keyed by table id.

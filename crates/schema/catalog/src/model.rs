@@ -2,15 +2,20 @@
 //! JSON names and encoding.
 
 mod check;
+mod event;
 mod foreign_key;
+mod fulltext;
 mod generated;
 mod generated_key;
 mod global_index;
 mod partition;
+mod program;
 mod repartitioning;
 mod retained;
+mod routine;
 mod sequence;
 mod temporary;
+mod trigger;
 mod unsupported;
 mod view;
 
@@ -20,16 +25,21 @@ use ilmenite_types::FieldType;
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use check::{CheckInfo, Checks};
+pub use event::{EventInfo, EventInterval, EventPeriod, EventSchedule, EventStatus, EventUnit};
 pub use foreign_key::{
     ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, ForeignKeys, KeyPath, ReferentialAction,
 };
+pub use fulltext::{FulltextInfo, FulltextParser, StopwordList};
 pub use generated::{GeneratedColumnInfo, GoSetMember};
 pub use generated_key::GENERATED_KEY_COLUMN;
 pub use global_index::GlobalIndexInfo;
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
+pub use program::{DatabaseProgram, ProgramContext, ProgramId, ProgramKind};
 pub use repartitioning::RepartitionTarget;
 pub use retained::{NonUndoableJobs, RetainedColumn, RetainedIndex};
+pub use routine::{DataAccess, ParameterMode, RoutineInfo, RoutineKind, RoutineParameter, RoutineResult};
 pub use sequence::SequenceInfo;
+pub use trigger::{TriggerEvent, TriggerInfo, TriggerTiming};
 pub use unsupported::{UnsupportedScope, UnusableReason};
 pub use view::{Definer, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 
@@ -283,6 +293,20 @@ pub struct IndexInfo {
     /// Whether this is a multi-valued index: one key part is an array, and each element gets an entry.
     #[serde(rename = "mv_index", default, skip_serializing_if = "std::ops::Not::not")]
     pub multi_valued: bool,
+    /// The tokenizer settings, if this is a FULLTEXT index. Each distinct word of a row then gets an entry.
+    #[serde(
+        rename = "ilmenite_fulltext",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub fulltext: Option<Box<FulltextInfo>>,
+    /// Whether this is a SPATIAL index. It is kept and shown in the table's definition, but has no entries.
+    #[serde(
+        rename = "ilmenite_spatial",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub spatial: bool,
     /// The version of the index entries' value encoding, normally 1 for a new index. For a table with common
     /// handles, the table's `common_handle_version` decides instead, unless this field is 2. In version 2,
     /// values carry no data for primary key columns that are not part of the index.
@@ -323,17 +347,18 @@ pub struct IndexInfo {
 }
 
 impl IndexInfo {
-    /// Returns whether the index has exactly one entry per row, so it is neither partial nor multi-valued.
+    /// Returns whether the index has exactly one entry per row, so it is not partial, multi-valued,
+    /// FULLTEXT or SPATIAL.
     pub fn has_each_row(&self) -> bool {
-        self.condition.is_empty() && !self.multi_valued
+        self.condition.is_empty() && !self.multi_valued && self.has_column_keys()
     }
 
     /// Returns whether the key parts of `other` are a prefix of this index's key parts, with the same lengths
-    /// and directions.
+    /// and directions. A FULLTEXT index is comparable only with another FULLTEXT index.
     pub fn begins_with(&self, other: &IndexInfo) -> bool {
         let part = |c: &IndexColumn| (c.offset, c.length, c.descending);
         let first = self.columns.iter().take(other.columns.len());
-        first.map(part).eq(other.columns.iter().map(part))
+        self.is_fulltext() == other.is_fulltext() && first.map(part).eq(other.columns.iter().map(part))
     }
 
     /// Returns whether the index is fully built and only waits to be made public.
@@ -445,6 +470,9 @@ pub struct TableInfo {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub ends_with_transaction: bool,
+    /// The table's triggers. Those with the same timing and event fire in this order.
+    #[serde(rename = "ilmenite_triggers", default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<TriggerInfo>,
     #[serde(flatten)]
     pub foreign_keys: ForeignKeys,
     #[serde(flatten)]

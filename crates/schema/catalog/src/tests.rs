@@ -112,6 +112,8 @@ fn index(id: IndexId, name: &str, column: usize) -> IndexInfo {
         local: false,
         condition: String::new(),
         multi_valued: false,
+        fulltext: None,
+        spatial: false,
         value_version: 1,
         readable_since: 0,
         global: Default::default(),
@@ -157,6 +159,7 @@ fn table(id: TableId, name: &str) -> TableInfo {
         partition: None,
         new_division: None,
         ends_with_transaction: false,
+        triggers: Vec::new(),
         options: Vec::new(),
         unknown: Default::default(),
     }

@@ -2,6 +2,9 @@
 //! cheap to derive from it. The maps are persistent, so a new version copies only the paths to what it changes,
 //! however many tables exist.
 
+mod program_index;
+mod programs;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +18,8 @@ use crate::{
     BinaryLogInfo, ForeignKey, Name, ReadOnly, SchemaId, SchemaInfo, SchemaRef, SchemaState, SchemaVersion,
     TableId, TableInfo, TableLock, TableRef,
 };
+
+use program_index::ProgramIndex;
 
 /// The maximum number of diffs applied incrementally. A node that is further behind does a full reload.
 const MAX_DIFFS: SchemaVersion = 256;
@@ -49,6 +54,7 @@ pub struct SchemaView {
     references: PersistentSet<(String, String, TableId)>,
     /// The database, lower-case name and table of each foreign key.
     foreign_key_names: PersistentSet<(SchemaId, String, TableId)>,
+    programs: ProgramIndex,
     /// The table locks by table id. The map is almost always empty.
     locks: BTreeMap<TableId, TableLock>,
     read_only: ReadOnly,
@@ -80,6 +86,7 @@ impl SchemaView {
             tables: PersistentMap::new_sync(),
             references: PersistentSet::new_sync(),
             foreign_key_names: PersistentSet::new_sync(),
+            programs: ProgramIndex::new(),
             locks: BTreeMap::new(),
             read_only: ReadOnly::Off,
             binary_log: None,
@@ -308,6 +315,7 @@ impl SchemaView {
         };
         self.tables.remove_mut(&id);
         self.obstructed.remove(&id);
+        self.programs.remove_triggers(schema, &table);
         for key in &table.foreign_keys.own {
             self.references.remove_mut(&reference(key, id));
             self.foreign_key_names
@@ -320,6 +328,7 @@ impl SchemaView {
             return;
         }
         self.remove_by_id(info.id);
+        self.programs.put_triggers(schema, &info);
         for key in &info.foreign_keys.own {
             self.references.insert_mut(reference(key, info.id));
             self.foreign_key_names
@@ -364,6 +373,9 @@ impl SchemaView {
                 view.put_table(id, table);
             }
         }
+        for (schema, program) in meta.programs().await? {
+            view.programs.put(schema, program);
+        }
         view.load_locks(&meta).await?;
         Ok(view)
     }
@@ -392,6 +404,7 @@ impl SchemaView {
         let meta = MetaReader::at(store, ts);
         let mut touched: BTreeSet<_> = self.unreadable().collect();
         let mut rebased = Vec::new();
+        let mut programs = BTreeSet::new();
         let mut locks = false;
         for v in self.version + 1..=version {
             let diff = match meta.diff(v).await {
@@ -404,6 +417,7 @@ impl SchemaView {
             }
             touched.extend(diff.touched());
             locks |= diff.locks;
+            programs.extend(diff.programs);
         }
         // Only the current definitions matter, not which version wrote them, so the order of the diffs is
         // irrelevant. However, all old entries must be removed before any are added, because a name may have
@@ -438,6 +452,12 @@ impl SchemaView {
             }
             next.put_table(schema, table);
         }
+        programs.iter().for_each(|id| next.programs.remove(*id));
+        for id in programs {
+            if let Some((schema, program)) = meta.program(id).await? {
+                next.programs.put(schema, program);
+            }
+        }
         if locks {
             next.load_locks(&meta).await?;
         }
@@ -464,6 +484,7 @@ impl PartialEq for SchemaView {
             && self.tables == other.tables
             && self.references == other.references
             && self.foreign_key_names == other.foreign_key_names
+            && self.programs == other.programs
             && self.locks == other.locks
             && self.read_only == other.read_only
             && self.binary_log == other.binary_log

@@ -27,6 +27,8 @@ mod new_foreign_keys;
 mod outcome;
 mod partitions;
 mod postpone;
+mod program_recovery;
+mod programs;
 mod retention;
 mod row_keys;
 mod schema_objects;

@@ -146,7 +146,7 @@ fn is_wanted(only: Option<&[ColumnId]>, column: &ColumnInfo) -> bool {
 
 fn public_indexes(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
     let indexes = table.indexes.iter();
-    indexes.filter(|index| index.state == SchemaState::Public)
+    indexes.filter(|index| index.state == SchemaState::Public && index.has_column_keys())
 }
 
 impl PartialStatistics {

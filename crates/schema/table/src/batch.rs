@@ -6,6 +6,8 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
+const SCRATCH_BYTES_KEPT: usize = 256 << 10;
+
 /// The location, in the write batch's shared byte buffer, of one key-value pair of a row: its record or one
 /// of its index entries.
 #[derive(Debug, Clone, Copy, Default)]
@@ -19,7 +21,7 @@ pub(super) struct BatchEntry {
     end: u32,
 }
 
-/// A row's old and new entry for one key of a multi-valued index.
+/// A row's old and new entry for one key of a multi-valued or FULLTEXT index.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct MultiValuedEntryPair {
     pub row: usize,
@@ -57,9 +59,15 @@ impl EncodedBatchBuilder {
         self.entries.push(entry);
     }
 
-    /// Pairs up a row's old and new entries in a multi-valued index by key. Both lists must be sorted by key.
-    pub(crate) fn push_pairs(&mut self, row: usize, index: usize, old: &[BatchEntry], new: &[BatchEntry]) {
-        let key = |entry: &BatchEntry| &self.data[entry.start as usize..entry.value as usize];
+    /// Pairs up a row's old and new entries in a multi-valued or FULLTEXT index by key, and copies the pairs
+    /// into this batch. `listed` has `old_count` old entries and then the new ones, each sorted by key.
+    ///
+    /// An unchanged entry is omitted unless its key is unique and must be locked, because the transaction
+    /// retains the whole buffer.
+    pub(crate) fn push_pairs(&mut self, row: usize, index: usize, listed: &Self, old_count: usize) {
+        let key = |entry: &BatchEntry| &listed.data[entry.start as usize..entry.value as usize];
+        let value = |entry: &BatchEntry| &listed.data[entry.value as usize..entry.end as usize];
+        let (old, new) = listed.entries.split_at(old_count);
         let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
         loop {
             let order = match (old.peek(), new.peek()) {
@@ -68,18 +76,30 @@ impl EncodedBatchBuilder {
                 (None, Some(_)) => Ordering::Greater,
                 (None, None) => return,
             };
-            self.pairs.push(MultiValuedEntryPair {
-                row,
-                index,
-                old: old.next_if(|_| order.is_le()).copied().unwrap_or_default(),
-                new: new.next_if(|_| order.is_ge()).copied().unwrap_or_default(),
+            let pair = [old.next_if(|_| order.is_le()), new.next_if(|_| order.is_ge())];
+            if matches!(pair, [Some(old), Some(new)] if !new.distinct && value(old) == value(new)) {
+                continue;
+            }
+            let [old, new] = pair.map(|entry| match entry {
+                Some(entry) => self.entry(key(entry), value(entry), entry.distinct),
+                None => BatchEntry::default(),
             });
+            self.pairs.push(MultiValuedEntryPair { row, index, old, new });
         }
+    }
+
+    /// Empties a builder that serves as a scratch buffer, and releases the memory of an unusually large row.
+    pub(crate) fn clear(&mut self) {
+        if self.data.capacity() > SCRATCH_BYTES_KEPT {
+            *self = EncodedBatchBuilder::default();
+        }
+        self.data.clear();
+        self.entries.clear();
     }
 
     /// Copies a key and value into the batch's byte buffer and returns their location, without adding it to
     /// `entries`.
-    pub(crate) fn entry(&mut self, key: &[u8], value: &[u8], distinct: bool) -> BatchEntry {
+    fn entry(&mut self, key: &[u8], value: &[u8], distinct: bool) -> BatchEntry {
         let start = self.data.len() as u32;
         self.data.extend_from_slice(key);
         let mid = self.data.len() as u32;

@@ -5,7 +5,8 @@
 //! - `writer` ([`TableWriter`]): the only path by which DML writes rows. It maintains each index according to
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
 //!   buffers the encoded entries.
-//! - `encoding.rs`: builds row and index codecs from catalog definitions.
+//! - `encoding.rs`: builds row and index codecs from catalog definitions. `fulltext.rs` supplies the
+//!   tokenizer of a FULLTEXT index.
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
 //!   generated columns to a stored row. DML, index builds and consistency checks all encode index entries
 //!   from such rows.
@@ -58,6 +59,7 @@ mod digest;
 mod duplicate;
 mod encoding;
 mod error;
+mod fulltext;
 mod generated_columns;
 mod handle_maker;
 mod key_bounds;
@@ -70,6 +72,7 @@ mod referential_actions;
 mod repartition_copier;
 mod scan;
 mod snapshot_correction;
+mod spatial_index;
 mod type_change;
 mod unique_key_notes;
 mod writer;
@@ -87,6 +90,7 @@ pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
 };
 pub use error::{Error, Result};
+pub use fulltext::{fulltext_tokenizer, read_stopwords};
 pub use generated_columns::{
     AS_IT_WAS, ArrayElementConverter, CheckConstraintValidator, ExprOwner, RowExtender, TableExpr,
     is_looked_at, newest_column,

@@ -38,6 +38,9 @@ use row_write::RowChangeWriter;
 /// The maximum encoded size of a batch of rows, in bytes. The limit exists because offsets within a batch are
 /// 32 bits wide.
 const MAX_BATCH_BYTES: usize = 1 << 30;
+/// The maximum size of the rows in a batch for a table with a FULLTEXT index, in bytes. Their entries can be
+/// tens of times larger, and must stay below `MAX_BATCH_BYTES`.
+const FULLTEXT_BATCH_BYTES: usize = 4 << 20;
 /// The maximum number of encoder sets that are cached for reuse by later batches.
 const ENCODERS_KEPT: usize = 16;
 
@@ -51,6 +54,7 @@ pub struct TableWriter {
     /// The evaluator for indexed generated columns that rows do not store.
     extension: RowExtender,
     indexes: Vec<IndexWriter>,
+    has_fulltext: bool,
     /// The foreign keys in which the table is the child or the parent, including self-references.
     ties: Vec<ForeignKeyLink>,
     /// Whether handles are allocated row ids, so that two rows cannot collide on them.
@@ -76,7 +80,7 @@ struct IndexWriter {
     unique: bool,
     /// Whether the index is global, that is, covers all partitions.
     global: bool,
-    /// Whether a row may have any number of entries in the index.
+    /// Whether a row may have any number of entries in the index, because it is multi-valued or FULLTEXT.
     multi_valued: bool,
     writes: bool,
     /// Whether this is a non-public unique index. Such an index may be incomplete, so a row must not change
@@ -99,6 +103,8 @@ struct Encoders {
     tied: [Vec<u8>; 2],
     /// The old and the new row, with the generated columns that indexes need added.
     extended: [Vec<u8>; 2],
+    /// The entries of the old and the new row in one multi-valued or FULLTEXT index.
+    listed: EncodedBatchBuilder,
 }
 
 impl TableWriter {
@@ -113,7 +119,7 @@ impl TableWriter {
                 codec: IndexCodec::new(&table, index)?,
                 unique: index.unique,
                 global: index.is_global(),
-                multi_valued: index.multi_valued,
+                multi_valued: index.multi_valued || !index.has_column_keys(),
                 writes: index.state.writes(),
                 own_only: index.unique && index.state != SchemaState::Public,
                 noted: index.unique && index.building_job.is_some() && index.state.writes(),
@@ -127,6 +133,7 @@ impl TableWriter {
                 .iter()
                 .any(|i| i.state != SchemaState::Public && !i.awaits_publish())
             || table.columns.iter().any(|c| c.state != SchemaState::Public);
+        let has_fulltext = table.maintained_indexes().any(|index| index.is_fulltext());
         let generated_handle = !table.has_clustered_key();
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         Ok(TableWriter {
@@ -135,6 +142,7 @@ impl TableWriter {
             new_types: TypeChangeValidator::of(&table)?,
             derived: RowExpressions::new(&table)?,
             extension: RowExtender::for_indexes(&table, &ids)?,
+            has_fulltext,
             table,
             codec,
             indexes,
@@ -269,17 +277,38 @@ impl TableWriter {
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
     ) -> Result<Vec<RowOutcome>> {
-        if changes.len() < 2 || !options.foreign_keys || !self.ties_follow_order(changes) {
+        let rows = self.batch_rows(changes, options);
+        if changes.len() <= rows {
             return self.apply_at_once(txn, changes, options).await;
         }
-        // Apply the changes one at a time, because a self-referencing foreign key check may depend on an
-        // earlier change.
         let mut outcomes = Vec::with_capacity(changes.len());
-        for change in changes {
-            let one = std::slice::from_ref(change);
-            outcomes.extend(self.apply_at_once(txn, one, options).await?);
+        for batch in changes.chunks(rows) {
+            outcomes.extend(self.apply_at_once(txn, batch, options).await?);
         }
         Ok(outcomes)
+    }
+
+    /// Returns how many of the changes can be applied as one batch.
+    fn batch_rows(&self, changes: &[RowChange<'_>], options: WriteOptions<'_>) -> usize {
+        // A self-referencing foreign key check may depend on an earlier change.
+        if changes.len() < 2 || (options.foreign_keys && self.ties_follow_order(changes)) {
+            return 1;
+        }
+        if !self.has_fulltext {
+            return changes.len();
+        }
+        let text_bytes = |datum: &Datum| match datum {
+            Datum::Bytes(text) => text.len(),
+            _ => 0,
+        };
+        let row_bytes = |change: &RowChange<'_>| {
+            let old = change.old.and_then(|old| old.stored).map_or(0, Bytes::len);
+            old + change
+                .new
+                .map_or(0, |new| new.datums.iter().map(text_bytes).sum())
+        };
+        let largest = changes.iter().map(row_bytes).max().unwrap_or(0);
+        (FULLTEXT_BATCH_BYTES / largest.max(1)).max(1)
     }
 
     /// Applies the changes as one batch, locking the keys of all rows together.
@@ -429,6 +458,7 @@ impl TableWriter {
             stored: new_stored,
             tied,
             extended: [old_extended, new_extended],
+            listed,
         } = encoders;
         let old_place = change.old.map_or(place, |old| old.table);
         let old = change
@@ -473,7 +503,14 @@ impl TableWriter {
             let tables = [old_place, place];
             if index.multi_valued {
                 let sides = sides.map(|side| side.map(|(handle, stored, _)| (handle, stored)));
-                push_all(sides, tables, (row_at, at), encoder, [key, value], builder)?;
+                push_all(
+                    sides,
+                    tables,
+                    (row_at, at),
+                    encoder,
+                    [key, value],
+                    [listed, builder],
+                )?;
             }
             for (side, table) in sides.into_iter().zip(tables) {
                 let Some((handle, stored, _)) = side.filter(|_| !index.multi_valued) else {
@@ -500,24 +537,34 @@ impl TableWriter {
     }
 }
 
-/// Adds all old and new entries of a row in a multi-valued index to `builder`.
+/// Adds the old and new entries of a row in a multi-valued or FULLTEXT index to `builder`. `listed` is a
+/// scratch buffer.
 fn push_all(
     sides: [Option<(&Handle, &[u8])>; 2],
     tables: [TableId; 2],
     (row, index): (usize, usize),
     encoder: &mut IndexEncoder,
     [key, value]: [&mut Vec<u8>; 2],
-    builder: &mut EncodedBatchBuilder,
+    [listed, builder]: [&mut EncodedBatchBuilder; 2],
 ) -> Result<()> {
-    let mut entries = [Vec::new(), Vec::new()];
-    for ((side, table), entries) in sides.into_iter().zip(tables).zip(&mut entries) {
+    // An update of other columns leaves the entries as they are, so the text need not be tokenized.
+    if let [Some((old_handle, old)), Some((new_handle, new))] = sides
+        && (old_handle, tables[0]) == (new_handle, tables[1])
+        && encoder.has_same_words(old, new)?
+    {
+        return Ok(());
+    }
+    let mut counts = [0; 2];
+    for ((side, table), count) in sides.into_iter().zip(tables).zip(&mut counts) {
         let Some((handle, stored)) = side else { continue };
         encoder.set_table(table);
         let mut of_row = encoder.entries(stored, handle.as_ref())?;
         while let Some(distinct) = of_row.next(key, value)? {
-            entries.push(builder.entry(key, value, distinct));
+            listed.push(key, value, distinct);
+            *count += 1;
         }
     }
-    builder.push_pairs(row, index, &entries[0], &entries[1]);
+    builder.push_pairs(row, index, listed, counts[0]);
+    listed.clear();
     Ok(())
 }

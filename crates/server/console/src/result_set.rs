@@ -85,7 +85,11 @@ impl<'a> Row<'a> {
 #[async_trait]
 impl ResultSink for ResultSet {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
-        self.columns = columns.clone();
+        // A procedure can send several result sets, of which the last is retained.
+        *self = ResultSet {
+            columns: columns.clone(),
+            ..ResultSet::default()
+        };
         Ok(())
     }
 
@@ -96,6 +100,14 @@ impl ResultSink for ResultSet {
             let texts = row.iter().zip(&*self.columns).map(|(value, column)| {
                 let mut text = value.to_text(&column.field_type)?;
                 text.truncate(VALUE_BYTES_MAX);
+                // The bytes of a geometry or vector are not text, so they are shown as a hexadecimal literal.
+                if column.field_type.subtype.is_some() {
+                    let digits = text
+                        .iter()
+                        .take(VALUE_BYTES_MAX / 2 - 1)
+                        .map(|byte| format!("{byte:02X}"));
+                    return Some(format!("0x{}", digits.collect::<String>()));
+                }
                 Some(String::from_utf8_lossy(&text).into_owned())
             });
             texts.collect()

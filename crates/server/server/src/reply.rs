@@ -20,16 +20,11 @@ fn status_flags(info: &OkInfo, mut flags: StatusFlags) -> u16 {
 }
 
 /// Appends the packet that terminates a set of rows: EOF, or OK if the client has `CLIENT_DEPRECATE_EOF`.
-/// `of_cursor` holds the cursor status flags if the rows come from a cursor.
-pub(crate) fn put_end(
-    out: &mut Vec<u8>,
-    capabilities: CapabilityFlags,
-    info: &OkInfo,
-    of_cursor: StatusFlags,
-) {
+/// `flags` holds the status flags of a cursor or of a procedure's OUT parameters.
+pub(crate) fn put_end(out: &mut Vec<u8>, capabilities: CapabilityFlags, info: &OkInfo, flags: StatusFlags) {
     match capabilities.contains(CapabilityFlags::CLIENT_DEPRECATE_EOF) {
-        true => put_ok_with(out, 0xfe, info, of_cursor),
-        false => put_eof_with(out, info, of_cursor),
+        true => put_ok_with(out, 0xfe, info, flags),
+        false => put_eof(out, info, flags),
     }
 }
 
@@ -48,11 +43,7 @@ fn put_ok_with(out: &mut Vec<u8>, header: u8, info: &OkInfo, flags: StatusFlags)
     }
 }
 
-pub(crate) fn put_eof(out: &mut Vec<u8>, info: &OkInfo) {
-    put_eof_with(out, info, StatusFlags::empty());
-}
-
-fn put_eof_with(out: &mut Vec<u8>, info: &OkInfo, flags: StatusFlags) {
+pub(crate) fn put_eof(out: &mut Vec<u8>, info: &OkInfo, flags: StatusFlags) {
     out.push(0xfe);
     out.extend_from_slice(&info.warnings.to_le_bytes());
     out.extend_from_slice(&status_flags(info, flags).to_le_bytes());

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{OkInfo, ResultSink, Row, SessionStatus, Spool};
+use ilmenite_executor::{OkInfo, ProcedureResult, ResultSink, Row, SessionStatus, Spool};
 use ilmenite_frontend::Session;
 use ilmenite_plan::ResultColumn;
 use ilmenite_types::{Collation, Datum};
@@ -30,6 +30,8 @@ pub(crate) struct Sink<'a> {
     /// after all rows are spooled, so that a failed statement returns an error and no cursor.
     pub cursor: Option<&'a mut Spool>,
     sent: ResultEncoding,
+    /// The status flags that mark the result sets of a CALL. They apply until the CALL's own OK packet.
+    of_procedure: StatusFlags,
     scratch: Vec<u8>,
     /// Whether the client is still sending a `LOAD DATA LOCAL` file.
     file_goes_on: bool,
@@ -52,6 +54,7 @@ impl<'a> Sink<'a> {
             binary,
             cursor: None,
             sent: ResultEncoding::default(),
+            of_procedure: StatusFlags::empty(),
             scratch: Vec::new(),
             file_goes_on: false,
             broken: None,
@@ -131,9 +134,11 @@ impl ResultSink for Sink<'_> {
         if !self.deprecate_eof() {
             let info = OkInfo {
                 session: self.session,
+                more_results: !self.of_procedure.is_empty(),
                 ..Default::default()
             };
-            self.io.put(|out| put_eof(out, &info));
+            let flags = self.of_procedure;
+            self.io.put(|out| put_eof(out, &info, flags));
         }
         Ok(())
     }
@@ -169,15 +174,16 @@ impl ResultSink for Sink<'_> {
 
     async fn finish(&mut self, info: OkInfo) -> Result<()> {
         if self.sent.columns.is_empty() {
+            self.of_procedure = StatusFlags::empty();
             self.io.put(|out| put_ok(out, &info));
         } else {
-            let (capabilities, mut of_cursor) = (self.capabilities, StatusFlags::empty());
+            let (capabilities, mut flags) = (self.capabilities, self.of_procedure);
             if let Some(cursor) = &mut self.cursor {
                 cursor.finish()?;
                 self.put_columns();
-                of_cursor = StatusFlags::SERVER_STATUS_CURSOR_EXISTS;
+                flags = StatusFlags::SERVER_STATUS_CURSOR_EXISTS;
             }
-            self.io.put(|out| put_end(out, capabilities, &info, of_cursor));
+            self.io.put(|out| put_end(out, capabilities, &info, flags));
         }
         self.sent = ResultEncoding::default();
         if info.more_results
@@ -186,6 +192,30 @@ impl ResultSink for Sink<'_> {
             return Err(self.broke(e));
         }
         Ok(())
+    }
+
+    fn expect_procedure_result(&mut self, result: ProcedureResult) -> bool {
+        let (capabilities, flags) = match result {
+            ProcedureResult::Rows => (
+                CapabilityFlags::CLIENT_MULTI_RESULTS | CapabilityFlags::CLIENT_MULTI_STATEMENTS,
+                StatusFlags::empty(),
+            ),
+            ProcedureResult::OutParameters => (
+                CapabilityFlags::CLIENT_PS_MULTI_RESULTS,
+                StatusFlags::SERVER_PS_OUT_PARAMS,
+            ),
+        };
+        if !self.capabilities.intersects(capabilities) {
+            return false;
+        }
+        // A cursor holds only one result set. The client sees that none was opened, and reads the rows.
+        self.cursor = None;
+        self.of_procedure = flags | StatusFlags::SERVER_MORE_RESULTS_EXISTS;
+        true
+    }
+
+    fn is_sending_rows(&self) -> bool {
+        !self.sent.columns.is_empty()
     }
 
     /// Sends a MariaDB progress report, which is an ERR packet with code 65535 that does not end the

@@ -15,6 +15,8 @@ use crate::packet::{MalformedPacket, Reader, put_lenenc_bytes, put_lenenc_int};
 /// The `decimals` value that MySQL reports for FLOAT and DOUBLE without a scale. It means that the number of
 /// digits varies.
 const NOT_FIXED_DECIMALS: u8 = 31;
+/// The protocol's type code of all geometry types.
+const GEOMETRY_TYPE: u8 = 255;
 
 /// Returns the type code sent to the client. All BLOB types share one code, VARCHAR is sent as `VAR_STRING`,
 /// and ENUM and SET are sent as `STRING`.
@@ -69,7 +71,12 @@ pub(crate) fn put_column(out: &mut Vec<u8>, column: &ResultColumn, collation: Op
     };
     out.extend_from_slice(&own.id().to_le_bytes());
     out.extend_from_slice(&display_bytes(ft, own).to_le_bytes());
-    out.push(wire_type(ft.tp) as u8);
+    // A VECTOR is sent as a BLOB, because drivers for MySQL 8 fail on its type code.
+    out.push(if ft.is_geometry() {
+        GEOMETRY_TYPE
+    } else {
+        wire_type(ft.tp) as u8
+    });
     out.extend_from_slice(&(flags(column, !own.is_binary()).0 as u16).to_le_bytes());
     out.push(match ft.tp {
         TypeCode::Float | TypeCode::Double if ft.decimal < 0 => NOT_FIXED_DECIMALS,
@@ -272,9 +279,9 @@ pub(crate) struct ParamType {
 
 impl ParamType {
     /// Returns whether the parameter is in the client's character set, which is true of all types except
-    /// BLOBs.
+    /// vectors, BLOBs and geometries.
     pub(crate) fn is_text(self) -> bool {
-        !matches!(self.code, 249..=252)
+        !matches!(self.code, 242 | 249..=252 | GEOMETRY_TYPE)
     }
 }
 
@@ -300,7 +307,7 @@ pub(crate) fn read_param(r: &mut Reader, param: ParamType) -> Result<Datum, Malf
             let text = std::str::from_utf8(&text).map_err(|_| MalformedPacket)?;
             Datum::Decimal(Decimal::parse(text).map_err(|_| MalformedPacket)?)
         }
-        15 | 16 | 245 | 247..=255 => Datum::Bytes(r.lenenc_bytes()?),
+        15 | 16 | 242 | 245 | 247..=255 => Datum::Bytes(r.lenenc_bytes()?),
         _ => return Err(MalformedPacket),
     })
 }

@@ -2,13 +2,15 @@
 //! account's grants and those of its active roles.
 //!
 //! - `set` and `grants` represent the privileges granted to one account.
+//! - `routines` adds the grants on stored procedures and functions.
 //! - `role_choice` selects the roles that a statement names.
 
 pub(crate) mod grants;
 pub(crate) mod role_choice;
+mod routines;
 pub(crate) mod set;
 
-use ilmenite_catalog::ReadOnly;
+use ilmenite_catalog::{ReadOnly, RoutineKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{Privilege, PrivilegeExtent, virtual_schema};
 
@@ -104,6 +106,9 @@ impl EffectivePrivileges {
                     .tables
                     .iter()
                     .all(|(database, tables)| tables.iter().all(|(table, set)| all(*set, database, table)))
+                && other.each_routine().all(|(database, kind, name, set)| {
+                    set.iter().all(|p| self.has_routine(p, database, kind, name))
+                })
                 && other.each_column().all(|(database, table, column, set)| {
                     set.iter().all(|p| self.has_column(p, database, table, column))
                 })
@@ -259,6 +264,16 @@ impl ilmenite_plan::PrivilegeChecker for UserPrivileges {
 
     fn check_column(&self, privilege: Privilege, database: &str, table: &str, column: &str) -> Result<()> {
         self.check_column(privilege, database, table, column)
+    }
+
+    fn check_routine(
+        &self,
+        privilege: Privilege,
+        database: &str,
+        kind: RoutineKind,
+        name: &str,
+    ) -> Result<()> {
+        self.check_routine(privilege, database, kind, name)
     }
 
     fn user(&self) -> (&str, &str) {

@@ -81,7 +81,7 @@ impl Executor for VirtualTableExecutor<'_> {
                     .collect::<Result<Vec<_>>>()?;
                 filter.equals.push((column.clone(), values));
             }
-            self.rows = Some(rt.env.virtual_rows.rows(&*self.scan.table, &filter).await?.into());
+            self.rows = Some(rt.env.virtual_rows.rows(&self.scan.table, &filter).await?.into());
         }
         let Some(rows) = &mut self.rows else {
             return Ok(false);
@@ -315,7 +315,13 @@ impl Executor for Project<'_> {
         }
         out.reserve(self.batch.len().saturating_sub(self.at).min(BATCH_ROWS));
         let end = rt.batch_end();
-        while self.at < self.batch.len() && rt.has_room(out, end) {
+        // A stored function is called for a row only after the previous row has been consumed.
+        let most = if self.needs.waits && rt.view.shared.is_some() {
+            1
+        } else {
+            BATCH_ROWS
+        };
+        while self.at < self.batch.len() && out.len() < most && rt.has_room(out, end) {
             rt.env.statement.turn_at(self.at).await?;
             let mut row = std::mem::take(&mut self.batch[self.at]);
             self.at += 1;

@@ -8,6 +8,7 @@
 //!   decorrelates subqueries at run time.
 //! - Row-based operators: `scan`, `index_intersection` (index intersection), `join`, `agg`, `sort`, `window`,
 //!   `set_operations`, `deduplication` (DISTINCT), `cte`, `recursive_cte` and `basic_operators`.
+//! - Full-text search: `fulltext` computes the matches and the relevance that scans use.
 //! - Vectorized execution: `vectorized` runs plan fragments that read many rows, in parallel on all cores.
 //! - Push-down: `pushdown` runs the scans that the store's coprocessor filters and aggregates.
 //! - Spilling: `spill` writes rows to temporary files, `spill_partitions` hash-partitions them for joins and
@@ -17,6 +18,8 @@
 //!   `read_tracking` records the reads that a transaction validates at its commit.
 //! - Writes: `insert`, `update` and `write` build and write rows, `cascade` applies foreign key actions,
 //!   `load` implements LOAD DATA, and `table_cache` caches the writers of each table version.
+//! - Stored programs: `row_by_row` runs DML that fires triggers or calls stored functions, `triggers` writes
+//!   each of its rows, and `shared_transaction` lets the programs use the statement's transaction.
 //! - Support: `statement` (cancellation, time slices and memory), `progress` (SHOW PROCESSLIST), `profile`
 //!   (EXPLAIN ANALYZE), `result` (result delivery) and `spool` (cursor buffers).
 
@@ -31,6 +34,7 @@ mod cte;
 mod decorrelation;
 mod deduplication;
 mod env;
+mod fulltext;
 mod index_intersection;
 mod insert;
 mod join;
@@ -43,17 +47,20 @@ mod read_tracking;
 mod recursive_cte;
 mod result;
 mod retry;
+mod row_by_row;
 mod row_locks;
 mod row_queue;
 mod runtime;
 mod scan;
 mod set_operations;
+mod shared_transaction;
 mod sort;
 mod spill;
 mod spill_partitions;
 mod spool;
 mod statement;
 mod table_cache;
+mod triggers;
 mod update;
 mod value_set;
 mod vectorized;
@@ -70,9 +77,11 @@ pub use load::{
 pub use profile::{OperatorStatistics, Profile};
 pub use progress::Progress;
 pub use query::{SentRowCounts, send};
-pub use result::{OkInfo, ResultSink, Row, SessionStatus, StatementOutcome};
+pub use result::{OkInfo, ProcedureResult, ResultSink, Row, SessionStatus, StatementOutcome};
 pub use retry::Retries;
+pub use row_by_row::{fires_triggers, insert_fires_triggers, scans_of};
 pub use runtime::{ReadView, SubqueryRows};
+pub use shared_transaction::{ProgramHost, SharedTransaction, TriggerCall, TxnHandle};
 pub use spill::SpillDir;
 pub use spool::{Spool, SpoolFiles};
 pub use statement::{LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_aside, compute_detached};

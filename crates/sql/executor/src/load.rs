@@ -18,8 +18,9 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::EvalContext;
 use ilmenite_formats::{MAX_RECORD_BYTES, RecordReader};
 use ilmenite_parser::LoadData;
-use ilmenite_plan::LoadPlan;
+use ilmenite_plan::{LoadItem, LoadPlan};
 use ilmenite_store::{Transaction, TxnMode};
+use ilmenite_types::Datum;
 use tokio::io::AsyncReadExt;
 
 use crate::env::StatementEnv;
@@ -28,13 +29,13 @@ use crate::result::{ResultSink, Row};
 use crate::retry::Retries;
 use crate::shared_transaction::{ProgramHost, TxnHandle};
 use crate::table_cache::WritableTable;
-use crate::triggers::TriggeredTable;
-use crate::write::WriteContext;
+use crate::triggers::{NullRules, TriggeredTable};
+use crate::write::{WriteContext, column_value};
 
 pub use encoded_rows::{EncodedRowReader, encode_row};
 pub use field_rules::{FieldRules, LoadInput};
 pub use rows::{StoredRows, syntax_of};
-use rows::{TextRows, value_for_null};
+use rows::{TextRows, null_field_value};
 
 const READ_BYTES: usize = 256 << 10;
 /// A batch is written when its fields reach this many bytes, even if it has few rows.
@@ -132,11 +133,30 @@ async fn load_by_row<'s>(
         locks_first: false,
         partitions: plan.partitions.as_deref(),
     };
-    let mut target = TriggeredTable::new(host, write, &plan.table)?;
+    let mut target = TriggeredTable::new(host, write, &plan.table, TriggerEvent::Insert)?;
     target.retries_writes = true;
     let (table, mut input) = (target.table.clone(), input.await?);
-    let mut text = TextRows::new(records, plan, target.input_table(TriggerEvent::Insert), eval);
-    let on_null = |column| value_for_null(plan, &table, column, eval);
+    let mut text = TextRows::new(records, plan, target.input_table()?, eval);
+    let is_assigned = |at| plan.assignments.iter().any(|assignment| assignment.column == at);
+    let is_field = |at| {
+        plan.items
+            .iter()
+            .any(|item| matches!(item, LoadItem::Column(column) if *column == at))
+    };
+    let rules = NullRules {
+        is_omitted: &|at| !is_assigned(at) && !is_field(at),
+        replacement: &|at| match is_assigned(at) {
+            true => column_value(
+                &table,
+                at,
+                Datum::Null,
+                &table.info().columns[at].field_type,
+                eval,
+                false,
+            ),
+            false => null_field_value(&table, at, eval),
+        },
+    };
     let mut loaded = LoadDataSummary::default();
     loop {
         let bytes = input.read().await?;
@@ -144,7 +164,7 @@ async fn load_by_row<'s>(
         text.feed(&bytes);
         while let Some(made) = text.next().await? {
             if let Some(mut row) = loaded.accept(made.row, plan, eval)? {
-                match target.before_insert(&mut row, &on_null).await? {
+                match target.before_insert(&mut row, rules).await? {
                     true => target.insert(row, collision(plan), &mut loaded.inserted).await?,
                     false => loaded.skipped += 1,
                 }

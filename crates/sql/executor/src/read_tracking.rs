@@ -224,7 +224,7 @@ impl RowPredicate for ScanPredicate {
     }
 
     fn differs(&self, key: &[u8], old: &[u8], new: &[u8]) -> bool {
-        if self.scan.raw_slot.is_some() || !is_record_key(key) {
+        if self.scan.raw_slot.is_some() || self.scan.fulltext.is_some() || !is_record_key(key) {
             return true;
         }
         match (self.decode(key, old), self.decode(key, new)) {

@@ -46,6 +46,15 @@ pub struct StatementOutcome {
     pub found_rows: Option<u64>,
 }
 
+/// The kinds of result sets that CALL sends before its OK packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProcedureResult {
+    /// The results of the procedure's statements.
+    Rows,
+    /// The row with the OUT parameters of a prepared CALL.
+    OutParameters,
+}
+
 /// Receives statement results in order. A result set is delivered as the column definitions, any number of
 /// row batches, and a call to `finish`. Other statements call only `finish`.
 ///
@@ -56,6 +65,17 @@ pub trait ResultSink: Send {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()>;
     async fn rows(&mut self, rows: &[Row]) -> Result<()>;
     async fn finish(&mut self, info: OkInfo) -> Result<()>;
+
+    /// Announces that the result sets up to the end of the statement are of this kind. Returns `false` if the
+    /// client cannot receive them.
+    fn expect_procedure_result(&mut self, _result: ProcedureResult) -> bool {
+        true
+    }
+
+    /// Returns whether the client has received the columns of a result set that `finish` has not ended yet.
+    fn is_sending_rows(&self) -> bool {
+        false
+    }
 
     /// Reports the progress of a schema change, for clients that can display it.
     async fn progress(&mut self, _phase: &str, _percent: f64) {}

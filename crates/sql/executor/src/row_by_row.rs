@@ -21,9 +21,9 @@ use crate::result::Row;
 use crate::row_locks::PhantomFilter;
 use crate::row_queue::RowQueue;
 use crate::shared_transaction::ProgramHost;
-use crate::triggers::{PendingUpdate, TriggeredTable, UpdateOutcome, ViewChecks};
+use crate::triggers::{NullRules, PendingUpdate, TriggeredTable, UpdateOutcome, ViewChecks};
 use crate::update::{ChangedRow, RowAssigner, SeenRows, UpdateCounts, assign_rows, found, moved_row};
-use crate::write::{WriteContext, column_value, default_value};
+use crate::write::{WriteContext, column_value};
 
 /// Returns whether a statement can fire a trigger.
 pub fn fires_triggers(planned: &PlannedStatement) -> bool {
@@ -107,7 +107,7 @@ impl<'a> RowByRow<'a> {
     pub(crate) async fn insert(&self, plan: &'a InsertPlan) -> Result<AttemptResult> {
         let mut state = Inserter {
             plan,
-            target: TriggeredTable::new(self.host, self.work.write, &plan.table)?,
+            target: TriggeredTable::new(self.host, self.work.write, &plan.table, TriggerEvent::Insert)?,
             inserted: InsertSummary::default(),
         };
         let (rows, literals) = match &plan.source {
@@ -117,7 +117,7 @@ impl<'a> RowByRow<'a> {
                 return Ok(AttemptResult::Insert(state.inserted));
             }
         };
-        let table = state.target.input_table(TriggerEvent::Insert);
+        let table = state.target.input_table()?;
         let values = literals.map_or(&[][..], |literals| &literals.values);
         let (mut rows, mut values) = (rows.chunks(1), values.chunks(plan.columns.len().max(1)));
         let count = (rows.len() + values.len()) as u64;
@@ -142,7 +142,7 @@ impl<'a> RowByRow<'a> {
     async fn insert_query(&self, query: &QueryPlan, state: &mut Inserter<'a>) -> Result<()> {
         let plan = state.plan;
         (state.inserted.several, state.inserted.are_of_query) = (true, true);
-        let table = state.target.input_table(TriggerEvent::Insert);
+        let table = state.target.input_table()?;
         let types: Vec<_> = query.columns.iter().map(|c| c.field_type.clone()).collect();
         let rt = self.work.reading_shared(self.host);
         // A query that reads the target table must not see the new rows. Any other query runs between the
@@ -181,14 +181,12 @@ impl<'a> RowByRow<'a> {
         } = state;
         let (plan, table, eval) = (*plan, target.table.clone(), self.work.write.eval);
         let is_single = !inserted.several;
-        let on_null = |at: usize| match plan.columns.contains(&at) {
-            true => {
-                let ty = &table.info().columns[at].field_type;
-                column_value(&table, at, Datum::Null, ty, eval, is_single)
-            }
-            false => default_value(&table, at, &None, &[], eval),
+        let type_of = |column: usize| &table.info().columns[column].field_type;
+        let rules = NullRules {
+            is_omitted: &|at| !plan.columns.contains(&at),
+            replacement: &|at| column_value(&table, at, Datum::Null, type_of(at), eval, is_single),
         };
-        let is_valid = target.before_insert(&mut row, &on_null).await?;
+        let is_valid = target.before_insert(&mut row, rules).await?;
         let mut kept = (Vec::from_iter(is_valid.then_some(row)), beyond);
         if !plan.checks.is_empty() {
             let rt = self.work.reading_shared(self.host);
@@ -209,13 +207,13 @@ impl<'a> RowByRow<'a> {
         for (at, target) in plan.targets.iter().enumerate() {
             updaters.push(Updater {
                 at,
-                target: self.open(target)?,
+                target: self.open(target, TriggerEvent::Update)?,
                 slots: checked_slots(plan, at),
             });
         }
         let (mut tables, mut assigners) = (Vec::new(), Vec::new());
         for updater in &updaters {
-            tables.push(updater.target.input_table(TriggerEvent::Update));
+            tables.push(updater.target.input_table()?);
         }
         for (at, table) in tables.iter().enumerate() {
             let mut assigner = RowAssigner::new(table, &plan.assignments, &plan.checks, at);
@@ -298,7 +296,7 @@ impl<'a> RowByRow<'a> {
     pub(crate) async fn delete(&self, plan: &'a DeletePlan) -> Result<AttemptResult> {
         let mut tables = Vec::with_capacity(plan.targets.len());
         for target in &plan.targets {
-            tables.push(self.open(target)?);
+            tables.push(self.open(target, TriggerEvent::Delete)?);
         }
         let env = self.work.write.env;
         let mut queue = self.read_targets(&plan.rows, &plan.targets).await?;
@@ -326,12 +324,12 @@ impl<'a> RowByRow<'a> {
         Ok(AttemptResult::Delete(deleted))
     }
 
-    fn open(&self, target: &'a TargetTable) -> Result<TriggeredTable<'a>> {
+    fn open(&self, target: &'a TargetTable, event: TriggerEvent) -> Result<TriggeredTable<'a>> {
         let write = WriteContext {
             partitions: target.partitions.as_deref(),
             ..self.work.write
         };
-        TriggeredTable::new(self.host, write, &target.table)
+        TriggeredTable::new(self.host, write, &target.table, event)
     }
 
     /// Reads all rows that an UPDATE or DELETE changes.

@@ -22,9 +22,11 @@ use super::cte::MaterializedRows;
 use super::decorrelation::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
 use crate::build::build;
 use crate::env::StatementEnv;
+use crate::fulltext::SearchCache;
 use crate::read_tracking::ReadTracker;
 use crate::result::Row;
 use crate::row_locks::CorrelatedLocks;
+use crate::shared_transaction::SharedTransaction;
 use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_aside};
 use crate::value_set::{SubqueryValueSet, extremes};
@@ -45,12 +47,22 @@ pub(crate) const BATCH_BYTES: u64 = 16 << 20;
 pub struct ReadView<'a> {
     pub store: &'a StoreRef,
     pub txn: Option<&'a Transaction>,
+    /// The transaction of a statement that runs stored programs, in place of `txn`. Such a statement uses
+    /// neither push-down nor vectorized execution, because its programs can write at any time.
+    pub shared: Option<&'a SharedTransaction>,
     pub ts: Timestamp,
 }
 
 impl ReadView<'_> {
+    /// Calls `inspect` with the transaction, if there is one.
+    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Transaction) -> T) -> Option<T> {
+        let shared = self.shared.and_then(|shared| shared.read().ok());
+        shared.as_deref().or(self.txn).map(inspect)
+    }
+
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(match self.txn {
+        let shared = self.shared.map(SharedTransaction::read).transpose()?;
+        Ok(match shared.as_deref().or(self.txn) {
             Some(txn) => txn.get_at(key, self.ts).await?,
             None => self.store.get(key, self.ts).await?,
         })
@@ -60,14 +72,16 @@ impl ReadView<'_> {
         if let [key] = keys {
             return Ok(vec![self.get(key).await?]);
         }
-        Ok(match self.txn {
+        let shared = self.shared.map(SharedTransaction::read).transpose()?;
+        Ok(match shared.as_deref().or(self.txn) {
             Some(txn) => txn.batch_get_at(keys, self.ts).await?,
             None => self.store.batch_get(keys, self.ts).await?,
         })
     }
 
     pub(crate) fn scan(&self, range: KeyRange, options: ScanOptions) -> Result<Box<dyn Scan>> {
-        Ok(match self.txn {
+        let shared = self.shared.map(SharedTransaction::read).transpose()?;
+        Ok(match shared.as_deref().or(self.txn) {
             Some(txn) => txn.scan_at(range, self.ts, options)?,
             None => self.store.scan(range, self.ts, options)?,
         })
@@ -253,6 +267,7 @@ pub(crate) struct SubqueryRunner<'a> {
     kept: Vec<OnceCell<MaterializedRows>>,
     keyed: Vec<(DecorrelatedSubquery, EmptyAggregateCache)>,
     on_demand: Vec<LazyInSubquery>,
+    pub searches: SearchCache,
     /// The working table (the previous iteration's rows) of each running recursive CTE.
     working: Mutex<Vec<(usize, Weak<MaterializedRows>)>>,
 }
@@ -267,6 +282,7 @@ impl<'a> SubqueryRunner<'a> {
             kept: plans.iter().map(|_| OnceCell::new()).collect(),
             keyed: plans.iter().map(|_| Default::default()).collect(),
             on_demand: plans.iter().map(|_| LazyInSubquery::default()).collect(),
+            searches: SearchCache::default(),
             working: Mutex::default(),
         }
     }

@@ -1,6 +1,7 @@
 //! Row-based table access: point lookups, range scans and index scans.
 
 mod operators;
+mod search;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -12,6 +13,7 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
 use super::runtime::{MemoryGuard, Runtime, detach, holds};
+use crate::fulltext::SearchResult;
 use crate::index_intersection::IntersectedRowKeys;
 use crate::read_tracking::ScanRecorder;
 use crate::result::Row;
@@ -20,6 +22,7 @@ use ilmenite_expr::EvalContext;
 use ilmenite_plan::{AccessPath, BytesRange, EntryReader, SkipScanSpec, TableScan};
 use ilmenite_table::RowExtender;
 pub(crate) use operators::{BudgetedScan, TableExecutor};
+pub(crate) use search::SearchExecutor;
 
 /// The initial number of rows that an index scan fetches per request. It starts small and grows to
 /// `MAX_FETCH`, because a LIMIT often ends the scan early.
@@ -46,6 +49,8 @@ pub(crate) struct TableAccess<'p> {
     /// The owner of `scan`. It is set if the access reads rows, rather than only computing key ranges.
     shared: Option<&'p Arc<TableScan>>,
     recorder: OnceLock<Option<ScanRecorder>>,
+    /// The result of each of the scan's full-text searches, once they have run.
+    searches: Vec<Arc<SearchResult>>,
 }
 
 impl<'p> TableAccess<'p> {
@@ -63,6 +68,7 @@ impl<'p> TableAccess<'p> {
             scan,
             shared: None,
             recorder: OnceLock::new(),
+            searches: Vec::new(),
             scratch: Vec::new(),
             candidates: None,
             extension: scan.readers.extension.clone(),
@@ -89,7 +95,7 @@ impl<'p> TableAccess<'p> {
     async fn read_keys(&self, keys: &[Bytes], rt: &Runtime<'_>) -> Result<Vec<Option<Bytes>>> {
         let values = rt.view.batch_get(keys).await?;
         if let Some(recorder) = self.recorder(rt)? {
-            let is_own = |key: &Bytes| rt.view.txn.is_some_and(|txn| txn.owns(key, rt.view.ts));
+            let is_own = |key: &Bytes| rt.view.inspect(|txn| txn.owns(key, rt.view.ts)) == Some(true);
             let read = keys.iter().zip(&values);
             let read = read.filter(|(key, value)| recorder.records_key(value.is_some()) && !is_own(key));
             recorder.reads.record_keys(read.map(|(key, _)| &key[..]));
@@ -115,7 +121,7 @@ impl<'p> TableAccess<'p> {
     ) -> Result<Row> {
         let (scan, decoder) = (self.scan, &self.scan.readers.rows);
         let writes = scan.key_slot.is_some() || scan.raw_slot.is_some();
-        if decoder.is_empty() && !writes {
+        if decoder.is_empty() && !writes && self.searches.is_empty() {
             // Skip decoding, because the query uses none of the row's columns and needs to know only that the
             // row exists.
             return Ok(row_over(left, scan.width));
@@ -141,6 +147,7 @@ impl<'p> TableAccess<'p> {
         if let Some(slot) = scan.raw_slot {
             row[slot] = Datum::Bytes(value.clone());
         }
+        self.add_relevance(handle, &mut row);
         Ok(row)
     }
 
@@ -261,6 +268,9 @@ impl<'p> TableAccess<'p> {
         out: &mut Vec<Row>,
         origins: Option<&mut Vec<usize>>,
     ) -> Result<()> {
+        if self.awaits_searches() {
+            Box::pin(self.run_searches(rt)).await?;
+        }
         let found = self.read_keys(keys, rt).await?;
         rt.env.statement.count_rows_read(found.iter().flatten().count());
         let zone = rt.eval.time_zone.clone();
@@ -535,6 +545,9 @@ impl TableScanCursor {
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
     ) -> Result<bool> {
+        if access.awaits_searches() {
+            Box::pin(access.run_searches(rt)).await?;
+        }
         out.clear();
         while out.is_empty() {
             rt.env.statement.turn().await?;

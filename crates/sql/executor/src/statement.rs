@@ -41,6 +41,8 @@ pub struct StatementContext {
     /// The cancellation token. Every wait and every loop over rows must observe it.
     pub cancel: CancellationToken,
     stop_reason: AtomicU8,
+    /// For a statement of a procedure, the client's statement, which holds the stop reason of both.
+    outermost: Option<Arc<StatementContext>>,
     /// The memory tracker of the statement's session.
     pub memory: Arc<MemoryTracker>,
     /// The progress of a writing statement.
@@ -174,6 +176,7 @@ impl StatementContext {
             text,
             cancel: CancellationToken::new(),
             stop_reason: AtomicU8::new(0),
+            outermost: None,
             memory,
             progress: Progress::default(),
             rows_read: OnceLock::new(),
@@ -197,6 +200,25 @@ impl StatementContext {
         }
     }
 
+    /// Creates the context for a statement of a procedure that this statement runs. It has its own NOW() and
+    /// progress, but stopping either statement stops both.
+    pub fn of_inner_statement(self: &Arc<Self>, text: Arc<str>) -> StatementContext {
+        StatementContext {
+            cancel: self.cancel.clone(),
+            outermost: Some(self.outermost()),
+            ..StatementContext::new(text, self.memory.clone())
+        }
+    }
+
+    /// Returns the client's statement, which is this one unless it belongs to a procedure.
+    pub fn outermost(self: &Arc<Self>) -> Arc<Self> {
+        self.outermost.as_ref().unwrap_or(self).clone()
+    }
+
+    fn stop_reason_cell(&self) -> &AtomicU8 {
+        &self.outermost.as_deref().unwrap_or(self).stop_reason
+    }
+
     pub(crate) fn count_rows_read(&self, rows: usize) {
         let count = self.rows_read.get_or_init(Arc::default);
         count.fetch_add(rows as u64, Ordering::Relaxed);
@@ -215,9 +237,9 @@ impl StatementContext {
     pub fn stop(&self, reason: StopReason) {
         // The update fails if another stop reason was recorded first. The first reason is the one to report,
         // so ignore the failure.
-        let _first = self
-            .stop_reason
-            .compare_exchange(0, reason as u8, Ordering::AcqRel, Ordering::Acquire);
+        let _first =
+            self.stop_reason_cell()
+                .compare_exchange(0, reason as u8, Ordering::AcqRel, Ordering::Acquire);
         self.cancel.cancel();
     }
 
@@ -232,7 +254,7 @@ impl StatementContext {
 
     /// The yield point between units of work. Fails if the statement has been asked to stop, and yields to
     /// other statements if its time slice has expired. A cancellation through `cancel` takes effect here.
-    pub(crate) async fn turn(&self) -> Result<()> {
+    pub async fn turn(&self) -> Result<()> {
         self.check()?;
         let mut now = self.now_us();
         let mask = if now - self.looked_us.load(Ordering::Relaxed) > LOOK_US {
@@ -277,7 +299,7 @@ impl StatementContext {
         use StopReason::*;
         [Killed, Timeout, ClientGone, Memory]
             .into_iter()
-            .find(|reason| *reason as u8 == self.stop_reason.load(Ordering::Acquire))
+            .find(|reason| *reason as u8 == self.stop_reason_cell().load(Ordering::Acquire))
     }
 
     /// Returns the error to report after `cancel` has fired.

@@ -1,10 +1,10 @@
 //! Caches the writers and decoders that DML needs for each table version, for use by all sessions.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ahash::AHashMap;
-use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef, TriggerTiming};
+use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef};
 use ilmenite_codec::{Handle, HandleRef, RowColumn, RowDecoder};
 use ilmenite_table::{HandleMaker, RowExtender, TableWriter};
 use ilmenite_types::Datum;
@@ -40,15 +40,7 @@ impl TableCache {
         {
             return Ok(found.clone());
         }
-        let mut made = WritableTable::new(table)?;
-        let mut triggers = table.triggers.iter();
-        if triggers.any(|trigger| trigger.timing == TriggerTiming::Before) {
-            made.deferring_nulls = Some(Arc::new(WritableTable {
-                defers_nulls: true,
-                ..WritableTable::new(table)?
-            }));
-        }
-        let made = Arc::new(made);
+        let made = Arc::new(WritableTable::new(table)?);
         self.opened.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.writable.lock();
         if kept.len() >= KEPT_TABLES {
@@ -74,8 +66,7 @@ pub(crate) struct WritableTable {
     /// Whether NOT NULL columns accept NULL and stay NULL when omitted, because BEFORE triggers may still
     /// assign them.
     pub defers_nulls: bool,
-    /// The same table with `defers_nulls` set, if it has BEFORE triggers.
-    pub deferring_nulls: Option<Arc<WritableTable>>,
+    deferring_nulls: OnceLock<Arc<WritableTable>>,
 }
 
 impl WritableTable {
@@ -96,13 +87,25 @@ impl WritableTable {
             handles: HandleMaker::new(table)?,
             auto_increment,
             defers_nulls: false,
-            deferring_nulls: None,
+            deferring_nulls: OnceLock::new(),
             public: table.public_columns().count(),
             has_timestamps: table
                 .columns
                 .iter()
                 .any(|c| c.field_type.tp == ilmenite_types::TypeCode::Timestamp),
         })
+    }
+
+    /// Returns the same table with `defers_nulls` set.
+    pub(crate) fn deferring_nulls(&self) -> Result<Arc<WritableTable>> {
+        if let Some(table) = self.deferring_nulls.get() {
+            return Ok(table.clone());
+        }
+        let table = WritableTable {
+            defers_nulls: true,
+            ..WritableTable::new(self.writer.table())?
+        };
+        Ok(self.deferring_nulls.get_or_init(|| Arc::new(table)).clone())
     }
 
     pub(crate) fn info(&self) -> &TableInfo {

@@ -2,7 +2,8 @@
 //!
 //! Each row goes through these steps:
 //!
-//! 1. The statement computes its values. NULL is accepted in every column if BEFORE triggers follow.
+//! 1. The statement computes its values. NULL is accepted in every column, except by an UPDATE without
+//!    BEFORE triggers.
 //! 2. The BEFORE triggers run, and may change the new row.
 //! 3. NOT NULL, generated columns, CHECK constraints and a view's CHECK OPTION are applied.
 //! 4. The row is written. Foreign key cascades fire no triggers.
@@ -27,12 +28,18 @@ use crate::result::Row;
 use crate::retry::Retries;
 use crate::shared_transaction::{ProgramHost, TriggerCall};
 use crate::table_cache::WritableTable;
-use crate::write::WriteContext;
+use crate::write::{WriteContext, default_value};
 
 pub(crate) use change::{PendingUpdate, UpdateOutcome, ViewChecks};
 
-/// Returns the value to store in a NOT NULL column that the statement left NULL, or the statement's error.
-pub(crate) type NullRule<'r> = &'r (dyn Fn(usize) -> Result<Datum> + Sync);
+/// How a statement treats the NOT NULL columns that are still NULL after the BEFORE triggers.
+#[derive(Clone, Copy)]
+pub(crate) struct NullRules<'r> {
+    /// Returns whether the statement gave no value for a column.
+    pub is_omitted: &'r (dyn Fn(usize) -> bool + Sync),
+    /// Returns the value to store in place of a NULL that the statement gave, or the statement's error.
+    pub replacement: &'r (dyn Fn(usize) -> Result<Datum> + Sync),
+}
 
 /// A table to which a statement writes one row at a time.
 pub(crate) struct TriggeredTable<'a> {
@@ -40,8 +47,11 @@ pub(crate) struct TriggeredTable<'a> {
     write: WriteContext<'a>,
     database: Arc<str>,
     pub table: Arc<WritableTable>,
-    /// The columns for which a NULL has caused a warning. MySQL warns once per column and statement.
-    warned: Vec<usize>,
+    /// Whether the statement is an INSERT, REPLACE or LOAD DATA.
+    inserts: bool,
+    /// The columns for which such a statement has warned of a NULL, or of an omission if the flag is set. MySQL
+    /// gives each of these warnings once.
+    warned: Vec<(usize, bool)>,
     /// Whether a conflict repeats only the write that met it, because the statement cannot be repeated.
     pub retries_writes: bool,
 }
@@ -51,23 +61,29 @@ impl<'a> TriggeredTable<'a> {
         host: &'a dyn ProgramHost,
         write: WriteContext<'a>,
         table: &ResolvedTable,
+        event: TriggerEvent,
     ) -> Result<Self> {
         Ok(TriggeredTable {
             host,
             database: table.database.clone(),
             table: write.env.target(&table.info)?,
             write,
+            inserts: event == TriggerEvent::Insert,
             warned: Vec::new(),
             retries_writes: false,
         })
     }
 
-    /// Returns the table against which the statement must convert its values for `event`.
-    pub(crate) fn input_table(&self, event: TriggerEvent) -> Arc<WritableTable> {
-        match &self.table.deferring_nulls {
-            Some(table) if self.has(TriggerTiming::Before, event) => table.clone(),
-            _ => self.table.clone(),
+    /// Returns the table against which the statement must convert its values.
+    pub(crate) fn input_table(&self) -> Result<Arc<WritableTable>> {
+        match self.defers_nulls() {
+            true => self.table.deferring_nulls(),
+            false => Ok(self.table.clone()),
         }
+    }
+
+    fn defers_nulls(&self) -> bool {
+        self.inserts || self.has(TriggerTiming::Before, TriggerEvent::Update)
     }
 
     /// Ends the work on a row, and lets a large transaction stage its writes. `rows` is the total so far.
@@ -143,57 +159,63 @@ impl<'a> TriggeredTable<'a> {
         self.shown(&stored)
     }
 
-    /// Enforces NOT NULL after the BEFORE triggers. Returns `false` if IGNORE skips the row. `exempt` is the
-    /// AUTO_INCREMENT column of a row that has yet to get its value.
+    /// Enforces NOT NULL after the BEFORE triggers. Returns `false` if IGNORE skips the row. `assigned` is empty
+    /// if no trigger ran, and `exempt` is the AUTO_INCREMENT column of a row that has yet to get its value.
     fn settle_nulls(
         &mut self,
         row: &mut [Datum],
         assigned: &[bool],
         exempt: Option<usize>,
-        on_null: NullRule<'_>,
+        rules: NullRules<'_>,
     ) -> Result<bool> {
-        let warnings = &self.write.eval.warnings;
-        for (at, column) in self.table.info().public_columns().enumerate() {
-            let is_invalid = matches!(row[at], Datum::Null) && column.field_type.is_not_null();
-            if !is_invalid || column.is_generated() || exempt == Some(at) {
-                continue;
-            }
-            if assigned[at] {
-                // A NULL that a trigger assigns is never replaced, whatever the SQL mode.
-                self.write.forgive(Error::column_cannot_be_null(&column.name))?;
-                return Ok(false);
-            }
-            let mark = warnings.mark();
-            row[at] = on_null(at)?;
-            if matches!(row[at], Datum::Null) {
-                return Err(Error::column_cannot_be_null(&column.name));
-            }
-            match self.warned.contains(&at) {
-                true => warnings.back_to(&mark),
-                false => self.warned.push(at),
+        let eval = self.write.eval;
+        // MySQL reports the NULL values before the omitted columns.
+        for of_omitted in [false, true] {
+            for (at, column) in self.table.info().public_columns().enumerate() {
+                let is_invalid = matches!(row[at], Datum::Null) && column.field_type.is_not_null();
+                if !is_invalid || column.is_generated() || exempt == Some(at) {
+                    continue;
+                }
+                if assigned.get(at) == Some(&true) {
+                    // A NULL that a trigger assigns is never replaced, whatever the SQL mode.
+                    self.write.forgive(Error::column_cannot_be_null(&column.name))?;
+                    return Ok(false);
+                }
+                let mark = eval.warnings.mark();
+                row[at] = match (of_omitted, (rules.is_omitted)(at)) {
+                    (false, true) => continue,
+                    (false, false) => (rules.replacement)(at)?,
+                    (true, _) => default_value(&self.table, at, &None, &[], eval)?,
+                };
+                if matches!(row[at], Datum::Null) {
+                    return Err(Error::column_cannot_be_null(&column.name));
+                }
+                if self.warned.contains(&(at, of_omitted)) {
+                    eval.warnings.back_to(&mark);
+                } else if self.inserts {
+                    self.warned.push((at, of_omitted));
+                }
             }
         }
         Ok(true)
     }
 
-    /// Returns the state to which `repeat_write` rolls back, if writes are repeated.
-    fn begin_write(&self) -> Result<Option<(Savepoint, Retries)>> {
-        Ok(match self.retries_writes {
-            true => Some((self.txn()?.savepoint(), Retries::default())),
-            false => None,
-        })
+    /// Starts the write of one row. The write is atomic by itself, because the statement may not be undone.
+    fn begin_write(&self) -> Result<(Savepoint, Retries)> {
+        Ok((self.txn()?.savepoint(), Retries::default()))
     }
 
-    /// Prepares to repeat a write after a conflict, or returns the error if it must not be repeated.
-    async fn repeat_write(&mut self, error: Error, begun: &mut Option<(Savepoint, Retries)>) -> Result<()> {
-        let Some((savepoint, retries)) = begun else {
-            return Err(error);
-        };
+    /// Undoes a failed write and prepares to repeat it, or returns the error if it must not be repeated.
+    async fn repeat_write(
+        &mut self,
+        error: Error,
+        (savepoint, retries): &mut (Savepoint, Retries),
+    ) -> Result<()> {
+        self.txn()?.rollback_to(*savepoint);
         let (env, mode) = (self.write.env, self.txn()?.mode());
-        if !retries.again(&error, mode, false, env.statement).await {
+        if !self.retries_writes || !retries.again(&error, mode, false, env.statement).await {
             return Err(error);
         }
-        self.txn()?.rollback_to(*savepoint);
         self.write.for_update_ts = env.store.timestamp().await?;
         Ok(())
     }

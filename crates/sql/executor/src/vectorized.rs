@@ -77,7 +77,7 @@ impl VectorizedExecutor<'_> {
     /// reads too few rows to justify switching to the threads for long-running statements, or if the
     /// transaction has uncommitted writes, which vectorized execution cannot see.
     fn is_better_by_row(&self, rt: &Runtime<'_>) -> bool {
-        let has_written = rt.view.txn.is_some_and(|txn| !txn.is_read_only());
+        let has_written = rt.view.shared.is_some() || rt.view.txn.is_some_and(|txn| !txn.is_read_only());
         let are_few = |rows: f64| rows < rt.env.settings.columns_min_rows as f64;
         // A cached plan has only a generic estimate for `id BETWEEN ? AND ?`, so estimate again with the
         // actual values.

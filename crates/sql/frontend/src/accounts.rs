@@ -1,10 +1,12 @@
 //! CREATE USER, ALTER USER, DROP USER, RENAME USER and SET PASSWORD, and the logic shared by all account
 //! changes.
 //!
-//! `grant` implements GRANT and REVOKE of privileges, and `roles` implements the role statements.
+//! `grant` and `routine_grants` implement GRANT and REVOKE of privileges, and `roles` implements the role
+//! statements.
 
 mod grant;
 pub(crate) mod roles;
+pub(crate) mod routine_grants;
 #[cfg(test)]
 mod tests;
 

@@ -328,6 +328,7 @@ pub(crate) async fn flush(
             GrantLevel::Database(Some(database)) => (database.as_str(), ""),
             GrantLevel::Database(None) => (ctx.current_database()?, ""),
             GrantLevel::Table(table) => (ctx.database_of(table)?, table.name.as_str()),
+            GrantLevel::Routine(..) => return Err(Error::bug("FLUSH STATS_DELTA names a routine")),
         };
         ctx.check(Privilege::Select, database, table)?;
         let view = engine.catalog.view();

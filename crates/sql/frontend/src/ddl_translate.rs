@@ -2,18 +2,23 @@
 //! depend on the table's state.
 
 mod alter;
+mod blob_subtype;
 mod collation_note;
 mod column;
 mod create;
+mod definer;
 mod definitions;
-mod field_type;
+mod dependents;
+pub(crate) mod field_type;
 mod foreign_key;
+mod fulltext;
 mod generated_key;
 mod index;
 mod interval;
 mod partition;
 mod preview;
 mod privileges;
+mod programs;
 mod progress;
 mod replicated;
 mod run;
@@ -38,9 +43,12 @@ use field_type::{CollationDefaults, collation_said};
 use index::index_spec;
 
 pub(crate) use column::with_sequences_of;
+pub(crate) use definer::check_definer;
+pub(crate) use fulltext::read_stopword_table;
 pub(crate) use partition::check_partitions_named;
 pub(crate) use preview::{PreviewRow, in_the_way, preview, what_it_takes};
 pub(crate) use privileges::check_rights;
+pub(crate) use programs::{nothing_to_drop, routine_kind};
 pub(crate) use replicated::SourceTranslator;
 pub(crate) use run::{job_settings, run, submit_and_wait, table_with, translated, wait_for_end};
 
@@ -180,8 +188,8 @@ pub(crate) fn translate(
             tables: tables.iter().map(|t| ctx.target(t)).collect::<Result<_>>()?,
             if_exists: *if_exists,
         },
-        // CREATE VIEW must plan its query first, so the `view` module handles it.
-        Ddl::CreateView(_) => return Err(Error::bug("CREATE VIEW needs a session")),
+        // These statements plan a query or evaluate expressions, so `job_statement` handles them.
+        Ddl::CreateView(_) | Ddl::Program(_) => return Err(Error::bug("the statement needs a session")),
         Ddl::DropViews { views, if_exists } => DdlStatement::DropViews {
             views: views.iter().map(|view| ctx.target(view)).collect::<Result<_>>()?,
             if_exists: *if_exists,

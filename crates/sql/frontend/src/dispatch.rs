@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use ilmenite_base::metrics::{HistogramVec, histograms};
 use ilmenite_base::pacing;
-use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{OkInfo, ResultSink, StatementOutcome, StopReason};
 use ilmenite_infoschema::show;
 use ilmenite_parser::{
@@ -71,6 +71,7 @@ fn type_of(statement: &Statement) -> &'static str {
         Statement::Replica(ilmenite_parser::ReplicaStatement::ShowStatus { .. }) => "show",
         Statement::Set(_) | Statement::Use(_) => "set",
         Statement::Transaction(_) => "transaction",
+        Statement::Call(_) => "call",
         _ => "other",
     }
 }
@@ -89,6 +90,22 @@ fn changes_own_password(ctx: &SessionContext, statement: &Statement) -> bool {
         },
         _ => false,
     }
+}
+
+/// Runs KILL, or KILL QUERY if `query_only` is set.
+async fn kill(
+    ctx: &mut SessionContext,
+    connection_id: &sqlparser::ast::Expr,
+    query_only: bool,
+    params: &[Datum],
+) -> Result<StatementOutcome> {
+    let id = match evaluate(ctx, connection_id, params).await? {
+        Datum::Int(id) => id as u64,
+        Datum::UInt(id) => id,
+        _ => 0,
+    };
+    ctx.kill(id, query_only).await?;
+    Ok(StatementOutcome::default())
 }
 
 impl Session {
@@ -182,7 +199,9 @@ impl Session {
         };
         // A deadlock victim's whole transaction is rolled back, regardless of where the deadlock was
         // detected.
-        if result.as_ref().is_err_and(|error| error.code == code::deadlock)
+        if result
+            .as_ref()
+            .is_err_and(|error| error.code == code::deadlock && !error.is_signalled())
             && let Err(error) = Box::pin(self.ctx.txn.rollback()).await
         {
             tracing::warn!(%error, "cannot roll back the transaction of a deadlock victim");
@@ -195,6 +214,16 @@ impl Session {
             .observe(took.as_secs_f64());
         self.count(parsed, kind, took, &result);
         self.conclude(result, more_results, sink).await
+    }
+
+    /// Records a finished statement of a procedure like a client's statement.
+    pub(crate) fn count_inner(
+        &mut self,
+        parsed: &ParsedStatement,
+        took: Duration,
+        result: &Result<StatementOutcome>,
+    ) {
+        self.count(parsed, type_of(&parsed.statement), took, result);
     }
 
     /// Records a finished statement for the status variables, index build throttling, the statement summary
@@ -291,9 +320,7 @@ impl Session {
             Ok(outcome) => outcome,
             Err(error) => {
                 self.ctx.row_count = -1;
-                self.ctx
-                    .warnings
-                    .push(WarningLevel::Error, error.code, error.message.clone());
+                self.ctx.warnings.fail(&error);
                 return Err(error);
             }
         };
@@ -339,7 +366,29 @@ impl Session {
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {
-        let ctx = &mut self.ctx;
+        match &parsed.statement {
+            Statement::Prepare { name, source } => {
+                let text = match source {
+                    PrepareSource::Text(text) => text.clone(),
+                    PrepareSource::Variable(variable) => self.ctx.user_variable_text(variable),
+                };
+                self.prepare_named(name, &text).await
+            }
+            Statement::Execute { name, using } => Box::pin(self.execute_named(name, using, sink)).await,
+            Statement::Deallocate { name } => self.deallocate(name),
+            Statement::Call(call) => self.run_call(call, params, &[], sink).await,
+            Statement::Signal(_) | Statement::GetDiagnostics(_) => self.run_condition_statement(parsed).await,
+            _ => Session::run_in_context(&mut self.ctx, parsed, params, sink).await,
+        }
+    }
+
+    /// Runs a statement that needs only the session's context, which is all that a trigger or function has.
+    pub(crate) async fn run_in_context(
+        ctx: &mut SessionContext,
+        parsed: &ParsedStatement,
+        params: &[Datum],
+        sink: &mut dyn ResultSink,
+    ) -> Result<StatementOutcome> {
         // The futures of rare statement types are boxed, so that they do not enlarge the future of every
         // statement.
         match &parsed.statement {
@@ -358,6 +407,13 @@ impl Session {
                 if matches!(&**ddl, Ddl::Truncate(table) if server_control::is_host_cache(ctx, table)) {
                     return server_control::truncate_host_cache(ctx).boxed().await;
                 }
+                if let Ddl::Program(program) = &**ddl
+                    && let Some(note) = crate::ddl_translate::nothing_to_drop(ctx, program)
+                {
+                    ctx.txn.commit().await?;
+                    ctx.warnings.note(&note);
+                    return Ok(StatementOutcome::default());
+                }
                 // Temporary tables are not part of the shared schema, so their DDL causes no implicit commit.
                 if !ddl.is_temporary() {
                     ctx.check_writable()?;
@@ -373,30 +429,20 @@ impl Session {
             Statement::Show(show) => show::run(ctx, show, sink).await,
             Statement::Admin(it) => Box::pin(admin::run(ctx, it, Arc::new(InternalSessions), sink)).await,
             Statement::Set(items) => Box::pin(set::run_set(ctx, items, params)).await,
-            Statement::Transaction(statement) => self.transaction(statement).await,
-            Statement::Prepare { name, source } => {
-                let text = match source {
-                    PrepareSource::Text(text) => text.clone(),
-                    PrepareSource::Variable(variable) => ctx.user_variable_text(variable),
-                };
-                self.prepare_named(name, &text).await
+            Statement::Transaction(statement) => Session::transaction(ctx, statement).await,
+            Statement::Prepare { .. }
+            | Statement::Execute { .. }
+            | Statement::Deallocate { .. }
+            | Statement::Call(_)
+            | Statement::Signal(_)
+            | Statement::GetDiagnostics(_) => {
+                Err(Error::bug("a statement that needs a session ran without one"))
             }
-            Statement::Execute { name, using } => Box::pin(self.execute_named(name, using, sink)).await,
-            Statement::Deallocate { name } => self.deallocate(name),
             Statement::Use(name) => ctx.use_database(name).map(|()| StatementOutcome::default()),
             Statement::Kill {
                 connection_id,
                 query_only,
-            } => {
-                let id = Box::pin(evaluate(ctx, connection_id, params)).await?;
-                let id = match id {
-                    Datum::Int(id) => id as u64,
-                    Datum::UInt(id) => id,
-                    _ => 0,
-                };
-                Box::pin(ctx.kill(id, *query_only)).await?;
-                Ok(StatementOutcome::default())
-            }
+            } => kill(ctx, connection_id, *query_only, params).boxed().await,
             Statement::Do(expressions) => {
                 for expression in expressions {
                     Box::pin(evaluate(ctx, expression, params)).await?;
@@ -435,8 +481,10 @@ impl Session {
         }
     }
 
-    async fn transaction(&mut self, statement: &TransactionStatement) -> Result<StatementOutcome> {
-        let ctx = &mut self.ctx;
+    async fn transaction(
+        ctx: &mut SessionContext,
+        statement: &TransactionStatement,
+    ) -> Result<StatementOutcome> {
         match statement {
             TransactionStatement::Begin {
                 read_only,
@@ -455,13 +503,13 @@ impl Session {
                 let ended = ctx.txn.characteristics();
                 ctx.txn.commit().await?;
                 ctx.purge_own().await;
-                return self.complete(*completion, ended).await;
+                return Session::complete(ctx, *completion, ended).await;
             }
             TransactionStatement::Rollback(completion) => {
                 let ended = ctx.txn.characteristics();
                 ctx.txn.rollback().await?;
                 ctx.purge_own().await;
-                return self.complete(*completion, ended).await;
+                return Session::complete(ctx, *completion, ended).await;
             }
             TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name).await?,
             TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name)?,
@@ -472,15 +520,20 @@ impl Session {
 
     /// Applies the CHAIN or RELEASE option after COMMIT or ROLLBACK: starts a transaction with the
     /// characteristics of the one that `ended`, or closes the connection.
-    async fn complete(&mut self, said: Completion, ended: Characteristics) -> Result<StatementOutcome> {
-        let ctx = &mut self.ctx;
+    async fn complete(
+        ctx: &mut SessionContext,
+        said: Completion,
+        ended: Characteristics,
+    ) -> Result<StatementOutcome> {
         let unsaid = ctx.vars.completion;
         ctx.txn.forget_next();
         if said.chain.or(unsaid.chain) == Some(true) {
             ctx.txn.set_next(ended);
             ctx.txn.begin(&ctx.vars, None, false, None).await?;
-        } else if said.release.or(unsaid.release) == Some(true) {
-            self.entry.kill();
+        } else if said.release.or(unsaid.release) == Some(true)
+            && let Some(entry) = ctx.engine.registry.get(ctx.connection_id)
+        {
+            entry.kill();
         }
         Ok(StatementOutcome::default())
     }

@@ -12,11 +12,13 @@
 //!   leading keywords. `temporary_tables` changes tables that need no job.
 //! - `statement` implements EXPLAIN, LOAD DATA, RECOMMEND INDEX and plan bindings.
 //! - `set`, `accounts` and `lock_tables` implement SET, the account statements and LOCK TABLES.
+//! - `programs` runs stored procedures, functions, triggers and events.
 //! - `server_control` implements FLUSH and SHUTDOWN.
 //! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.
 //! - `backup`, `export` and `import` implement BACKUP, RESTORE, EXPORT and IMPORT INTO. `server_files` and
 //!   `storage` restrict the files and object stores that they may access.
 //! - `replication` implements the statements of the binary log, the replica and migrations.
+//! - `event_scheduler` runs the events that are due.
 //! - `system_dump` skips the system tables in a dump of a whole server.
 //!
 //! The crate does no network I/O for clients: the server passes text in and receives rows through
@@ -33,10 +35,12 @@ mod backup;
 mod ddl_keywords;
 mod ddl_translate;
 mod dispatch;
+mod event_scheduler;
 mod export;
 mod import;
 mod lock_tables;
 mod prepared;
+mod programs;
 mod replication;
 mod server_control;
 mod server_files;
@@ -56,6 +60,7 @@ mod testing;
 mod tests;
 
 pub use ddl_keywords::SCHEMA_CHANGE_VERBS;
+pub use event_scheduler::EventScheduler;
 pub use ilmenite_source::serve::Dump;
 pub use prepared::PreparedInfo;
 pub use session::{ConnectionInfo, Session};

@@ -85,6 +85,8 @@ pub(crate) struct PreparedStatements {
     by_id: AHashMap<u32, SessionPreparedStatement>,
     by_name: AHashMap<String, SessionPreparedStatement>,
     last_id: u32,
+    /// The names of the CALL statements that are being executed. Their procedures must not use these names.
+    calling: Vec<String>,
 }
 
 impl PreparedStatements {
@@ -96,6 +98,16 @@ impl PreparedStatements {
     pub(crate) fn clear(&mut self) {
         self.by_id.clear();
         self.by_name.clear();
+        self.calling.clear();
+    }
+
+    /// Removes and returns the statement that was prepared under `name`. Fails with error 1444 if it is the
+    /// CALL of a running procedure.
+    fn take_named(&mut self, name: &str) -> Result<Option<SessionPreparedStatement>> {
+        if self.calling.iter().any(|calling| calling == name) {
+            return Err(Error::recursive_prepared_statement());
+        }
+        Ok(self.by_name.remove(name))
     }
 }
 
@@ -224,7 +236,7 @@ impl Session {
     }
 
     pub(crate) async fn prepare_named(&mut self, name: &str, text: &str) -> Result<StatementOutcome> {
-        self.prepared.by_name.remove(name);
+        self.prepared.take_named(name)?;
         let prepared = self.make(text.as_bytes()).await?;
         self.prepared.by_name.insert(name.to_string(), prepared);
         Ok(StatementOutcome::default())
@@ -238,7 +250,7 @@ impl Session {
         using: &[String],
         sink: &mut dyn ResultSink,
     ) -> Result<StatementOutcome> {
-        let Some(mut prepared) = self.prepared.by_name.remove(name) else {
+        let Some(mut prepared) = self.prepared.take_named(name)? else {
             return Err(Error::unknown_statement_handler(name, "EXECUTE"));
         };
         let params: Vec<Datum> = using
@@ -268,6 +280,12 @@ impl Session {
             Statement::Query(query) => {
                 statement::run_prepared(&mut self.ctx, query, &mut prepared.plan, &params, sink).await
             }
+            Statement::Call(call) => {
+                self.prepared.calling.push(name.to_owned());
+                let result = self.run_call(call, &params, using, sink).await;
+                self.prepared.calling.pop();
+                result
+            }
             _ => Box::pin(self.dispatch(parsed, &params, sink)).await,
         };
         if let Some(vars) = unhinted {
@@ -285,7 +303,7 @@ impl Session {
     }
 
     pub(crate) fn deallocate(&mut self, name: &str) -> Result<StatementOutcome> {
-        match self.prepared.by_name.remove(name) {
+        match self.prepared.take_named(name)? {
             Some(_) => Ok(StatementOutcome::default()),
             None => Err(Error::unknown_statement_handler(name, "DEALLOCATE PREPARE")),
         }

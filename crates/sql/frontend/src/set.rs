@@ -191,6 +191,10 @@ async fn variable(
     check_settable(ctx, def, global)?;
     let value = match value {
         SetExpr::Default => SetValue::Default,
+        SetExpr::Word(word) if ctx.program_state.frame.find(None, word).is_some() => {
+            let variable = sqlparser::ast::Expr::Identifier(word.as_str().into());
+            SetValue::from_datum(&evaluate(ctx, &variable, params).await?)
+        }
         SetExpr::Word(word) => SetValue::Text(word.clone()),
         SetExpr::Expr(expr) => SetValue::from_datum(&evaluate(ctx, expr, params).await?),
     };
@@ -215,6 +219,14 @@ async fn variable(
     if def.kind == VariableKind::WebhookUrl && !value.text().is_empty() {
         let refused = |why| Error::variable_refused(def.name, WebhookTarget::shown(&value.text()), why);
         WebhookTarget::parse(&value.text()).map_err(refused)?;
+    }
+    if def.kind == VariableKind::StopwordTable && value != SetValue::Null {
+        Box::pin(crate::ddl_translate::read_stopword_table(
+            ctx,
+            def.name,
+            &value.text(),
+        ))
+        .await?;
     }
     let normalized = def.normalize(&value)?;
     if normalized.clamped {

@@ -9,6 +9,7 @@ use ilmenite_infoschema::SystemTables;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 
 use crate::ddl_translate::SourceTranslator;
+use crate::programs::ProgramRunner;
 use crate::replication::gtids;
 use crate::replication::internal_session::InternalSessions;
 
@@ -19,6 +20,7 @@ pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeSer
         let role = config.role;
         let services = NodeServices::open(config, &SystemTables).await?;
         gtids::install(&services);
+        services.programs.get_or_init(|| Arc::new(ProgramRunner));
         if role == NodeRole::Sql {
             ilmenite_replica::start(&services, Arc::new(SourceTranslator)).await?;
             ilmenite_migrate::start(&services, Arc::new(InternalSessions));

@@ -2,7 +2,8 @@
 
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{
-    Account, Ddl, Maintenance, ReplicaStatement, ShowTarget, Statement, TransactionStatement,
+    Account, Ddl, Maintenance, ProgramDdl, ProgramKind, ReplicaStatement, ShowTarget, Statement,
+    TransactionStatement,
 };
 use ilmenite_session::{Counter, StatusCounters};
 use sqlparser::ast as sql;
@@ -53,6 +54,7 @@ fn command_of(statement: &Statement) -> Counter {
         Statement::Use(_) => Counter::Com_change_db,
         Statement::Kill { .. } => Counter::Com_kill,
         Statement::Do(_) => Counter::Com_do,
+        Statement::Call(_) => Counter::Com_call_procedure,
         Statement::Flush(_) | Statement::FlushWithReadLock(_) | Statement::FlushStatistics(..) => {
             Counter::Com_flush
         }
@@ -109,6 +111,28 @@ fn command_of_ddl(ddl: &Ddl) -> Counter {
         Ddl::RenameTables(_) => Counter::Com_rename_table,
         Ddl::CreateIndex { .. } => Counter::Com_create_index,
         Ddl::DropIndex { .. } => Counter::Com_drop_index,
+        Ddl::Program(program) => command_of_program(program),
+    }
+}
+
+fn command_of_program(ddl: &ProgramDdl) -> Counter {
+    match ddl {
+        ProgramDdl::CreateRoutine(create) if create.returns.is_some() => Counter::Com_create_function,
+        ProgramDdl::CreateRoutine(_) => Counter::Com_create_procedure,
+        ProgramDdl::CreateTrigger(_) => Counter::Com_create_trigger,
+        ProgramDdl::CreateEvent(_) => Counter::Com_create_event,
+        ProgramDdl::AlterRoutine {
+            kind: ProgramKind::Function,
+            ..
+        } => Counter::Com_alter_function,
+        ProgramDdl::AlterRoutine { .. } => Counter::Com_alter_procedure,
+        ProgramDdl::AlterEvent(_) => Counter::Com_alter_event,
+        ProgramDdl::Drop { kind, .. } => match kind {
+            ProgramKind::Procedure => Counter::Com_drop_procedure,
+            ProgramKind::Function => Counter::Com_drop_function,
+            ProgramKind::Trigger => Counter::Com_drop_trigger,
+            ProgramKind::Event => Counter::Com_drop_event,
+        },
     }
 }
 
@@ -125,6 +149,16 @@ fn command_of_show(target: &ShowTarget) -> Counter {
         ShowTarget::Warnings { .. } => Counter::Com_show_warnings,
         ShowTarget::ProcessList { .. } => Counter::Com_show_processlist,
         ShowTarget::Grants { .. } => Counter::Com_show_grants,
+        ShowTarget::CreateProgram { kind, .. } => match kind {
+            ProgramKind::Procedure => Counter::Com_show_create_proc,
+            ProgramKind::Function => Counter::Com_show_create_func,
+            ProgramKind::Trigger => Counter::Com_show_create_trigger,
+            ProgramKind::Event => Counter::Com_show_create_event,
+        },
+        ShowTarget::RoutineStatus(ProgramKind::Function) => Counter::Com_show_function_status,
+        ShowTarget::RoutineStatus(_) => Counter::Com_show_procedure_status,
+        ShowTarget::Triggers { .. } => Counter::Com_show_triggers,
+        ShowTarget::Events { .. } => Counter::Com_show_events,
         _ => Counter::Com_show_other,
     }
 }

@@ -5,7 +5,7 @@
 //! skipped, whatever its name, because versions, plugins and cloud providers each add their own.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{AlterAction, Ddl, Statement, TableName};
+use ilmenite_parser::{AlterAction, Ddl, ProgramDdl, Statement, TableName};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use sqlparser::ast as sql;
@@ -59,6 +59,9 @@ fn dumped_table(statement: &Statement) -> Option<(&str, Privilege)> {
                 Some((unqualified(&create.table)?, Privilege::Create))
             }
             Ddl::CreateView(create) => Some((unqualified(&create.view)?, Privilege::CreateView)),
+            Ddl::Program(ProgramDdl::CreateTrigger(create)) if create.name.database.is_none() => {
+                Some((unqualified(&create.table)?, Privilege::Trigger))
+            }
             // DISABLE KEYS and ENABLE KEYS.
             Ddl::AlterTable { table, actions, .. } if actions[..] == [AlterAction::Nothing] => {
                 Some((unqualified(table)?, Privilege::Alter))

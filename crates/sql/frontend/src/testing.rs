@@ -20,7 +20,7 @@ use ilmenite_testkit::data_directory;
 use ilmenite_types::Datum;
 
 use crate::replication::internal_session::InternalSessions;
-use crate::{admin, analyze, backup, import, lock_tables};
+use crate::{Session, admin, analyze, backup, import, lock_tables};
 
 pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
@@ -71,6 +71,14 @@ impl Node {
     /// Returns a session of user `root` with all privileges and `test` as the current database.
     pub(crate) fn session(&self) -> SessionContext {
         self.session_of(Grants::everything())
+    }
+
+    /// Returns a whole session around the context that `session` returns. It runs statements as a client's
+    /// session does, with prepared statements, implicit commits and several result sets.
+    pub(crate) fn client(&self) -> Session {
+        let mut client = Session::internal(&self.engine);
+        client.ctx = self.session();
+        client
     }
 
     pub(crate) fn session_of(&self, grants: Grants) -> SessionContext {
@@ -143,6 +151,57 @@ impl Captured {
             .into_iter()
             .map(|mut row| row.swap_remove(at))
             .collect()
+    }
+}
+
+/// A result sink that buffers every result set of a statement.
+#[derive(Default)]
+pub(crate) struct ResultSets {
+    pub sets: Vec<Captured>,
+    /// The affected rows of the last OK packet.
+    pub affected: u64,
+}
+
+impl ResultSets {
+    /// Runs one statement in a whole session.
+    pub(crate) async fn of(session: &mut Session, text: &str) -> Result<ResultSets> {
+        let mut results = ResultSets::default();
+        session.execute(text.as_bytes(), false, &mut results).await?;
+        Ok(results)
+    }
+
+    /// Returns the rows of all result sets, formatted as in the MySQL text protocol.
+    pub(crate) fn text(&self) -> Vec<Vec<String>> {
+        self.sets.iter().flat_map(Captured::text).collect()
+    }
+}
+
+#[async_trait]
+impl ResultSink for ResultSets {
+    async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
+        self.sets.push(Captured {
+            columns: columns.to_vec(),
+            ..Captured::default()
+        });
+        Ok(())
+    }
+
+    async fn rows(&mut self, rows: &[Row]) -> Result<()> {
+        self.sets.last_mut().unwrap().rows.extend_from_slice(rows);
+        Ok(())
+    }
+
+    async fn finish(&mut self, info: OkInfo) -> Result<()> {
+        self.affected = info.affected_rows;
+        Ok(())
+    }
+
+    async fn request_file(&mut self, _name: &str) -> Result<()> {
+        Ok(())
+    }
+
+    async fn read_file(&mut self) -> Result<Bytes> {
+        Ok(Bytes::new())
     }
 }
 
@@ -219,6 +278,14 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
         Statement::FlushWithReadLock(tables) => lock_tables::flush(ctx, tables).await.map(done)?,
         Statement::FlushStatistics(of, cluster) => analyze::flush(ctx, of, *cluster).await?,
         Statement::UnlockTables => lock_tables::unlock_tables(ctx).await.map(done)?,
+        Statement::Call(_) | Statement::Signal(_) | Statement::GetDiagnostics(_) => {
+            // These statements need a whole session, so one borrows the context.
+            let mut session = Session::internal(&ctx.engine);
+            std::mem::swap(&mut session.ctx, ctx);
+            let result = Box::pin(session.dispatch(&parsed, &[], &mut captured)).await;
+            std::mem::swap(&mut session.ctx, ctx);
+            result?
+        }
         other => panic!("not for this: {other:?}"),
     };
     if let Some(found) = captured.outcome.found_rows.or(captured.outcome.rows_sent) {

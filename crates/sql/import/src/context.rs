@@ -209,6 +209,10 @@ impl PrivilegeChecker for TargetTable<'_> {
         Ok(())
     }
 
+    fn check_routine(&self, _: Privilege, _: &str, _: ilmenite_catalog::RoutineKind, _: &str) -> Result<()> {
+        Ok(())
+    }
+
     fn user(&self) -> (&str, &str) {
         ("", "")
     }
@@ -232,6 +236,12 @@ impl PlanContext for TargetTable<'_> {
 
     fn virtual_table(&self, _: &str, _: &str) -> Option<Arc<dyn VirtualTable>> {
         None
+    }
+
+    fn stored_function(&self, _: &str, name: &str) -> Result<Option<Arc<ilmenite_catalog::RoutineInfo>>> {
+        Err(Error::not_supported_yet(format!(
+            "{name}() in an import, which can call only built-in functions"
+        )))
     }
 
     fn user_variable(&self, _: &str) -> Option<&UserVariable> {

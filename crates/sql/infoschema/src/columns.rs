@@ -1,10 +1,12 @@
-//! Defines `information_schema.COLUMNS`, which lists the columns of all tables, including virtual tables.
+//! Defines `information_schema.COLUMNS`, which lists the columns of all tables, including virtual tables, and
+//! `ST_GEOMETRY_COLUMNS`, which lists their geometry columns.
 
 use ilmenite_catalog::ColumnInfo;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_spatial::srs_name;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
 use jiff::tz::TimeZone;
 
@@ -13,10 +15,11 @@ use crate::keys::{column_key, keys};
 use crate::objects::table_entries;
 use crate::types::{type_name, type_text};
 
-pub(crate) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
-    schema: "information_schema",
-    name: "COLUMNS",
-    columns: "
+pub(crate) const TABLES: &[VirtualTableDefinition] = &[
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "COLUMNS",
+        columns: "
         TABLE_CATALOG varchar(64) not null
         TABLE_SCHEMA varchar(64) not null
         TABLE_NAME varchar(64) not null
@@ -39,14 +42,30 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
         COLUMN_COMMENT text not null
         GENERATION_EXPRESSION longtext not null
         SRS_ID int unsigned",
-    source: VirtualRowSource::Memory(columns),
-}];
+        source: VirtualRowSource::Memory(columns),
+    },
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "ST_GEOMETRY_COLUMNS",
+        columns: "
+        TABLE_CATALOG varchar(64) not null
+        TABLE_SCHEMA varchar(64) not null
+        TABLE_NAME varchar(64) not null
+        COLUMN_NAME varchar(64)
+        SRS_NAME varchar(80)
+        SRS_ID int unsigned
+        GEOMETRY_TYPE_NAME longtext",
+        source: VirtualRowSource::Memory(geometry_columns),
+    },
+];
 
 /// Returns the maximum length of a string type in characters and in bytes, or `None` for other types.
-fn lengths(field_type: &FieldType) -> Option<(i64, i64)> {
+pub(crate) fn lengths(field_type: &FieldType) -> Option<(i64, i64)> {
     let bytes_per_char = i64::from(field_type.charset().max_len);
     let members = || field_type.elems.as_deref().unwrap_or_default().iter();
     let chars = match field_type.tp {
+        _ if field_type.is_geometry() => return None,
+        _ if field_type.is_vector() => i64::from(field_type.flen),
         TypeCode::TinyBlob => return Some((255, 255)),
         TypeCode::Blob => return Some((65_535, 65_535)),
         TypeCode::MediumBlob => return Some((16_777_215, 16_777_215)),
@@ -63,7 +82,7 @@ fn lengths(field_type: &FieldType) -> Option<(i64, i64)> {
 }
 
 /// Returns the precision and scale of a numeric type.
-fn precision(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
+pub(crate) fn precision(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
     let unsigned = field_type.is_unsigned();
     let digits = |n: i32| u64::try_from(n).ok();
     match field_type.tp {
@@ -83,7 +102,7 @@ fn precision(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
 }
 
 /// Returns whether the type holds characters and therefore has a character set.
-fn has_charset(field_type: &FieldType) -> bool {
+pub(crate) fn has_charset(field_type: &FieldType) -> bool {
     let texts = field_type.is_string() || matches!(field_type.tp, TypeCode::Enum | TypeCode::Set);
     texts && !field_type.collation.is_binary()
 }
@@ -234,8 +253,38 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
                 Datum::text(privileges),
                 Datum::text(&column.comment),
                 Datum::text(quotes_escaped(&column.generated.expression)),
-                Datum::Null,
+                ty.srid.map_or(Datum::Null, |srid| Datum::UInt(srid.into())),
             ]);
+        }
+    }
+    Ok(rows)
+}
+
+fn geometry_columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    for table in table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME") {
+        // Skip a view whose base tables are missing, as COLUMNS does.
+        let Ok(info) = table.info(ctx) else {
+            ctx.statement.check()?;
+            continue;
+        };
+        let (schema, name) = (table.schema(), table.name());
+        let grants = &ctx.privileges.grants;
+        let sees_all = !grants.has_columns_of(schema, name) || grants.sees_all_of(schema, name);
+        for column in info.public_columns() {
+            let ty = &column.field_type;
+            let Some(kind) = ty.geometry_type() else { continue };
+            if sees_all || !privileges(ctx, schema, name, Some(&column.name.lower)).is_empty() {
+                rows.push(vec![
+                    Datum::text("def"),
+                    Datum::text(schema),
+                    Datum::text(name),
+                    Datum::text(&column.name.original),
+                    maybe_text(ty.srid.and_then(srs_name)),
+                    ty.srid.map_or(Datum::Null, |srid| Datum::UInt(srid.into())),
+                    Datum::text(kind.name()),
+                ]);
+            }
         }
     }
     Ok(rows)

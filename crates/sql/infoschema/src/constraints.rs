@@ -168,12 +168,22 @@ fn key_parts(schema: &str, table: &TableInfo, known: Option<&TableStatistics>, r
                     Some(_) => Datum::Null,
                     None => Datum::text(&part.column.name.original),
                 },
-                Datum::text(if part.descending { "D" } else { "A" }),
+                match key.fulltext {
+                    Some(_) => Datum::Null,
+                    None => Datum::text(if part.descending { "D" } else { "A" }),
+                },
                 cardinality(known, &key, at + 1),
-                part.prefix.map_or(Datum::Null, |n| Datum::Int(n.into())),
+                // MySQL shows the size of a bounding rectangle as the prefix length of a SPATIAL index.
+                part.prefix
+                    .or(key.spatial.then_some(32))
+                    .map_or(Datum::Null, |n| Datum::Int(n.into())),
                 Datum::Null,
                 Datum::text(if nullable { "YES" } else { "" }),
-                Datum::text("BTREE"),
+                Datum::text(match key.fulltext {
+                    Some(_) => "FULLTEXT",
+                    None if key.spatial => "SPATIAL",
+                    None => "BTREE",
+                }),
                 Datum::text(""),
                 Datum::text(key.comment),
                 yes_no(key.visible),

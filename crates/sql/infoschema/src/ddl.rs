@@ -160,9 +160,12 @@ fn is_of_earlier_database(ctx: &SessionContext, job: &JobRow) -> bool {
 /// Returns whether the user may see the job's SQL text, which reveals as much as SHOW CREATE.
 fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
     let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
-    match job.job_type.contains("view") {
-        true => grants.has(Privilege::ShowView, database, table),
-        false => table.is_empty() || grants.sees_all_of(database, table),
+    match &job.job_type {
+        kind if kind.contains("view") => grants.has(Privilege::ShowView, database, table),
+        kind if kind.contains("routine") => ctx.privileges.sees_all_routine_bodies(),
+        kind if kind.contains("trigger") => grants.has(Privilege::Trigger, database, table),
+        kind if kind.contains("event") => grants.has(Privilege::Event, database, ""),
+        _ => table.is_empty() || grants.sees_all_of(database, table),
     }
 }
 

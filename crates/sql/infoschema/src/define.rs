@@ -4,7 +4,7 @@
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_plan::{VirtualColumn, VirtualTable};
+use ilmenite_plan::{ResultColumn, VirtualColumn, VirtualTable};
 use ilmenite_session::SessionContext;
 use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, Time, TimeKind, TypeCode};
 
@@ -225,6 +225,16 @@ fn field_type(spec: &str) -> Option<FieldType> {
     );
     flags.set(FieldFlags::TIMESTAMP, tp == TypeCode::Timestamp);
     Some(field_type)
+}
+
+/// Builds result columns that belong to no table from (name, type) pairs.
+pub(crate) fn columns(list: &[(&str, &str)]) -> Vec<ResultColumn> {
+    list.iter()
+        .map(|(name, spec)| {
+            let unknown = || FieldType::new(TypeCode::Blob);
+            ResultColumn::computed(*name, column_type(spec).unwrap_or_else(unknown))
+        })
+        .collect()
 }
 
 /// Converts an optional string to a datum, mapping `None` to NULL.

@@ -1,7 +1,7 @@
 //! Lists a table's indexes and constraints as users see them. Only public indexes are included. The primary
 //! key is listed even if it is the row key and has no separate index.
 
-use ilmenite_catalog::{CheckInfo, ColumnInfo, ForeignKey, IndexId, SchemaState, TableInfo};
+use ilmenite_catalog::{CheckInfo, ColumnInfo, ForeignKey, FulltextParser, IndexId, SchemaState, TableInfo};
 
 /// An index or primary key, as shown to users.
 pub struct Key<'a> {
@@ -18,6 +18,9 @@ pub struct Key<'a> {
     pub comment: &'a str,
     /// The condition of a partial index. Empty if the index covers all rows.
     pub condition: &'a str,
+    /// The parser, if this is a FULLTEXT index.
+    pub fulltext: Option<FulltextParser>,
+    pub spatial: bool,
     pub parts: Vec<KeyPart<'a>>,
 }
 
@@ -45,7 +48,7 @@ impl Key<'_> {
 }
 
 /// Returns the table's keys in MySQL's order: the primary key, unique keys on NOT NULL columns, other unique
-/// keys, then non-unique keys. Within each group, keys on virtual columns come last, and ties keep their
+/// keys, non-unique keys, then FULLTEXT keys. Within each group, keys on virtual columns come last, and ties keep their
 /// creation order.
 pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
     let mut keys: Vec<Key<'_>> = table
@@ -66,6 +69,8 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             global: index.is_global(),
             comment: &index.comment,
             condition: &index.condition,
+            fulltext: index.fulltext.as_ref().map(|settings| settings.parser),
+            spatial: index.spatial,
             parts: index
                 .columns
                 .iter()
@@ -94,6 +99,8 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             unique: true,
             primary: true,
             clustered: true,
+            fulltext: None,
+            spatial: false,
             visible: true,
             global: false,
             comment: "",
@@ -110,6 +117,7 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             (true, _) => 0,
             (false, true) if !key.nullable() => 1,
             (false, true) => 2,
+            (false, false) if key.fulltext.is_some() => 4,
             (false, false) => 3,
         };
         (place, key.parts.iter().any(|part| part.column.is_virtual()))

@@ -125,6 +125,20 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
     },
     VirtualTableDefinition {
         schema: "mysql",
+        name: "procs_priv",
+        columns: "
+            Host char(255) not null
+            Db char(64) not null
+            User char(32) not null
+            Routine_name char(64) not null
+            Routine_type enum('FUNCTION','PROCEDURE') not null
+            Grantor varchar(288) not null
+            Proc_priv varchar(64) not null
+            Timestamp timestamp",
+        source: VirtualRowSource::Memory(routine_grants),
+    },
+    VirtualTableDefinition {
+        schema: "mysql",
         name: "global_grants",
         columns: "
             USER char(32) not null
@@ -370,6 +384,25 @@ fn column_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
                 Datum::text(column),
                 Datum::Null,
                 Datum::text(set_text(set)),
+            ]);
+        }
+    }
+    Ok(rows)
+}
+
+fn routine_grants(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    for account in ctx.engine.accounts().iter() {
+        for (database, kind, name, set) in account.grants.each_routine() {
+            rows.push(vec![
+                Datum::text(&account.host),
+                Datum::text(database),
+                Datum::text(&account.user),
+                Datum::text(name),
+                Datum::text(kind.as_str()),
+                Datum::text(""),
+                Datum::text(set_text(set)),
+                Datum::Null,
             ]);
         }
     }

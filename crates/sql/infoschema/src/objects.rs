@@ -13,7 +13,6 @@ use ilmenite_types::{Datum, FieldFlags};
 use ilmenite_vars::Scope;
 
 use crate::define::{COLLATION, VirtualRowSource, VirtualTableDefinition};
-use crate::registry::{all_tables, resolve};
 
 pub(crate) const TABLES: &[VirtualTableDefinition] = &[VirtualTableDefinition {
     schema: "information_schema",
@@ -146,6 +145,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         partition: None,
         new_division: None,
         ends_with_transaction: false,
+        triggers: Vec::new(),
         options: Vec::new(),
         unknown: Default::default(),
     }
@@ -166,7 +166,10 @@ fn is_open(schema: &str) -> bool {
 /// schema name.
 pub(crate) fn schema_entries(ctx: &SessionContext, filter: &VirtualFilter, column: &str) -> Vec<SchemaEntry> {
     let view = ctx.engine.catalog.view();
-    let mut found: BTreeMap<String, SchemaEntry> = all_tables()
+    let mut found: BTreeMap<String, SchemaEntry> = ctx
+        .engine
+        .virtual_tables
+        .all()
         .iter()
         .map(|table| SchemaEntry {
             name: table.schema().into(),
@@ -203,7 +206,7 @@ pub(crate) fn table_entries(
     if let (Some(schema), Some(table)) = (filter.only(schema_column), filter.only(table_column)) {
         let (schema, table) = (schema.trim_end(), table.trim_end());
         let own = own_table(ctx, schema, table).filter(|_| filter.of_session);
-        let found = own.or_else(|| lookup(&view, schema, table).filter(|found| is_visible(ctx, found)));
+        let found = own.or_else(|| lookup(ctx, &view, schema, table).filter(|found| is_visible(ctx, found)));
         return found.into_iter().collect();
     }
     let mut found: BTreeMap<(String, String), TableLike> = BTreeMap::new();
@@ -218,7 +221,7 @@ pub(crate) fn table_entries(
             }
         }
     }
-    for table in all_tables() {
+    for table in ctx.engine.virtual_tables.all() {
         if filter.admits(schema_column, table.schema()) && filter.admits(table_column, table.name()) {
             let key = (table.schema().to_string(), table.name().to_lowercase());
             found
@@ -248,11 +251,14 @@ fn own_table(ctx: &SessionContext, schema: &str, table: &str) -> Option<TableLik
     Some(TableLike::Stored(view.schema(schema)?.clone(), own.clone()))
 }
 
-fn lookup(view: &SchemaView, schema: &str, table: &str) -> Option<TableLike> {
+fn lookup(ctx: &SessionContext, view: &SchemaView, schema: &str, table: &str) -> Option<TableLike> {
     if let (Some(schema), Some(table)) = (view.schema(schema), view.table(schema, table)) {
         return Some(TableLike::of(schema, table));
     }
-    resolve(schema, table).map(|table| TableLike::Virtual(table))
+    ctx.engine
+        .virtual_tables
+        .resolve(schema, table)
+        .map(TableLike::Virtual)
 }
 
 fn is_visible(ctx: &SessionContext, table: &TableLike) -> bool {
@@ -274,7 +280,7 @@ pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<Table
         ));
     }
     let view = ctx.engine.catalog.view();
-    match lookup(&view, schema, &name.name) {
+    match lookup(ctx, &view, schema, &name.name) {
         Some(found) => {
             if let TableLike::Stored(_, table) | TableLike::View(_, table) = &found {
                 view.check_usable(table)?;

@@ -367,7 +367,7 @@ fn enabled_roles(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
 }
 
 /// Builds the row that lists one role's privileges on one object.
-fn role_grant(role: &Account, object: &[&str], set: PrivilegeSet) -> Row {
+pub(crate) fn role_grant(role: &Account, object: &[&str], set: PrivilegeSet) -> Row {
     let option = PrivilegeSet::of([Privilege::GrantOption]);
     let names: Vec<&str> = set.minus(option).iter().map(Privilege::as_str).collect();
     let mut row: Row = vec![Datum::Null, Datum::Null];

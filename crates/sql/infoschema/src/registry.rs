@@ -40,10 +40,14 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
         statements::SLOW,
         statements::INDEX_USAGE,
         views::TABLES,
+        crate::routines::TABLES,
+        crate::triggers::TABLES,
+        crate::events::TABLES,
         transactions::TABLES,
         crate::data_locks::TABLES,
         crate::connections::TABLES,
         crate::status::TABLES,
+        crate::stopwords::TABLES,
         empty::TABLES,
     ];
     let all: Vec<Arc<Table>> = definitions
@@ -75,6 +79,13 @@ pub struct SystemTables;
 
 #[async_trait]
 impl VirtualTables for SystemTables {
+    fn all(&self) -> Vec<Arc<dyn VirtualTable>> {
+        all_tables()
+            .iter()
+            .map(|table| table.clone() as Arc<dyn VirtualTable>)
+            .collect()
+    }
+
     fn resolve(&self, schema: &str, table: &str) -> Option<Arc<dyn VirtualTable>> {
         resolve(schema, table).map(|table| table as Arc<dyn VirtualTable>)
     }

@@ -7,6 +7,7 @@ mod create;
 mod diagnostics;
 pub(crate) mod imports;
 mod partition;
+mod programs;
 mod regions;
 mod statistics;
 
@@ -17,11 +18,11 @@ use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowTarget, TableName};
 use ilmenite_plan::{Privilege, ResultColumn, VirtualTable, virtual_schema};
 use ilmenite_session::rowset::RowSet;
 use ilmenite_session::{SessionContext, is_gtid_variable};
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::Datum;
 use ilmenite_vars::Scope;
 use sqlparser::ast as sql;
 
-use crate::define::column_type;
+use crate::define::columns;
 use crate::objects::{TableLike, find_table, table_entries};
 use crate::privileges::PRIVILEGES;
 use crate::variables::{fill_gtids, variables};
@@ -41,7 +42,12 @@ pub fn run<'a>(
 ) -> BoxFuture<'a, Result<StatementOutcome>> {
     Box::pin(async move {
         let mut found = rows(ctx, show).await?;
-        apply_filter(ctx, &mut found, show.filter.as_ref())?;
+        match &show.filter {
+            Some(ShowFilter::Like(pattern)) => {
+                like(ctx, &mut found, programs::pattern_column(&show.what), pattern)?
+            }
+            filter => apply_filter(ctx, &mut found, filter.as_ref())?,
+        }
         if let ShowTarget::Variables { .. } = show.what {
             add_gtids(ctx, &mut found).await?;
         }
@@ -68,7 +74,7 @@ async fn add_gtids(ctx: &mut SessionContext, found: &mut RowSet) -> Result<()> {
 pub fn apply_filter(ctx: &SessionContext, found: &mut RowSet, filter: Option<&ShowFilter>) -> Result<()> {
     match filter {
         Some(ShowFilter::Where(condition)) => found.filter(ctx, condition),
-        Some(ShowFilter::Like(pattern)) => like(ctx, found, pattern),
+        Some(ShowFilter::Like(pattern)) => like(ctx, found, 0, pattern),
         None => Ok(()),
     }
 }
@@ -149,7 +155,18 @@ async fn rows(ctx: &SessionContext, show: &Show) -> Result<RowSet> {
         ShowTarget::ImportGroups(key) => imports::groups(ctx, key.as_deref()).await,
         ShowTarget::Statistics(view) => statistics::rows(ctx, *view).await,
         ShowTarget::Imports(id) => imports::import_jobs(ctx, *id).await,
-        ShowTarget::Empty(what) => empty(ctx, *what).await,
+        ShowTarget::CreateProgram { kind, name } => programs::create(ctx, *kind, name),
+        ShowTarget::RoutineStatus(kind) => {
+            let of = VirtualFilter::equal("ROUTINE_TYPE", kind.as_str());
+            project(ctx, INFORMATION, "ROUTINES", &of, programs::ROUTINES).await
+        }
+        ShowTarget::Triggers { database } => {
+            let of = VirtualFilter::equal("TRIGGER_SCHEMA", &database_of(ctx, database.as_deref())?);
+            project(ctx, INFORMATION, "TRIGGERS", &of, programs::TRIGGERS).await
+        }
+        ShowTarget::Events { database } => events(ctx, database.as_deref()).await,
+        ShowTarget::Empty(EmptyShow::Profiles) => Ok(RowSet::new(columns(PROFILES))),
+        ShowTarget::Empty(EmptyShow::Profile) => Ok(RowSet::new(columns(PROFILE))),
     }
 }
 
@@ -198,26 +215,16 @@ async fn whole(ctx: &SessionContext, table: &str, picks: &[ShowColumnMapping]) -
     project(ctx, INFORMATION, table, &VirtualFilter::default(), picks).await
 }
 
-/// Builds result columns that belong to no table from (name, type) pairs.
-fn columns(list: &[(&str, &str)]) -> Vec<ResultColumn> {
-    list.iter()
-        .map(|(name, spec)| {
-            let unknown = || FieldType::new(TypeCode::Blob);
-            ResultColumn::computed(*name, column_type(spec).unwrap_or_else(unknown))
-        })
-        .collect()
-}
-
-/// Applies the LIKE clause of SHOW, which matches the first column case-insensitively.
-fn like(ctx: &SessionContext, found: &mut RowSet, pattern: &str) -> Result<()> {
-    let Some(first) = found.columns.first() else {
+/// Applies the LIKE clause of SHOW, which matches the column at position `at` case-insensitively.
+fn like(ctx: &SessionContext, found: &mut RowSet, at: usize, pattern: &str) -> Result<()> {
+    let Some(column) = found.columns.get(at) else {
         return Ok(());
     };
     let pattern = sql::Value::SingleQuotedString(pattern.into());
     let condition = sql::Expr::Like {
         negated: false,
         any: false,
-        expr: Box::new(sql::Expr::Identifier(sql::Ident::new(&first.name))),
+        expr: Box::new(sql::Expr::Identifier(sql::Ident::new(&column.name))),
         pattern: Box::new(sql::Expr::Value(pattern.into())),
         escape_char: None,
     };
@@ -302,9 +309,16 @@ async fn table_columns(
     let picks = if full { FULL_COLUMNS } else { COLUMNS };
     let mut found = project(ctx, INFORMATION, "COLUMNS", &of, picks).await?;
     if let Some(pattern) = column {
-        like(ctx, &mut found, pattern)?;
+        like(ctx, &mut found, 0, pattern)?;
     }
     Ok(found)
+}
+
+async fn events(ctx: &SessionContext, database: Option<&str>) -> Result<RowSet> {
+    let database = database_of(ctx, database)?;
+    programs::check_events_visible(ctx, &database)?;
+    let of = VirtualFilter::equal("EVENT_SCHEMA", &database);
+    project(ctx, INFORMATION, "EVENTS", &of, programs::EVENTS).await
 }
 
 async fn process_list(ctx: &SessionContext, full: bool) -> Result<RowSet> {
@@ -337,19 +351,6 @@ fn privileges() -> RowSet {
         .map(|row| row.into_iter().map(Datum::text).collect())
         .collect();
     found
-}
-
-async fn empty(ctx: &SessionContext, what: EmptyShow) -> Result<RowSet> {
-    let list = match what {
-        EmptyShow::Triggers => return whole(ctx, "TRIGGERS", TRIGGERS).await,
-        EmptyShow::Events => return whole(ctx, "EVENTS", EVENTS).await,
-        EmptyShow::ProcedureStatus | EmptyShow::FunctionStatus => {
-            return whole(ctx, "ROUTINES", ROUTINES).await;
-        }
-        EmptyShow::Profiles => PROFILES,
-        EmptyShow::Profile => PROFILE,
-    };
-    Ok(RowSet::new(columns(list)))
 }
 
 const VARIABLE: &[ShowColumnMapping] = &[("VARIABLE_NAME", "Variable_name"), ("VARIABLE_VALUE", "Value")];
@@ -457,52 +458,6 @@ const PLUGINS: &[ShowColumnMapping] = &[
     ("PLUGIN_TYPE", "Type"),
     ("PLUGIN_LIBRARY", "Library"),
     ("PLUGIN_LICENSE", "License"),
-];
-
-const TRIGGERS: &[ShowColumnMapping] = &[
-    ("TRIGGER_NAME", "Trigger"),
-    ("EVENT_MANIPULATION", "Event"),
-    ("EVENT_OBJECT_TABLE", "Table"),
-    ("ACTION_STATEMENT", "Statement"),
-    ("ACTION_TIMING", "Timing"),
-    ("CREATED", "Created"),
-    ("SQL_MODE", "sql_mode"),
-    ("DEFINER", "Definer"),
-    ("CHARACTER_SET_CLIENT", "character_set_client"),
-    ("COLLATION_CONNECTION", "collation_connection"),
-    ("DATABASE_COLLATION", "Database Collation"),
-];
-
-const EVENTS: &[ShowColumnMapping] = &[
-    ("EVENT_SCHEMA", "Db"),
-    ("EVENT_NAME", "Name"),
-    ("DEFINER", "Definer"),
-    ("TIME_ZONE", "Time zone"),
-    ("EVENT_TYPE", "Type"),
-    ("EXECUTE_AT", "Execute at"),
-    ("INTERVAL_VALUE", "Interval value"),
-    ("INTERVAL_FIELD", "Interval field"),
-    ("STARTS", "Starts"),
-    ("ENDS", "Ends"),
-    ("STATUS", "Status"),
-    ("ORIGINATOR", "Originator"),
-    ("CHARACTER_SET_CLIENT", "character_set_client"),
-    ("COLLATION_CONNECTION", "collation_connection"),
-    ("DATABASE_COLLATION", "Database Collation"),
-];
-
-const ROUTINES: &[ShowColumnMapping] = &[
-    ("ROUTINE_SCHEMA", "Db"),
-    ("ROUTINE_NAME", "Name"),
-    ("ROUTINE_TYPE", "Type"),
-    ("DEFINER", "Definer"),
-    ("LAST_ALTERED", "Modified"),
-    ("CREATED", "Created"),
-    ("SECURITY_TYPE", "Security_type"),
-    ("ROUTINE_COMMENT", "Comment"),
-    ("CHARACTER_SET_CLIENT", "character_set_client"),
-    ("COLLATION_CONNECTION", "collation_connection"),
-    ("DATABASE_COLLATION", "Database Collation"),
 ];
 
 const OPEN_TABLES: &[(&str, &str)] = &[

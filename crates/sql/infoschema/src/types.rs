@@ -8,6 +8,9 @@ use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 /// Returns the type's name without length or attributes, as shown in DATA_TYPE.
 pub(crate) fn type_name(field_type: &FieldType) -> &'static str {
     use TypeCode::*;
+    if let Some(kind) = field_type.geometry_type() {
+        return kind.name();
+    }
     let binary = field_type.collation.is_binary();
     match field_type.tp {
         Tiny => "tinyint",
@@ -34,6 +37,7 @@ pub(crate) fn type_name(field_type: &FieldType) -> &'static str {
         Blob => "text",
         MediumBlob if binary => "mediumblob",
         MediumBlob => "mediumtext",
+        LongBlob if field_type.is_vector() => "vector",
         LongBlob if binary => "longblob",
         LongBlob => "longtext",
         Varchar | VarString if binary => "varbinary",
@@ -63,6 +67,9 @@ pub(crate) fn type_text(field_type: &FieldType) -> String {
         Timestamp | DateTime | Duration if field_type.decimal > 0 => {
             write!(text, "({})", field_type.decimal)
         }
+        LongBlob => field_type
+            .vector_dimension()
+            .map_or(Ok(()), |n| write!(text, "({n})")),
         Bit => write!(text, "({})", field_type.flen.max(1)),
         Varchar | VarString | String if field_type.flen >= 0 => write!(text, "({})", field_type.flen),
         Enum | Set => {

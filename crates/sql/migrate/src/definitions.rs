@@ -9,30 +9,32 @@ use crate::job::{ObjectName, is_about_object, refused};
 use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
 use crate::source_server::{cell, execute, query};
-use crate::sql_text::{hash, literal, name, split_unquoted};
+use crate::sql_text::{hash, literal, name};
 
-/// Returns the tables and views of the databases, and the objects that Ilmenite does not support. The latter
-/// are already marked as failed.
+/// Returns the tables, views and programs of the databases, and the objects that Ilmenite does not support. The
+/// latter are already marked as failed. The triggers of a table are in the order in which they fire.
 pub(crate) async fn list(source: &mut Conn, databases: &[String]) -> Result<Vec<MigrationObject>> {
     let mut objects = Vec::new();
     for database in databases {
         let of = literal(database);
         let sql = format!(
-            "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH FROM information_schema.TABLES \
+            "SELECT TABLE_NAME, TABLE_TYPE, TABLE_ROWS, DATA_LENGTH, 0 FROM information_schema.TABLES \
              WHERE TABLE_SCHEMA = {of} \
-             UNION ALL SELECT TRIGGER_NAME, 'TRIGGER', 0, 0 FROM information_schema.TRIGGERS \
+             UNION ALL SELECT TRIGGER_NAME, 'TRIGGER', 0, 0, ACTION_ORDER FROM information_schema.TRIGGERS \
              WHERE TRIGGER_SCHEMA = {of} \
-             UNION ALL SELECT ROUTINE_NAME, ROUTINE_TYPE, 0, 0 FROM information_schema.ROUTINES \
+             UNION ALL SELECT ROUTINE_NAME, ROUTINE_TYPE, 0, 0, 0 FROM information_schema.ROUTINES \
              WHERE ROUTINE_SCHEMA = {of} \
-             UNION ALL SELECT EVENT_NAME, 'EVENT', 0, 0 FROM information_schema.EVENTS \
+             UNION ALL SELECT EVENT_NAME, 'EVENT', 0, 0, 0 FROM information_schema.EVENTS \
              WHERE EVENT_SCHEMA = {of}"
         );
-        for row in query(source, &sql).await? {
+        let mut rows = query(source, &sql).await?;
+        rows.sort_by_key(|row| cell(row, 4).parse::<u64>().unwrap_or(0));
+        for row in rows {
             let kind = cell(&row, 1).to_lowercase().replace("base table", TABLE);
             let mut object = MigrationObject::new(ObjectName::new(database, cell(&row, 0)), &kind);
             object.estimated_rows = cell(&row, 2).parse().unwrap_or(0);
             object.estimated_bytes = cell(&row, 3).parse().unwrap_or(0);
-            if kind != TABLE && kind != VIEW {
+            if kind != TABLE && kind != VIEW && !object.is_program() {
                 object.fail(&format!("objects of type {kind} are not supported"));
             }
             objects.push(object);
@@ -63,31 +65,6 @@ pub(crate) fn table_hash(definition: &str) -> u64 {
         .split(' ')
         .filter(|word| !word.starts_with("AUTO_INCREMENT="));
     hash(&words.collect::<Vec<_>>().join(" "))
-}
-
-/// Removes the FULLTEXT and SPATIAL indexes from a table's definition, and returns their names and clauses.
-pub(crate) fn remove_unsupported_indexes(definition: &mut String) -> Vec<(String, String)> {
-    let (mut kept, mut removed) = (String::new(), Vec::new());
-    for line in split_unquoted(definition, '\n') {
-        let clause = line.trim_start().trim_end_matches(',');
-        let after_kind = ["FULLTEXT KEY ", "SPATIAL KEY "]
-            .iter()
-            .find_map(|kind| clause.strip_prefix(kind));
-        match after_kind {
-            Some(rest) => {
-                let quoted = split_unquoted(rest, ' ')[0];
-                let index = quoted.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
-                removed.push((index.unwrap_or(quoted).replace("``", "`"), clause.to_owned()));
-                if !line.ends_with(',') && kept.ends_with(',') {
-                    kept.pop();
-                }
-            }
-            None if kept.is_empty() => kept += line,
-            None => kept += &format!("\n{line}"),
-        }
-    }
-    *definition = kept;
-    removed
 }
 
 /// Creates objects on this server from the source's definitions.
@@ -189,9 +166,9 @@ impl<'a> ObjectCreator<'a> {
     }
 }
 
-/// Drops a table or view if the job created it.
+/// Drops a table, view or program if the job created it.
 pub(crate) async fn drop_object(session: &mut dyn LocalSession, object: &MigrationObject) -> Result<()> {
-    if object.is_owned && [TABLE, VIEW].contains(&object.kind.as_str()) {
+    if object.is_owned && ([TABLE, VIEW].contains(&object.kind.as_str()) || object.is_program()) {
         let sql = format!("DROP {} IF EXISTS {}", object.kind, object.name.quoted());
         session.query(&sql).await?;
     }
@@ -201,21 +178,6 @@ pub(crate) async fn drop_object(session: &mut dyn LocalSession, object: &Migrati
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn fulltext_indexes_are_removed_with_the_right_comma() {
-        let mut definition =
-            "CREATE TABLE `t` (\n  `a` text,\n  FULLTEXT KEY `x y` (`a`),\n  KEY `k` (`a`(3)),\n  \
-             FULLTEXT KEY `z``` (`a`)\n) ENGINE=InnoDB"
-                .to_owned();
-        let removed = remove_unsupported_indexes(&mut definition);
-        assert_eq!(
-            definition,
-            "CREATE TABLE `t` (\n  `a` text,\n  KEY `k` (`a`(3))\n) ENGINE=InnoDB"
-        );
-        let names: Vec<&str> = removed.iter().map(|(index, _)| index.as_str()).collect();
-        assert_eq!(names, ["x y", "z`"]);
-    }
 
     #[test]
     fn table_hash_ignores_only_the_counter() {

@@ -119,6 +119,7 @@ fn read(scan: &TableScan) -> PlanStep<'_> {
     let is_whole = scan.path.bounds().is_empty();
     let operator = match scan.path {
         AccessPath::Table { point: true, .. } | AccessPath::Index { point: true, .. } => "Point_Get",
+        _ if scan.search_driver().is_some() => "FullTextSearch",
         AccessPath::Table { .. } if scan.skip.is_some() => "TableSkipScan",
         AccessPath::Table { .. } if is_whole => "TableFullScan",
         AccessPath::Table { .. } => "TableRangeScan",

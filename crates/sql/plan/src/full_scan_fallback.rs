@@ -73,6 +73,7 @@ impl TableScan {
             index_filter: Vec::new(),
             filter,
             intersected: Vec::new(),
+            fulltext: self.fulltext.clone(),
             reverse: false,
             keep_order: false,
             limit: None,

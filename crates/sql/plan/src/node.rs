@@ -1,5 +1,6 @@
 //! The physical plan: a tree of operators, with their inputs, expressions and access paths.
 
+mod fulltext;
 mod scan;
 
 use std::ops::Range;
@@ -11,6 +12,7 @@ use ilmenite_types::{Datum, FieldType};
 
 use crate::lock_mode::LockMode;
 use crate::table::VirtualTable;
+pub use fulltext::{FulltextScan, FulltextSearch, SearchDriver};
 pub use scan::{AccessPath, SkipScanSpec, TableScan};
 
 /// One column of a result set, with all the metadata of a column definition in the MySQL protocol.

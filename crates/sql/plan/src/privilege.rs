@@ -1,5 +1,6 @@
 //! The SQL privileges, their names in GRANT statements, and the interface for checking them.
 
+use ilmenite_catalog::RoutineKind;
 use ilmenite_error::Result;
 
 macro_rules! privileges {
@@ -75,6 +76,7 @@ privileges! {
     ResourceGroupUser = 47 "RESOURCE_GROUP_USER",
     ReplicationSlaveAdmin = 48 "REPLICATION_SLAVE_ADMIN",
     BinlogAdmin = 49 "BINLOG_ADMIN",
+    ShowRoutine = 50 "SHOW_ROUTINE",
 }
 
 /// Whether a privilege is held on a whole table or only on some of its columns.
@@ -161,6 +163,15 @@ pub trait PrivilegeChecker {
 
     /// Checks that the user has the privilege on the column, and returns error 1143 otherwise.
     fn check_column(&self, privilege: Privilege, database: &str, table: &str, column: &str) -> Result<()>;
+
+    /// Checks that the user has the privilege on the stored routine, and returns error 1370 otherwise.
+    fn check_routine(
+        &self,
+        privilege: Privilege,
+        database: &str,
+        kind: RoutineKind,
+        name: &str,
+    ) -> Result<()>;
 
     /// Returns the user name and host to show in error messages.
     fn user(&self) -> (&str, &str);

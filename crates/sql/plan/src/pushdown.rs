@@ -241,6 +241,7 @@ impl TableScan {
             && self.raw_slot.is_none()
             && self.skip.is_none()
             && self.intersected.is_empty()
+            && self.fulltext.is_none()
             && (matches!(self.path, AccessPath::Index { .. }) || self.readers.extension.is_nothing())
     }
 }

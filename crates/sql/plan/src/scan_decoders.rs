@@ -133,6 +133,10 @@ impl ScanDecoders {
     ) -> Result<ScanDecoders> {
         let (keys, entries) = match path {
             AccessPath::Table { .. } => (KeyBuilder::for_rows(table)?, None),
+            // A full-text search decodes its own entries, and the scan reads only rows.
+            AccessPath::Index { index, .. } if table.index_by_id(*index).is_some_and(|i| i.is_fulltext()) => {
+                (KeyBuilder::for_rows(table)?, None)
+            }
             AccessPath::Index { index, .. } => {
                 let info = table
                     .index_by_id(*index)

@@ -1,7 +1,9 @@
 //! The plan of a whole statement, and the properties of it that decide how the statement is run and cached.
 
+use std::sync::Arc;
+
 use ilmenite_error::Error;
-use ilmenite_expr::{Comparer, Expr, Op};
+use ilmenite_expr::{Comparer, Expr, Op, StoredFunctionCall};
 
 use crate::dml::{DeletePlan, InsertPlan, InsertSource, UpdatePlan};
 use crate::lock_mode::LockMode;
@@ -40,6 +42,10 @@ impl PlannedStatement {
             PlannedStatementKind::Update(plan) => &plan.subqueries,
             PlannedStatementKind::Delete(plan) => &plan.subqueries,
         }
+    }
+
+    pub fn calls_stored_functions(&self) -> bool {
+        !self.variables.functions.is_empty()
     }
 
     /// Returns whether any subquery of the statement locks rows.
@@ -134,7 +140,7 @@ impl PlannedStatement {
     }
 }
 
-/// The variables that a statement references.
+/// The variables and stored functions that a statement references.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct UsedVariables {
     /// Whether the statement references any user variable.
@@ -142,9 +148,12 @@ pub struct UsedVariables {
     /// The lowercase name of each referenced system variable, and whether the reference is to its global
     /// value.
     pub system: Vec<(String, bool)>,
+    /// Every call of a stored function, including those in views and subqueries.
+    pub functions: Vec<Arc<StoredFunctionCall>>,
 }
 
 impl UsedVariables {
+    /// Returns whether the statement references any variable.
     pub fn any(&self) -> bool {
         self.user || !self.system.is_empty()
     }

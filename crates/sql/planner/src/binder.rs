@@ -9,9 +9,13 @@ pub(crate) mod derived_table;
 pub(crate) mod from;
 pub(crate) mod join_tree;
 pub(crate) mod json_table;
+mod match_against;
 pub(crate) mod name_resolution;
 pub(crate) mod named_windows;
+mod program_variables;
+mod search;
 mod slots;
+mod stored_functions;
 pub(crate) mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +36,7 @@ use crate::context::PlanEnv;
 use crate::hints::JoinHints;
 use crate::physical::multi_valued_index::IndexedArray;
 use join_tree::FromTree;
+use search::{BoundSearch, SearchRequest};
 
 /// A CTE that is in scope. Its query is not bound until the CTE is first referenced.
 #[derive(Clone)]
@@ -146,6 +151,8 @@ pub(crate) struct Binder<'a> {
     pub origins: BTreeMap<usize, ReplannableQuery>,
     /// The number of times that a query has been replanned in this statement.
     pub planned_again: usize,
+    /// The searches that the next SELECT must append to its select list. See [`ReplannableQuery::searches`].
+    pub derived_searches: Vec<SearchRequest>,
     /// The nesting level of the outermost query block that has referenced an enclosing query since this field
     /// was last reset to `usize::MAX`. It is used to detect whether a locking subquery is correlated.
     pub outermost_read: usize,
@@ -174,6 +181,7 @@ impl<'a> Binder<'a> {
             as_written: BTreeSet::new(),
             origins: BTreeMap::new(),
             planned_again: 0,
+            derived_searches: Vec::new(),
             outermost_read: usize::MAX,
         }
     }
@@ -327,6 +335,8 @@ pub(crate) struct QueryBlock {
     pub view_order: Vec<(Expr, bool)>,
     /// The JSON arrays of the block's tables that have multi-valued indexes.
     pub arrays: Vec<IndexedArray>,
+    /// The distinct full-text searches on the block's sources.
+    pub searches: Vec<BoundSearch>,
     /// The WITH CHECK OPTION predicates that written rows must satisfy, each with the name of the view that
     /// is written to.
     pub view_checks: Vec<(String, Expr)>,
@@ -394,6 +404,8 @@ pub(crate) struct ReplannableQuery {
     pub joinable: Option<FlattenableQuery>,
     /// Whether `query` has been modified since it was planned.
     pub is_changed: bool,
+    /// The outer query's full-text searches on the result columns. Each relevance is an additional column.
+    pub searches: Vec<SearchRequest>,
 }
 
 /// A column of a derived table.

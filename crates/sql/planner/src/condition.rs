@@ -1,6 +1,8 @@
 //! Predicate analysis: splits predicates into conjuncts, finds the columns and subqueries that they
 //! reference, and rewrites them for other row layouts.
 
+pub(crate) mod relevance;
+
 use std::collections::BTreeSet;
 
 use super::binder::{Binder, QueryBlock, SourceKind};
@@ -328,6 +330,10 @@ fn slots_to_sources(block: &QueryBlock, expr: &Expr) -> u64 {
 pub(crate) fn rejects_null(block: &QueryBlock, condition: &Expr, sources: u64) -> bool {
     let mut args = condition.args.iter();
     match &condition.op {
+        // The relevance of a NULL-extended row is 0.
+        _ if !block.searches.is_empty() && relevance::requires_match(condition) => {
+            slots_to_sources(block, condition) & sources != 0
+        }
         Op::And => args.any(|part| rejects_null(block, part, sources)),
         Op::Or => args.all(|branch| rejects_null(block, branch, sources)),
         Op::IsNull { negated: true }

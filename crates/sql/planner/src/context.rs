@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use ilmenite_catalog::IndexInfo;
+use ilmenite_catalog::{IndexInfo, RoutineInfo, RoutineKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, UserVariable};
 use ilmenite_plan::{
@@ -41,12 +41,23 @@ pub trait PlanContext: PrivilegeChecker {
     /// Returns the virtual table with this name, such as a table of `information_schema`.
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
 
+    /// Looks up a stored function. Fails if the statement cannot call stored functions.
+    fn stored_function(&self, _database: &str, _name: &str) -> Result<Option<Arc<RoutineInfo>>> {
+        Ok(None)
+    }
+
     fn user_variable(&self, name: &str) -> Option<&UserVariable>;
 
     /// Returns the collation of a statement parameter that is known to be a binary string or a string in a
     /// specific character set.
     fn parameter_collation(&self, _parameter: usize) -> Option<ilmenite_types::Collation> {
         None
+    }
+
+    /// Returns the parameter index and the type of a stored program's variable, if the statement can see one
+    /// with this name. `row` is the qualifier, which can be NEW or OLD.
+    fn program_variable(&self, _row: Option<&str>, _name: &str) -> Result<Option<(usize, &FieldType)>> {
+        Ok(None)
     }
 
     /// Returns the type of a system variable, or error 1193 if the variable does not exist.
@@ -150,6 +161,18 @@ impl<'a> PlanEnv<'a> {
 
     pub(crate) fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         self.rights(|rights| rights.check(privilege, database, table))
+    }
+
+    /// Checks the EXECUTE privilege on a stored function. Returns the user and host of the view definer that
+    /// calls the function, or `None` if the session's user calls it.
+    pub(crate) fn check_execute(&self, database: &str, function: &str) -> Result<Option<(String, String)>> {
+        self.rights(|rights| {
+            rights.check_routine(Privilege::Execute, database, RoutineKind::Function, function)?;
+            let (user, host) = rights.user();
+            let is_definer = self.acting.borrow().iter().any(Option::is_some)
+                && (user, host) != self.context.rights_in_views().user();
+            Ok(is_definer.then(|| (user.to_owned(), host.to_owned())))
+        })
     }
 
     /// Checks that the user has the privilege on the given columns. If `columns` is empty, the privilege on

@@ -179,7 +179,8 @@ impl Binder<'_> {
         })
     }
 
-    /// Binds LIMIT and OFFSET. As in MySQL's grammar, only integer literals and parameters are allowed.
+    /// Binds LIMIT and OFFSET. As in MySQL's grammar, only integer literals, parameters and a stored program's
+    /// variables are allowed.
     pub(crate) fn limit(&mut self, count: Option<&Ast>, offset: Option<&Ast>) -> Result<Option<Limit>> {
         if count.is_none() && offset.is_none() {
             return Ok(None);
@@ -191,6 +192,7 @@ impl Binder<'_> {
                     Value::Placeholder(_) => true,
                     _ => false,
                 },
+                Ast::Identifier(name) => self.env.context.program_variable(None, &name.value)?.is_some(),
                 _ => false,
             };
             if !allowed {

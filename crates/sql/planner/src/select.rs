@@ -55,7 +55,9 @@ impl Binder<'_> {
     }
 
     fn select_in(&mut self, level: usize, select: &Select, tail: TrailingClauses<'_>) -> Result<QueryPlan> {
+        let searches = std::mem::take(&mut self.derived_searches);
         let mut clauses = self.clauses(level, select, &tail)?;
+        self.select_searches(level, &mut clauses, searches)?;
         let keys = clauses.grouped.then_some(&clauses.keys[..]);
         mark_never_null(&self.blocks[level], &mut clauses.items, keys);
         self.take_keys(level, &mut clauses)?;

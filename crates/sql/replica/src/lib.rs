@@ -39,7 +39,9 @@ mod system_zone;
 mod xa;
 
 pub use channel::Channel;
-pub use ddl::{SkippedObject, StatementTranslator, follow_statement, record_skipped, skipped_objects};
+pub use ddl::{
+    SkippedObject, StatementTranslator, follow_statement, has_program, record_skipped, skipped_objects,
+};
 pub use filter::Filter;
 pub use ilmenite_parser::ReplicaThreads as Threads;
 pub use options::{Password, SourceOptions, TlsMode, TlsOptions};

@@ -9,15 +9,17 @@ use ilmenite_alter::JobOrigin;
 use ilmenite_auth::quote::authorization;
 use ilmenite_auth::{TlsClient, UserPrivileges};
 use ilmenite_base::memory::MemoryTracker;
-use ilmenite_error::{Error, Result, Warning, WarningLevel};
+use ilmenite_catalog::{TableRef, TriggerInfo};
+use ilmenite_error::{Error, Result, Warnings};
 use ilmenite_executor::{Row, Settings, StatementContext, StatementEnv, VirtualFilter, VirtualRows};
-use ilmenite_expr::{SqlMode, UserNames, UserVariable};
+use ilmenite_expr::{SqlMode, StoredFunctionCall, UserNames, UserVariable};
 use ilmenite_parser::{LexMode, ParsedStatement, TableName};
 use ilmenite_plan::{Privilege, PrivilegeChecker, VirtualTable, virtual_schema};
 use ilmenite_types::{Collation, Datum};
 use ilmenite_vars::{Scope, SessionVars};
 
 use crate::node_services::NodeServices;
+use crate::program_state::{ProgramState, ResultUse};
 use crate::sequences::SessionSequences;
 use crate::summary::recorder::DigestedPlan;
 use crate::table_locks::held::TableLocks;
@@ -51,6 +53,7 @@ pub struct SessionContext {
     pub users: Arc<UserNames>,
     pub sequences: Arc<SessionSequences>,
     pub table_locks: TableLocks,
+    pub program_state: ProgramState,
     /// The session's temporary tables.
     pub own_tables: TemporaryTables,
     /// Whether the client set `CLIENT_FOUND_ROWS`, which makes UPDATE report matched rows instead of changed
@@ -124,6 +127,7 @@ impl SessionContext {
             user_vars: HashMap::new(),
             privileges,
             table_locks: TableLocks::default(),
+            program_state: ProgramState::default(),
             own_tables: TemporaryTables::default(),
             client_found_rows: false,
             job_origin: JobOrigin::Client,
@@ -158,8 +162,8 @@ impl SessionContext {
             true => self.warnings.keep(),
             false => self.warnings.clear(),
         }
-        self.warnings.without_notes = !self.vars.sql_notes;
-        self.warnings.max_kept = self.vars.max_error_count;
+        self.warnings
+            .configure(self.vars.max_error_count, self.vars.sql_notes);
         self.warnings.warn_all(&parsed.warnings);
         self.memory.set_quota(self.vars.mem_quota_query_bytes);
         self.txn.set_statement(text.clone());
@@ -169,7 +173,12 @@ impl SessionContext {
     /// Creates a fresh statement context. Protocol commands that are not statements also need one, so that an
     /// interruption of the previous statement does not affect them.
     pub fn renew_statement(&mut self, text: Arc<str>) {
-        self.statement = Arc::new(StatementContext::new(text, self.memory.clone()));
+        self.switch_statement(Arc::new(StatementContext::new(text, self.memory.clone())));
+    }
+
+    /// Makes `statement` the current statement.
+    pub fn switch_statement(&mut self, statement: Arc<StatementContext>) {
+        self.statement = statement;
         self.txn.current_statement = self.statement.clone();
         *self.planning_nanos.get_mut() = 0;
     }
@@ -178,6 +187,7 @@ impl SessionContext {
     pub fn reset(&mut self) {
         self.vars = SessionVars::new(&self.engine.globals);
         self.user_vars.clear();
+        self.program_state = ProgramState::default();
         self.sequences.forget();
         self.warnings.clear();
         self.last_insert_id = 0;
@@ -222,7 +232,13 @@ impl SessionContext {
                 auto_increment_increment: self.vars.auto_increment_increment,
                 auto_increment_offset: self.vars.auto_increment_offset,
                 insert_id: self.vars.insert_id,
-                select_limit: self.vars.sql_select_limit,
+                // As in MySQL, the limit does not apply inside stored programs.
+                select_limit: match self.program_state.call_stack.is_empty()
+                    && self.program_state.result_use == ResultUse::Sent
+                {
+                    true => self.vars.sql_select_limit,
+                    false => u64::MAX,
+                },
                 found_rows: self.client_found_rows,
                 foreign_key_checks: self.vars.foreign_key_checks,
                 cte_max_recursion_depth: self.vars.cte_max_recursion_depth,
@@ -302,6 +318,8 @@ impl SessionContext {
 /// describe sessions, so a higher crate defines them and passes them to [`NodeServices::open`].
 #[async_trait]
 pub trait VirtualTables: Sync {
+    fn all(&self) -> Vec<Arc<dyn VirtualTable>>;
+
     /// Looks up a virtual table by schema and name, ignoring case.
     fn resolve(&self, schema: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
 
@@ -314,15 +332,45 @@ pub trait VirtualTables: Sync {
     ) -> Result<Vec<Row>>;
 }
 
+/// Runs the bodies of triggers and stored functions. The implementation switches to the program's database,
+/// SQL mode and privileges, and restores them. It must keep `ctx.statement`.
+#[async_trait]
+pub trait StoredPrograms: Send + Sync {
+    /// Runs one trigger for one row.
+    async fn run_trigger(&self, ctx: &mut SessionContext, firing: TriggerFiring<'_>) -> Result<()>;
+
+    /// Runs a stored function, and returns a value of the type `call.returns`.
+    async fn call_function(
+        &self,
+        ctx: &mut SessionContext,
+        call: &StoredFunctionCall,
+        arguments: Vec<Datum>,
+    ) -> Result<Datum>;
+}
+
+/// A trigger and the row for which it fires. The rows have the table's public columns, with TIMESTAMP values
+/// in the session's time zone.
+pub struct TriggerFiring<'a> {
+    pub database: &'a str,
+    /// The definition that the transaction has pinned.
+    pub table: &'a TableRef,
+    pub trigger: &'a TriggerInfo,
+    pub old: Option<&'a [Datum]>,
+    /// The new row. An assigned value must have its column's type, but may be NULL in any column.
+    pub new: Option<&'a mut [Datum]>,
+    /// For each column of `new`, whether a trigger has assigned it.
+    pub assigned: &'a mut [bool],
+}
+
 #[async_trait]
 impl VirtualRows for SessionContext {
-    async fn rows(&self, table: &dyn VirtualTable, filter: &VirtualFilter) -> Result<Vec<Row>> {
-        self.engine.virtual_tables.rows(self, table, filter).await
+    async fn rows(&self, table: &Arc<dyn VirtualTable>, filter: &VirtualFilter) -> Result<Vec<Row>> {
+        self.engine.virtual_tables.rows(self, &**table, filter).await
     }
 }
 
 /// Returns the lexer settings for an `sql_mode`.
-pub(crate) fn lex_mode(mode: SqlMode) -> LexMode {
+pub fn lex_mode(mode: SqlMode) -> LexMode {
     LexMode {
         ansi_quotes: mode.has(SqlMode::ANSI_QUOTES),
         no_backslash_escapes: mode.has(SqlMode::NO_BACKSLASH_ESCAPES),
@@ -332,7 +380,7 @@ pub(crate) fn lex_mode(mode: SqlMode) -> LexMode {
     }
 }
 
-fn names(user: &str, host: &str, privileges: &UserPrivileges) -> Arc<UserNames> {
+pub(crate) fn names(user: &str, host: &str, privileges: &UserPrivileges) -> Arc<UserNames> {
     let roles = privileges.roles.iter();
     let roles: Vec<String> = roles.map(|(user, host)| authorization(user, host)).collect();
     Arc::new(UserNames {
@@ -344,90 +392,4 @@ fn names(user: &str, host: &str, privileges: &UserPrivileges) -> Arc<UserNames> 
             roles.join(",")
         },
     })
-}
-
-/// The diagnostics area of the last statement. All conditions are counted, but only the first
-/// `max_error_count` are retained.
-#[derive(Debug, Clone)]
-pub struct Warnings {
-    kept: Vec<Warning>,
-    /// The value of `max_error_count`.
-    max_kept: usize,
-    count: u64,
-    /// The number of diagnostics in `count` that were carried over from the previous statement, because the
-    /// current statement (such as SHOW WARNINGS) reads them.
-    earlier: u64,
-    /// Whether notes are suppressed (`sql_notes = OFF`).
-    without_notes: bool,
-}
-
-impl Default for Warnings {
-    fn default() -> Self {
-        Warnings {
-            kept: Vec::new(),
-            max_kept: 1024,
-            count: 0,
-            earlier: 0,
-            without_notes: false,
-        }
-    }
-}
-
-impl Warnings {
-    pub fn push(&mut self, level: WarningLevel, code: u16, message: impl Into<String>) {
-        if level == WarningLevel::Note && self.without_notes {
-            return;
-        }
-        self.count += 1;
-        if self.kept.len() < self.max_kept {
-            self.kept.push(Warning {
-                level,
-                code,
-                message: message.into(),
-            });
-        }
-    }
-
-    /// Records an error as a warning, as happens with IGNORE or a non-strict `sql_mode`.
-    pub fn warn(&mut self, error: &Error) {
-        self.push(WarningLevel::Warning, error.code, error.message.clone());
-    }
-
-    pub fn warn_all(&mut self, errors: &[Error]) {
-        errors.iter().for_each(|error| self.warn(error));
-    }
-
-    pub fn note(&mut self, error: &Error) {
-        self.push(WarningLevel::Note, error.code, error.message.clone());
-    }
-
-    /// Replaces all diagnostics with one error. Used for SQL text that fails to parse.
-    pub fn only(&mut self, error: &Error) {
-        self.clear();
-        self.push(WarningLevel::Error, error.code, error.message.clone());
-    }
-
-    pub fn clear(&mut self) {
-        self.kept.clear();
-        self.count = 0;
-        self.earlier = 0;
-    }
-
-    /// Retains the previous statement's diagnostics for a statement that reads them, such as SHOW WARNINGS.
-    pub fn keep(&mut self) {
-        self.earlier = self.count;
-    }
-
-    pub fn kept(&self) -> &[Warning] {
-        &self.kept
-    }
-
-    pub fn count(&self) -> u64 {
-        self.count
-    }
-
-    /// Returns the current statement's own warning count for the OK packet.
-    pub fn count_u16(&self) -> u16 {
-        (self.count - self.earlier).min(u64::from(u16::MAX)) as u16
-    }
 }

@@ -6,6 +6,8 @@
 //!
 //! - `context`: [`SessionContext`], which every statement receives. `computed_variables` reads the system
 //!   variables that are derived from it, and `statement_variables` presents variables to expressions.
+//! - [`program_state`] holds the variables of the running stored programs, and `security_context` switches to
+//!   their definers.
 //! - `gtid_variables` reads the variables that come from the store, and `dump` tracks binary log dumps.
 //! - [`txn`]: the transaction. [`statement`] plans and runs queries and DML in it.
 //! - [`table_locks`], [`temporary_tables`] and `sequences`: the session's table locks, private tables and
@@ -25,6 +27,7 @@
 //!   statistics.
 //! - [`summary`] aggregates statements by digest, and [`write_key_sampler`] samples the keys that they write.
 //! - `status` holds the counters of SHOW STATUS, and `row_locks` records row locks and their waits.
+//! - [`programs`] connects running statements to the interpreter of triggers and stored functions.
 //! - `followed` tracks the tables that follow a replication source and are therefore read-only.
 //! - `import_services` shares sequences and named locks with the expressions of import jobs.
 //! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
@@ -48,11 +51,14 @@ mod memory_watchdog;
 mod modified_row_counts;
 mod node_requests;
 mod node_services;
+pub mod program_state;
+pub mod programs;
 mod registry;
 mod roles;
 mod row_locks;
 pub mod rowset;
 pub mod scratch;
+mod security_context;
 mod sequences;
 pub mod statement;
 mod statement_variables;
@@ -66,15 +72,17 @@ mod user_locks;
 mod version;
 pub mod write_key_sampler;
 
-pub use context::{SessionContext, VirtualTables, Warnings};
+pub use context::{SessionContext, VirtualTables, lex_mode};
 pub use dump::{ActiveDump, DumpClient, DumpSlot, RegisteredReplica};
 pub use followed::{FollowedState, FollowedTablesLoader, ReplicaDuplicate};
 pub use gtid_variables::is_gtid_variable;
+pub use ilmenite_error::Warnings;
 pub use login::{Caller, PasswordCheck};
 pub use node_requests::NodeRequest;
 pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};
 pub use registry::{Process, SessionEntry};
 pub use roles::first_roles;
 pub use row_locks::{RowLock, RowLockListing};
+pub use security_context::SecurityContext;
 pub use status::{Counter, ERROR_COUNTERS, StatusCounters};
 pub use version::SERVER_VERSION;

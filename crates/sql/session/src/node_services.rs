@@ -140,7 +140,7 @@ pub struct NodeServices {
     secret: String,
     shuffle_secret: String,
     pub globals: Arc<Globals>,
-    pub(crate) virtual_tables: &'static dyn VirtualTables,
+    pub virtual_tables: &'static dyn VirtualTables,
     pub parses: ParseCache,
     pub bindings: arc_swap::ArcSwap<Bindings>,
     /// Incremented when the plan bindings change, which invalidates cached plans.
@@ -174,6 +174,8 @@ pub struct NodeServices {
     reload_tls: OnceLock<ReloadTls>,
     /// The implementation of the GTID functions and variables, which a higher crate sets at startup.
     pub gtids: OnceLock<Arc<dyn ilmenite_expr::Gtids>>,
+    /// The interpreter of triggers and stored functions, which a higher crate sets at startup.
+    pub programs: OnceLock<Arc<dyn crate::context::StoredPrograms>>,
     /// Cancelled by the SHUTDOWN statement, to make the process stop as it does on SIGTERM.
     pub shutdown_request: CancellationToken,
     stop: CancellationToken,
@@ -252,6 +254,7 @@ impl NodeServices {
                 connection_ids: shared.connection_ids,
                 reload_tls: OnceLock::new(),
                 gtids: OnceLock::new(),
+                programs: OnceLock::new(),
                 shutdown_request: CancellationToken::new(),
                 stop: CancellationToken::new(),
             });

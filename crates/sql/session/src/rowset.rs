@@ -61,10 +61,14 @@ pub fn maybe_datetime(ts: Option<Timestamp>, zone: &TimeZone) -> Result<Datum> {
     ts.map_or(Ok(Datum::Null), |ts| datetime(ts, zone))
 }
 
-struct RowScope<'a>(&'a [ResultColumn]);
+/// The names in the WHERE clause of SHOW: a stored program's variables, and the result's columns.
+struct RowScope<'a>(&'a [ResultColumn], &'a crate::program_state::Frame);
 
 impl Scope for RowScope<'_> {
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
+        if let Some((at, slot)) = self.1.find(name.table, name.column) {
+            return Ok(Expr::constant(self.1.values[at].clone(), slot.field_type.clone()));
+        }
         self.0
             .iter()
             .position(|c| name.table.is_none() && c.name.eq_ignore_ascii_case(name.column))
@@ -90,7 +94,7 @@ impl RowSet {
             div_precision_increment: ctx.vars.div_precision_increment,
             ..BuildOptions::default()
         };
-        let mut scope = RowScope(&self.columns);
+        let mut scope = RowScope(&self.columns, &ctx.program_state.frame);
         let condition = ExprBuilder::new(&mut scope, &options).build(condition)?;
         let eval = EvalContext::new(StatementFacts {
             now_micros: ctx.now().as_microsecond(),

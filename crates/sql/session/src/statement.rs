@@ -6,7 +6,8 @@
 //! - `eval_context` builds the context for evaluating expressions.
 //! - `plan` invokes the planner, and `prepared` caches plans.
 //! - `run` executes a plan and retries it on write conflicts.
-//! - `evaluate` evaluates standalone expressions.
+//! - `with_programs` does the same for a plan that fires triggers or calls stored functions.
+//! - `evaluate` evaluates standalone expressions, and `expression_plan` those of stored programs.
 //! - `views` resolves view definitions, and `result_columns` derives a table's columns from a query.
 //! - `collecting_sink` and `discard` receive results that are not sent to the client.
 
@@ -14,13 +15,16 @@ mod collecting_sink;
 mod discard;
 mod eval_context;
 mod evaluate;
+mod expression_plan;
 mod lock_wait;
 mod plan;
 mod prepared;
 mod result_columns;
 mod run;
+mod stored_functions;
 mod tables;
 mod views;
+mod with_programs;
 
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
@@ -37,12 +41,14 @@ pub(crate) use collecting_sink::CollectingSink;
 pub use discard::DiscardSink;
 pub use eval_context::{RunVariables, begin_run, build_options, eval_context, take_over};
 pub use evaluate::{evaluate, evaluate_variable};
+pub use expression_plan::{ExpressionPlan, with_eval_context};
 pub use plan::{access, is_dml, plan};
 pub use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub use result_columns::column_definitions;
 pub use run::{run_planned, until_stopped};
 pub use tables::{PlanView, StatementTables};
 pub use views::{TEXT_MODES, ViewSource, view_columns};
+pub use with_programs::{load_runs_programs, load_with_programs};
 
 /// Runs a SELECT, INSERT, REPLACE, UPDATE or DELETE and writes any rows to `sink`. The caller sends the final
 /// OK packet.

@@ -37,24 +37,27 @@ macro_rules! counters {
 
 counters! {
     session {
-        Bytes_received Bytes_sent Com_admin_commands Com_alter_db Com_alter_instance Com_alter_table
-        Com_alter_user Com_alter_user_default_role Com_analyze Com_backup Com_begin Com_change_db Com_check
-        Com_checksum Com_commit Com_create_db Com_create_index Com_create_role Com_create_sequence
-        Com_create_table Com_create_user Com_create_view Com_dealloc_sql Com_delete Com_do Com_drop_db
-        Com_drop_index Com_drop_role Com_drop_sequence Com_drop_table Com_drop_user Com_drop_view
-        Com_execute_sql Com_explain Com_export Com_flush Com_grant Com_grant_roles Com_import Com_insert
-        Com_insert_select Com_kill Com_load Com_lock_tables Com_optimize Com_other Com_prepare_sql
-        Com_recover Com_release_savepoint Com_rename_table Com_rename_user Com_repair Com_replace
-        Com_replace_select Com_reset Com_revoke Com_revoke_all Com_revoke_roles Com_rollback
-        Com_rollback_to_savepoint Com_savepoint Com_select Com_set_option Com_show_create_table
-        Com_show_databases Com_show_fields Com_show_grants Com_show_keys Com_show_other Com_show_processlist
-        Com_show_status Com_show_table_status Com_show_tables Com_show_variables Com_show_warnings
+        Bytes_received Bytes_sent Com_admin_commands Com_alter_db Com_alter_event Com_alter_function
+        Com_alter_instance Com_alter_procedure Com_alter_table Com_alter_user Com_alter_user_default_role
+        Com_analyze Com_backup Com_begin Com_call_procedure Com_change_db Com_check Com_checksum Com_commit
+        Com_create_db Com_create_event Com_create_function Com_create_index Com_create_procedure
+        Com_create_role Com_create_sequence Com_create_table Com_create_trigger Com_create_user
+        Com_create_view Com_dealloc_sql Com_delete Com_do Com_drop_db Com_drop_event Com_drop_function
+        Com_drop_index Com_drop_procedure Com_drop_role Com_drop_sequence Com_drop_table Com_drop_trigger
+        Com_drop_user Com_drop_view Com_execute_sql Com_explain Com_export Com_flush Com_grant Com_grant_roles
+        Com_import Com_insert Com_insert_select Com_kill Com_load Com_lock_tables Com_optimize Com_other
+        Com_prepare_sql Com_recover Com_release_savepoint Com_rename_table Com_rename_user Com_repair
+        Com_replace Com_replace_select Com_reset Com_revoke Com_revoke_all Com_revoke_roles Com_rollback
+        Com_rollback_to_savepoint Com_savepoint Com_select Com_set_option Com_show_create_event
+        Com_show_create_func Com_show_create_proc Com_show_create_table Com_show_create_trigger
+        Com_show_databases Com_show_events Com_show_fields Com_show_function_status Com_show_grants
+        Com_show_keys Com_show_other Com_show_procedure_status Com_show_processlist Com_show_status
+        Com_show_table_status Com_show_tables Com_show_triggers Com_show_variables Com_show_warnings
         Com_shutdown Com_stmt_close Com_stmt_execute Com_stmt_fetch Com_stmt_prepare Com_stmt_reset
         Com_stmt_send_long_data Com_truncate Com_unlock_tables Com_update Ilmenite_errors_bug
-        Ilmenite_errors_cancelled Ilmenite_errors_permanent Ilmenite_errors_resource
-        Ilmenite_errors_transient Ilmenite_errors_user Innodb_deadlocks Innodb_rows_deleted
-        Innodb_rows_inserted Innodb_rows_read Innodb_rows_updated Max_execution_time_exceeded Questions
-        Rows_sent Slow_queries
+        Ilmenite_errors_cancelled Ilmenite_errors_permanent Ilmenite_errors_resource Ilmenite_errors_transient
+        Ilmenite_errors_user Innodb_deadlocks Innodb_rows_deleted Innodb_rows_inserted Innodb_rows_read
+        Innodb_rows_updated Max_execution_time_exceeded Questions Rows_sent Slow_queries
     }
     node {
         Aborted_clients Aborted_connects Connection_errors_max_connections Connections Flush_commands

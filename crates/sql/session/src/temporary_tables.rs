@@ -25,6 +25,15 @@ pub fn check_own(info: &TableInfo) -> Result<()> {
     }
 }
 
+/// Rejects a FULLTEXT index on a temporary table, as MySQL does. A private table that will be published may have
+/// one.
+pub fn check_no_fulltext(info: &TableInfo) -> Result<()> {
+    match info.indexes.iter().any(|index| index.is_fulltext()) {
+        true => Err(Error::fulltext_on_temporary_table()),
+        false => Ok(()),
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct TemporaryTables {
     pub tables: Vec<TemporaryTable>,

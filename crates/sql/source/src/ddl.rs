@@ -7,6 +7,7 @@
 //! - `create` logs new databases, tables and views, including those that appear with rows, as after RESTORE.
 //! - `alter` logs ALTER TABLE, with the clauses that `clauses` finds by comparing two definitions.
 //! - `partitions` logs partition operations.
+//! - `programs` logs routines, triggers and events.
 //!
 //! Where MySQL would compute other values from the statement alone, the rows are logged as well. Sequences,
 //! temporary tables and accounts are not logged.
@@ -16,9 +17,11 @@ mod clauses;
 mod create;
 mod mysql_table;
 mod partitions;
+mod programs;
 
 use ilmenite_alter::{DdlStatement, JobOrigin, TableName};
 use ilmenite_auth::quote::identifier;
+use ilmenite_binlog::QueryStatus;
 use ilmenite_catalog::{Name, SchemaView, TableId, TableRef};
 use ilmenite_ddl::{Job, published_job};
 use ilmenite_error::{Error, Result};
@@ -63,9 +66,10 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
             );
         }
         DdlStatement::DropDatabase { name, .. } => {
-            log.run(
-                "",
-                format!("DROP DATABASE IF EXISTS {}", identifier(&spelling(before, name))),
+            let database = spelling(before, name);
+            log.run_on_database(
+                &database,
+                format!("DROP DATABASE IF EXISTS {}", identifier(&database)),
             );
         }
         DdlStatement::DropTables { tables, .. } => drop_objects(&mut log, "TABLE", tables, change),
@@ -100,6 +104,15 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
             );
             create::table(&mut log, &table, after);
             log.insert_all(&table, change.commit_ts);
+            programs::changed_triggers(&mut log, &[], &table);
+        }
+        DdlStatement::Program(program) if program.table().is_none() => {
+            programs::changed_programs(&mut log, change);
+        }
+        DdlStatement::Program(_) => {
+            if let Some(old) = before.table_by_id(job.table_id) {
+                programs::changed_triggers(&mut log, &old.triggers, &Located::by_id(after, job.table_id)?);
+            }
         }
         DdlStatement::ImportInto(_) => import(&mut log, change, &job)?,
         DdlStatement::CreateSequence { .. }
@@ -126,13 +139,28 @@ impl Script {
     }
 
     /// Adds a statement that runs in `time_zone`, with the `sql_mode` bits `modes` in addition to the usual.
+    /// It runs without foreign key checks.
     fn run_with(&mut self, database: &str, sql: String, modes: u64, time_zone: &str) {
+        let status = QueryStatus {
+            flags2: Some(QueryStatus::NO_FOREIGN_KEY_CHECKS),
+            time_zone: Some(time_zone.to_owned()),
+            require_primary_key: Some(false),
+            ..QueryStatus::utf8mb4(ilmenite_binlog::sql_mode_bits(SQL_MODE) | modes)
+        };
         self.actions.push(LogAction::Statement {
             database: database.to_owned(),
+            uses_database: true,
             sql,
-            sql_mode: ilmenite_binlog::sql_mode_bits(SQL_MODE) | modes,
-            time_zone: time_zone.to_owned(),
+            status: Box::new(status),
         });
+    }
+
+    /// Adds CREATE DATABASE or DROP DATABASE.
+    fn run_on_database(&mut self, database: &str, sql: String) {
+        self.run(database, sql);
+        if let Some(LogAction::Statement { uses_database, .. }) = self.actions.last_mut() {
+            *uses_database = false;
+        }
     }
 
     /// Adds the row changes that turn `old` into `new` in the table `target`.

@@ -75,9 +75,9 @@ impl Fixture {
     async fn append(&self, writer: &mut LogWriter, sql: &str) -> EventStamp {
         let statement = LogAction::Statement {
             database: "test".into(),
+            uses_database: true,
             sql: sql.into(),
-            sql_mode: 0,
-            time_zone: "+00:00".into(),
+            status: Box::new(ilmenite_binlog::QueryStatus::utf8mb4(0)),
         };
         let (stamp, mut builder) = (self.stamp().await, TransactionBuilder::new(&self.spill_dir));
         let appended = statement.append(self.catalog.store(), stamp, &mut builder, writer);

@@ -54,6 +54,8 @@ pub enum VariableKind {
     /// A webhook URL. It may contain secrets, so it is never shown in full.
     WebhookUrl,
     ServiceScope,
+    /// The name of a stopword table as `database/table`, or NULL.
+    StopwordTable,
     /// A comma-separated list of role names.
     Roles,
     /// A daily time window such as `01:00-05:00`. An empty value means the whole day.
@@ -237,7 +239,9 @@ impl VarDef {
         let exact = |text: String| Ok(NormalizedValue { text, clamped: false });
         if *value == SetValue::Null {
             return match self.kind {
-                VariableKind::Charset { nullable: true } => exact(String::new()),
+                VariableKind::Charset { nullable: true } | VariableKind::StopwordTable => {
+                    exact(String::new())
+                }
                 _ => Err(wrong()),
             };
         }
@@ -296,7 +300,10 @@ impl VarDef {
                 };
                 exact(found.ok_or_else(wrong)?.to_string())
             }
-            VariableKind::Text | VariableKind::StorageUri | VariableKind::WebhookUrl => exact(value.text()),
+            VariableKind::Text
+            | VariableKind::StorageUri
+            | VariableKind::WebhookUrl
+            | VariableKind::StopwordTable => exact(value.text()),
             VariableKind::ServiceScope => {
                 let text = value.text().to_lowercase();
                 let legal = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';

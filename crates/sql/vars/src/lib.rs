@@ -19,6 +19,7 @@ pub use kind::{
 };
 pub use table::{DATABASE_CHARSET, DATABASE_COLLATION};
 pub use values::{
-    Globals, Isolation, Scope, SessionVars, TypedVars, VARIABLES, find, position, quota, switches,
+    Globals, Isolation, ProgramSettings, Scope, SessionVars, TypedVars, VARIABLES, find, position, quota,
+    switches,
 };
 pub use webhook_target::WebhookTarget;

@@ -1,5 +1,6 @@
 //! The values of system variables: the global values shared by all nodes, and each session's values.
 
+mod program_settings;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,8 @@ use ilmenite_types::{Charset, Collation, offset_seconds, time_zone};
 use jiff::tz::TimeZone;
 
 use crate::kind::{SetValue, VarDef, VariableKind};
+
+pub use program_settings::ProgramSettings;
 
 /// The definitions of all system variables, sorted by name for binary search.
 pub static VARIABLES: LazyLock<Vec<VarDef>> = LazyLock::new(|| {

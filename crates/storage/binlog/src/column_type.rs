@@ -132,6 +132,8 @@ impl ColumnType {
             TypeCode::TinyBlob => ColumnType::Blob { length_bytes: 1 },
             TypeCode::Blob => ColumnType::Blob { length_bytes: 2 },
             TypeCode::MediumBlob => ColumnType::Blob { length_bytes: 3 },
+            TypeCode::LongBlob if field.is_geometry() => ColumnType::Geometry { length_bytes: 4 },
+            TypeCode::LongBlob if field.is_vector() => ColumnType::Vector { length_bytes: 4 },
             TypeCode::LongBlob => ColumnType::Blob { length_bytes: 4 },
             TypeCode::Json => ColumnType::Json { length_bytes: 4 },
             // MySQL turns a column of this type into BINARY(0).
@@ -245,6 +247,8 @@ impl ColumnType {
             ColumnType::Varchar { max_bytes } => (15, &max_bytes.to_le_bytes()),
             ColumnType::Blob { length_bytes } => (252, &[length_bytes]),
             ColumnType::Json { length_bytes } => (245, &[length_bytes]),
+            ColumnType::Geometry { length_bytes } => (255, &[length_bytes]),
+            ColumnType::Vector { length_bytes } => (242, &[length_bytes]),
             other => return Err(Error::Unsupported(format!("writing a column of type {other}"))),
         };
         metadata.extend_from_slice(bytes);
@@ -299,10 +303,14 @@ impl ColumnType {
         matches!(self, Integer { .. } | Float | Double | Decimal { .. } | Year)
     }
 
-    /// Returns whether this is a character string or a binary string.
+    /// Returns whether this is a character string, a binary string or a vector. MySQL's table maps list
+    /// the collations of these types.
     pub(crate) fn is_string(self) -> bool {
         use ColumnType::*;
-        matches!(self.canonical(), Char { .. } | Varchar { .. } | Blob { .. })
+        matches!(
+            self.canonical(),
+            Char { .. } | Varchar { .. } | Blob { .. } | Vector { .. }
+        )
     }
 
     pub(crate) fn has_members(self) -> bool {

@@ -104,7 +104,7 @@ impl EventHeader {
     /// Marks the format description of a file that is still open. The checksum does not cover this flag.
     pub(crate) const IN_USE: u16 = 0x1;
     /// Marks a statement that does not depend on the default database.
-    pub(crate) const SUPPRESS_USE: u16 = 0x8;
+    pub const SUPPRESS_USE: u16 = 0x8;
     /// Marks an event that a dump sends although it is not in the file.
     pub const ARTIFICIAL: u16 = 0x20;
     /// Marks an event that a reader may skip if it does not know the type.

@@ -215,7 +215,8 @@ impl Target {
                 })?
             }
             ColumnType::Json { .. } => Datum::Json(Json::from_tree(&json::decode(value)?)?),
-            ColumnType::Geometry { .. } | ColumnType::Vector { .. } | ColumnType::TypedArray => {
+            ColumnType::Geometry { .. } | ColumnType::Vector { .. } => Datum::Bytes(data.slice_ref(value)),
+            ColumnType::TypedArray => {
                 return Err(Error::Unsupported(format!("type {logged}")));
             }
         })

@@ -142,6 +142,10 @@ fn map_column(column: &TableColumn<'_>) -> Result<MapColumn> {
         name: Some(column.name.into()),
         members: column_type.has_members().then(members),
         visible: Some(column.visible),
+        subtype: field
+            .geometry_type()
+            .map(|kind| kind as u32)
+            .or(field.vector_dimension()),
     })
 }
 
@@ -175,7 +179,12 @@ impl ColumnEncoder {
             (ColumnType::Varchar { max_bytes }, Datum::Bytes(text)) => {
                 self.encode_string(text, max_bytes.into(), out)?;
             }
-            (ColumnType::Blob { length_bytes }, Datum::Bytes(text)) => {
+            (
+                ColumnType::Blob { length_bytes }
+                | ColumnType::Geometry { length_bytes }
+                | ColumnType::Vector { length_bytes },
+                Datum::Bytes(text),
+            ) => {
                 self.encode_string(text, (1 << (8 * length_bytes)) - 1, out)?;
             }
             (ColumnType::Json { .. }, Datum::Json(document)) => {

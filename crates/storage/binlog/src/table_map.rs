@@ -13,11 +13,13 @@ const COLLATIONS: u8 = 3;
 const NAMES: u8 = 4;
 const SET_MEMBERS: u8 = 5;
 const ENUM_MEMBERS: u8 = 6;
+const GEOMETRY_TYPES: u8 = 7;
 const PRIMARY_KEY: u8 = 8;
 const PRIMARY_KEY_WITH_PREFIXES: u8 = 9;
 const MEMBER_DEFAULT_COLLATION: u8 = 10;
 const MEMBER_COLLATIONS: u8 = 11;
 const VISIBILITY: u8 = 12;
+const VECTOR_DIMENSIONS: u8 = 13;
 
 /// The largest number of columns in a table of any source.
 const MAX_COLUMNS: usize = 4096;
@@ -55,6 +57,8 @@ pub struct MapColumn {
     /// The members of an ENUM or SET, in the column's character set.
     pub members: Option<Vec<Vec<u8>>>,
     pub visible: Option<bool>,
+    /// The number of a geometry column's type, or the dimension of a VECTOR column.
+    pub subtype: Option<u32>,
 }
 
 impl TableMap {
@@ -79,6 +83,7 @@ impl TableMap {
                 name: None,
                 members: None,
                 visible: None,
+                subtype: None,
             });
         }
         metadata.finish()?;
@@ -107,7 +112,6 @@ impl TableMap {
         let has_collation = |column_type: ColumnType| match column_type {
             _ if code >= MEMBER_DEFAULT_COLLATION => column_type.has_members(),
             ColumnType::Geometry { .. } => dialect == Dialect::Mariadb,
-            ColumnType::Vector { .. } => true,
             other => other.is_string(),
         };
         let has_year = || {
@@ -162,6 +166,11 @@ impl TableMap {
                     self.primary_key.push((index, prefix));
                 }
             }
+            GEOMETRY_TYPES | VECTOR_DIMENSIONS if dialect != Dialect::Mariadb => {
+                for column in self.columns_mut(|column_type| subtype_field(column_type) == Some(code)) {
+                    column.subtype = Some(field.packed_as()?);
+                }
+            }
             VISIBILITY => {
                 for (index, column) in self.columns.iter_mut().enumerate() {
                     column.visible = Some(high_bit_first(field.0, index)?);
@@ -194,6 +203,8 @@ impl TableMap {
                 bitmap_high_first(self.columns.iter().filter_map(|column| column.unsigned)),
             ),
             self.collations(ColumnType::is_string, DEFAULT_COLLATION, COLLATIONS),
+            self.subtypes(GEOMETRY_TYPES),
+            self.subtypes(VECTOR_DIMENSIONS),
             self.names(),
             self.collations(
                 ColumnType::has_members,
@@ -263,6 +274,18 @@ impl TableMap {
         (code, field)
     }
 
+    fn subtypes(&self, code: u8) -> (u8, Vec<u8>) {
+        let mut field = Vec::new();
+        let columns = self
+            .columns
+            .iter()
+            .filter(|column| subtype_field(column.column_type) == Some(code));
+        for subtype in columns.filter_map(|column| column.subtype) {
+            put_packed(&mut field, subtype.into());
+        }
+        (code, field)
+    }
+
     fn key(&self) -> (u8, Vec<u8>) {
         let has_prefixes = self.primary_key.iter().any(|(_, prefix)| *prefix > 0);
         let mut field = Vec::new();
@@ -288,6 +311,14 @@ fn terminated_name(input: &mut Cursor<'_>) -> Result<String> {
     match input.u8()? {
         0 => Ok(name),
         _ => Err(Error::corrupt("a name is not terminated")),
+    }
+}
+
+fn subtype_field(column_type: ColumnType) -> Option<u8> {
+    match column_type {
+        ColumnType::Geometry { .. } => Some(GEOMETRY_TYPES),
+        ColumnType::Vector { .. } => Some(VECTOR_DIMENSIONS),
+        _ => None,
     }
 }
 

@@ -143,6 +143,13 @@ impl<'a> EventWriter<'a> {
         self.event(EventType::QUERY, 0, |out| query.write(out));
     }
 
+    /// Writes a statement whose database serves only the filters of replicas, such as CREATE DATABASE.
+    pub fn query_without_use(&mut self, query: &Query) {
+        self.event(EventType::QUERY, EventHeader::SUPPRESS_USE, |out| {
+            query.write(out)
+        });
+    }
+
     pub fn table_map(&mut self, encoder: &RowEncoder) {
         self.event(EventType::TABLE_MAP, 0, |out| {
             out.extend_from_slice(&encoder.table_map)

@@ -1,12 +1,12 @@
 //! Compiles function calls, both to registered functions and to special functions whose arguments are not all
 //! values.
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_kernel::types;
 use sqlparser::ast::{
     BinaryOperator, DuplicateTreatment, Expr as Ast, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments,
+    FunctionArguments, ObjectName,
 };
 
 use super::ExprBuilder;
@@ -86,7 +86,35 @@ impl ExprBuilder<'_> {
                 _ => Err(Error::syntax(format!("'{arg}'"))),
             })
             .collect::<Result<Vec<&Ast>>>()?;
-        self.special(&name, &args)
+        self.special(&name, &function.name, &args)
+    }
+
+    fn stored_call(&mut self, written: &ObjectName, args: &[&Ast]) -> Result<Expr> {
+        let parts = written.0.iter().filter_map(|part| part.as_ident());
+        let (database, name) = match parts.collect::<Vec<_>>()[..] {
+            [name] => (None, name),
+            [database, name] => (Some(&*database.value), name),
+            _ => return Err(Error::syntax(format!("'{written}'"))),
+        };
+        let args = self.operands(args)?;
+        let call = self.scope.stored_function(database, &name.value, args)?;
+        call.ok_or_else(|| self.no_such_function(&object_name(written)))
+    }
+
+    /// Compiles a call of DISTANCE. MySQL's community edition lacks that function, and many applications give the
+    /// name to a stored function, which therefore takes precedence.
+    fn distance_call(&mut self, args: &[&Ast]) -> Result<Expr> {
+        let args = self.operands(args)?;
+        let unavailable = [
+            code::does_not_exist,
+            code::no_database_selected,
+            code::routine_access_denied,
+        ];
+        match self.scope.stored_function(None, "distance", args.clone()) {
+            Ok(Some(call)) => Ok(call),
+            Err(error) if !unavailable.contains(&error.code) => Err(error),
+            _ => self.call_built("DISTANCE", args),
+        }
     }
 
     /// Resolves a sequence name and returns its database and name as two string constants. `moves` is true if
@@ -108,8 +136,8 @@ impl ExprBuilder<'_> {
     }
 
     /// Compiles functions whose arguments are not all values, and functions that map to operators, such as
-    /// `IF` and `MOD`. Other names are looked up in the function registry.
-    fn special(&mut self, name: &str, args: &[&Ast]) -> Result<Expr> {
+    /// `IF` and `MOD`. Other names are looked up in the function registry, and then among stored functions.
+    fn special(&mut self, name: &str, written: &ObjectName, args: &[&Ast]) -> Result<Expr> {
         let wrong_count = || Error::wrong_param_count(name);
         match (name, args) {
             ("IF", [condition, then, otherwise]) => {
@@ -129,6 +157,7 @@ impl ExprBuilder<'_> {
                 let args = self.operands(args)?;
                 self.scope.grouping(args)
             }
+            ("MATCH", [columns @ .., text, mode]) => self.match_against(columns, text, mode),
             ("ISNULL", [x]) => self.is_null(x, false),
             ("DATE_ADD" | "ADDDATE", [date, Ast::Interval(interval)]) => {
                 self.date_arith(date, interval, false)
@@ -191,7 +220,9 @@ impl ExprBuilder<'_> {
                 | "SUBDATE" | "TIMESTAMPADD" | "TIMESTAMPDIFF" | "MOD" | "VALUES" | "JSON_VALUE",
                 _,
             ) => Err(wrong_count()),
-            _ => self.call(name, args),
+            ("DISTANCE", _) => self.distance_call(args),
+            _ if func::find(name).is_some() => self.call(name, args),
+            _ => self.stored_call(written, args),
         }
     }
 }

@@ -122,6 +122,7 @@ fn is_pure(expr: &Expr) -> bool {
         | Op::Window { .. }
         | Op::UserVariable { .. }
         | Op::Assign(_)
+        | Op::StoredFunction(_)
         | Op::SystemVariable { .. }
         | Op::Subquery { .. } => false,
         Op::Compare(_, Comparer::Time | Comparer::Duration) => false,

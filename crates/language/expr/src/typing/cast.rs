@@ -112,8 +112,10 @@ pub(crate) fn long_literal(digits: Vec<u8>, ty: FieldType) -> Expr {
     implicit(Expr::constant(Datum::Bytes(digits.into()), text_type), ty)
 }
 
+/// Returns whether `x` is a `?` parameter with a string value. A stored program's variable is read like a
+/// parameter, but it has a declared type and the coercibility of a column.
 pub(crate) fn is_text_parameter(x: &Expr) -> bool {
-    matches!(x.op, Op::Param(_)) && x.ty.is_string()
+    matches!(x.op, Op::Param(_)) && x.ty.is_string() && x.coercibility != Coercibility::Implicit
 }
 
 /// Casts an ENUM or SET expression to a string of member names. Other expressions are unchanged.

@@ -112,9 +112,10 @@ fn every_short_sequence_of_symbols_is_a_search_or_a_syntax_error() {
         "dog", "q", "é", " ", "+", "-", "<", "~", "*", "(", ")", "\"", "@2",
     ];
     let (words, ngrams) = (words(), ngrams());
-    for number in 0..parts.len().pow(4) {
+    let length = ilmenite_testkit::by_tier(3, 5);
+    for number in 0..parts.len().pow(length) {
         let part = |place: u32| parts[number / parts.len().pow(place) % parts.len()];
-        let text: String = (0..4).map(part).collect();
+        let text: String = (0..length).map(part).collect();
         match search(&text, &words, 4) {
             Ok(hits) => assert!(hits.is_sorted_by(|a, b| a.document < b.document), "{text}"),
             Err(error) => assert_eq!(error.code, code::search_syntax, "{text}"),

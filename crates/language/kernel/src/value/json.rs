@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use ilmenite_base::memory::{LARGE_VALUE_BYTES, MemoryReservation};
 use ilmenite_error::{Error, Result};
+use ilmenite_spatial::{GeoJsonOutput, Geometry};
 use ilmenite_types::{DateFlags, Datum, Duration, FieldType, Json, JsonKind, Time, TimeKind, TypeCode};
 
 use super::text::{text_of, to_text};
@@ -87,11 +88,14 @@ pub fn from_datum(value: &Datum) -> Result<Json> {
     })
 }
 
-/// Works like `from_datum`, but takes the SQL type into account: binary strings become opaque values, and
-/// ENUM and SET values become their names.
+/// Works like `from_datum`, but takes the SQL type into account: geometries become GeoJSON, other binary
+/// strings become opaque values, and ENUM and SET values become their names.
 pub fn of_type(value: &Datum, ty: &FieldType) -> Result<Json> {
     match value {
         Datum::Enum(_) | Datum::Set(_) => from_datum(&Datum::Bytes(text_of(value, ty))),
+        Datum::Bytes(stored) if ty.is_geometry() => {
+            Geometry::decode(stored, &"st_asgeojson")?.to_geojson(GeoJsonOutput::default())
+        }
         Datum::Bytes(b) if ty.collation.is_binary() && types::eval_type(ty) == types::EvalType::String => {
             let code = match ty.tp {
                 TypeCode::VarString => TypeCode::Varchar,

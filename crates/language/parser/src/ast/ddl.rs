@@ -4,6 +4,7 @@ use sqlparser::ast as sql;
 
 use super::load::OnDuplicate;
 use super::name::TableName;
+use super::program::ProgramDdl;
 use super::sequence::SequenceDef;
 use super::view::CreateView;
 
@@ -41,6 +42,7 @@ pub enum Ddl {
         sequences: Vec<TableName>,
         if_exists: bool,
     },
+    Program(ProgramDdl),
     Truncate(TableName),
     /// RECOVER TABLE, FLASHBACK TABLE or FLASHBACK DATABASE.
     Recover(Recover),
@@ -292,6 +294,8 @@ pub struct DataType {
     pub collate: Option<String>,
     /// The members of an ENUM or SET type.
     pub members: Vec<String>,
+    /// The SRID attribute of a column.
+    pub srid: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -328,9 +332,9 @@ pub enum TypeName {
     Enum,
     Set,
     Json,
-    /// GEOMETRY and the other spatial types. They are parsed only so that they can be reported as
-    /// unsupported.
-    Spatial,
+    /// GEOMETRY or one of its subtypes.
+    Geometry(ilmenite_types::GeometryType),
+    Vector,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -355,6 +359,8 @@ pub struct IndexDef {
     pub condition: Option<String>,
     /// Whether this is a global index, which covers all partitions.
     pub global: bool,
+    /// The name after WITH PARSER, in a FULLTEXT index.
+    pub parser: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq)]

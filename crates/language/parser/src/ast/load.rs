@@ -120,6 +120,8 @@ pub struct ImportInto {
     pub tolerated_errors: u64,
     /// The DISABLE_PRECHECK option.
     pub without_precheck: bool,
+    /// The SKIP_TRIGGERS option, which allows an import into a table whose triggers it will not fire.
+    pub skips_triggers: bool,
     /// The THREAD option.
     pub threads: Option<u64>,
     /// The MAX_WRITE_SPEED option, which limits the import's write rate. It accepts the same values as
@@ -150,6 +152,7 @@ impl ImportInto {
             part_bytes: None,
             tolerated_errors: 0,
             without_precheck: false,
+            skips_triggers: false,
             threads: None,
             max_write_speed: None,
             without_checksum: false,

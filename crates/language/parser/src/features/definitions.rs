@@ -136,7 +136,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "MATCH",
         "CREATE TABLE x (a INT, FOREIGN KEY (a) REFERENCES t (id) MATCH FULL)",
     ),
-    refused(
+    done(
         IndexOption,
         "FULLTEXT",
         "CREATE TABLE x (a TEXT, FULLTEXT KEY (a) WITH PARSER ngram)",
@@ -146,7 +146,22 @@ pub(super) const FEATURES: &[Feature] = &[
         "GLOBAL",
         "CREATE TABLE x (a INT, b INT, UNIQUE KEY (a) GLOBAL) PARTITION BY HASH (b) PARTITIONS 2",
     ),
-    refused(IndexOption, "SPATIAL", "CREATE TABLE x (a INT, SPATIAL KEY (a))"),
+    other(
+        IndexOption,
+        Support::Warned(3674),
+        "SPATIAL",
+        "CREATE TABLE x (a POINT NOT NULL, SPATIAL KEY (a))",
+    ),
+    refused(
+        IndexOption,
+        "VECTOR",
+        "CREATE TABLE x (a VECTOR(3), VECTOR INDEX (a))",
+    ),
+    ignored(
+        ColumnOption,
+        "REF_SYSTEM_ID",
+        "CREATE TABLE x (a POINT REF_SYSTEM_ID = 4326)",
+    ),
     done(
         IndexOption,
         "expressions",

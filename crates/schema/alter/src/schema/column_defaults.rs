@@ -77,17 +77,26 @@ pub(super) fn begin_fills(
         let Some(new) = added.and_then(|id| after.column_by_id(id)) else {
             continue;
         };
-        let Some(made) = compile(after, new)?.filter(|made| !made.reads.is_empty()) else {
-            continue;
+        // MySQL adds a NOT NULL geometry column only to an empty table, even if the column has a DEFAULT.
+        // Filling the column with NULL enforces that, because it fails for the first row.
+        let ty = &new.field_type;
+        let lacks_value = ty.is_geometry() && ty.is_not_null() && !new.is_generated();
+        let (expression, reads) = match compile(after, new)?.filter(|made| !made.reads.is_empty()) {
+            _ if lacks_value => ("NULL", Vec::new()),
+            Some(made) => {
+                check_fill(after, new, &made, zone)?;
+                (
+                    new.default.as_deref().unwrap_or_default(),
+                    Vec::from_iter(names_read(&after.columns, &made)),
+                )
+            }
+            None => continue,
         };
-        check_fill(after, new, &made, zone)?;
         for column in table.columns.iter_mut().filter(|column| column.id == new.id) {
             column.generated = GeneratedColumnInfo {
-                expression: new.default.clone().unwrap_or_default(),
+                expression: expression.to_owned(),
                 stored: true,
-                reads: names_read(&after.columns, &made)
-                    .map(|name| (name, GoSetMember {}))
-                    .collect(),
+                reads: reads.iter().map(|name| (name.clone(), GoSetMember {})).collect(),
                 hidden: false,
             };
         }

@@ -200,6 +200,7 @@ fn are_values_alike(old: &FieldType, new: &FieldType) -> bool {
     }
     keeps_values(old, new)
         && old.collation.name() == new.collation.name()
+        && old.is_geometry() == new.is_geometry()
         && old.is_unsigned() == new.is_unsigned()
         && (old.is_string() || old.decimal == new.decimal)
 }
@@ -209,6 +210,10 @@ fn are_values_alike(old: &FieldType, new: &FieldType) -> bool {
 pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
     if old.is_integer() && new.is_integer() {
         return true;
+    }
+    // Text such as `[1,2]` is converted to the bytes of a vector.
+    if new.is_vector() && !old.is_binary_string() {
+        return false;
     }
     if old.is_string() && new.is_string() {
         // Changing a string type can alter values that fit, because BINARY(n) pads values to n bytes and

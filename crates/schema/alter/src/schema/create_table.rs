@@ -152,6 +152,7 @@ pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
     table.state = SchemaState::Public;
     table.auto_inc_id = 0;
     table.foreign_keys = Default::default();
+    table.triggers.clear();
     forget_row_keys(&mut table);
     // The copy keeps the column and index ids, and the values that rows read for columns that they do not
     // store (`origin_default`). EXCHANGE PARTITION between the two tables then needs no data conversion.

@@ -225,6 +225,7 @@ fn part_type(made: &TableExpr) -> Result<FieldType> {
     let kept = ty.flags.0 & (FieldFlags::UNSIGNED | FieldFlags::BINARY);
     ty.flags = FieldFlags(kept);
     match ty.tp {
+        _ if ty.is_geometry() => return Err(Error::spatial_functional_index().into()),
         TypeCode::Json => return Err(Error::index_on_json_expression().into()),
         TypeCode::Double | TypeCode::Float => ty.decimal = -1,
         TypeCode::VarString => ty.tp = TypeCode::Varchar,

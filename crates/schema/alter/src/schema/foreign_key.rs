@@ -16,6 +16,7 @@ use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
 /// Returns whether the index starts with `columns`, so that it can support a foreign key on them.
 fn begins(key: &IndexSpec, columns: &[Name]) -> bool {
     key.condition.is_none()
+        && key.fulltext.is_none()
         && key.columns.len() >= columns.len()
         && key.columns.iter().zip(columns).all(|(part, column)| {
             let whole = part.length.is_none() && part.expression.is_none() && !part.descending;
@@ -64,6 +65,8 @@ fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
         condition: None,
         global: false,
         implicit: true,
+        fulltext: None,
+        spatial: false,
     }
 }
 

@@ -5,6 +5,8 @@ use ilmenite_error::Error;
 use ilmenite_table::{ExprOwner, TableExpr};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
+use super::fulltext::{check_fulltext_columns, fulltext_columns};
+use super::spatial::{check_indexed_column, is_spatial, spatial_columns};
 use super::{MAX_KEY_BYTES, MAX_KEY_PARTS, MAX_KEYS, MAX_NAME_CHARS, check_name};
 use crate::error::{CommentedObject, DdlError, Result};
 use crate::statement::{IndexPart, IndexSpec, JobWarning};
@@ -39,7 +41,12 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         });
     }
     let condition = index_condition(table, spec, &name)?;
-    let columns = index_columns(table, &spec.columns, spec.primary)?;
+    let spatial = is_spatial(table, spec);
+    let columns = match spec.fulltext {
+        _ if spatial => spatial_columns(table, spec)?,
+        Some(_) => fulltext_columns(table, spec)?,
+        None => index_columns(table, &spec.columns, spec.primary)?,
+    };
     if spec.global && table.partition.is_none() {
         return Err(DdlError::unsupported(
             "GLOBAL indexes on a table without partitions",
@@ -56,6 +63,8 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         id: 0,
         condition,
         multi_valued: arrays > 0,
+        fulltext: spec.fulltext.clone(),
+        spatial,
         columns,
         name,
         state,
@@ -106,8 +115,9 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
     Ok(condition.clone())
 }
 
-/// Returns a warning for each index that satisfies `is_new` and duplicates an earlier index of `table`.
-pub fn duplicate_indexes(
+/// Returns a warning for each index that satisfies `is_new` and duplicates an earlier index of `table`, or
+/// is a SPATIAL index.
+pub fn index_warnings(
     schema: &Name,
     table: &TableInfo,
     is_new: impl Fn(&IndexInfo) -> bool,
@@ -124,11 +134,17 @@ pub fn duplicate_indexes(
             .filter(|index| index.state == SchemaState::Public),
     );
     let new = indexes.iter().enumerate().filter(|(_, index)| is_new(index));
+    let spatial = new
+        .clone()
+        .filter(|(_, index)| index.spatial)
+        .flat_map(|(_, index)| &index.columns);
+    let unused = spatial.map(|part| JobWarning::of(&Error::spatial_index_unused(&part.name)));
     new.filter(|(at, index)| indexes[..*at].iter().any(|earlier| is_same(earlier, index)))
         .map(|(_, index)| {
             let table = format!("{}.{}", schema.original, table.name.original);
             JobWarning::of(&Error::duplicate_index(&index.name.original, table))
         })
+        .chain(unused)
         .collect()
 }
 
@@ -202,6 +218,7 @@ fn index_columns(table: &TableInfo, parts: &[IndexPart], primary: bool) -> Resul
         if primary && !column.field_type.is_not_null() {
             return Err(DdlError::PrimaryKeyNull);
         }
+        check_indexed_column(column, false)?;
         let length = part_length(column, part.length)?;
         let bytes = key_bytes(&column.field_type, length);
         if bytes > MAX_KEY_BYTES {
@@ -349,18 +366,24 @@ pub fn recompute_key_flags(table: &mut TableInfo) {
 
 /// Checks that an existing index is still valid for its columns' types, including the key length limit.
 pub(super) fn check_parts(table: &TableInfo, index: &IndexInfo) -> Result<()> {
+    if index.is_fulltext() {
+        return check_fulltext_columns(table, &index.columns);
+    }
     let mut total_bytes = 0;
     for part in &index.columns {
         let missing = || DdlError::KeyColumnMissing {
             column: part.name.original.clone(),
         };
         let column = table.columns.get(part.offset).ok_or_else(missing)?;
-        if part.length < 0 && column.field_type.is_blob() {
+        check_indexed_column(column, index.spatial)?;
+        if part.length < 0 && column.field_type.is_blob() && !index.spatial {
             return Err(DdlError::BlobKeyWithoutLength {
                 column: column.name.original.clone(),
             });
         }
-        total_bytes += key_bytes(&column.field_type, part.length);
+        if !index.spatial {
+            total_bytes += key_bytes(&column.field_type, part.length);
+        }
     }
     if total_bytes > MAX_KEY_BYTES {
         return Err(DdlError::KeyTooLong {

@@ -45,6 +45,7 @@ pub(super) fn begin_retype(
         .indexes
         .iter()
         .try_for_each(|index| check_parts(after, index))?;
+    super::spatial::check_indexed_srids(before, after)?;
     let TableColumnDiff { changes, differing } = compare(before, after)?;
     super::partition::check_rows_stay(before, &differing)?;
     let mut copies = Vec::new();
@@ -264,6 +265,8 @@ fn copy_indexes(
             condition: None,
             global: index.is_global(),
             implicit: index.implicit,
+            fulltext: index.fulltext.clone(),
+            spatial: index.spatial,
             if_not_exists: false,
         };
         if known.is_some() {

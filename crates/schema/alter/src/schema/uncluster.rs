@@ -74,6 +74,8 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
             invisible: false,
             condition: String::new(),
             multi_valued: false,
+            fulltext: None,
+            spatial: false,
             value_version: 1,
             readable_since: 0,
             building_job: None,

@@ -170,6 +170,8 @@ pub fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         condition: Some(index.condition.clone()).filter(|condition| !condition.is_empty()),
         global: index.global.given,
         implicit: index.implicit,
+        fulltext: index.fulltext.clone(),
+        spatial: index.spatial,
     })
 }
 

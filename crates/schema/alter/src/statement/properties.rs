@@ -1,9 +1,10 @@
 //! The properties of a statement that determine how its job is scheduled, locked and displayed.
 
-use ilmenite_catalog::{LockMode, ReadOnly};
+use ilmenite_catalog::{LockMode, Name, ReadOnly};
 use ilmenite_types::FieldFlags;
 use serde::{Deserialize, Serialize};
 
+use super::program::ProgramChange;
 use super::{AlterAction, DdlStatement, PartitionChange, TableName};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
@@ -31,6 +32,22 @@ impl InvolvedObject {
             _ => true,
         };
         self.schema.is_empty() || other.schema.is_empty() || (self.schema == other.schema && same_table)
+    }
+}
+
+fn in_schema(schema: &Name, table: &Name) -> InvolvedObject {
+    InvolvedObject {
+        schema: schema.lower.clone(),
+        table: Some(table.lower.clone()),
+    }
+}
+
+impl ProgramChange {
+    /// Returns the table of a trigger. A routine or event involves its database with an empty table name, so
+    /// its job waits for jobs on the whole database and on other programs, but not for jobs on tables.
+    fn involving(&self) -> Vec<InvolvedObject> {
+        let table = self.table().cloned().unwrap_or_default();
+        self.schemas().map(|schema| in_schema(schema, &table)).collect()
     }
 }
 
@@ -103,6 +120,7 @@ impl DdlStatement {
             | DdlStatement::ReplaceTable(_)
             | DdlStatement::RenameTables { .. } => true,
             DdlStatement::AlterPartitions { change, .. } => !change.copies_rows(),
+            DdlStatement::Program(change) => change.table().is_some(),
             DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| match action {
                 AlterAction::AutoIncrement(_) => true,
                 AlterAction::ModifyColumn { column, .. } => {
@@ -147,7 +165,7 @@ impl DdlStatement {
     /// Returns every database and table that the statement names. Jobs that share one of them run in queue
     /// order.
     pub fn involving(&self) -> Vec<InvolvedObject> {
-        let database = |name: &ilmenite_catalog::Name| InvolvedObject {
+        let database = |name: &Name| InvolvedObject {
             schema: name.lower.clone(),
             table: None,
         };
@@ -187,14 +205,9 @@ impl DdlStatement {
                 });
                 databases.chain(tables).collect()
             }
-            DdlStatement::ReplaceTable(copy) => vec![InvolvedObject {
-                schema: copy.schema.lower.clone(),
-                table: Some(copy.table.name.lower.clone()),
-            }],
-            DdlStatement::CreateView(create) => vec![InvolvedObject {
-                schema: create.schema.lower.clone(),
-                table: Some(create.view.name.lower.clone()),
-            }],
+            DdlStatement::ReplaceTable(copy) => vec![in_schema(&copy.schema, &copy.table.name)],
+            DdlStatement::CreateView(create) => vec![in_schema(&create.schema, &create.view.name)],
+            DdlStatement::Program(change) => change.involving(),
             DdlStatement::DropTables { tables, .. }
             | DdlStatement::DropViews { views: tables, .. }
             | DdlStatement::DropSequences {
@@ -288,6 +301,10 @@ impl DdlStatement {
                 (create.schema.original.clone(), create.table.name.original.clone())
             }
             DdlStatement::ImportInto(import) => of(&import.table),
+            DdlStatement::Program(change) => {
+                let table = change.table().cloned().unwrap_or_default();
+                (change.schema.original.clone(), table.original)
+            }
             DdlStatement::CreateTableLike { table, .. }
             | DdlStatement::TruncateTable { table }
             | DdlStatement::AlterPartitions { table, .. }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{IndexInfo, Name, SchemaState, TableId, TableInfo, UnknownFields};
+use super::{FulltextInfo, IndexInfo, Name, SchemaState, TableId, TableInfo, UnknownFields};
 
 /// The extent to which an unsupported feature affects a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -193,6 +193,13 @@ impl IndexInfo {
         if self.global.version > MAX_GLOBAL_VERSION {
             let what = format!("a global index of version {}", self.global.version);
             found.push(UnusableReason::feature(&what, UnsupportedScope::Data));
+        }
+        if let Some(fulltext) = &self.fulltext {
+            if fulltext.version > FulltextInfo::VERSION {
+                let what = format!("a FULLTEXT index of version {}", fulltext.version);
+                found.push(UnusableReason::feature(&what, UnsupportedScope::Data));
+            }
+            obstacles_in(&fulltext.unknown, &[], &mut found);
         }
         obstacles_in(&unknown, OF_INDEX, &mut found);
         for column in &self.columns {

@@ -53,7 +53,7 @@ numbered! {
     ViewCheck { None = 0 "NONE", Local = 1 "LOCAL", Cascaded = 2 "CASCADED" }
 }
 
-/// The account named as a view's DEFINER.
+/// The account named as the DEFINER of a view or stored program.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definer {
     #[serde(rename = "Username")]

@@ -1,6 +1,7 @@
 //! Job types, with TiDB's names and numbers.
 
-use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, Result, ReversibleChange};
+use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, ProgramAction, Result, ReversibleChange};
+use ilmenite_catalog::ProgramKind;
 use serde::{Deserialize, Serialize};
 
 macro_rules! job_types {
@@ -77,6 +78,15 @@ job_types! {
     // These types are specific to Ilmenite.
     SetReadOnly = 200, "set read only";
     ImportInto = 201, "import into";
+    CreateRoutine = 202, "create routine";
+    AlterRoutine = 203, "alter routine";
+    DropRoutine = 204, "drop routine";
+    CreateTrigger = 205, "create trigger";
+    DropTrigger = 206, "drop trigger";
+    CreateEvent = 207, "create event";
+    AlterEvent = 208, "alter event";
+    DropEvent = 209, "drop event";
+    CompleteEvent = 210, "complete event";
 }
 
 impl From<JobType> for u8 {
@@ -107,6 +117,7 @@ impl JobType {
             DdlStatement::CreateSequence { .. } => JobType::CreateSequence,
             DdlStatement::AlterSequence { .. } => JobType::AlterSequence,
             DdlStatement::DropSequences { .. } => JobType::DropSequence,
+            DdlStatement::Program(change) => JobType::of_program(&change.action),
             DdlStatement::DropTables { .. } => JobType::DropTable,
             DdlStatement::TruncateTable { .. } => JobType::TruncateTable,
             DdlStatement::ImportInto(_) => JobType::ImportInto,
@@ -132,6 +143,23 @@ impl JobType {
             DdlStatement::LockTables { .. } | DdlStatement::LockAllTables => JobType::LockTable,
             DdlStatement::UnlockTables { .. } => JobType::UnlockTable,
             DdlStatement::SetReadOnly { .. } => JobType::SetReadOnly,
+        }
+    }
+
+    fn of_program(action: &ProgramAction) -> JobType {
+        match action {
+            ProgramAction::CreateRoutine { .. } => JobType::CreateRoutine,
+            ProgramAction::AlterRoutine { .. } => JobType::AlterRoutine,
+            ProgramAction::Drop {
+                kind: ProgramKind::Event,
+                ..
+            } => JobType::DropEvent,
+            ProgramAction::Drop { .. } => JobType::DropRoutine,
+            ProgramAction::CreateTrigger { .. } => JobType::CreateTrigger,
+            ProgramAction::DropTrigger { .. } => JobType::DropTrigger,
+            ProgramAction::CreateEvent { .. } => JobType::CreateEvent,
+            ProgramAction::AlterEvent { .. } => JobType::AlterEvent,
+            ProgramAction::CompleteEvent { .. } => JobType::CompleteEvent,
         }
     }
 

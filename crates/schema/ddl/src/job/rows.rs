@@ -8,6 +8,7 @@
 //! | `i/ddl/source/<id>` | The URI of an import's files, with credentials; never displayed |
 //! | `i/ddl/delete_range/<id>/<n>` | A key range to delete once the job is in the history |
 //! | `i/ddl/dropped/<table id>` | A dropped table that can be recovered |
+//! | `i/ddl/dropped_program/<id><program id>` | A routine or event of a database that can be recovered |
 //! | `i/ddl/sweep/<task id>` | A finished task's pending object cleanup, with the URI; never displayed |
 //! | `i/ddl/samples/<id>` | A build's throughput history |
 //! | `i/ddl/event/<timestamp>` | An undelivered webhook event |

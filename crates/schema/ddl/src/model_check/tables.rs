@@ -45,6 +45,7 @@ pub(super) fn table() -> TableInfo {
             partition: None,
             new_division: None,
             ends_with_transaction: false,
+            triggers: Vec::new(),
             options: Default::default(),
             unknown: Default::default(),
         },
@@ -78,6 +79,8 @@ fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         comment: String::new(),
         if_not_exists: false,
         implicit: false,
+        fulltext: None,
+        spatial: false,
         condition: None,
         global: false,
     }

@@ -1,7 +1,7 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_alter, check_tied_values, drop_step, duplicate_indexes, gains_members, goes_through_rows,
+    SubJob, begin_alter, check_tied_values, drop_step, gains_members, goes_through_rows, index_warnings,
     leaves_clustered_key, lossy_columns, publish_alter,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
@@ -44,7 +44,7 @@ impl Step<'_> {
         let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
         self.job
             .warnings
-            .extend(duplicate_indexes(&schema.name, &preview, is_new));
+            .extend(index_warnings(&schema.name, &preview, is_new));
         let rounded = lossy_columns(&before, &preview).into_iter();
         for column in rounded.filter(|column| !column.is_generated()) {
             self.job.warnings.push(JobWarning {

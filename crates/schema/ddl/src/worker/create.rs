@@ -1,6 +1,6 @@
 //! The job steps for CREATE TABLE and TRUNCATE TABLE, including the linking of foreign keys.
 
-use ilmenite_alter::schema::{build_table, duplicate_indexes, forget_row_keys};
+use ilmenite_alter::schema::{build_table, forget_row_keys, index_warnings};
 use ilmenite_alter::{CreateTable, DdlError, Result, TableName};
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
@@ -35,7 +35,7 @@ impl Step<'_> {
         }
         self.job
             .warnings
-            .extend(duplicate_indexes(&schema.name, &table, |_| true));
+            .extend(index_warnings(&schema.name, &table, |_| true));
         self.names.number(self.txn, &mut table).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;

@@ -37,6 +37,7 @@ impl Step<'_> {
         old: &TableInfo,
         new: &mut TableInfo,
     ) -> Result<()> {
+        new.triggers.clone_from(&old.triggers);
         new.foreign_keys.referred_by.clear();
         for key in &mut new.foreign_keys.own {
             key.parent = None;

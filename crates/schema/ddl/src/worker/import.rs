@@ -354,7 +354,11 @@ impl Step<'_> {
         let captured = self.show_captured(&schema, &new).await?;
         // Recording the row count triggers an automatic ANALYZE, in case the import collected no statistics.
         let entries = self.job.statement.as_import()?.found.made.entries;
-        let rows = entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64);
+        // The number of entries gives the number of rows only if every index has one entry for each row.
+        let rows = match new.maintained_indexes().all(|index| index.has_each_row()) {
+            true => entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64),
+            false => self.job.row_count.saturating_sub(captured),
+        };
         ilmenite_stats::write_counters::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
         self.done(SchemaState::Public);
         Ok(())

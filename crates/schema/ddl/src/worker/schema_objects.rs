@@ -50,9 +50,13 @@ impl Step<'_> {
             }
             table.update_ts = self.txn.start_ts().0;
             (self.job.schema_id, self.job.table_id) = (schema.id, table.id);
+            if !self.adopt_triggers(&schema, &mut table).await?.is_empty() {
+                return Err(ilmenite_error::Error::trigger_exists().into());
+            }
             self.adopt(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
         }
+        self.adopt_programs(&schemas, adopt.programs).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
@@ -189,6 +193,7 @@ impl Step<'_> {
             partition: None,
             new_division: None,
             ends_with_transaction: false,
+            triggers: Vec::new(),
             foreign_keys: Default::default(),
             checks: Default::default(),
             unknown: Default::default(),

@@ -9,6 +9,7 @@ use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, PartitionC
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
+use super::programs::check_triggers_stay;
 use super::schema_objects::{TEMPORARY, check_kind, unknown_table};
 use super::step_catalog::StepCatalog;
 use crate::job::{Job, JobStage, JobState};
@@ -77,6 +78,7 @@ impl<'a> Step<'a> {
             DdlStatement::AdoptTables(adopt) => self.adopt_tables(*adopt).await?,
             DdlStatement::ReplaceTable(copy) => self.replace_with_copy(*copy).await?,
             DdlStatement::CreateView(create) => self.create_view(*create).await?,
+            DdlStatement::Program(change) => self.change_program(*change).await?,
             DdlStatement::DropTables {
                 tables,
                 if_exists,
@@ -146,6 +148,7 @@ impl<'a> Step<'a> {
         for (_, table) in &going {
             self.delete_table(&info, table).await?;
         }
+        self.drop_programs(&info).await?;
         self.names.drop_schema(self.txn, info.id).await?;
         self.done(SchemaState::None);
         Ok(())
@@ -229,6 +232,7 @@ impl<'a> Step<'a> {
                 to: new_schema.name.original,
             });
         }
+        check_triggers_stay(&table, old_schema.id != new_schema.id)?;
         table.name = to.table.clone();
         self.rename_ties(&from.table, &new_schema, &mut table).await?;
         self.names
@@ -239,9 +243,10 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// Fails if a table other than `table` is already named `to`.
+    /// Fails if a table other than the job's `table` is already named `to`, or if the table cannot move there.
     pub(super) async fn check_rename(&mut self, table: &TableInfo, to: &TableName) -> Result<()> {
         let schema = self.known_schema(&to.schema).await?;
+        check_triggers_stay(table, schema.id != self.job.schema_id)?;
         match self.names.table(self.txn, &schema, &to.table).await? {
             Some(other) if other.id != table.id => Err(DdlError::TableExists {
                 name: to.table.original.clone(),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ilmenite_alter::schema::SubJob;
 use ilmenite_alter::{AlterAction, DdlError, Result};
 use ilmenite_catalog::{
-    AffectedTable, Catalog, ColumnInfo, LockMode, Meta, Name, SchemaDiff, SchemaId, SchemaInfo,
-    SchemaVersion, SchemaView, TableId, TableInfo,
+    AffectedTable, Catalog, ColumnInfo, DatabaseProgram, LockMode, Meta, MetaReader, Name, ProgramId,
+    SchemaDiff, SchemaId, SchemaInfo, SchemaVersion, SchemaView, TableId, TableInfo,
 };
 use ilmenite_codec::Handle;
 use ilmenite_store::Transaction;
@@ -29,6 +29,8 @@ pub(super) struct StepCatalog {
     /// The latest definition of each table that this step has written. `None` marks a dropped table.
     tables: BTreeMap<TableId, Option<(SchemaId, TableInfo)>>,
     changes: Vec<AffectedTable>,
+    /// The routines and events that this step has written or dropped.
+    programs: Vec<ProgramId>,
     /// Whether this step has changed an AUTO_INCREMENT or row id counter.
     auto_ids: bool,
     pub locks: StepLocks,
@@ -42,6 +44,7 @@ impl StepCatalog {
             view,
             tables: BTreeMap::new(),
             changes: Vec::new(),
+            programs: Vec::new(),
             auto_ids: false,
         }
     }
@@ -158,9 +161,34 @@ impl StepCatalog {
         &self.view
     }
 
-    /// Returns whether this step has changed a database or a table.
+    /// Returns the exact schema from before this step, which the cached view may lag behind. Trigger names
+    /// need it, because they are unique among tables whose jobs run concurrently.
+    pub(super) async fn current_view(&self, txn: &mut Transaction) -> Result<Arc<SchemaView>> {
+        let (store, ts) = (txn.store(), txn.start_ts());
+        if MetaReader::at(store, ts).schema_version().await? <= self.view.version() {
+            return Ok(self.view.clone());
+        }
+        Ok(Arc::new(self.view.advanced_to(store, ts).await?))
+    }
+
+    pub(super) fn put_program(
+        &mut self,
+        txn: &mut Transaction,
+        schema: SchemaId,
+        program: DatabaseProgram,
+    ) -> Result<()> {
+        self.programs.push(program.id());
+        Ok(Meta::new(txn).put_program(schema, program)?)
+    }
+
+    pub(super) fn drop_program(&mut self, txn: &mut Transaction, id: ProgramId) -> Result<()> {
+        self.programs.push(id);
+        Ok(Meta::new(txn).delete_program(id)?)
+    }
+
+    /// Returns whether this step has changed a database, a table or a stored program.
     pub(super) fn has_changes(&self) -> bool {
-        !self.changes.is_empty()
+        !self.changes.is_empty() || !self.programs.is_empty()
     }
 
     /// Returns the tables that this step has written and not dropped, each with the id of its database.
@@ -446,8 +474,8 @@ impl StepCatalog {
         let mut changes = self.changes.into_iter();
         let first = match changes.next() {
             Some(first) => first,
-            // A step that changes only locks still needs a version, but affects no table.
-            None if locked.is_some() => AffectedTable::default(),
+            // A step that changes only locks or programs still needs a version, but affects no table.
+            None if locks || !self.programs.is_empty() => AffectedTable::default(),
             None => return Ok(None),
         };
         let diff = SchemaDiff {
@@ -461,6 +489,7 @@ impl StepCatalog {
             everything: false,
             locks,
             auto_ids: self.auto_ids,
+            programs: self.programs,
         };
         let mut tables: Vec<TableId> = self.tables.keys().copied().collect();
         tables.extend(locked.unwrap_or_default());

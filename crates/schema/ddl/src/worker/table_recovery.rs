@@ -18,6 +18,7 @@ use ilmenite_store::{Check, CommitOptions, KeyRange};
 use ilmenite_table::whole_tables;
 
 use super::Worker;
+use super::program_recovery::retained_programs;
 use super::step::Step;
 use crate::job::{DeleteRange, DroppedTable, JobStore, JobType, delete_range_key, dropped_key};
 
@@ -96,6 +97,11 @@ impl Step<'_> {
                 ),
             });
         }
+        let by_job = dropped.value.job;
+        if dropped.value.dropped_schema.is_some() && self.kept_tables(Some(by_job)).await?.len() == 1 {
+            // Without a retained table, the database and its programs can no longer be recovered.
+            self.take_retained_programs(by_job).await?;
+        }
         self.bring_back(vec![(dropped, to.table)], &schema).await?;
         self.done(SchemaState::Public);
         Ok(())
@@ -136,6 +142,7 @@ impl Step<'_> {
             (dropped, name)
         });
         self.bring_back(named.collect(), &schema).await?;
+        self.recover_programs(job, name, &schema).await?;
         self.done(SchemaState::Public);
         Ok(())
     }
@@ -197,6 +204,7 @@ impl Step<'_> {
         let DroppedTable {
             mut table,
             last_auto_id,
+            schema: old_schema,
             ..
         } = dropped.value;
         // The commit fails if the table expires or is recovered concurrently.
@@ -208,6 +216,7 @@ impl Step<'_> {
         table.foreign_keys.referred_by.clear();
         table.auto_inc_id = 0;
         table.update_ts = self.txn.start_ts().0;
+        self.recover_triggers(&old_schema, schema, &mut table).await?;
         self.adopt(schema, &mut table).await?;
         self.names.create_table(self.txn, schema, &table).await?;
         let given_out = (last_auto_id > 0).then_some(last_auto_id);
@@ -274,13 +283,24 @@ impl Step<'_> {
 impl Worker {
     /// Stops retaining the dropped tables that `is_due` selects, and schedules their data for deletion.
     pub(super) async fn give_up_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
-        for stored in self.rows.dropped_tables().await? {
+        let retained = self.rows.dropped_tables().await?;
+        let mut tables_of_job: BTreeMap<JobId, usize> = BTreeMap::new();
+        for stored in &retained {
+            *tables_of_job.entry(stored.value.job).or_default() += 1;
+        }
+        for stored in retained {
             if !is_due(&stored.value) {
                 continue;
             }
             let id = stored.value.table.id;
             let mut change = ConditionalWrite::default();
             change.remove(&stored);
+            let remaining = tables_of_job.entry(stored.value.job).or_default();
+            if *remaining == 1 && stored.value.dropped_schema.is_some() {
+                for program in retained_programs(&self.store, stored.value.job).await? {
+                    change.delete(program.key);
+                }
+            }
             for (n, range) in (0..).zip(whole_tables(stored.value.table.ids_in_keys())) {
                 let what = format!("table {id}");
                 // Ranges to delete are normally recorded under a job id, but here under the table id. The
@@ -288,7 +308,10 @@ impl Worker {
                 change.put(delete_range_key(id, n), encode(&DeleteRange { what, range })?);
             }
             match change.commit(&self.store, CommitOptions::default()).await {
-                Ok(_) => self.reap_soon(id),
+                Ok(_) => {
+                    *remaining -= 1;
+                    self.reap_soon(id);
+                }
                 // A transient error can be ignored. Either the table was recovered concurrently, or the next
                 // cleanup pass tries again.
                 Err(error) if error.class() == ErrorClass::Transient => {}

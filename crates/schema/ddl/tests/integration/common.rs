@@ -558,6 +558,8 @@ pub(crate) fn key(name: &str, columns: &[&str]) -> IndexSpec {
         comment: String::new(),
         if_not_exists: false,
         implicit: false,
+        fulltext: None,
+        spatial: false,
         condition: None,
         global: false,
     }

@@ -141,6 +141,10 @@ impl Scope for TableColumnScope<'_> {
         })
     }
 
+    fn stored_function(&mut self, _: Option<&str>, name: &str, _: Vec<Expr>) -> Result<Option<Expr>> {
+        Err(self.owner.refuse(&format!("`{name}`")))
+    }
+
     fn system_variable(&mut self, _: &str, _: bool) -> Result<FieldType> {
         Err(self.owner.refuse(""))
     }

@@ -140,6 +140,8 @@ fn virtual_column_index_entries_match_the_queried_value() {
         invisible: false,
         condition: String::new(),
         multi_valued: false,
+        fulltext: None,
+        spatial: false,
         value_version: 1,
         readable_since: 0,
         building_job: None,

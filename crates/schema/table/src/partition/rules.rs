@@ -52,6 +52,15 @@ pub fn check_partitions(table: &TableInfo) -> Result<()> {
     if !table.foreign_keys.is_empty() {
         return Err(SqlError::foreign_key_and_partitions().into());
     }
+    if table.indexes.iter().any(|index| index.is_fulltext()) {
+        return Err(SqlError::fulltext_on_partitioned_table().into());
+    }
+    if table
+        .public_columns()
+        .any(|column| column.field_type.is_geometry())
+    {
+        return Err(SqlError::check_not_implemented("GEOMETRY").into());
+    }
     check_definitions(partition)?;
     match partition.expression.is_empty() {
         true => check_columns(table, partition)?,

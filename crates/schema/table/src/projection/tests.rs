@@ -37,6 +37,8 @@ fn indexed_table() -> TableInfo {
             invisible: false,
             condition: String::new(),
             multi_valued: false,
+            fulltext: None,
+            spatial: false,
             value_version: 1,
             readable_since: 0,
             building_job: None,

@@ -1,10 +1,11 @@
-//! The privileges granted to one account at each level: global, database, table and column.
+//! The privileges granted to one account at each level: global, database, table, column and routine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_plan::Privilege;
 use serde::{Deserialize, Serialize};
 
+use super::routines::RoutineGrants;
 use super::set::PrivilegeSet;
 use crate::quote::{authorization, identifier};
 use crate::wildcard;
@@ -27,6 +28,10 @@ pub struct Grants {
     /// Column-level grants, keyed by lowercase database, table and column name.
     #[serde(default)]
     pub columns: BTreeMap<String, BTreeMap<String, ColumnGrants>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub procedures: RoutineGrants,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub functions: RoutineGrants,
 }
 
 pub type ColumnGrants = BTreeMap<String, PrivilegeSet>;
@@ -115,6 +120,8 @@ impl Grants {
             || !self.on_database(&database).is_empty()
             || self.tables.contains_key(&database)
             || self.columns.contains_key(&database)
+            || self.procedures.contains_key(&database)
+            || self.functions.contains_key(&database)
     }
 
     /// Returns whether any privilege is granted on the whole table.
@@ -136,6 +143,9 @@ impl Grants {
             for (table, set) in tables {
                 add(held.entry(table.clone()).or_default(), *set);
             }
+        }
+        for (database, kind, name, set) in other.each_routine() {
+            self.add_routine(database, kind, name, set);
         }
         for (database, tables) in &other.columns {
             let held = self.columns.entry(database.clone()).or_default();
@@ -210,6 +220,11 @@ impl Grants {
                     set.contains(option),
                 ),
             });
+        }
+        for (database, kind, name, set) in self.each_routine() {
+            let on = format!("{} {}.{}", kind.as_str(), identifier(database), identifier(name));
+            // MySQL never abbreviates the privileges on a routine to ALL PRIVILEGES.
+            lines.push(whole(set, PrivilegeSet::all_global(), &on));
         }
         lines
     }

@@ -22,6 +22,7 @@ use crate::result::Row;
 use crate::table_cache::WritableTable;
 use crate::write::{
     RowNumbering, column_value, constant_default, default_value, follow, id_of, number_on_trial, number_rows,
+    omitted_value,
 };
 
 /// The number of rows that a dry run keeps for display.
@@ -366,11 +367,21 @@ impl<'a> StoredRows<'a> {
 fn missing_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
     let info = &table.info().columns[column];
     let ty = &info.field_type;
+    if ty.is_geometry() {
+        return Err(Error::column_cannot_be_null(&info.name));
+    }
     if ty.tp != TypeCode::Timestamp {
         return Ok(Datum::instead_of_null(ty));
     }
     let now = Time::from_unix_micros(eval.now_micros, &eval.time_zone, TimeKind::Timestamp, 6)?;
     convert_for_column(Datum::Time(now), ty, ty, &info.name.original, eval)
+}
+
+/// Returns the value for a NOT NULL column whose field is NULL.
+pub(super) fn null_field_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
+    let name = &table.info().columns[column].name;
+    eval.lossy(Error::null_to_not_null(name, eval.row_number()))?;
+    missing_value(table, column, eval)
 }
 
 /// Returns the value for a column when the line has too few fields. As in MySQL, this is the type's zero
@@ -417,9 +428,17 @@ impl TextRows<'_> {
         let (table, eval) = (&*self.table, self.eval);
         let info = &table.info().columns[column];
         match field {
+            Datum::Null if table.defers_nulls => Ok(Datum::Null),
             Datum::Null if info.field_type.is_not_null() && table.auto_increment != Some(column) => {
-                eval.lossy(Error::null_to_not_null(&info.name, eval.row_number()))?;
-                missing_value(table, column, eval)
+                null_field_value(table, column, eval)
+            }
+            // The subtype tells the conversion that the field may hold a vector's bytes as well as its text.
+            value if info.field_type.is_vector() => {
+                let from = FieldType {
+                    subtype: info.field_type.subtype,
+                    ..self.text_type.clone()
+                };
+                column_value(table, column, value, &from, eval, false)
             }
             value => column_value(table, column, value, &self.text_type, eval, false),
         }
@@ -486,7 +505,7 @@ impl TextRows<'_> {
             self.wrong_field_count(Error::too_many_records(eval.row_number()))?;
         }
         for &column in &self.unnamed {
-            row[column] = default_value(table, column, &plan.defaults[column], &row, eval)?;
+            row[column] = omitted_value(table, column, &plan.defaults[column], &row, eval)?;
         }
         for assignment in &plan.assignments {
             let value = assignment.value.eval(&row, eval)?;

@@ -13,7 +13,7 @@ use ilmenite_plan::{EvalRequirements, RowCheck, Slot};
 use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowOutcome};
 use ilmenite_types::Datum;
 
-use super::TriggeredTable;
+use super::{NullRules, TriggeredTable};
 use crate::result::Row;
 use crate::runtime::Runtime;
 use crate::update::{StoredTargetRow, changed, current_value};
@@ -58,7 +58,7 @@ impl TriggeredTable<'_> {
         if !self.rebase(&mut change).await? {
             return Ok(UpdateOutcome::Missing);
         }
-        if self.has(Before, Update) && !self.before_update(&mut change).await? {
+        if self.defers_nulls() && !self.before_update(&mut change).await? {
             return Ok(UpdateOutcome::Skipped);
         }
         let (table, write) = (self.table.clone(), self.write);
@@ -122,14 +122,17 @@ impl TriggeredTable<'_> {
         self.shown(&self.table.decode(found.handle.as_ref(), &found.stored, None)?)
     }
 
-    /// Runs the BEFORE UPDATE triggers. Returns `false` if IGNORE skips the row.
+    /// Runs the BEFORE UPDATE triggers and enforces NOT NULL. Returns `false` if IGNORE skips the row.
     async fn before_update(&mut self, change: &mut PendingUpdate) -> Result<bool> {
-        let new = match self.has_generated_columns() {
-            true => self.shown_with_generated(change.new.clone())?,
-            false => self.shown(&change.new)?,
-        };
-        let old = self.shown(&change.old)?;
-        let (new, assigned) = self.fire((Before, Update), Some(old), Some(new)).await?;
+        let (mut new, mut assigned) = (Row::new(), Vec::new());
+        if self.has(Before, Update) {
+            let shown = match self.has_generated_columns() {
+                true => self.shown_with_generated(change.new.clone())?,
+                false => self.shown(&change.new)?,
+            };
+            let old = self.shown(&change.old)?;
+            (new, assigned) = self.fire((Before, Update), Some(old), Some(shown)).await?;
+        }
         let (table, eval, refuses_null) = (self.table.clone(), self.write.eval, change.refuses_null);
         let type_of = |column: usize| &table.info().columns[column].field_type;
         for (at, value) in new.into_iter().enumerate() {
@@ -137,8 +140,11 @@ impl TriggeredTable<'_> {
                 change.new[at] = to_utc(value, type_of(at), &eval.time_zone)?;
             }
         }
-        let on_null = |at: usize| column_value(&table, at, Datum::Null, type_of(at), eval, refuses_null);
-        self.settle_nulls(&mut change.new, &assigned, None, &on_null)
+        let rules = NullRules {
+            is_omitted: &|_| false,
+            replacement: &|at| column_value(&table, at, Datum::Null, type_of(at), eval, refuses_null),
+        };
+        self.settle_nulls(&mut change.new, &assigned, None, rules)
     }
 
     /// Evaluates the CHECK OPTION conditions on the new row. Returns `false` if IGNORE skips the row.
@@ -208,6 +214,7 @@ impl TriggeredTable<'_> {
         let datums = new.map_or(&[][..], |new| new.datums);
         for outcome in &outcomes {
             if let Some(error) = self.write.refusal(&self.table, outcome, datums)? {
+                self.txn()?.rollback_to(begun.0);
                 return self.write.forgive(error).map(|()| false);
             }
         }

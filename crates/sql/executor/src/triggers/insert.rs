@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::slice::{from_mut, from_ref};
 
 use bytes::Bytes;
-use ilmenite_catalog::TriggerEvent::{Delete, Insert, Update};
+use ilmenite_catalog::TriggerEvent::{Delete, Insert};
 use ilmenite_catalog::TriggerTiming::{After, Before};
 use ilmenite_codec::record_key;
 use ilmenite_error::{Error, Result};
@@ -12,7 +12,7 @@ use ilmenite_table::{Row as WriteRow, RowId, RowOutcome};
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
-use super::{NullRule, PendingUpdate, TriggeredTable, UpdateOutcome, ViewChecks};
+use super::{NullRules, PendingUpdate, TriggeredTable, UpdateOutcome, ViewChecks};
 use crate::insert::{
     DuplicateKeyAction, InsertSummary, MAX_COLLISIONS, OnDuplicate, in_zone, replaces_in_place,
     too_many_collisions,
@@ -22,13 +22,14 @@ use crate::update::{RowAssigner, StoredTargetRow, changed};
 use crate::write::{RowInsertOutcome, derived, follow, number_rows};
 
 impl TriggeredTable<'_> {
-    /// Runs the BEFORE INSERT triggers on the public columns of a new row. Returns `false` if IGNORE skips
-    /// the row.
-    pub(crate) async fn before_insert(&mut self, row: &mut Row, on_null: NullRule<'_>) -> Result<bool> {
+    /// Runs the BEFORE INSERT triggers on the public columns of a new row, and enforces NOT NULL. Returns
+    /// `false` if IGNORE skips the row.
+    pub(crate) async fn before_insert(&mut self, row: &mut Row, rules: NullRules<'_>) -> Result<bool> {
+        let auto_increment = self.table.auto_increment;
         if !self.has(Before, Insert) {
-            return Ok(true);
+            return self.settle_nulls(row, &[], auto_increment, rules);
         }
-        let (mut new, auto_increment) = (row.clone(), self.table.auto_increment);
+        let mut new = row.clone();
         if let Some(at) = auto_increment.filter(|at| matches!(row[*at], Datum::Null)) {
             new[at] = Datum::implicit_default(&self.table.info().columns[at].field_type);
         }
@@ -43,7 +44,7 @@ impl TriggeredTable<'_> {
                 row[at] = value;
             }
         }
-        self.settle_nulls(row, &assigned, auto_increment, on_null)
+        self.settle_nulls(row, &assigned, auto_increment, rules)
     }
 
     /// Writes a row that has passed `before_insert`, and fires the remaining triggers.
@@ -198,7 +199,7 @@ impl TriggeredTable<'_> {
         input.extend_from_slice(&row.datums[..table.public]);
         input.extend(beyond.iter().flatten().cloned());
         input.resize(plan.width.max(input.len()), Datum::Null);
-        let (input_table, rt) = (self.input_table(Update), work.reading_shared(self.host));
+        let (input_table, rt) = (self.input_table()?, work.reading_shared(self.host));
         let mut assigner = RowAssigner::new(&input_table, &plan.assignments, &plan.checks, 0);
         (assigner.refuses_null, assigner.defers_checks) = (inserted.refuses_null_on_update(), true);
         let change = PendingUpdate {

@@ -102,6 +102,7 @@ fn is_read_plainly(scan: &TableScan) -> bool {
     has_one_entry_a_row
         && scan.key_slot.is_none()
         && scan.raw_slot.is_none()
+        && scan.fulltext.is_none()
         && !scan.reverse
         && scan.skip.is_none()
         && scan.limit.is_none()

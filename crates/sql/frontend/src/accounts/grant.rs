@@ -6,7 +6,9 @@ use ilmenite_parser::{AccountName, GrantLevel, PrivilegeName};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
+use super::routine_grants::GrantedRoutine;
 use super::{check_may_change, check_may_grant, resolve};
+use crate::ddl_translate::routine_kind;
 
 /// A grant level with the current database resolved, and with names in lowercase as grants store them.
 enum ResolvedGrantLevel {
@@ -21,6 +23,7 @@ fn level_of(ctx: &SessionContext, level: &GrantLevel) -> Result<ResolvedGrantLev
         GrantLevel::Global => ResolvedGrantLevel::Global,
         GrantLevel::Database(Some(name)) => ResolvedGrantLevel::Database(name.to_lowercase()),
         GrantLevel::Database(None) => ResolvedGrantLevel::Database(current()?),
+        GrantLevel::Routine(..) => return Err(Error::illegal_grant()),
         GrantLevel::Table(table) => {
             let database = match &table.database {
                 Some(database) => database.to_lowercase(),
@@ -156,6 +159,15 @@ pub(crate) fn grant(
     users: &[AccountName],
     with_grant_option: bool,
 ) -> Result<Vec<AccountChange>> {
+    if let GrantLevel::Routine(kind, name) = level {
+        let database = ctx.database_of(name)?.to_owned();
+        let routine = GrantedRoutine {
+            database: &database,
+            kind: routine_kind(*kind),
+            name: &name.name,
+        };
+        return routine.grant(ctx, privileges, users, with_grant_option);
+    }
     let level = level_of(ctx, level)?;
     let mut named = NamedPrivileges::read(privileges, &level)?;
     check_granter(ctx, &level, &named)?;
@@ -205,6 +217,15 @@ pub(crate) fn revoke(
     users: &[AccountName],
     if_exists: bool,
 ) -> Result<Vec<AccountChange>> {
+    if let GrantLevel::Routine(kind, name) = level {
+        let database = ctx.database_of(name)?.to_owned();
+        let routine = GrantedRoutine {
+            database: &database,
+            kind: routine_kind(*kind),
+            name: &name.name,
+        };
+        return routine.revoke(ctx, privileges, users, if_exists);
+    }
     let level = level_of(ctx, level)?;
     let named = NamedPrivileges::read(privileges, &level)?;
     check_granter(ctx, &level, &named)?;

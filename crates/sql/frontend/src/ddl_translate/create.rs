@@ -93,6 +93,7 @@ pub(super) fn create_table(
         },
         partition,
         ends_with_transaction: create.global,
+        triggers: Vec::new(),
         ..TableInfo::default()
     };
     for (name, value) in &options.kept {

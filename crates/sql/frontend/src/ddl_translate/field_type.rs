@@ -12,7 +12,7 @@ const MAX_FSP: u64 = 6;
 
 /// The collations to use when a definition specifies none.
 #[derive(Clone, Copy)]
-pub(super) struct CollationDefaults {
+pub(crate) struct CollationDefaults {
     /// The default collation of the enclosing table, database or server. It applies when no character set is
     /// specified either.
     pub inherited: Collation,
@@ -51,12 +51,16 @@ fn collation_of(
 }
 
 /// Builds the catalog's type for a column. `defaults` applies to string columns that specify no collation.
-pub(super) fn field_type(
+pub(crate) fn field_type(
     column: &str,
     data_type: &DataType,
     defaults: CollationDefaults,
 ) -> Result<FieldType> {
     use TypeName as T;
+    if let Some(mut ft) = super::blob_subtype::blob_subtype(column, data_type)? {
+        ft.flags.set(FieldFlags::BLOB, true);
+        return Ok(ft);
+    }
     let (name, length) = (name_of(data_type), data_type.length);
     let tp = type_code(column, name, data_type, defaults)?;
     let mut ft = FieldType::new(tp);
@@ -111,7 +115,6 @@ pub(super) fn field_type(
             ft.decimal = 0;
             ft.collation = Collation::UTF8MB4_BIN;
         }
-        T::Spatial => return Err(Error::not_supported_yet("spatial types")),
         _ => string_type(column, name, data_type, defaults, &mut ft)?,
     }
     ft.flags.set(FieldFlags::UNSIGNED, unsigned);
@@ -202,7 +205,7 @@ fn type_code(
         T::Varchar | T::Varbinary => TypeCode::Varchar,
         T::TinyText | T::TinyBlob => TypeCode::TinyBlob,
         T::MediumText | T::MediumBlob => TypeCode::MediumBlob,
-        T::LongText | T::LongBlob => TypeCode::LongBlob,
+        T::LongText | T::LongBlob | T::Geometry(_) | T::Vector => TypeCode::LongBlob,
         T::Text | T::Blob => match data_type.length {
             None => TypeCode::Blob,
             Some(n) => {
@@ -224,7 +227,6 @@ fn type_code(
         T::Enum => TypeCode::Enum,
         T::Set => TypeCode::Set,
         T::Json => TypeCode::Json,
-        T::Spatial => return Err(Error::not_supported_yet("spatial types")),
     })
 }
 

@@ -57,6 +57,7 @@ fn key_column() -> ColumnDef {
             charset: None,
             collate: None,
             members: Vec::new(),
+            srid: None,
         },
         nullable: Some(false),
         default: None,

@@ -28,6 +28,8 @@ pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
         comment: String::new(),
         if_not_exists: false,
         implicit: false,
+        fulltext: None,
+        spatial: false,
         condition: None,
         global: def.global,
     };
@@ -71,11 +73,6 @@ fn with_collation(text: &str, collation: Collation) -> Result<String> {
 
 /// Translates an index definition. `collation` is the connection's collation.
 pub(super) fn index_spec(def: &IndexDef, collation: Collation) -> Result<IndexSpec> {
-    match def.kind {
-        IndexKind::Fulltext => return Err(Error::not_supported_yet("FULLTEXT indexes")),
-        IndexKind::Spatial => return Err(Error::not_supported_yet("SPATIAL indexes")),
-        _ => {}
-    }
     let mut columns: Vec<IndexPart> = Vec::with_capacity(def.parts.len());
     for part in &def.parts {
         match part {
@@ -118,6 +115,8 @@ pub(super) fn index_spec(def: &IndexDef, collation: Collation) -> Result<IndexSp
         comment: def.comment.clone(),
         if_not_exists: def.if_not_exists,
         implicit: false,
+        fulltext: super::fulltext::default_settings(def)?,
+        spatial: def.kind == IndexKind::Spatial,
         condition: def.condition.clone(),
         global: def.global,
     })

@@ -14,9 +14,9 @@ use ilmenite_session::{NodeRequest, SessionContext};
 use serde::Serialize;
 
 use super::definitions::{DefinitionChange, definition_changes};
+use super::dependents::broken_objects;
 use super::privileges::check_rights;
-use super::run::{job_settings, online_clause, translated};
-use super::view::create_view;
+use super::run::{job_settings, job_statement, online_clause};
 use crate::statement::hypothetical::changed_plans;
 use crate::temporary_tables::preview::preview_own;
 
@@ -86,10 +86,7 @@ pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<P
 }
 
 async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
-    let statement = match ddl {
-        Ddl::CreateView(create) => create_view(ctx, create).await?,
-        _ => translated(ctx, ddl)?,
-    };
+    let statement = job_statement(ctx, ddl).await?;
     ctx.table_locks.check_ddl(&statement)?;
     let mut settings = job_settings(ctx)?;
     settings.online_clause = online_clause(ddl);
@@ -117,6 +114,7 @@ async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> 
             .iter()
             .map(|loss| PreviewRow::of_loss(loss, undo_hours)),
     );
+    rows.extend(broken_objects(ctx, &request.statement)?);
     rows.extend(of_indexes(ctx, &request.statement).await?);
     rows.extend(in_the_way(ctx, preview.tables).await?);
     Ok(rows)
@@ -291,7 +289,9 @@ fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
         let serves = wider.state == SchemaState::Public && !wider.invisible && wider.condition.is_empty();
         // If two indexes are identical, the newer one is reported as redundant.
         let is_more = wider.columns.len() > index.columns.len() || wider.unique || wider.id < index.id;
-        serves && is_more && wider.begins_with(index)
+        // MATCH needs a FULLTEXT index on exactly its columns, so a wider one cannot replace it.
+        let is_twin = index.begins_with(wider) && index.fulltext == wider.fulltext;
+        serves && is_more && wider.begins_with(index) && (index.has_column_keys() || is_twin)
     };
     let found = after
         .indexes

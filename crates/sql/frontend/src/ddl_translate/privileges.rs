@@ -6,6 +6,8 @@ use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_planner::same_name;
 use ilmenite_session::SessionContext;
 
+use super::programs::check_program_rights;
+
 /// The privileges that EXCHANGE PARTITION requires on both tables.
 const TO_EXCHANGE: [Privilege; 4] = [
     Privilege::Alter,
@@ -56,6 +58,7 @@ pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
         } => tables.iter().try_for_each(|t| on_table(ctx, Privilege::Drop, t)),
         Ddl::Sequence(def) if def.alter => on_table(ctx, Privilege::Alter, &def.name),
         Ddl::Sequence(def) => on_table(ctx, Privilege::Create, &def.name),
+        Ddl::Program(program) => check_program_rights(ctx, program),
         Ddl::Truncate(table) => unless_own(Privilege::Drop, table),
         Ddl::Recover(Recover::OfJob(_)) => ctx.check(Privilege::Super, "", ""),
         // Recovering a dropped table requires the same privileges as renaming it. The table comes back with
@@ -169,7 +172,7 @@ fn is_own(ctx: &SessionContext, table: &TableName) -> Result<bool> {
     Ok(ctx.own_tables.find(database, &table.name).is_some())
 }
 
-fn on_database(ctx: &SessionContext, privilege: Privilege, database: &str) -> Result<()> {
+pub(super) fn on_database(ctx: &SessionContext, privilege: Privilege, database: &str) -> Result<()> {
     refuse_virtual(ctx, database)?;
     ctx.check(privilege, database, "")
 }
@@ -181,7 +184,7 @@ fn on_table(ctx: &SessionContext, privilege: Privilege, table: &TableName) -> Re
 }
 
 /// Rejects changes to virtual schemas such as `information_schema` with error 1044, regardless of privileges.
-fn refuse_virtual(ctx: &SessionContext, database: &str) -> Result<()> {
+pub(super) fn refuse_virtual(ctx: &SessionContext, database: &str) -> Result<()> {
     if virtual_schema(database).is_some() && !database.eq_ignore_ascii_case("mysql") {
         return Err(Error::db_access_denied(&ctx.user, &ctx.host, database));
     }

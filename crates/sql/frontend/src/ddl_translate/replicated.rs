@@ -7,8 +7,7 @@ use ilmenite_parser::Ddl;
 use ilmenite_replica::StatementTranslator;
 use ilmenite_session::SessionContext;
 
-use super::run::{request, translated};
-use super::view::create_view;
+use super::run::{job_statement, request};
 
 pub(crate) struct SourceTranslator;
 
@@ -19,10 +18,7 @@ impl StatementTranslator for SourceTranslator {
         ddl: &'a Ddl,
     ) -> BoxFuture<'a, Result<JobRequest>> {
         Box::pin(async move {
-            let statement = match ddl {
-                Ddl::CreateView(create) => create_view(ctx, create).await?,
-                _ => translated(ctx, ddl)?,
-            };
+            let statement = job_statement(ctx, ddl).await?;
             request(ctx, statement)
         })
     }

@@ -19,7 +19,9 @@ use ilmenite_vars::Scope;
 
 use super::collation_note::note_binary_defaults_of_table;
 use super::create::create_table;
+use super::fulltext::apply_settings;
 use super::privileges::check_rights;
+use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
 use super::view::create_view;
 use super::{TranslateContext, translate};
@@ -45,6 +47,10 @@ pub(crate) async fn run(
     if let Some(outcome) = Box::pin(run_own(ctx, ddl)).await? {
         return Ok(outcome);
     }
+    if let Ddl::Program(program) = ddl {
+        Box::pin(run_program_ddl(ctx, program)).await?;
+        return Ok(done(ctx, ddl));
+    }
     if let Ddl::CreateView(create) = ddl {
         let statement = create_view(ctx, create).await?;
         ctx.table_locks.check_ddl(&statement)?;
@@ -52,7 +58,7 @@ pub(crate) async fn run(
         return Ok(done(ctx, ddl));
     }
     let view = ctx.engine.catalog.view();
-    let statement = translated(ctx, ddl)?;
+    let statement = job_statement(ctx, ddl).await?;
     if let DdlStatement::AlterTable { table, actions } = &statement
         && actions.is_empty()
     {
@@ -97,14 +103,29 @@ pub(crate) fn translated(ctx: &mut SessionContext, ddl: &Ddl) -> Result<DdlState
     with_warnings(ctx, |ctx, warnings| translate(ddl, ctx, warnings))
 }
 
+/// Translates any DDL statement for a job. Unlike `translated`, it can use the session to plan a view, to
+/// evaluate an event's schedule, and to determine the settings of new FULLTEXT indexes.
+pub(super) async fn job_statement(ctx: &mut SessionContext, ddl: &Ddl) -> Result<DdlStatement> {
+    let mut statement = match ddl {
+        Ddl::CreateView(create) => create_view(ctx, create).await?,
+        Ddl::Program(program) => {
+            DdlStatement::Program(Box::new(Box::pin(translate_program(ctx, program)).await?))
+        }
+        _ => translated(ctx, ddl)?,
+    };
+    apply_settings(ctx, &mut statement).await?;
+    Ok(statement)
+}
+
 /// Builds the table definition for CREATE TABLE … SELECT, including the `selected` columns.
-pub(crate) fn table_with(
+pub(crate) async fn table_with(
     ctx: &mut SessionContext,
     create: &CreateTable,
     selected: Vec<ColumnInfo>,
 ) -> Result<TableInfo> {
     note_binary_defaults_of_table(create, ctx.vars.utf8mb4_collation, &mut ctx.warnings);
-    let statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
+    let mut statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
+    apply_settings(ctx, &mut statement).await?;
     match statement {
         DdlStatement::CreateTable(new) => Ok(build_table(&new)?),
         _ => Err(Error::bug(
@@ -296,8 +317,11 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         ctx.warnings.warn(&error.into());
     }
     for warning in outcome?.warnings {
-        ctx.warnings
-            .push(WarningLevel::Note, warning.code, warning.message);
+        let level = match warning.code {
+            ilmenite_error::code::spatial_index_unused => WarningLevel::Warning,
+            _ => WarningLevel::Note,
+        };
+        ctx.warnings.push(level, warning.code, warning.message);
     }
     Ok(())
 }

@@ -10,13 +10,17 @@ use ilmenite_alter::{CreateView as NewView, DdlStatement};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result, WarningLevel, code};
-use ilmenite_parser::{self as parser, AstVisitor, CreateView, Statement as Parsed, Walk, parse_single};
-use ilmenite_plan::{PlannedStatementKind, Privilege, ResultColumn, WildcardExpansion};
+use ilmenite_parser::{
+    self as parser, AstVisitor, CreateView, Statement as Parsed, Walk, parse_single, walk_expressions,
+};
+use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::{is_updatable, same_name};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{TEXT_MODES, describe_for_view, view_columns};
 use sqlparser::ast::{ObjectName, Query, Statement};
 use sqlparser::tokenizer::Location;
+
+use super::definer::{accept_definer, named_definer};
 
 const MAX_NAME_CHARS: usize = 64;
 
@@ -65,13 +69,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
             true => ViewSecurity::Invoker,
             false => ViewSecurity::Definer,
         },
-        select: lasting_text(
-            &create.query,
-            query,
-            &planned.stars,
-            ctx.database.as_deref(),
-            &database,
-        )?,
+        select: lasting_text(&create.query, query, &planned, ctx.database.as_deref(), &database)?,
         check: match create.check {
             parser::ViewCheck::None => ViewCheck::None,
             parser::ViewCheck::Local => ViewCheck::Local,
@@ -152,37 +150,26 @@ fn column_names(create: &CreateView, columns: &[ResultColumn]) -> Result<Vec<Nam
 /// Determines the view's definer. ALTER VIEW keeps the existing definer by default. A definer other than the
 /// current user requires SUPER, and a nonexistent account adds a note.
 fn definer(ctx: &mut SessionContext, create: &CreateView, database: &str) -> Result<Definer> {
-    let (own, schema) = (&ctx.privileges, ctx.engine.catalog.view());
+    let schema = ctx.engine.catalog.view();
     let altered = schema.table(database, &create.view.name).filter(|_| create.alter);
-    let (user, host) = match (&create.definer, altered.and_then(|table| table.view.as_ref())) {
-        (Some(name), _) if !name.current => (name.user.clone(), name.host.clone()),
-        (None, Some(view)) => (view.definer.user.clone(), view.definer.host.clone()),
-        _ => (own.user.clone(), own.account_host.clone()),
+    let definer = match (&create.definer, altered.and_then(|table| table.view.as_ref())) {
+        (None, Some(view)) => view.definer.clone(),
+        (clause, _) => named_definer(ctx, clause.as_ref()),
     };
-    if (&user, &host) != (&own.user, &own.account_host) {
-        ctx.check(Privilege::Super, "", "")?;
-        if ctx.engine.accounts().find(&user, &host).is_none() {
-            ctx.warnings.note(&Error::no_such_definer(&user, &host));
-        }
-    }
-    Ok(Definer {
-        user,
-        host,
-        unknown: Default::default(),
-    })
+    accept_definer(ctx, definer)
 }
 
-/// Returns the query text to store. `*` is expanded to a column list, and unqualified table names are
-/// qualified if the current database is not the view's database.
+/// Returns the query text to store. `*` is expanded to a column list, and unqualified names of tables
+/// and stored functions are qualified if the current database is not the view's database.
 fn lasting_text(
     text: &str,
     query: &Query,
-    stars: &[WildcardExpansion],
+    planned: &PlannedStatement,
     current: Option<&str>,
     database: &str,
 ) -> Result<String> {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
-    for star in stars {
+    for star in &planned.stars {
         let columns = star.columns.iter();
         let columns: Vec<String> = columns
             .map(|(table, column)| format!("{}.{}", identifier(table), identifier(column)))
@@ -206,6 +193,18 @@ fn lasting_text(
         let _ = query.walk(&mut tables);
         let qualified = |start: usize| (start..start, format!("{}.", identifier(current)));
         edits.extend(tables.starts.into_iter().map(qualified));
+        walk_expressions(query, &mut |expr| {
+            if let sqlparser::ast::Expr::Function(function) = expr
+                && let [only] = &function.name.0[..]
+                && let Some(name) = only.as_ident()
+                && !ilmenite_expr::function_names().any(|(_, built_in)| same_name(built_in, &name.value))
+                && (planned.variables.functions.iter()).any(|call| same_name(&call.name, &name.value))
+                && let Some(start) = (name.span.start.column as usize).checked_sub(1)
+            {
+                edits.push(qualified(start));
+            }
+            ControlFlow::Continue(())
+        });
     }
     edits.sort_by_key(|(place, _)| place.start);
     let mut out = String::with_capacity(text.len());

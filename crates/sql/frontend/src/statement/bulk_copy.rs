@@ -191,6 +191,7 @@ fn plain_insert(planned: &PlannedStatement) -> Option<(&InsertPlan, &QueryPlan)>
         && insert.checks.is_empty()
         && insert.subqueries.is_empty()
         && planned.warnings.is_empty()
+        && !planned.calls_stored_functions()
         && query.lock.is_none()
         && query.calc_limit.is_none()
         && query.columns.len() == insert.columns.len()
@@ -358,6 +359,7 @@ impl<'p> BulkCopy<'p> {
         let env = ctx.statement_env();
         let ts = env.store.timestamp().await?;
         let view = ReadView {
+            shared: None,
             store: env.store,
             txn: None,
             ts,

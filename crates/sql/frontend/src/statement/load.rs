@@ -13,7 +13,9 @@ use ilmenite_alter::{DdlError, JobSettings, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::{LoadDataSummary, ResultSink, StatementOutcome, load};
+use ilmenite_executor::{
+    LoadDataSummary, ResultSink, StatementOutcome, TxnHandle, insert_fires_triggers, load,
+};
 use ilmenite_formats::BYTE_ORDER_MARK;
 use ilmenite_import::{ImportFilePreview, gives_numbers};
 use ilmenite_parser::{
@@ -23,7 +25,8 @@ use ilmenite_plan::LoadPlan;
 use ilmenite_planner::{PlanEnv, PlanMode, plan_load};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
-    PlanView, RunVariables, StatementTables, begin_run, build_options, eval_context, take_over, until_stopped,
+    PlanView, RunVariables, StatementTables, begin_run, build_options, eval_context, load_runs_programs,
+    load_with_programs, take_over, until_stopped,
 };
 use ilmenite_session::txn::{Access, StatementTxn};
 use ilmenite_stats::write_counters;
@@ -81,11 +84,23 @@ async fn run(
     }
     let eval = eval_context(ctx, true, &[]);
     let (plan, variables) = plan(ctx, statement, &tables, &eval, work.read_ts)?;
-    let result = {
+    let result = if load_runs_programs(&plan) {
+        let file = (statement, input.as_deref());
+        Box::pin(load_with_programs(
+            ctx,
+            file,
+            &plan,
+            (&eval, &variables),
+            work,
+            sink,
+        ))
+        .await
+    } else {
         let env = ctx.statement_env();
         let own = work.is_own();
         let transaction = work.transaction()?;
         let savepoint = (!own).then(|| transaction.savepoint());
+        let transaction = TxnHandle::Exclusive(transaction);
         let loading = load(&env, statement, input.as_deref(), &plan, &eval, transaction, sink);
         let loaded = until_stopped(&env, loading).await;
         if loaded.is_err()
@@ -93,9 +108,8 @@ async fn run(
         {
             work.transaction()?.rollback_to(savepoint);
         }
-        loaded
+        end(ctx, work, loaded).await
     };
-    let result = end(ctx, work, result).await;
     take_over(ctx, &eval, &variables);
     let LoadDataSummary { inserted, skipped } = result?;
     if let Some(first) = inserted.first_generated {
@@ -284,6 +298,10 @@ pub(crate) async fn why_no_import(
             "the statement does not run in its own autocommit transaction, or is SERIALIZABLE",
         ),
         (ctx.table_locks.hold(), "the session has locked tables"),
+        (
+            insert_fires_triggers(table, load.on_duplicate == OnDuplicate::Replace),
+            "the table has triggers",
+        ),
         (
             !is_plain,
             "the statement uses SET, user variables, PARTITION, insert_id or an expression default",

@@ -158,6 +158,8 @@ fn with_index(table: &TableInfo, columns: &[usize]) -> Option<TableRef> {
         comment: String::new(),
         if_not_exists: false,
         implicit: false,
+        fulltext: None,
+        spatial: false,
         condition: None,
         global: false,
     };

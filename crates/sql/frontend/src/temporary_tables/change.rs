@@ -29,6 +29,7 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
             Some(query) => Some(create_with_rows(ctx, create, query).await?),
             None if create.temporary => {
                 if let Some((database, info)) = temporary_table(ctx, create)? {
+                    ilmenite_session::temporary_tables::check_no_fulltext(&info)?;
                     ctx.add_own(&database, &create.table.name, info).await?;
                 }
                 done
@@ -316,6 +317,7 @@ async fn alter(
 ) -> Result<StatementOutcome> {
     let table = altered(ctx, ddl, database, name, old)?;
     let (to, from): (Vec<String>, Vec<String>) = table.kept.into_iter().unzip();
+    ilmenite_session::temporary_tables::check_no_fulltext(&table.new)?;
     ctx.add_own(database, BEING_FILLED, table.new).await?;
     let from = format!(
         "SELECT {} FROM {}.{}",

@@ -4,7 +4,7 @@
 use ilmenite_error::Result;
 use ilmenite_parser::{CreateTable, Ddl};
 use ilmenite_session::SessionContext;
-use ilmenite_session::temporary_tables::check_own;
+use ilmenite_session::temporary_tables::{check_no_fulltext, check_own};
 
 use super::change::{altered, own, temporary_table, to_drop};
 use super::select::{table_like, to_fill};
@@ -86,6 +86,9 @@ async fn of_new_table(ctx: &mut SessionContext, create: &CreateTable) -> Result<
         return Ok(Some(PreviewRow::new(change, "instant", info)));
     };
     check_own(&new)?;
+    if create.temporary {
+        check_no_fulltext(&new)?;
+    }
     Ok(Some(match create.select {
         Some(_) => {
             let info = format!(

@@ -65,7 +65,7 @@ pub(crate) async fn to_fill(
     let columns: Vec<String> = selected.iter().map(|c| identifier(&c.name.original)).collect();
     Ok(Some(CreateSelectPlan {
         database,
-        info: table_with(ctx, create, selected)?,
+        info: table_with(ctx, create, selected).await?,
         columns,
         query: query.clone(),
     }))
@@ -113,6 +113,9 @@ pub(crate) async fn create_with_rows(
         return Ok(StatementOutcome::default());
     };
     let (database, name) = (new.database, &create.table.name);
+    if create.temporary {
+        ilmenite_session::temporary_tables::check_no_fulltext(&new.info)?;
+    }
     ctx.add_own(&database, BEING_FILLED, new.info).await?;
     let filled = fill(ctx, &database, &new.columns, &new.query, create.on_duplicate).await;
     let published = match filled {
@@ -191,6 +194,7 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     let statement = DdlStatement::AdoptTables(Box::new(AdoptTables {
         databases: Vec::new(),
         tables: vec![filled],
+        programs: Vec::new(),
     }));
     ctx.table_locks.check_ddl(&statement)?;
     submit_and_wait(ctx, statement).await?;

@@ -346,7 +346,7 @@ async fn a_statement_whose_triggers_stage_their_writes_is_undone_as_a_whole() {
         "CREATE TRIGGER logs AFTER INSERT ON t FOR EACH ROW BEGIN \
          DECLARE CONTINUE HANDLER FOR 1062 BEGIN END; \
          INSERT INTO log VALUES (NEW.id, REPEAT('x', 1 << 20)); \
-         INSERT INTO log VALUES (NEW.id + 1000, ''), (NEW.id, ''); END",
+         INSERT INTO log VALUES (NEW.id, ''), (NEW.id + 1000, ''); END",
         "BEGIN",
         "INSERT INTO t VALUES (0)",
     ];

@@ -1,16 +1,19 @@
 //! Runs the sqllogictest scripts in `tests/slt`, each on a new node.
+//!
+//! A record holds one statement, so CREATE PROCEDURE needs no DELIMITER. The rows of a CALL are those of all
+//! its result sets.
 
 use std::path::{Path, PathBuf};
 
 use ilmenite_error::Error;
-use ilmenite_session::SessionContext;
 use ilmenite_testkit::by_tier;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
 
-use crate::testing::{Node, run};
+use crate::Session;
+use crate::testing::{Node, ResultSets, run};
 
 struct Connection {
-    ctx: SessionContext,
+    session: Session,
 }
 
 #[async_trait::async_trait]
@@ -19,15 +22,15 @@ impl AsyncDB for Connection {
     type ColumnType = DefaultColumnType;
 
     async fn run(&mut self, sql: &str) -> Result<DBOutput<DefaultColumnType>, Error> {
-        let captured = run(&mut self.ctx, sql).await?;
-        if captured.columns.is_empty() {
-            return Ok(DBOutput::StatementComplete(captured.outcome.affected));
-        }
-        let mut rows = captured.text();
+        let results = ResultSets::of(&mut self.session, sql).await?;
+        let Some(last) = results.sets.last() else {
+            return Ok(DBOutput::StatementComplete(results.affected));
+        };
+        let mut rows = results.text();
         let empty = rows.iter_mut().flatten().filter(|value| value.is_empty());
         empty.for_each(|value| *value = "(empty)".into());
         Ok(DBOutput::Rows {
-            types: vec![DefaultColumnType::Text; captured.columns.len()],
+            types: vec![DefaultColumnType::Text; last.columns.len()],
             rows,
         })
     }
@@ -72,7 +75,11 @@ async fn run_files(columns_from_rows: &str, is_selected: fn(&Path) -> bool) {
         let node = Node::open().await;
         let set = format!("SET GLOBAL ilmenite_vectorized_min_rows = {columns_from_rows}");
         run(&mut node.session(), &set).await.unwrap();
-        let mut runner = Runner::new(|| async { Ok(Connection { ctx: node.session() }) });
+        let mut runner = Runner::new(|| async {
+            Ok(Connection {
+                session: node.client(),
+            })
+        });
         for record in sqllogictest::parse_file(&file).unwrap() {
             if let Err(e) = runner.run_async(record).await {
                 differences.push(e.to_string());

@@ -313,6 +313,9 @@ pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &Ti
     } else if ty.tp == TypeCode::Timestamp {
         line.push_str(" NULL");
     }
+    if let Some(srid) = ty.srid {
+        let _ = write!(line, " /*!80003 SRID {srid} */");
+    }
     let auto_increment = ty.flags.has(FieldFlags::AUTO_INCREMENT);
     let dropped = ty.flags.has(FieldFlags::NO_DEFAULT_VALUE);
     match default_text(column, zone) {
@@ -330,7 +333,11 @@ pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &Ti
             let _ = write!(line, " DEFAULT {}", quoted(&text));
         }
         None if column.is_generated() => {}
-        None if !ty.is_not_null() && !ty.is_blob() && !dropped && !auto_increment => {
+        None if !ty.is_not_null()
+            && (!ty.is_blob() || ty.subtype.is_some())
+            && !dropped
+            && !auto_increment =>
+        {
             line.push_str(" DEFAULT NULL");
         }
         None => {}
@@ -391,6 +398,10 @@ pub fn key_line(key: &Key<'_>) -> String {
     let mut line = match (key.primary, key.unique) {
         (true, _) => format!("PRIMARY KEY ({parts})"),
         (false, true) => format!("UNIQUE KEY {} ({parts})", identifier(key.name)),
+        (false, false) if key.fulltext.is_some() => {
+            format!("FULLTEXT KEY {} ({parts})", identifier(key.name))
+        }
+        (false, false) if key.spatial => format!("SPATIAL KEY {} ({parts})", identifier(key.name)),
         (false, false) => format!("KEY {} ({parts})", identifier(key.name)),
     };
     if !key.comment.is_empty() {
@@ -404,6 +415,9 @@ pub fn key_line(key: &Key<'_>) -> String {
     }
     if !key.visible {
         line.push_str(" /*!80000 INVISIBLE */");
+    }
+    if let Some(ilmenite_catalog::FulltextParser::Ngram { .. }) = key.fulltext {
+        line.push_str(" /*!50100 WITH PARSER `ngram` */ ");
     }
     if key.global {
         line.push_str(" /*T![global_index] GLOBAL */");

@@ -12,6 +12,7 @@ use crate::context::{JobContext, LocalSession};
 use crate::definitions;
 use crate::job::{ObjectName, Severity};
 use crate::object::{TABLE, VIEW};
+use crate::programs::{self, ProgramCopier};
 use crate::source_server::{cell, execute, query};
 use crate::sql_text::{literal, name, split_unquoted};
 
@@ -25,9 +26,17 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
     let mut session = job.session().await?;
     let collations = DefaultCollations::read(source, &mut *session).await?;
     enter_trial_database(&mut *session).await?;
-    let mut folded_names = BTreeMap::new();
+    let (mut folded_names, mut copier) = (BTreeMap::new(), ProgramCopier::open(job).await?);
     for object in definitions::list(source, &job.request.databases).await? {
         let (table, kind) = (&object.name, object.kind.as_str());
+        if object.is_program() {
+            // Before a cut-over, the job has already created the program.
+            if !programs::exists(job, &object) {
+                let problem = format!("Ilmenite cannot create the {kind}");
+                findings.attempt(copier.check(&object).await, Severity::Obstacle, table, &problem)?;
+            }
+            continue;
+        }
         if kind != TABLE && kind != VIEW {
             let message = format!("Ilmenite does not support objects of type {kind}");
             findings.add(Severity::Obstacle, table, message);
@@ -73,18 +82,11 @@ async fn check_table(
         execute(source, &format!("SELECT * FROM {} LIMIT 0", table.quoted())).await?;
         definitions::of_table(source, table).await
     };
-    let Some(mut definition) =
+    let Some(definition) =
         findings.attempt(read.await, Severity::Obstacle, table, "cannot read the table")?
     else {
         return Ok(());
     };
-    for (_, clause) in definitions::remove_unsupported_indexes(&mut definition) {
-        findings.add(
-            Severity::Obstacle,
-            table,
-            format!("Ilmenite does not support the index {clause}"),
-        );
-    }
     let has_key = split_unquoted(&definition, '\n')
         .iter()
         .any(|line| line.trim_start().starts_with("PRIMARY KEY"));

@@ -4,12 +4,12 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use ilmenite_expr::Expr;
+use ilmenite_expr::{Expr, SearchMode};
 
 use super::{ExplainWriter, Operator, TreePrefix};
 use crate::expr_analysis::is_fixed;
 use crate::expr_format::list_text;
-use crate::{AccessPath, Pushdown, Reduction, TableScan};
+use crate::{AccessPath, Pushdown, Reduction, SearchDriver, TableScan};
 
 impl ExplainWriter<'_> {
     pub(super) fn table(&mut self, scan: &Arc<TableScan>, rows: f64, place: &TreePrefix) {
@@ -127,6 +127,9 @@ impl ExplainWriter<'_> {
 
     /// Returns the operator info for a scan: its key ranges and its `keep order` setting.
     fn details(&self, scan: &TableScan) -> String {
+        if let Some(driver) = scan.search_driver() {
+            return search_details(scan, driver);
+        }
         let order = match (scan.keep_order, scan.reverse) {
             (true, true) => "keep order:true, desc",
             (true, false) if scan.limit.is_some() => "keep order:true",
@@ -155,6 +158,27 @@ impl ExplainWriter<'_> {
             Err(_) => "range: decided by values".into(),
         }
     }
+}
+
+/// Returns the operator info for a scan that a full-text search drives.
+fn search_details(scan: &TableScan, driver: &SearchDriver) -> String {
+    let text = |at: usize| {
+        let search = &scan.searches()[at];
+        let mode = match search.mode {
+            SearchMode::Natural => "natural",
+            SearchMode::Boolean => "boolean",
+            SearchMode::Expansion => "expansion",
+        };
+        format!("{mode} {}", search.text)
+    };
+    let mut details = format!("search:{}", text(driver.search));
+    if driver.order != driver.search {
+        let _ = write!(details, ", order:{}", text(driver.order));
+    }
+    if let Some(limit) = scan.limit {
+        let _ = write!(details, ", limit:{limit}");
+    }
+    details
 }
 
 fn selection_of<'e>(conditions: impl IntoIterator<Item = &'e Expr>, rows: f64) -> Option<Operator<'static>> {
@@ -200,6 +224,7 @@ fn by_index(scan: &TableScan, table: &str) -> String {
 
 fn kind_of(scan: &TableScan, full: &'static str, range: &'static str) -> &'static str {
     match scan.path {
+        _ if scan.search_driver().is_some() => "FullTextSearch",
         AccessPath::Table { .. } if scan.skip.is_some() => "TableSkipScan",
         AccessPath::Index { .. } if scan.skip.is_some() => "IndexSkipScan",
         _ if scan.path.bounds().is_empty() => full,

@@ -6,7 +6,7 @@ use ilmenite_catalog::{IndexId, TableRef};
 use ilmenite_expr::Expr;
 use ilmenite_stats::TableStatistics;
 
-use super::Slot;
+use super::{FulltextScan, Slot};
 use crate::column_bound::ColumnBound;
 use crate::partition_pruning::PartitionedScan;
 use crate::scan_decoders::ScanDecoders;
@@ -38,6 +38,8 @@ pub struct TableScan {
     /// The scans of other indexes for index intersection. Each covers all rows that pass the filter, so a row
     /// that is missing from any of them need not be fetched.
     pub intersected: Vec<TableScan>,
+    /// The full-text searches of the table. If one supplies the rows, `path` is its index, without bounds.
+    pub fulltext: Option<Box<FulltextScan>>,
     pub reverse: bool,
     /// Whether rows must be returned in the key order of the access path.
     pub keep_order: bool,
@@ -67,7 +69,8 @@ pub struct SkipScanSpec {
 impl TableScan {
     pub(super) fn exprs(&self) -> Vec<&Expr> {
         let filters = self.filter.iter().chain(&self.index_filter);
-        filters.chain(self.bound_exprs()).collect()
+        let searches = self.searches().iter().map(|search| &search.text);
+        filters.chain(self.bound_exprs()).chain(searches).collect()
     }
 
     pub(super) fn is_of_one_key(&self) -> bool {
@@ -83,6 +86,7 @@ impl TableScan {
         };
         self.readers.bound_subqueries.is_empty()
             && self.partitions.is_none()
+            && self.fulltext.is_none()
             && bounds.iter().all(|bound| bound.points() == Some(1))
     }
 

@@ -12,8 +12,8 @@ use super::{Binder, Clause, SourceKind, same_name};
 use crate::physical::node_builders::project;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
-    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SubqueryId, SubqueryUse, UserVariable,
-    WindowCall,
+    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SearchMode, SubqueryId, SubqueryUse,
+    UserVariable, WindowCall,
 };
 
 /// The name resolution scope of one query block, as used by `ExprBuilder`.
@@ -219,6 +219,10 @@ impl Scope for BlockScope<'_, '_> {
         }
     }
 
+    fn relevance(&mut self, columns: &[ColumnName<'_>], text: Expr, mode: SearchMode) -> Result<Expr> {
+        self.binder.relevance(self.level, columns, text, mode)
+    }
+
     fn aggregate_begins(&mut self) {
         let read = self.binder.blocks.iter().map(|block| block.outer.len());
         self.read_before.push(read.collect());
@@ -302,6 +306,15 @@ impl Scope for BlockScope<'_, '_> {
             true => Ok(()),
             false => self.binder.env.check(privilege, database, name),
         }
+    }
+
+    fn stored_function(
+        &mut self,
+        database: Option<&str>,
+        name: &str,
+        args: Vec<Expr>,
+    ) -> Result<Option<Expr>> {
+        self.binder.stored_function(database, name, args).map(Some)
     }
 
     fn system_variable(&mut self, name: &str, global: bool) -> Result<FieldType> {

@@ -124,6 +124,7 @@ impl Binder<'_> {
             acting: self.env.acting.borrow().clone(),
             joinable: None,
             is_changed: false,
+            searches: Vec::new(),
         })
     }
 
@@ -274,10 +275,15 @@ impl Binder<'_> {
         if self.planned_again >= MAX_PLANNED_AGAIN || !self.env.may(Optimization::DerivedPushdown) {
             return Ok(None);
         }
+        self.replan(origin, conditions).map(Some)
+    }
+
+    pub(super) fn replan(&mut self, origin: &mut ReplannableQuery, conditions: &[Expr]) -> Result<QueryPlan> {
         self.planned_again += 1;
         let warnings = self.env.eval.warnings.mark();
         self.enter()?;
         self.change_places(origin);
+        self.derived_searches.clone_from(&origin.searches);
         let plan = self.query_for(
             &origin.query,
             origin.around,
@@ -289,7 +295,7 @@ impl Binder<'_> {
         self.change_places(origin);
         self.leave();
         self.env.eval.warnings.back_to(&warnings);
-        plan.map(Some)
+        plan
     }
 
     fn change_places(&mut self, origin: &mut ReplannableQuery) {

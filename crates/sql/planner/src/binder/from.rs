@@ -404,7 +404,7 @@ impl Binder<'_> {
 
     /// Returns the database for unqualified table names: the view's database inside a view, and the current
     /// database otherwise.
-    fn default_database(&self) -> Result<Arc<str>> {
+    pub(super) fn default_database(&self) -> Result<Arc<str>> {
         match self.views.last() {
             Some(view) => Ok(view.database.clone()),
             None => Ok(self.env.current_database()?.into()),

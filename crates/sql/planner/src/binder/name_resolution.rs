@@ -56,7 +56,8 @@ impl Binder<'_> {
             read_before: Vec::new(),
             around_window: clause,
         };
-        let built = ExprBuilder::new(&mut scope, options).build(ast)?;
+        let mut built = ExprBuilder::new(&mut scope, options).build(ast)?;
+        self.settle_calls(level, clause, &mut built)?;
         self.blocks[level].clause = around;
         if crate::condition::is_volatile(&built) {
             self.volatile_calls += 1;
@@ -67,6 +68,9 @@ impl Binder<'_> {
 
     /// Resolves a column name in block `level`. `alone` is true if the name is the whole expression.
     pub(crate) fn named(&mut self, level: usize, name: &ColumnName<'_>, alone: bool) -> Result<Expr> {
+        if let Some(variable) = super::program_variables::program_variable(self.env, name)? {
+            return Ok(variable);
+        }
         let QueryBlock {
             clause, in_aggregate, ..
         } = self.blocks[level];

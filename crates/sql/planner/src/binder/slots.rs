@@ -22,7 +22,7 @@ impl QueryBlock {
         slot
     }
 
-    fn new_slot(&mut self, source: usize) -> Slot {
+    pub(super) fn new_slot(&mut self, source: usize) -> Slot {
         let slot = self.width;
         self.width += 1;
         self.owners.push(source);

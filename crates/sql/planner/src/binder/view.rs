@@ -20,6 +20,7 @@ use crate::binder::{
     Binder, Clause, IndexHints, NamedSelectItem, OpenView, QueryBlock, ReplannableQuery, Source, SourceKind,
     ViewColumn, VisibleColumn,
 };
+use crate::condition::relevance::has_relevance;
 use crate::condition::split_where;
 use crate::expr_format::{named_column, written};
 use crate::query::ordinal;
@@ -74,6 +75,7 @@ impl Binder<'_> {
             | code::table_access_denied
             | code::column_access_denied
             | code::db_access_denied
+            | code::routine_access_denied
             | code::does_not_exist => Error::view_invalid(&name),
             _ => error,
         })?;
@@ -194,6 +196,12 @@ impl Binder<'_> {
         if checked {
             let mut checks = conditions.clone();
             block.joined_by(&tree, &mut checks);
+            // The index has no entries for a row that is only about to be written.
+            if self.changing == Some(level) && checks.iter().any(has_relevance) {
+                return Err(Error::not_supported_yet(
+                    "writing to a view whose CHECK OPTION uses MATCH",
+                ));
+            }
             // Errors name the outermost view, which the statement writes to, even if the check comes from a
             // nested view.
             let name = self.views.first().map(|view| view.name.clone());

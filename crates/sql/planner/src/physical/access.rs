@@ -2,6 +2,7 @@
 //! with which key ranges.
 
 mod fallback_scan;
+mod fulltext;
 mod index_intersection;
 mod index_merge;
 mod key;
@@ -13,8 +14,8 @@ use std::cell::OnceCell;
 use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{
-    AccessPath, Candidate, ColumnBound, EntryReader, PartitionedScan, ResolvedTable, ScanDecoders, Slot,
-    TableScan, pinned,
+    AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, PartitionedScan, ResolvedTable,
+    ScanDecoders, SearchDriver, Slot, TableScan, pinned,
 };
 use ilmenite_types::TypeCode;
 
@@ -26,6 +27,7 @@ use crate::binder::{Binder, QueryBlock, Source};
 use crate::condition::is_volatile;
 use crate::optimizer_switch::Optimization;
 pub(crate) use fallback_scan::attach_fallback_scan;
+pub(crate) use fulltext::relevance_position;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_table::Partitioner;
@@ -81,6 +83,8 @@ pub(crate) struct CostedAccessPath {
     /// Tighter key bounds for each branch of an OR predicate, for keyset pagination. See
     /// `ScanDecoders::branches`.
     pub branches: Vec<Vec<ColumnBound>>,
+    /// Set if a full-text search supplies the rows.
+    pub driver: Option<SearchDriver>,
     pub scan_rows: f64,
     /// The estimated number of rows after all filters.
     pub rows: f64,
@@ -160,6 +164,9 @@ impl Binder<'_> {
         }
         let (key, mut best) =
             best.ok_or_else(|| Error::bug(format!("found no access path for table {}", table.info.name)))?;
+        if let Some(search) = access.by_search(&best) {
+            return Ok(search);
+        }
         access.intersect(&key, &mut best);
         Ok(CostedAccessPath {
             by_key,
@@ -192,7 +199,15 @@ impl Binder<'_> {
         let in_one = readers.entries.as_ref().is_some_and(EntryReader::selects);
         let is_asked_for = source.hints.only.is_some() || block.hints.by_index >> source_at & 1 == 1;
         let other = |(path, rows)| index_intersection::scan_of_entries(table, &source.alias, path, rows);
+        let fulltext = block.is_searched(source_at).then(|| {
+            Box::new(FulltextScan {
+                searches: block.searches_of(source_at),
+                driver: choice.driver,
+                table_rows: table.rows,
+            })
+        });
         Ok(TableScan {
+            fulltext,
             intersected: choice.intersected.into_iter().map(other).collect::<Result<_>>()?,
             table: table.info.clone(),
             alias: source.alias.clone(),
@@ -285,6 +300,7 @@ impl<'a> AccessPathSelector<'a> {
                 None => true,
             };
             index.state == SchemaState::Public
+                && index.has_column_keys()
                 && !index.invisible
                 && !info.is_clustered(index)
                 && self.binder.env.may_read(index)
@@ -380,6 +396,7 @@ impl<'a> AccessPathSelector<'a> {
             cost,
             candidates: Vec::new(),
             branches: Vec::new(),
+            driver: None,
             intersected: Vec::new(),
         })
     }
@@ -503,7 +520,9 @@ impl<'a> AccessPathSelector<'a> {
     /// index covering.
     fn covered_by(&self, held: &[Slot]) -> bool {
         let used = self.block.used_columns(self.request.source);
-        self.source.raw_slot.is_none() && used.iter().all(|(_, slot)| held.contains(slot))
+        self.source.raw_slot.is_none()
+            && !self.block.is_searched(self.request.source)
+            && used.iter().all(|(_, slot)| held.contains(slot))
     }
 
     /// Returns whether the predicate can be evaluated on an index entry that provides only the columns in

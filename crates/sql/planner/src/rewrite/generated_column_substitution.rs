@@ -137,7 +137,9 @@ pub(crate) fn is_indexed(table: &TableInfo, column: &ColumnInfo) -> bool {
     column.is_generated()
         && table.indexes.iter().any(|index| {
             let mut parts = index.columns.iter();
-            index.state == SchemaState::Public && parts.any(|part| part.offset == column.offset)
+            index.state == SchemaState::Public
+                && index.has_column_keys()
+                && parts.any(|part| part.offset == column.offset)
         })
 }
 

@@ -9,7 +9,7 @@ use ilmenite_types::{FieldType, TypeCode};
 use crate::binder::Binder;
 use crate::binder::join_tree::FromTree;
 use crate::optimizer_switch::Optimization;
-use crate::physical::access::AccessRequest;
+use crate::physical::access::{AccessRequest, relevance_position};
 use crate::physical::cost;
 use crate::physical::node_builders::{few_wanted, filter, limited, one_after_another, sort_key};
 use crate::query::TrailingClauses;
@@ -266,10 +266,11 @@ impl Binder<'_> {
         let mut only = None;
         let mut wanted = Vec::with_capacity(order.len());
         for (expr, descending) in order {
-            let Op::Column { slot, .. } = &expr.op else {
-                return None;
+            let (source, column) = match (&expr.op, expr.relevance_slot()) {
+                (Op::Column { slot, .. }, _) => block.owner(*slot)?,
+                (_, Some(slot)) => (*block.owners.get(slot)?, relevance_position(slot)),
+                _ => return None,
             };
-            let (source, column) = block.owner(*slot)?;
             if only.is_some_and(|first| first != source) || block.sources[source].table().is_none() {
                 return None;
             }
@@ -282,16 +283,17 @@ impl Binder<'_> {
 }
 
 fn leading(mut input: Node, clauses: &BoundSelect, beginning: &OrderPrefix, limit: &Limit) -> Node {
-    let keys = beginning
-        .keys
-        .iter()
-        .filter_map(|(expr, descending)| match expr.op {
-            Op::Column { slot, .. } => Some(SortKey {
-                slot,
-                ..sort_key(&mut Vec::new(), expr.clone(), *descending)
-            }),
-            _ => None,
-        });
+    let keys =
+        beginning
+            .keys
+            .iter()
+            .filter_map(|(expr, descending)| match (&expr.op, expr.relevance_slot()) {
+                (&Op::Column { slot, .. }, _) | (_, Some(slot)) => Some(SortKey {
+                    slot,
+                    ..sort_key(&mut Vec::new(), expr.clone(), *descending)
+                }),
+                _ => None,
+            });
     few_wanted(&mut input);
     let rows = input.rows.min(beginning.rows as f64);
     Node::new(

@@ -5,6 +5,7 @@ use ilmenite_expr::{Expr, Op};
 use ilmenite_types::FieldType;
 
 use crate::binder::Binder;
+use crate::condition::relevance::sole_relevance;
 use crate::condition::{keeps_groups, over_columns};
 use crate::optimizer_switch::Optimization;
 use crate::select::clauses::BoundSelect;
@@ -31,6 +32,13 @@ impl Binder<'_> {
             clauses
                 .conditions
                 .extend(of_keys.filter_map(|having| over_columns(having, &key)));
+            // `SELECT MATCH … AS score … HAVING score > 0` is a common way to write a search only once.
+            if !clauses.grouped {
+                let of_relevance = clauses
+                    .having
+                    .extract_if(.., |having| sole_relevance(having).is_some());
+                clauses.conditions.extend(of_relevance);
+            }
         }
         if self.env.may(Optimization::DerivedMerge) {
             self.blocks[level].merge_derived(&mut tree, &mut clauses.conditions);
@@ -63,7 +71,7 @@ fn of_rows_read(clauses: &BoundSelect, condition: &Expr) -> Option<Expr> {
     }
     over_columns(condition, &|at, column| {
         let selected = &clauses.items.get(at)?.expr;
-        let fits = matches!(selected.op, Op::Column { .. })
+        let fits = matches!(selected.op, Op::Column { .. } | Op::Relevance)
             && has_same_values(selected.field_type(), column.field_type())
             && (!clauses.grouped || clauses.keys.contains(selected))
             && clauses

@@ -38,6 +38,14 @@ impl DependencySet {
         if let Some(tree) = tree {
             found.joins(block, tree, &[]);
         }
+        for search in &block.searches {
+            let (source, columns) = (&block.sources[search.source], search.request.columns.iter());
+            let needs: Option<Vec<Slot>> = columns.map(|column| source.slot_of(*column)).collect();
+            let gives = search.slot;
+            found
+                .rules
+                .extend(needs.map(|needs| FunctionalDependency { needs, gives }));
+        }
         for (at, source) in block.sources.iter().enumerate() {
             let columns = block.slots_of(at);
             let keys = binder.keys_of_source(source).into_iter();

@@ -168,7 +168,10 @@ fn sets_variables(exprs: &[Expr], order: &[(Expr, bool)]) -> bool {
     let mut sets = false;
     for expr in exprs {
         walk(expr, &mut |node| {
-            sets |= matches!(node.op, Op::Assign(_) | Op::Subquery { has_effect: true, .. })
+            sets |= matches!(
+                node.op,
+                Op::Assign(_) | Op::StoredFunction(_) | Op::Subquery { has_effect: true, .. }
+            )
         });
     }
     sets && !order.iter().any(|(expr, _)| is_volatile(expr))

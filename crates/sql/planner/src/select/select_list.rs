@@ -153,6 +153,7 @@ impl Binder<'_> {
         // Resolve a view column by name. Its expression does not identify it, because several view columns
         // may have the same expression.
         if block.sources.iter().any(|source| source.view.is_some())
+            && !matches!(expr.op, Op::Param(_))
             && let Some(name) = named_column(ast)
             && let Ok(Some((source, column))) = self.find_in_block(level, &name, Clause::Fields)
             && matches!(block.sources[source].kind, SourceKind::View { .. })

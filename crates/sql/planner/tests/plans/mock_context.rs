@@ -273,6 +273,16 @@ impl PrivilegeChecker for MockPlanContext {
         Ok(())
     }
 
+    fn check_routine(
+        &self,
+        privilege: Privilege,
+        database: &str,
+        _: ilmenite_catalog::RoutineKind,
+        name: &str,
+    ) -> Result<()> {
+        self.check(privilege, database, name)
+    }
+
     fn user(&self) -> (&str, &str) {
         ("u", "h")
     }

@@ -48,6 +48,7 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         partition: None,
         new_division: None,
         ends_with_transaction: false,
+        triggers: Vec::new(),
         options: Vec::new(),
         unknown: Default::default(),
     };
@@ -132,6 +133,8 @@ fn index(
         invisible: false,
         condition: String::new(),
         multi_valued: false,
+        fulltext: None,
+        spatial: false,
         value_version: 1,
         readable_since: 0,
         building_job: None,
@@ -240,7 +243,7 @@ fn field_type(said: &DataType, default: Collation) -> FieldType {
         T::Enum => TypeCode::Enum,
         T::Set => TypeCode::Set,
         T::Json => TypeCode::Json,
-        T::Spatial => panic!("a spatial type"),
+        T::Geometry(_) | T::Vector => panic!("a spatial type"),
     };
     let mut ty = FieldType::new(tp);
     let bytes = matches!(

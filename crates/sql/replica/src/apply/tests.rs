@@ -52,6 +52,8 @@ async fn create_table(engine: &NodeServices, name: &str, clustered: bool) -> Tab
         condition: None,
         global: false,
         implicit: false,
+        fulltext: None,
+        spatial: false,
     };
     let column = |name| ColumnInfo::new(name, FieldType::new(TypeCode::LongLong));
     let create = CreateTable {

@@ -96,8 +96,12 @@ fn differs_in_case(name: &str) -> ilmenite_error::Error {
     ))
 }
 
+/// Returns whether the index needs no FULLTEXT parser plugin that this server lacks, such as MeCab.
 pub(super) fn is_supported(index: &IndexDef) -> bool {
-    !matches!(index.kind, IndexKind::Fulltext | IndexKind::Spatial)
+    index
+        .parser
+        .as_ref()
+        .is_none_or(|parser| parser.eq_ignore_ascii_case("ngram"))
 }
 
 /// Returns whether the source parses CHECK constraints and ignores them.

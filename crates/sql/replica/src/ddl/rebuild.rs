@@ -254,9 +254,10 @@ impl Follower<'_> {
 }
 
 /// Returns the definition under which the copy is filled. The source has checked the constraints, and a new
-/// column gets the value that the source gave the existing rows, even if the column has no default.
+/// column gets the value that the source gave the existing rows, even if the column has no default. The copy
+/// fires no triggers.
 fn loadable(mut table: TableInfo) -> TableInfo {
-    (table.foreign_keys, table.checks) = Default::default();
+    (table.foreign_keys, table.checks, table.triggers) = Default::default();
     for column in &mut table.columns {
         if let Some(value) = column.origin_default.take().filter(|_| !is_numbered(column)) {
             (column.default, column.default_is_expr) = (Some(value), false);

@@ -10,7 +10,7 @@ use ilmenite_parser::{AlterAction, Ddl, IndexDef, IndexPartDef, TableName};
 
 use super::Follower;
 use super::adapt::is_supported;
-use super::classify::{StatementKind, UnsupportedObject, classify};
+use super::classify::{SourceObject, StatementKind, classify};
 use super::steps::{database_of, names};
 
 const INDEX: &str = "INDEX";
@@ -76,48 +76,44 @@ impl Follower<'_> {
         Ok(self.engine.ddl.change_skipped(removed, added).await?)
     }
 
-    /// Records or forgets a trigger, routine, event or account.
-    pub(super) async fn note_unsupported(&self, object: UnsupportedObject) -> Result<()> {
-        let UnsupportedObject {
-            verb,
+    /// Records or forgets an account, or an object of a type that this server lacks.
+    pub(super) async fn note_unsupported(&self, object: &SourceObject) -> Result<()> {
+        if object.kind == "ACCOUNT" {
+            let reason = "Accounts and privileges are not replicated";
+            let account = SkippedObject {
+                // The rest of the statement may contain a password.
+                definition: object.verb.clone(),
+                ..self.skipped(object.kind, ("", ""), &object.name, reason)
+            };
+            return self.change_skipped(&[], &[account]).await;
+        }
+        if !self.follows_object(object) {
+            return Ok(());
+        }
+        let reason = (object.verb != "DROP").then_some("Objects of this type are not supported");
+        self.replace_skipped(object, reason).await
+    }
+
+    pub(super) fn follows_object(&self, object: &SourceObject) -> bool {
+        let (filter, database, table) = (self.statement.filter, &object.database, &object.table);
+        filter.follows_database(database) && (table.is_empty() || filter.follows(database, table))
+    }
+
+    /// Replaces the record of a skipped program with one that has `reason`, or removes it without a reason.
+    pub(super) async fn replace_skipped(&self, object: &SourceObject, reason: Option<&str>) -> Result<()> {
+        let SourceObject {
             kind,
             database,
             table,
             name,
+            ..
         } = object;
-        if kind == "ACCOUNT" {
-            let account = SkippedObject {
-                // The rest of the statement may contain a password.
-                definition: verb,
-                ..self.skipped(
-                    kind,
-                    ("", ""),
-                    &name,
-                    "Accounts and privileges are not replicated",
-                )
-            };
-            return self.change_skipped(&[], &[account]).await;
-        }
-        let filter = self.statement.filter;
-        if !filter.follows_database(&database) || (!table.is_empty() && !filter.follows(&database, &table)) {
-            return Ok(());
-        }
         let mut known = self.engine.ddl.skipped_objects().await?;
         known.retain(|known| {
-            known.kind == kind && is_same(&known.database, &database) && is_same(&known.name, &name)
+            known.kind == *kind && is_same(&known.database, database) && is_same(&known.name, name)
         });
-        let reason = match kind {
-            "TRIGGER" => "Triggers are not supported. The rows that they write on the source are replicated",
-            _ => "Stored programs are not supported",
-        };
-        match verb.as_str() {
-            "DROP" => self.change_skipped(&known, &[]).await,
-            "ALTER" if !known.is_empty() => Ok(()),
-            _ => {
-                self.change_skipped(&known, &[self.skipped(kind, (&database, &table), &name, reason)])
-                    .await
-            }
-        }
+        let added = reason.map(|reason| self.skipped(kind, (database, table), name, reason));
+        self.change_skipped(&known, added.as_slice()).await
     }
 
     /// Records the statement's view as skipped because of `error`, and drops its earlier definition. Returns
@@ -280,7 +276,7 @@ impl Follower<'_> {
         };
         let (name, reason) = (
             index.name.as_ref().unwrap_or(first),
-            "FULLTEXT and SPATIAL indexes are not supported",
+            "The FULLTEXT parser is not supported",
         );
         Some(self.skipped(INDEX, (database_of(table), &table.name), name, reason))
     }

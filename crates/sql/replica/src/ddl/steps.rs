@@ -48,6 +48,7 @@ fn names_mut(ddl: &mut Ddl) -> Vec<&mut TableName> {
         | Ddl::AlterDatabase { .. }
         | Ddl::DropDatabase { .. }
         | Ddl::Sequence(_)
+        | Ddl::Program(_)
         | Ddl::Recover(_) => Vec::new(),
     }
 }

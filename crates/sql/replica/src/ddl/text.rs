@@ -173,6 +173,15 @@ impl SourceText {
             self.replaces = true;
             self.replace(1, 2, "");
         }
+        // A program's definition always replaces an existing one here.
+        let programs = ["TRIGGER", "PROCEDURE", "FUNCTION", "EVENT"];
+        let object = self
+            .tokens
+            .iter()
+            .find(|token| token.is("VIEW") || programs.iter().any(|word| token.is(word)));
+        if self.starts_with(&["CREATE", "OR", "REPLACE"]) && object.is_some_and(|object| !object.is("VIEW")) {
+            self.replace(1, 2, "");
+        }
         // Without IGNORE, the duplicates that the source deleted make the statement fail here.
         while self.starts_with(&["ALTER", "ONLINE"]) || self.starts_with(&["ALTER", "IGNORE"]) {
             self.replace(1, 1, "");

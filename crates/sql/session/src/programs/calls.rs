@@ -225,7 +225,6 @@ impl VirtualRows for ProgramCalls {
 struct OuterState {
     warnings: Warnings,
     last_insert_id: u64,
-    row_count: i64,
     found_rows: u64,
     insert_id: Option<u64>,
     plan: Option<Arc<DigestedPlan>>,
@@ -244,7 +243,6 @@ impl OuterState {
         OuterState {
             warnings: std::mem::replace(&mut ctx.warnings, warnings),
             last_insert_id: ctx.last_insert_id,
-            row_count: ctx.row_count,
             found_rows: ctx.found_rows,
             insert_id,
             plan: ctx.plan.take(),
@@ -259,7 +257,8 @@ impl OuterState {
             ctx.vars.set_by_name("insert_id", &id.to_string());
         }
         ctx.last_insert_id = self.last_insert_id;
-        (ctx.row_count, ctx.found_rows) = (self.row_count, self.found_rows);
+        // As in MySQL, ROW_COUNT() is not restored. It shows after a procedure's SET or IF, which leave it alone.
+        ctx.found_rows = self.found_rows;
         (ctx.plan, ctx.digest, ctx.param_collations) = (self.plan, self.digest, self.param_collations);
         std::mem::replace(&mut ctx.warnings, self.warnings)
     }

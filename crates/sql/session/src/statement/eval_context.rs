@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use crate::context::SessionContext;
 use crate::gtid_variables::GtidValues;
+use crate::program_state::ResultUse;
 use crate::statement_variables::{StatementVariables, variable_datum};
 use crate::version::{SERVER_VERSION, SERVER_VERSION_DETAIL};
 
@@ -47,7 +48,7 @@ pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> Eva
         now_micros: ctx.now().as_microsecond(),
         time_zone: ctx.vars.time_zone.clone(),
         sql_mode: ctx.vars.sql_mode,
-        writes,
+        writes: writes || ctx.program_state.result_use == ResultUse::StoredStrictly,
         connection_id: ctx.connection_id,
         users: ctx.users.clone(),
         database: ctx.database.clone(),
@@ -72,12 +73,16 @@ pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> Eva
         warnings: Default::default(),
         variables: Default::default(),
         subqueries: Default::default(),
+        functions: Default::default(),
         row_number: AtomicU64::new(1),
         waits: Default::default(),
         random: Default::default(),
         of_tables: Default::default(),
     });
+    let frame = &ctx.program_state.frame;
     match params {
+        // The variables of a stored program are the parameters of its statements.
+        [] if frame.scope.is_some() => eval.with_params(frame.values.clone()),
         [] => eval,
         params => eval.with_params(params.to_vec()),
     }
@@ -90,6 +95,13 @@ pub struct RunVariables {
 }
 
 impl RunVariables {
+    /// Exchanges the statement's copy with the session's variables, before and after a stored program runs.
+    pub(crate) fn exchange(&self, ctx: &mut SessionContext) {
+        if let Some(user) = &self.user {
+            std::mem::swap(&mut *user.lock(), &mut ctx.user_vars);
+        }
+    }
+
     /// Restores the user variables from the session before the statement is retried.
     pub(super) fn start_over(&self, ctx: &SessionContext) {
         if let Some(user) = &self.user {
@@ -148,7 +160,7 @@ pub(super) fn begin_run_with(
 /// `LAST_INSERT_ID(n)`. Returns that ID if the statement set one.
 pub fn take_over(ctx: &mut SessionContext, eval: &EvalContext, variables: &RunVariables) -> Option<u64> {
     for warning in eval.warnings.list() {
-        ctx.warnings.push(warning.level, warning.code, warning.message);
+        ctx.warnings.add(warning);
     }
     if let Some(user) = &variables.user {
         ctx.user_vars = user.lock().clone();

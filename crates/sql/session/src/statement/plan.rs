@@ -14,6 +14,7 @@ use sqlparser::ast::{LockType, Statement};
 use super::eval_context::build_options;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
+use crate::program_state::ResultUse;
 use crate::txn::statement::Access;
 
 /// Returns the kind of access that the statement needs from its transaction. In autocommit mode, FOR UPDATE
@@ -50,6 +51,10 @@ pub async fn plan(
     if tables.rows_since(ctx.txn.mode(&ctx.vars)) > read_ts.0 {
         return Err(Error::table_changed());
     }
+    let mode = PlanMode {
+        all_digits: mode.all_digits || ctx.program_state.result_use != ResultUse::Sent,
+        ..mode
+    };
     let plan_of = |statement: &Statement| {
         let (began, view) = (Instant::now(), PlanView::new(ctx, tables));
         let env = PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode);

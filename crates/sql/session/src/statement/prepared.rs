@@ -20,8 +20,10 @@ use sqlparser::ast::Statement;
 use super::eval_context::eval_context;
 use super::plan::{access, is_dml, plan};
 use super::run::run_planned;
+use super::stored_functions::same_functions;
 use super::tables::StatementTables;
 use crate::context::SessionContext;
+use crate::program_state::FrameLayout;
 use crate::summary::recorder::DigestedPlan;
 
 /// The cached plan of a prepared statement, together with everything that its validity depends on.
@@ -30,6 +32,8 @@ pub struct PreparedPlan {
     /// The table versions for which the plan was built.
     tables: StatementTables,
     params: Vec<ParamType>,
+    /// The types of all user variables, if the statement references any.
+    user_variables: Option<Vec<(String, ParamType, Collation)>>,
     settings: Settings,
     made: Instant,
     /// The earliest snapshot timestamp at which the plan's tables and indexes are readable.
@@ -77,6 +81,8 @@ struct Settings {
     collation: Collation,
     utf8mb4_collation: Collation,
     param_collations: Vec<(usize, Collation)>,
+    /// The types of the variables, for a statement of a stored program.
+    variables: Option<Arc<FrameLayout>>,
     /// The value of the node's account change counter. Any account change invalidates the plan, because views
     /// are read with their definers' privileges.
     accounts: u64,
@@ -95,6 +101,7 @@ impl Settings {
             collation: ctx.vars.collation_connection,
             utf8mb4_collation: ctx.vars.utf8mb4_collation,
             param_collations: ctx.param_collations.clone(),
+            variables: ctx.program_state.frame.visible_layout().cloned(),
             accounts: ctx.engine.accounts_generation(),
             user: ctx.privileges.clone(),
         }
@@ -110,6 +117,8 @@ impl Settings {
             && self.collation == ctx.vars.collation_connection
             && self.utf8mb4_collation == ctx.vars.utf8mb4_collation
             && self.param_collations == ctx.param_collations
+            && self.variables.as_ref().map(Arc::as_ptr)
+                == ctx.program_state.frame.visible_layout().map(Arc::as_ptr)
             && self.accounts == ctx.engine.accounts_generation()
             && (Arc::ptr_eq(&self.user, &ctx.privileges) || self.user == ctx.privileges)
     }
@@ -218,10 +227,31 @@ impl PreparedPlan {
     /// definitions. If it is, this also takes the metadata locks on its tables.
     fn holds(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<bool> {
         let params = eval.params().iter().map(ParamType::of);
-        Ok(self.params.iter().copied().eq(params)
-            && self.settings.hold(ctx)
-            && self.made.elapsed() < PLAN_AGE
-            && same_tables(ctx, &self.tables)?)
+        // The variables of a stored program have declared types, whatever their values are.
+        Ok(
+            (self.settings.variables.is_some() || self.params.iter().copied().eq(params))
+                && self.settings.hold(ctx)
+                && self.has_same_user_variables(ctx)
+                && self.made.elapsed() < PLAN_AGE
+                && same_functions(ctx, &self.planned.planned)
+                && same_tables(ctx, &self.tables)?,
+        )
+    }
+
+    fn has_same_user_variables(&self, ctx: &SessionContext) -> bool {
+        self.user_variables.as_ref().is_none_or(|known| {
+            known.len() == ctx.user_vars.len()
+                && known.iter().all(|(name, ty, collation)| {
+                    let now = ctx.user_vars.get(name);
+                    now.is_some_and(|now| ParamType::of(&now.value) == *ty && now.collation == *collation)
+                })
+        })
+    }
+
+    /// Returns the plan of a stored program's statement, if it uses no table and is still valid.
+    pub(super) fn without_tables(&self, ctx: &SessionContext) -> Option<&PlannedStatement> {
+        let is_valid = self.settings.variables.is_some() && self.tables.is_empty() && self.settings.hold(ctx);
+        is_valid.then(|| &self.planned.planned)
     }
 
     /// Returns the cached generic plan, or a custom plan for the parameter values in `eval` if the generic
@@ -263,8 +293,8 @@ async fn plan_again(
             };
             let made = plan_to_keep(ctx, statement, tables, eval, read_ts).await?;
             // A plan that references variables is not cached, because a user variable's type can change
-            // between executions.
-            if made.planned.planned.variables.any() {
+            // between executions. A stored program's loops are worth checking the types instead.
+            if made.planned.planned.variables.any() && made.settings.variables.is_none() {
                 *kept = None;
                 return made.for_run(ctx, statement, eval, read_ts).await;
             }
@@ -293,7 +323,14 @@ async fn plan_to_keep(
         ..PlanMode::default()
     };
     let made = DigestedPlan::new(plan(ctx, statement, &tables, eval, read_ts, mode).await?);
+    let is_checked = made.planned.variables.user && ctx.program_state.frame.scope.is_some();
+    let user_variables = is_checked.then(|| {
+        let all = ctx.user_vars.iter();
+        all.map(|(name, now)| (name.clone(), ParamType::of(&now.value), now.collation))
+            .collect()
+    });
     Ok(PreparedPlan {
+        user_variables,
         may_read_much: !params.is_empty() && made.planned.is_worth_planning_again(None),
         planned: made,
         tables,

@@ -49,7 +49,9 @@ pub async fn run_planned(
         .warnings
         .iter()
         .for_each(|warning| eval.warn(warning.clone()));
-    if planned.calls_stored_functions() || fires_triggers(planned) {
+    // If a handler catches the error of a nested statement, the rows before the error stay, as in MySQL.
+    let may_end_partway = ctx.is_nested() && ctx.program_state.has_error_handler && planned.writes();
+    if planned.calls_stored_functions() || fires_triggers(planned) || may_end_partway {
         let statement = ReadyStatement {
             planned,
             eval,

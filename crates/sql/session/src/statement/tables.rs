@@ -427,6 +427,16 @@ impl PrivilegeChecker for PlanView<'_> {
         self.rights.check_column(privilege, database, table, column)
     }
 
+    fn check_routine(
+        &self,
+        privilege: Privilege,
+        database: &str,
+        kind: ilmenite_catalog::RoutineKind,
+        name: &str,
+    ) -> Result<()> {
+        self.rights.check_routine(privilege, database, kind, name)
+    }
+
     fn user(&self) -> (&str, &str) {
         (&self.ctx.user, &self.ctx.host)
     }
@@ -457,6 +467,17 @@ impl PlanContext for PlanView<'_> {
         self.ctx.engine.virtual_tables.resolve(database, table)
     }
 
+    fn stored_function(
+        &self,
+        database: &str,
+        name: &str,
+    ) -> Result<Option<Arc<ilmenite_catalog::RoutineInfo>>> {
+        let view = self.ctx.engine.catalog.view();
+        Ok(view
+            .routine(database, ilmenite_catalog::RoutineKind::Function, name)
+            .cloned())
+    }
+
     fn user_variable(&self, name: &str) -> Option<&UserVariable> {
         self.ctx.user_vars.get(name)
     }
@@ -465,6 +486,17 @@ impl PlanContext for PlanView<'_> {
         let known = &self.ctx.param_collations;
         let found = known.binary_search_by_key(&parameter, |(at, _)| *at);
         found.ok().map(|at| known[at].1)
+    }
+
+    fn program_variable(&self, row: Option<&str>, name: &str) -> Result<Option<(usize, &FieldType)>> {
+        let found = self.ctx.program_state.frame.find(row, name);
+        match found.filter(|_| !self.of_view) {
+            Some((at, slot)) => slot
+                .read_error
+                .clone()
+                .map_or(Ok(Some((at, &slot.field_type))), Err),
+            None => Ok(None),
+        }
     }
 
     fn system_variable_type(&self, name: &str) -> Result<FieldType> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ilmenite_auth::UserPrivileges;
-use ilmenite_catalog::{ColumnInfo, Name, SchemaView, TableInfo, TableRef, ViewInfo, ViewSecurity};
+use ilmenite_catalog::{ColumnInfo, Definer, Name, SchemaView, TableInfo, TableRef, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{LexMode, Statement as Parsed, Statements};
@@ -55,12 +55,7 @@ impl ViewSource<'_> {
             ViewSecurity::Definer if own.user == definer.user && own.account_host == definer.host => {
                 Some(own.clone())
             }
-            ViewSecurity::Definer => {
-                let (globals, accounts) = (&ctx.engine.globals, ctx.engine.accounts());
-                let rights = definer_privileges(globals, &accounts, &definer.user, &definer.host);
-                let gone = || Error::no_such_definer(&definer.user, &definer.host);
-                Some(Arc::new(rights.ok_or_else(gone)?))
-            }
+            ViewSecurity::Definer => Some(ctx.definer_privileges(definer)?),
         };
         Ok(ResolvedView {
             statements: statements(ctx, self.view)?,
@@ -77,10 +72,29 @@ pub struct ViewSource<'a> {
 }
 
 impl SessionContext {
+    /// Returns the privileges with which a view or stored program of this definer runs. Fails with error 1449
+    /// if the account does not exist.
+    pub fn definer_privileges(&self, definer: &Definer) -> Result<Arc<UserPrivileges>> {
+        let (user, host) = (&definer.user, &definer.host);
+        let privileges = definer_privileges(&self.engine.globals, &self.engine.accounts(), user, host);
+        privileges
+            .map(Arc::new)
+            .ok_or_else(|| Error::no_such_definer(user, host))
+    }
+
     /// Returns the view as a table whose columns are derived from the current schema. Fails with error 1356
     /// if the view is no longer valid.
     pub fn described_view(&self, database: &str, table: &TableInfo) -> Result<TableRef> {
         described_view(self, database, table)
+    }
+
+    /// Returns the ids of the stored functions that a view calls. Fails if the view is no longer valid.
+    pub fn functions_of_view(&self, database: &str, table: &TableInfo) -> Result<BTreeSet<i64>> {
+        let Some(view) = &table.view else {
+            return Ok(BTreeSet::new());
+        };
+        let (planned, _) = describe(self, ViewSource { database, view })?;
+        Ok(planned.variables.functions.iter().map(|call| call.id).collect())
     }
 
     /// Returns whether rows can be modified through the view.

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result, Warnings, code};
 use ilmenite_executor::{
@@ -60,6 +61,9 @@ impl Unit {
     async fn settle<T>(&mut self, ctx: &SessionContext, attempted: Result<T>) -> Result<T> {
         match attempted {
             Ok(done) => ctx.txn.commit_unit(&mut self.txn).await.map(|()| done),
+            // As in MySQL, only the outermost statement is atomic, and it is undone unless a handler catches
+            // the error.
+            Err(error) if ctx.is_nested() && error.class() == ErrorClass::User => Err(error),
             Err(error) => self.txn.undo(&error).and(Err(error)),
         }
     }

@@ -87,8 +87,8 @@ impl TableLocks {
                 continue;
             }
             match &involved.table {
-                Some(table) => self.check(&involved.schema, table, true)?,
-                None => return Err(Error::lock_or_active_transaction()),
+                Some(table) if !table.is_empty() => self.check(&involved.schema, table, true)?,
+                _ => return Err(Error::lock_or_active_transaction()),
             }
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! The transaction of a statement that fires triggers or calls stored functions.
 //!
 //! Such a statement and its programs form a *unit*, which succeeds, fails and is retried as a whole. The
-//! programs' statements run like those of a multi-statement transaction: each has its own savepoint, takes
-//! its own metadata locks and retries its own write conflicts. In autocommit mode the unit therefore opens a
+//! programs' statements run like those of a multi-statement transaction: each takes its own metadata locks
+//! and retries its own write conflicts. In autocommit mode the unit therefore opens a
 //! pessimistic transaction, and commits it when it ends.
 
 use std::sync::Arc;

@@ -46,6 +46,7 @@ pub(super) struct KeyShape {
     pub primary: bool,
     unique: bool,
     comment: String,
+    fulltext: Option<ilmenite_catalog::FulltextParser>,
     /// The key parts, each with its prefix length and whether it descends.
     parts: Vec<(KeyValue, Option<u32>, bool)>,
 }
@@ -146,6 +147,7 @@ fn mysql_key(table: &TableInfo, key: Key<'_>, has_primary: bool) -> MysqlKey {
             primary: key.primary,
             unique,
             comment: key.comment.to_owned(),
+            fulltext: key.fulltext,
             parts: key.parts.iter().map(part).collect(),
         },
         text: key_line(&key),

@@ -72,12 +72,13 @@ fn row(file: &str, offset: u64, event: &Event) -> Row {
         Datum::text(header.event_type.name()),
         Datum::UInt(header.server_id.into()),
         Datum::UInt(offset + u64::from(header.size)),
-        Datum::text(info(&event.body)),
+        Datum::text(info(event)),
     ]
 }
 
-fn info(body: &EventBody) -> String {
-    match body {
+fn info(event: &Event) -> String {
+    let suppresses_use = event.header.flags & ilmenite_binlog::EventHeader::SUPPRESS_USE != 0;
+    match &event.body {
         EventBody::FormatDescription(format) => {
             format!("Server ver: {}, Binlog ver: 4", format.server_version)
         }
@@ -87,7 +88,7 @@ fn info(body: &EventBody) -> String {
             format!("SET @@SESSION.GTID_NEXT= '{gtid}'")
         }
         EventBody::Query(query) => match (&*query.database, String::from_utf8_lossy(&query.text)) {
-            ("", text) => text.into_owned(),
+            (database, text) if database.is_empty() || suppresses_use => text.into_owned(),
             (database, text) => format!("use `{}`; {text}", database.replace('`', "``")),
         },
         EventBody::TableMap(map) => format!("table_id: {} ({}.{})", map.table_id, map.database, map.table),

@@ -98,6 +98,8 @@ axis! {
     Kind {
         Plain = "plain",
         Unique = "unique",
+        /// Adds a FULLTEXT index, while concurrent writes change the frequencies of words.
+        Fulltext = "fulltext",
         /// Adds a unique index on a column with a duplicate value, which fails with error 1062.
         Duplicate = "duplicate",
         /// Adds a unique index and cancels the job during the build, in addition to the action injected at

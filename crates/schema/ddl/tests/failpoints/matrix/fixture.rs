@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ilmenite_alter::{
-    AlterAction, DdlError, DdlStatement, ForeignKeySpec, JobId, JobRequest, JobSettings, TableName,
+    AlterAction, DdlError, DdlStatement, ForeignKeySpec, IndexSpec, JobId, JobRequest, JobSettings, TableName,
 };
-use ilmenite_catalog::{CheckInfo, Name, ReferentialAction, SchemaState, TableId};
+use ilmenite_catalog::{
+    CheckInfo, FulltextInfo, FulltextParser, Name, ReferentialAction, SchemaState, TableId,
+};
 use ilmenite_codec::Handle;
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
 use rand::rngs::StdRng;
@@ -410,6 +412,7 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         Kind::Plain => vec![add(key("i", &["b", "a"]))],
         Kind::Unique | Kind::Cancelled | Kind::Postponed => vec![add(unique("i", &["b", "id"]))],
         Kind::Duplicate => vec![add(unique("i", &["b"]))],
+        Kind::Fulltext => vec![add(fulltext(scenario.size))],
         Kind::Narrowed => vec![modify(varchar("b", WIDTH - 1))],
         Kind::Rewritten => vec![modify(varchar("a", 20)), add(key("i", &["a"]))],
         Kind::Computed => computed(),
@@ -443,6 +446,19 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         query: String::new(),
         statement,
         settings,
+    }
+}
+
+/// Builds a FULLTEXT index on `b`. On the large table it omits short words, so that it is about as large as
+/// the other scenarios' indexes.
+fn fulltext(size: Size) -> IndexSpec {
+    let parser = FulltextParser::Words {
+        min_chars: if size == Size::Large { 8 } else { 3 },
+        max_chars: 84,
+    };
+    IndexSpec {
+        fulltext: Some(Box::new(FulltextInfo::new(parser, None))),
+        ..key("i", &["b"])
     }
 }
 
@@ -563,11 +579,9 @@ pub(crate) async fn write_meanwhile(node: &Node, size: Size) -> std::convert::In
     let mut rng = StdRng::seed_from_u64(7);
     loop {
         let id = rng.random_range(CHANGED);
-        let new = row(
-            id,
-            Some(id),
-            &format!("{id} {}", WRITES.fetch_add(1, Ordering::Relaxed)),
-        );
+        let number = WRITES.fetch_add(1, Ordering::Relaxed);
+        let words = " repeated".repeat(number as usize % 3);
+        let new = row(id, Some(id), &format!("{id} {number}{words}"));
         let op = match rng.random_range(0..4) {
             0 => Op::Delete(Handle::Int(id)),
             1 => Op::Insert(new),

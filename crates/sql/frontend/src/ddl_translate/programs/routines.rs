@@ -67,7 +67,10 @@ pub(super) fn create(
     };
     let is_built_in = |(_, built_in): (&str, &str)| built_in.eq_ignore_ascii_case(&routine.name.lower);
     // A stored function takes precedence over the built-in DISTANCE.
-    if kind == RoutineKind::Function && routine.name.lower != "distance" && ilmenite_expr::function_names().any(is_built_in) {
+    if kind == RoutineKind::Function
+        && routine.name.lower != "distance"
+        && ilmenite_expr::function_names().any(is_built_in)
+    {
         ctx.warnings.note(&Error::native_function_name(&routine.name));
     }
     Ok(ProgramAction::CreateRoutine {

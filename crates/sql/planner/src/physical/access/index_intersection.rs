@@ -100,6 +100,7 @@ pub(super) fn scan_of_entries(
         index_filter: Vec::new(),
         filter: Vec::new(),
         intersected: Vec::new(),
+        fulltext: None,
         reverse: false,
         keep_order: false,
         limit: None,

@@ -76,7 +76,7 @@ impl Binder<'_> {
                 available: request.available,
                 ..AccessRequest::alone(request.level, request.source, &conditions)
             })?;
-            if choice.path.bounds().is_empty() {
+            if choice.path.bounds().is_empty() && choice.driver.is_none() {
                 return Ok(None);
             }
             choice.filter.extend_from_slice(&before);

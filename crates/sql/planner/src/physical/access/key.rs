@@ -155,6 +155,7 @@ impl Binder<'_> {
         };
         let mut bounds = scan.path.bounds().to_vec();
         scan.partitions.is_none()
+            && scan.search_driver().is_none()
             && !scan.path.is_point()
             && wanted.zip(key).is_some_and(|(wanted, key)| {
                 order_given(&scan.table, &key, &mut bounds, &wanted) == (true, scan.reverse)

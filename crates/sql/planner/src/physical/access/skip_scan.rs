@@ -60,6 +60,7 @@ impl SkipScanGrouping {
             && self.extreme.is_none_or(|next| plain.get(count) == Some(&next))
             && !index.is_global()
             && !index.multi_valued
+            && index.has_column_keys()
             && !(index.primary && info.pk_is_handle)
     }
 }
@@ -212,6 +213,6 @@ impl Binder<'_> {
         let is_known =
             |(column, _): &(usize, usize)| groups.columns.contains(column) || groups.extreme == Some(*column);
         let is_all = block.used_columns(request.source).iter().all(is_known);
-        (is_all && !groups.columns.is_empty()).then_some(groups)
+        (is_all && !groups.columns.is_empty() && !block.is_searched(request.source)).then_some(groups)
     }
 }

@@ -1,0 +1,106 @@
+//! Evaluates the expressions of stored programs, and caches their plans.
+//!
+//! An expression runs as the query `SELECT expression`, so that subqueries and stored functions behave as in
+//! any statement. Once that query's plan shows that the expression needs neither, it is evaluated directly,
+//! without a transaction or operators.
+
+use futures::future::BoxFuture;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{EvalContext, Expr};
+use ilmenite_parser::{LexMode, Statement as Parsed};
+use ilmenite_plan::{NodeKind, PlannedStatement, PlannedStatementKind, UsedVariables};
+use ilmenite_types::{Datum, FieldType};
+use sqlparser::ast::{self, Ident, SelectItem, SetExpr, Statement};
+
+use super::collecting_sink::CollectingSink;
+use super::eval_context::{begin_run, eval_context, take_over};
+use super::prepared::{PreparedPlan, run_prepared};
+use crate::context::SessionContext;
+
+/// An expression with its cached plan.
+pub struct ExpressionPlan {
+    query: Box<Statement>,
+    plan: Option<PreparedPlan>,
+}
+
+impl ExpressionPlan {
+    pub fn new(ctx: &SessionContext, expr: &ast::Expr) -> Result<Self> {
+        let template = (ctx.engine.parses).parse(b"SELECT 1", LexMode::default(), &ctx.memory)?;
+        let malformed = || Error::bug("SELECT 1 was not parsed as a query");
+        let Some(Parsed::Query(query)) = template.first().map(|parsed| &parsed.statement) else {
+            return Err(malformed());
+        };
+        let mut query = query.clone();
+        let Statement::Query(inner) = &mut *query else {
+            return Err(malformed());
+        };
+        let SetExpr::Select(select) = &mut *inner.body else {
+            return Err(malformed());
+        };
+        select.projection = vec![SelectItem::ExprWithAlias {
+            expr: ilmenite_parser::copy_of_expression(expr)?,
+            alias: Ident::new("value"),
+        }];
+        Ok(ExpressionPlan { query, plan: None })
+    }
+
+    /// Returns the expression's value and type.
+    pub fn evaluate<'a>(
+        &'a mut self,
+        ctx: &'a mut SessionContext,
+        params: &'a [Datum],
+    ) -> BoxFuture<'a, Result<(Datum, FieldType)>> {
+        Box::pin(async move {
+            let planned = self.plan.as_ref().and_then(|plan| plan.without_tables(ctx));
+            if let Some((expr, field_type)) = planned.and_then(direct_expression) {
+                let value = with_eval_context(ctx, false, |eval| expr.eval(&[], eval))?;
+                return Ok((value, field_type.clone()));
+            }
+            // A plan binding of the program's previous statement must not apply.
+            ctx.digest = 0;
+            let mut result = CollectingSink::default();
+            let outcome = run_prepared(ctx, &self.query, &mut self.plan, params, &mut result).await;
+            ctx.plan = None;
+            outcome?;
+            let value = result.rows.pop().and_then(|row| row.into_iter().next());
+            match (value, &*result.columns) {
+                (Some(value), [column]) => Ok((value, column.field_type.clone())),
+                _ => Err(Error::bug("evaluating an expression returned no value")),
+            }
+        })
+    }
+}
+
+/// Returns the only expression of a plan, and its result type, if evaluating it does not wait, and reads
+/// no table, user variable or system variable.
+fn direct_expression(planned: &PlannedStatement) -> Option<(&Expr, &FieldType)> {
+    let PlannedStatementKind::Query { plan, subqueries } = &planned.kind else {
+        return None;
+    };
+    let NodeKind::Project { input, exprs } = &plan.root.kind else {
+        return None;
+    };
+    let ([expr], [column]) = (&exprs[..], &*plan.columns) else {
+        return None;
+    };
+    let is_direct = matches!(input.kind, NodeKind::Dual { .. })
+        && subqueries.is_empty()
+        && planned.warnings.is_empty()
+        && !planned.variables.any()
+        && !expr.may_wait();
+    is_direct.then_some((expr, &column.field_type))
+}
+
+/// Runs `compute` with an evaluation context that has no user or system variables, and adds its warnings to
+/// the session. `strict` makes invalid values errors in strict mode.
+pub fn with_eval_context<T>(
+    ctx: &mut SessionContext,
+    strict: bool,
+    compute: impl FnOnce(&EvalContext) -> Result<T>,
+) -> Result<T> {
+    let eval = eval_context(ctx, strict, &[]);
+    let variables = begin_run(ctx, &eval, &UsedVariables::default(), false, None)?;
+    let result = compute(&eval);
+    take_over(ctx, &eval, &variables);
+    result
+}
