@@ -144,6 +144,18 @@ impl Client {
             .await
     }
 
+    /// Runs a statement that may return several result sets, and returns them followed by its final outcome.
+    pub(crate) async fn run_with_all_results(&mut self, sql: &str, is_prepared: bool) -> Vec<Outcome> {
+        let mut results = Vec::new();
+        let last = self.outcome(async |conn| match is_prepared {
+            true => read_all(conn.exec_iter(sql, ()).await?, &mut results).await,
+            false => read_all(conn.query_iter(sql).await?, &mut results).await,
+        });
+        let last = last.await;
+        results.push(last);
+        results
+    }
+
     async fn outcome(&mut self, work: impl AsyncFnOnce(&mut Conn) -> Result<Outcome, Error>) -> Outcome {
         self.waited = Duration::ZERO;
         if self.conn.is_none()
@@ -182,11 +194,7 @@ async fn read<P: Protocol>(mut result: QueryResult<'_, '_, P>, is_ours: bool) ->
         result.drop_result().await?;
         return Ok(Outcome::Done { affected });
     }
-    let mut rows: Vec<Row> = Vec::new();
-    while let Some(row) = result.next().await? {
-        let cells = row.unwrap().into_iter().zip(columns.iter());
-        rows.push(cells.map(|(value, column)| text(value, column)).collect());
-    }
+    let rows = read_rows(&mut result, &columns).await?;
     result.drop_result().await?;
     let is_wrong = |(at, column): (usize, &Column)| {
         column.flags().contains(ColumnFlags::NOT_NULL_FLAG) && rows.iter().any(|row| row[at].is_none())
@@ -195,6 +203,31 @@ async fn read<P: Protocol>(mut result: QueryResult<'_, '_, P>, is_ours: bool) ->
         return Ok(Outcome::Broken("NULL in a column that is marked NOT NULL".into()));
     }
     Ok(Outcome::Rows(rows))
+}
+
+/// Appends every result set to `sets`, and returns the outcome that follows them.
+async fn read_all<P: Protocol>(
+    mut result: QueryResult<'_, '_, P>,
+    sets: &mut Vec<Outcome>,
+) -> Result<Outcome, Error> {
+    while let Some(columns) = result.columns().filter(|columns| !columns.is_empty()) {
+        sets.push(Outcome::Rows(read_rows(&mut result, &columns).await?));
+    }
+    let affected = result.affected_rows();
+    result.drop_result().await?;
+    Ok(Outcome::Done { affected })
+}
+
+async fn read_rows<P: Protocol>(
+    result: &mut QueryResult<'_, '_, P>,
+    columns: &[Column],
+) -> Result<Vec<Row>, Error> {
+    let mut rows = Vec::new();
+    while let Some(row) = result.next().await? {
+        let cells = row.unwrap().into_iter().zip(columns);
+        rows.push(cells.map(|(value, column)| text(value, column)).collect());
+    }
+    Ok(rows)
 }
 
 /// Formats a value as the text protocol would. Doubles are rounded to nine significant digits, because

@@ -11,6 +11,9 @@
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
 //!   after each step.
 //! - [`chain`](mod@chain) replicates random DML and DDL through Ilmenite while it kills the servers.
+//! - [`programs`](mod@programs) runs DML on tables with random triggers, functions and procedures, and
+//!   compares every effect with MySQL.
+//! - [`fulltext`](mod@fulltext) compares the matches, relevance and errors of full-text searches with MySQL.
 //! - [`collation_order`] compares the order and equality of characters with MySQL or MariaDB, for each
 //!   collation.
 //! - [`type_pairs`] compares every function on every pair of types with MySQL or MariaDB.
@@ -28,9 +31,11 @@ mod check;
 mod client;
 mod collation_order;
 mod compare;
+mod fulltext;
 mod generator;
 mod history;
 mod known_differences;
+mod programs;
 mod reduce;
 mod rng;
 mod round;
@@ -42,7 +47,9 @@ mod type_pairs;
 
 pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;
+pub use fulltext::{FulltextSettings, fulltext};
 pub use history::{HistorySettings, histories};
+pub use programs::{ProgramSettings, programs};
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};
 pub use server::StoreKind;

@@ -56,6 +56,14 @@ struct Arguments {
     /// the servers this many times. Another Ilmenite takes the place of a server that is not specified.
     #[arg(long, value_name = "KILLS")]
     chain: Option<u32>,
+    /// Run statements on tables with random triggers, functions and procedures for --minutes, and compare
+    /// with --peer, or by default with a second Ilmenite. With --replay, minimize one seed's difference.
+    #[arg(long)]
+    programs: bool,
+    /// Run full-text searches on random documents for --minutes, and compare with --peer, or by default with
+    /// a second Ilmenite.
+    #[arg(long)]
+    fulltext: bool,
     /// Path of the mysqld or mariadbd at the start of the chain.
     #[arg(long, requires = "chain")]
     source: Option<PathBuf>,
@@ -75,6 +83,18 @@ fn store_kind(text: &str) -> Result<StoreKind, String> {
         url if url.starts_with("tikv://") => Ok(StoreKind::Cluster(url.into())),
         _ => Err("expected embedded, process or a tikv:// URL".into()),
     }
+}
+
+async fn fulltext(settings: Settings) -> Result<Vec<String>, String> {
+    let first = settings.seeds[0];
+    ilmenite_oracle::fulltext(ilmenite_oracle::FulltextSettings {
+        server: settings.server,
+        store: settings.store,
+        mysqld: settings.peer,
+        seeds: first..first.saturating_add(settings.rounds),
+        duration: settings.patience,
+    })
+    .await
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -142,6 +162,21 @@ async fn main() -> ExitCode {
             })
             .await?;
             return Ok(found);
+        }
+        if arguments.programs {
+            let first = settings.seeds[0];
+            return ilmenite_oracle::programs(ilmenite_oracle::ProgramSettings {
+                server: settings.server,
+                store: settings.store,
+                mysqld: settings.peer,
+                seeds: first..first.saturating_add(settings.rounds),
+                duration: settings.patience,
+                reduce: arguments.replay,
+            })
+            .await;
+        }
+        if arguments.fulltext {
+            return fulltext(settings).await;
         }
         if arguments.pairs {
             return ilmenite_oracle::pairs(&settings.server, settings.peer.as_deref(), &settings.arbiters)

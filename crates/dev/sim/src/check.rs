@@ -31,7 +31,7 @@ const CLEARED: Duration = Duration::from_secs(70);
 const CHECK_MISSING: u16 = 3821;
 /// The error codes caused by concurrent repartitioning: the index is invalid for the table's partitioning, or
 /// a partition or index no longer exists.
-const OF_PARTITIONS: [u16; 7] = [1176, 1503, 1505, 1507, 1508, 1735, 8200];
+const OF_PARTITIONS: [u16; 8] = [1176, 1214, 1503, 1505, 1507, 1508, 1735, 8200];
 
 /// Periodically checks that every readable index matches its table, and that recoverable tables still have
 /// their rows.
@@ -119,9 +119,13 @@ fn statement(job: &Job) -> String {
                 None => c.column.to_string(),
             });
             let name = spec.name.as_ref().map(|n| n.to_string()).unwrap_or_default();
-            let unique = if spec.unique { "UNIQUE " } else { "" };
+            let kind = match (spec.unique, &spec.fulltext) {
+                (true, _) => "UNIQUE ",
+                (false, Some(_)) => "FULLTEXT ",
+                (false, None) => "",
+            };
             format!(
-                "ADD {unique}INDEX {name} ({})",
+                "ADD {kind}INDEX {name} ({})",
                 parts.collect::<Vec<_>>().join(", ")
             )
         }

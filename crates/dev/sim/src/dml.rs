@@ -326,7 +326,11 @@ fn random_change(
     let dml = &sim.settings.dml;
     let id = rng.random_range(0..dml.rows_each) * dml.clients as i64 + me as i64;
     let a = (!rng.random_bool(0.1)).then(|| rng.random_range(0..dml.values));
-    let b = ["x", "y", "zz"][rng.random_range(0..3)].to_owned();
+    let texts = match sim.settings.fulltext {
+        true => crate::fulltext::TEXTS,
+        false => ["x", "y", "zz"],
+    };
+    let b = texts[rng.random_range(0..3)].to_owned();
     // Usually choose a write that can succeed, given the known state of the row.
     let known = mine.get(&(table, id)).cloned().unwrap_or_else(|| {
         let mut possible = sim.oracle.possible((table, id));

@@ -150,6 +150,9 @@ async fn undo(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
 fn random_index(sim: &Sim, rng: &mut StdRng) -> IndexSpec {
     let n = sim.jobs.next_index.fetch_add(1, Ordering::Relaxed);
     let name = format!("i{n}");
+    if sim.settings.fulltext && rng.random_bool(0.5) {
+        return crate::fulltext::random_index(&name, rng);
+    }
     let columns: &[&str] = match rng.random_range(0..9) {
         8 => {
             return IndexSpec {

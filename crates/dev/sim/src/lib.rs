@@ -12,6 +12,7 @@
 //! - `node.rs` assembles a node, `task_kinds.rs` wraps its task kinds, and `sim.rs` tracks the running nodes.
 //! - `dml.rs`, `jobs.rs` and `recover.rs` are the clients, and `oracle.rs` records the outcomes that they
 //!   observed.
+//! - `fulltext.rs` adds FULLTEXT indexes to some runs, and checks their entries.
 //! - `nemesis.rs` injects faults, and `newer_version.rs` simulates a newer Ilmenite version that shares the
 //!   store.
 //! - `check.rs` checks the invariants, and `mutation.rs` defines deliberate bugs that the checks must detect.
@@ -31,6 +32,7 @@ pub mod bucket_state;
 pub mod check;
 pub mod data_model;
 pub mod dml;
+mod fulltext;
 pub mod heap;
 pub mod jobs;
 pub mod link;

@@ -237,6 +237,8 @@ impl<'a> NewerVersionChange<'a> {
             invisible: false,
             condition: String::new(),
             multi_valued: false,
+            fulltext: None,
+            spatial: false,
             value_version: 1,
             readable_since: 0,
             building_job: None,

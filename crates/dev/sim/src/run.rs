@@ -171,6 +171,7 @@ pub async fn verdict(sim: &Arc<Sim>) {
     check::rows_are_as_acknowledged(sim);
     recover::rows_are_kept(sim);
     check::indexes_equal_tables(sim).await;
+    crate::fulltext::entries_match_rows(sim);
     check::jobs_ended_rightly(sim);
 }
 

@@ -58,6 +58,8 @@ pub struct Settings {
     /// Whether tables start out partitioned. Rows then move between partitions, and clients repartition the
     /// tables.
     pub divided: bool,
+    /// Whether rows have several words, and half of the new indexes are FULLTEXT indexes.
+    pub fulltext: bool,
     /// The initial number of rows in each table.
     pub rows_first: i64,
     pub dml: DmlSettings,
@@ -161,6 +163,7 @@ impl Settings {
             },
             tables: rng.random_range(1..=2),
             divided: seed % 4 == 3,
+            fulltext: seed % 4 != 3 && seed % 5 == 3,
             rows_first: [0, 3, 40, 300][rng.random_range(0..4)],
             dml: DmlSettings {
                 clients,

@@ -212,6 +212,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             partition: divided.then(|| Box::new(hash(3))),
             new_division: None,
             ends_with_transaction: false,
+            triggers: Vec::new(),
             options: Default::default(),
             unknown: Default::default(),
         },
@@ -260,6 +261,8 @@ pub fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         comment: String::new(),
         if_not_exists: false,
         implicit: false,
+        fulltext: None,
+        spatial: false,
         condition: None,
         global: false,
     }

@@ -1,12 +1,14 @@
 //! Tests several SQL node processes that share one store. Any node accepts statements, one node is the DDL
 //! owner, all nodes run subtasks, and the cluster survives the loss of any node.
 
+mod fulltext;
 mod isolation;
 mod large_transactions;
 mod locking_writers;
 mod projection;
 mod pushdown;
 mod shuffle;
+mod triggers;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,7 @@ mod api;
 mod browser;
 mod job_control;
 mod pages;
+mod programs;
 mod scalability;
 mod statements;
 mod webhooks;

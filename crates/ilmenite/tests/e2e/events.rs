@@ -1,6 +1,7 @@
 //! Tests that events run across a failover, and that a restored copy of a store does not run them.
 
-use crate::support::cluster::{Cluster, lease_arg};
+use crate::shipping::wait_for_checkpoint;
+use crate::support::cluster::Cluster;
 use crate::support::{Server, binary, output, run, value, wait_until};
 
 const TICK: &str = "CREATE TABLE ticks (at DATETIME); \
@@ -21,7 +22,7 @@ async fn wait_for_more_ticks(server: &Server) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_owner_takes_over_the_events_and_counts_their_failures() {
-    let mut cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
+    let mut cluster = Cluster::start(2, &[], &[]).await;
     let conn = &mut cluster.nodes[0].connect().await;
     run(conn, TICK).await;
     wait_for_more_ticks(&cluster.nodes[1]).await;
@@ -41,10 +42,10 @@ async fn new_owner_takes_over_the_events_and_counts_their_failures() {
 async fn restored_store_runs_no_events_until_the_scheduler_is_turned_on() {
     let archive = tempfile::tempdir().expect("a temporary directory");
     let uri = format!("file://{}", archive.path().display());
-    let mut server = Server::stopped(None, &["--ship-to", &uri, "--ship", "sync"]);
+    let mut server = Server::stopped(None, &["--ship-to", &uri]);
     server.restart().await;
     run(&mut server.connect().await, TICK).await;
-    wait_for_more_ticks(&server).await;
+    wait_for_checkpoint(&server).await;
     server.stop().await;
     let (mut copy, mut command) = (Server::stopped(None, &[]), binary());
     command

@@ -24,6 +24,14 @@ const BUILDS: [(&str, &str); 4] = [
         "ALTER TABLE w ADD UNIQUE INDEX u_sid (s(20), id), ADD INDEX i_k (k)",
     ),
 ];
+const FULLTEXT_BUILDS: [(&str, &str); 3] = [
+    ("f_s", "ALTER TABLE w ADD FULLTEXT f_s (s)"),
+    ("f_sc", "ALTER TABLE w ADD FULLTEXT f_sc (s, c)"),
+    (
+        "f_n",
+        "ALTER TABLE w ADD FULLTEXT f_n (s) WITH PARSER ngram, ADD UNIQUE INDEX u_u (u)",
+    ),
+];
 
 async fn indexes(conn: &mut Conn) -> Vec<String> {
     let sql = "SELECT DISTINCT INDEX_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = 'test' AND
@@ -41,7 +49,7 @@ async fn drop_indexes(conn: &mut Conn) {
     }
 }
 
-async fn kill_at_random(rounds: u64, count: i64, seed: u64) {
+async fn kill_at_random(builds: &[(&str, &'static str)], rounds: u64, count: i64, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut server = Server::for_rows(count).await;
     let mut conn = server.connect().await;
@@ -56,7 +64,7 @@ async fn kill_at_random(rounds: u64, count: i64, seed: u64) {
     // Measure each build without a kill, to get the interval from which kill times are drawn.
     let mut typical = Vec::new();
     load.start(server.opts(), false).await;
-    for (_, ddl) in BUILDS {
+    for (_, ddl) in builds {
         let began = Instant::now();
         job::run_unaided(&server, &mut conn, ddl).await;
         typical.push(began.elapsed());
@@ -69,8 +77,8 @@ async fn kill_at_random(rounds: u64, count: i64, seed: u64) {
     // Build times vary, so run extra rounds until at least one kill has interrupted a job.
     while round < rounds || (resumed == 0 && round < 4 * rounds.max(3)) {
         round += 1;
-        let which = rng.random_range(0..BUILDS.len());
-        let (name, ddl) = BUILDS[which];
+        let which = rng.random_range(0..builds.len());
+        let (name, ddl) = builds[which];
         let newest_before = job::newest(&mut conn).await.id;
         load.start(server.opts(), true).await;
         let mut alter_conn = server.connect().await;
@@ -141,16 +149,28 @@ async fn jobs_resume_after_sigkill() {
     within(
         600,
         "the rounds",
-        kill_at_random(rounds(1, 6), by_tier(10_000, 40_000), seed),
+        kill_at_random(&BUILDS, rounds(1, 6), by_tier(10_000, 40_000), seed),
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fulltext_builds_resume_after_sigkill() {
+    let builds = &FULLTEXT_BUILDS[..by_tier(1, 3)];
+    let kills = kill_at_random(builds, rounds(1, 6), by_tier(3000, 10_000), seed());
+    within(600, "the rounds", kills).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak test (minutes): cargo test --release --test e2e kill:: -- --ignored --nocapture"]
 async fn jobs_resume_after_each_of_a_hundred_sigkills() {
     let seed = seed();
-    within(3600, "the rounds", kill_at_random(100, 200_000, seed)).await;
+    within(
+        3600,
+        "the rounds",
+        kill_at_random(&[&BUILDS[..], &FULLTEXT_BUILDS].concat(), 100, 200_000, seed),
+    )
+    .await;
 }
 
 /// A dropped index is still maintained during the undo window, so undo is instant. The index must match its

@@ -72,6 +72,41 @@ async fn histories_on_a_store_process_match_the_reference() {
     check_histories(StoreKind::Process, 41..41 + rounds(2, 12)).await;
 }
 
+/// Runs random triggers, functions and procedures, and compares their effects with a reference database: the
+/// MySQL server binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite.
+#[tokio::test]
+async fn stored_programs_match_the_reference() {
+    share_machine();
+    let settings = ilmenite_oracle::ProgramSettings {
+        server: env!("CARGO_BIN_EXE_ilmenite").into(),
+        store: StoreKind::Embedded,
+        mysqld: std::env::var_os("ILMENITE_MYSQLD").map(Into::into),
+        seeds: 1..1 + rounds(8, 200),
+        duration: PATIENCE,
+        reduce: false,
+    };
+    let found = ilmenite_oracle::programs(settings).await;
+    let found = found.expect("the servers start");
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+/// Runs random full-text searches, and compares their results with a reference database: the MySQL server
+/// binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite that rebuilds its indexes after each change.
+#[tokio::test]
+async fn full_text_searches_match_the_reference() {
+    share_machine();
+    let settings = ilmenite_oracle::FulltextSettings {
+        server: env!("CARGO_BIN_EXE_ilmenite").into(),
+        store: StoreKind::Embedded,
+        mysqld: std::env::var_os("ILMENITE_MYSQLD").map(Into::into),
+        seeds: 1..1 + rounds(4, 100),
+        duration: PATIENCE,
+    };
+    let found = ilmenite_oracle::fulltext(settings).await;
+    let found = found.expect("the servers start");
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
 /// Replicates random DML and DDL through three Ilmenite servers, and kills each of them. In the long tier, the
 /// two ends are MySQL if `ILMENITE_MYSQLD` is set.
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Tests third-party programs against the server, if they are installed: the command-line client, the dump
 //! tool and sysbench.
 
+mod dumps;
+
 use std::process::Command;
 
 use ilmenite_testkit::by_tier;

@@ -111,7 +111,7 @@ async fn checkpoint_ms(conn: &mut Conn) -> u64 {
         >> 18
 }
 
-async fn wait_for_checkpoint(server: &Server) {
+pub(crate) async fn wait_for_checkpoint(server: &Server) {
     let now_ms = wall_ms();
     let has_passed = || async { checkpoint_ms(&mut server.connect().await).await > now_ms };
     wait_until(90, "the log is shipped", has_passed).await;

@@ -68,6 +68,13 @@ fn seed_whose_faults_end_with_an_unreadable_table_passes() {
     run(869..870, Duration::from_secs(600));
 }
 
+/// Of the seeds that `fixed_seeds_pass` runs in the fast tier, none has FULLTEXT indexes.
+#[test]
+fn seed_with_fulltext_indexes_passes() {
+    assert!(ilmenite_sim::settings::Settings::of(8, None).fulltext);
+    run(8..9, Duration::from_secs(600));
+}
+
 /// Runs consecutive seeds from the seed of the test run, which is new on each run of the long tier.
 #[test]
 fn new_seeds_pass() {

@@ -18,7 +18,7 @@ async fn triggers_lose_no_update_across_nodes_and_are_undone_after_a_spill() {
          DECLARE CONTINUE HANDLER FOR 1062 BEGIN END; \
          UPDATE counter SET n = n + 1 WHERE id = 1; \
          INSERT INTO log SELECT NEW.id, n, REPEAT('x', NEW.size) FROM counter; \
-         INSERT INTO log VALUES (-NEW.id, NULL, ''), (NEW.id, NULL, ''); END",
+         INSERT INTO log VALUES (NEW.id, NULL, ''), (-NEW.id, NULL, ''); END",
     ] {
         run(&mut conn, statement).await;
     }

@@ -1,0 +1,80 @@
+//! Generates expressions over the names in a scope. They use few operators, because other generators test the
+//! built-in functions.
+
+use super::generator::{Generator, Scope, TABLES};
+
+impl Generator {
+    /// Returns an integer expression without side effects, nested at most `depth` levels deep.
+    pub(super) fn integer(&mut self, scope: &Scope, depth: usize) -> String {
+        if depth == 0 || self.rng.percent(40) {
+            return match self.rng.below(100) {
+                0..60 if !scope.integers.is_empty() => self.rng.pick(&scope.integers).clone(),
+                94..96 => "200".into(),
+                96.. => "NULL".into(),
+                _ => self.rng.below(9).to_string(),
+            };
+        }
+        let (left, right) = (self.integer(scope, depth - 1), self.integer(scope, depth - 1));
+        match self.rng.below(6) {
+            0 => format!("IFNULL({left}, {right})"),
+            1 => format!("IF({}, {left}, {right})", self.condition(scope)),
+            2 => format!("(({left} + {right}) % 9)"),
+            3 => format!("({left} - {right})"),
+            _ => format!("({left} + {right})"),
+        }
+    }
+
+    /// Returns an integer expression that may call a function or read a table. It must be used where the
+    /// number of evaluations is defined.
+    pub(super) fn value(&mut self, scope: &Scope) -> String {
+        let operand = self.integer(scope, 2);
+        let callable = self
+            .functions
+            .iter()
+            .filter(|function| function.level >= scope.level);
+        let names: Vec<_> = callable.map(|function| function.name.clone()).collect();
+        match self.rng.below(100) {
+            0..20 if !names.is_empty() => format!("{}({operand})", self.rng.pick(&names)),
+            20..23 if !names.is_empty() => {
+                format!(
+                    "{}({}({operand})) + 1",
+                    self.rng.pick(&names),
+                    self.rng.pick(&names)
+                )
+            }
+            _ => operand,
+        }
+    }
+
+    /// Returns a value as [`Self::value`] does, or a subquery.
+    pub(super) fn value_or_subquery(&mut self, scope: &Scope) -> String {
+        if self.rng.percent(80) {
+            return self.value(scope);
+        }
+        let (table, bound) = (self.rng.below(TABLES), self.integer(scope, 1));
+        let result = self.rng.pick(&["COUNT(*)", "MAX(a)", "MIN(b)", "a"]);
+        format!("(SELECT {result} FROM t{table} WHERE id >= {bound})")
+    }
+
+    pub(super) fn condition(&mut self, scope: &Scope) -> String {
+        let (left, right) = (self.integer(scope, 0), self.integer(scope, 0));
+        match self.rng.below(8) {
+            0 => format!("{left} IS NULL"),
+            1 => format!("{left} IN ({right}, 2, 3)"),
+            2 => format!("NOT ({left} <=> {right})"),
+            _ => format!("{left} {} {right}", self.rng.pick(&["<", "<=", "=", "<>", ">"])),
+        }
+    }
+
+    pub(super) fn string(&mut self, scope: &Scope) -> String {
+        let text = match self.rng.below(10) {
+            0..6 if !scope.strings.is_empty() => self.rng.pick(&scope.strings).clone(),
+            9 => "'far too long a string'".into(),
+            _ => (*self.rng.pick(&["'a'", "'Bb'", "''", "'é'"])).into(),
+        };
+        match self.rng.percent(30) {
+            true => format!("CONCAT({text}, {})", self.integer(scope, 0)),
+            false => text,
+        }
+    }
+}
