@@ -135,9 +135,8 @@ fn unix_timestamp(a: &Args<'_>) -> Result<Datum> {
     if types::eval_type(&a.expr.ty) == EvalType::Int {
         return int(micros / 1_000_000);
     }
-    Ok(Datum::Decimal(
-        Decimal::try_from((i128::from(micros), 6))?.round_to(a.expr.ty.decimal),
-    ))
+    let seconds = Decimal::try_from((i128::from(micros), 6))?;
+    Ok(Datum::Decimal(value::round_decimal(&seconds, a.expr.ty.decimal)))
 }
 
 fn from_unixtime(a: &Args<'_>) -> Result<Datum> {
