@@ -97,7 +97,16 @@ impl ProgramText<'_> {
 }
 
 impl ProgramParser<'_, '_> {
-    fn enter(&mut self, Segment { place, tokens }: Segment) -> Parse<()> {
+    fn enter(&mut self, Segment { place, mut tokens }: Segment) -> Parse<()> {
+        // As in MySQL, a misplaced optimizer hint is a comment. It must not hide the keyword that follows it.
+        let mut takes_hints = false;
+        tokens.retain(|token| {
+            if matches!(token.token, Token::Whitespace(_)) {
+                return takes_hints;
+            }
+            takes_hints = is_any_word(token, &["SELECT", "INSERT", "REPLACE", "UPDATE", "DELETE"]);
+            true
+        });
         let is_placeholder = |token: &&TokenWithSpan| matches!(token.token, Token::Placeholder(_));
         if let Some(placeholder) = tokens.iter().find(is_placeholder) {
             return Err(ParseFailure::At(place_of(placeholder).start));
