@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use geo::coordinate_position::CoordPos;
-use geo::{Coord, CoordinatePosition, Relate};
+use geo::{Coord, CoordinatePosition, HasDimensions, Relate};
 use ilmenite_error::{Error, Result};
 
 use crate::geodesic;
@@ -165,6 +165,8 @@ impl Relater<'_> {
         for member in members {
             match self.position(member, part)? {
                 Position::Outside => {}
+                // Points do not help to cover a line, and neither do lines to cover a polygon.
+                Position::PartlyCovered if member.dimensions() < part.dimensions() => {}
                 Position::Inside if matches!(member, Shape::Polygon(_) | Shape::MultiPolygon(_)) => {
                     return Ok((Position::Inside, Position::Inside));
                 }
