@@ -60,6 +60,9 @@ impl Binder<'_> {
             |(key, _): &(Expr, bool)| is_constant(key) || exprs.iter().any(|known| same_expr(known, key));
         let computed = if distinct && self.mode(SqlMode::ONLY_FULL_GROUP_BY) && !order.iter().all(is_selected)
         {
+            if !grouped {
+                self.add_relevance_of_selected(level, &mut exprs);
+            }
             self.order_of_distinct(&exprs, &columns, std::mem::take(&mut order))?
         } else {
             Vec::new()
@@ -107,6 +110,22 @@ impl Binder<'_> {
         })
     }
 
+    /// Appends a hidden column for each search whose columns are all selected. Duplicate rows have the same
+    /// relevance, so a DISTINCT query can be ordered by it.
+    fn add_relevance_of_selected(&self, level: usize, selected: &mut Vec<Expr>) {
+        let block = &self.blocks[level];
+        for search in &block.searches {
+            let is_selected = |column: &usize| {
+                let wanted = block.sources[search.source].slot_of(*column);
+                (selected.iter())
+                    .any(|expr| matches!(expr.op, Op::Column { slot, .. } if Some(slot) == wanted))
+            };
+            if search.request.columns.iter().all(is_selected) {
+                selected.push(Expr::relevance(search.slot, "relevance"));
+            }
+        }
+    }
+
     /// Rewrites the ORDER BY keys of a DISTINCT query in terms of its result columns. Returns error 3065 if a
     /// key needs a column that is not selected.
     fn order_of_distinct(
@@ -118,6 +137,7 @@ impl Binder<'_> {
         let mut done = BTreeSet::new();
         let keys = order.into_iter().enumerate().map(|(key_at, (key, descending))| {
             let mut shown = |expr: &Expr| match selected.iter().position(|known| same_expr(known, expr)) {
+                Some(at) if at >= columns.len() => Ok(Some(Expr::relevance(at, "relevance"))),
                 Some(at) => Ok(Some(columns[at].value(at))),
                 None if matches!(expr.op, Op::Column { .. }) => Err(Error::order_by_not_in_select(
                     key_at + 1,
