@@ -16,8 +16,8 @@ mod host;
 mod signal;
 
 use futures::future::BoxFuture;
-use ilmenite_error::{Error, Result, Warning, WarningLevel};
-use ilmenite_parser::ParsedStatement;
+use ilmenite_error::{Error, Result, Warning, WarningLevel, code};
+use ilmenite_parser::{Call, ParsedStatement};
 use sqlparser::ast as sql;
 
 use crate::instruction::{Handler, Instruction, Op, Program, Target, VariableKind};
@@ -105,7 +105,7 @@ impl<'a> Interpreter<'a> {
         match &instruction.op {
             Op::Statement(statement) => self.host.run(statement).await?,
             Op::SelectInto { query, targets } => self.select_into(query, targets).await?,
-            Op::Call { call, targets } => self.host.call(call, targets).await?,
+            Op::Call { call, targets } => self.call(call, targets).await?,
             Op::Set { slot, value } => self.set(*slot, value.as_deref()).await?,
             Op::JumpUnless { condition, to } => {
                 if !self.host.test(condition).await? {
@@ -156,12 +156,44 @@ impl<'a> Interpreter<'a> {
             }
             None => Ok(TypedValue::null()),
         };
-        let assigned = value.and_then(|value| self.host.assign(&target, value));
-        // As in MySQL, a CONTINUE handler finds NULL in a variable whose assignment failed.
-        if assigned.is_err() && matches!(kind, VariableKind::Local(_) | VariableKind::Parameter(..)) {
-            self.host.assign(&target, TypedValue::null())?;
+        match value {
+            Ok(value) => self.assign(&target, value),
+            // As in MySQL, a handler finds NULL in the target, unless the evaluation never started.
+            Err(error) => {
+                let has_started = match kind {
+                    VariableKind::CaseValue => false,
+                    VariableKind::New if error.code == code::unknown_column => false,
+                    _ => error.code != code::no_such_table,
+                };
+                if has_started {
+                    self.host.assign(&target, TypedValue::null())?;
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Stores a value. If it does not fit, a variable becomes NULL as in MySQL. A column of NEW keeps its value,
+    /// where MySQL would store a truncated one.
+    fn assign(&mut self, target: &Target, value: TypedValue) -> Result<()> {
+        let assigned = self.host.assign(target, value);
+        if assigned.is_err()
+            && let Target::Slot(slot) = target
+            && !matches!(self.program.variables[*slot].kind, VariableKind::New)
+        {
+            self.host.assign(target, TypedValue::null())?;
         }
         assigned
+    }
+
+    async fn call(&mut self, call: &Call, targets: &[Option<Target>]) -> Result<()> {
+        let assignable: Vec<bool> = targets.iter().map(Option::is_some).collect();
+        for (position, value) in self.host.call(call, &assignable).await? {
+            if let Some(target) = &targets[position] {
+                self.assign(target, value)?;
+            }
+        }
+        Ok(())
     }
 
     async fn select_into(&mut self, query: &ParsedStatement, targets: &[Target]) -> Result<()> {
@@ -175,7 +207,7 @@ impl<'a> Interpreter<'a> {
             return Ok(());
         };
         for (target, value) in targets.iter().zip(row) {
-            self.host.assign(target, value)?;
+            self.assign(target, value)?;
         }
         // As in MySQL, the variables keep the values of the first row.
         match result.is_truncated {
@@ -198,9 +230,9 @@ impl<'a> Interpreter<'a> {
         if result.types.len() != slots.len() {
             return Err(Error::wrong_fetch_variable_count());
         }
-        let row = result.next_row().ok_or_else(Error::no_data)?;
+        let row: Vec<_> = result.next_row().ok_or_else(Error::no_data)?.collect();
         for (slot, value) in slots.iter().zip(row) {
-            self.host.assign(&Target::Slot(*slot), value)?;
+            self.assign(&Target::Slot(*slot), value)?;
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use ilmenite_error::{Error, Result, Warning, WarningLevel, Warnings};
 use ilmenite_parser::{ConditionItem, DiagnosticsItem};
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 use sqlparser::ast as sql;
 
 use super::handlers::RunningHandler;
@@ -94,8 +94,11 @@ fn integer(value: i64) -> TypedValue {
 }
 
 fn string(text: &str) -> TypedValue {
+    let mut field_type = FieldType::new(TypeCode::VarString);
+    // MySQL's items are case-insensitive. Its utf8mb3 could not hold every message.
+    field_type.collation = Collation::UTF8MB4_GENERAL_CI;
     TypedValue {
         value: Datum::text(text),
-        field_type: FieldType::new(TypeCode::VarString),
+        field_type,
     }
 }

@@ -81,8 +81,9 @@ pub trait Host: Send {
     /// Runs a query, and stops it if it has more than `max_rows` rows.
     async fn query(&mut self, query: &ParsedStatement, max_rows: usize) -> Result<RowBuffer>;
 
-    /// Calls a procedure, and assigns its OUT parameters to `targets`.
-    async fn call(&mut self, call: &Call, targets: &[Option<Target>]) -> Result<()>;
+    /// Calls a procedure, and returns the positions and values of its OUT and INOUT parameters. `assignable`
+    /// specifies for each argument whether it can receive a value.
+    async fn call(&mut self, call: &Call, assignable: &[bool]) -> Result<Vec<(usize, TypedValue)>>;
 
     /// Ends the result set that a failed statement had begun to send, if there is one.
     async fn end_partial_result(&mut self) -> Result<()>;

@@ -389,14 +389,9 @@ impl Host for ProgramHost<'_> {
         }
     }
 
-    async fn call(&mut self, call: &Call, targets: &[Option<Target>]) -> Result<()> {
-        let assignable: Vec<bool> = targets.iter().map(Option::is_some).collect();
-        for output in self.call_procedure(call, &assignable).await? {
-            if let Some(target) = &targets[output.position] {
-                self.assign(target, output.value)?;
-            }
-        }
-        Ok(())
+    async fn call(&mut self, call: &Call, assignable: &[bool]) -> Result<Vec<(usize, TypedValue)>> {
+        let outputs = self.call_procedure(call, assignable).await?.into_iter();
+        Ok(outputs.map(|output| (output.position, output.value)).collect())
     }
 
     async fn end_partial_result(&mut self) -> Result<()> {

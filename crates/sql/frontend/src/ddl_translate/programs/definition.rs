@@ -90,6 +90,8 @@ pub(super) fn context(
     body: Option<&ProgramBody>,
 ) -> Result<ProgramContext> {
     let definer = named_definer(ctx, definer);
+    // A MySQL replica would stop at a name that is too long.
+    crate::accounts::check_name(&definer.user)?;
     let definer = accept_definer(ctx, definer)?;
     // The text is stored as UTF-8. A dump writes it unchanged, under the character set that is recorded here.
     let is_ascii = ctx.statement.text.is_ascii() && body.is_none_or(|body| body.text.is_ascii());
