@@ -39,10 +39,14 @@ impl WarningSink {
     }
 
     pub(crate) fn push(&self, level: WarningLevel, error: Error) {
+        self.add(Warning::new(level, error));
+    }
+
+    pub fn add(&self, warning: Warning) {
         self.total.fetch_add(1, Ordering::Relaxed);
         let mut kept = self.kept.lock();
         if kept.len() < self.max_kept {
-            kept.push(Warning::new(level, error));
+            kept.push(warning);
         }
     }
 

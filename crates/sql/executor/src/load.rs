@@ -144,6 +144,7 @@ async fn load_by_row<'s>(
             .any(|item| matches!(item, LoadItem::Column(column) if *column == at))
     };
     let rules = NullRules {
+        ignore_keeps_row: false,
         is_omitted: &|at| !is_assigned(at) && !is_field(at),
         replacement: &|at| match is_assigned(at) {
             true => column_value(

@@ -183,6 +183,7 @@ impl<'a> RowByRow<'a> {
         let is_single = !inserted.several;
         let type_of = |column: usize| &table.info().columns[column].field_type;
         let rules = NullRules {
+            ignore_keeps_row: inserted.are_of_query,
             is_omitted: &|at| !plan.columns.contains(&at),
             replacement: &|at| column_value(&table, at, Datum::Null, type_of(at), eval, is_single),
         };

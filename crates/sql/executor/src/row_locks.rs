@@ -64,10 +64,11 @@ pub(crate) fn lock_modes(planned: &PlannedStatement) -> impl Iterator<Item = Loc
     nested.chain(own).chain(planned.correlated_lock)
 }
 
-/// The rows that a statement's correlated locking subqueries have read. They are locked when the statement
-/// has run. If one of them has changed by then, the statement is retried.
+/// The rows that a statement's correlated or implicitly locking subqueries have read. They are locked when the
+/// statement has run. If one of them has changed by then, the statement is retried.
 pub(crate) struct CorrelatedLocks {
     locker: RowLocker,
+    is_implicit: bool,
     keys: Mutex<(BTreeSet<Bytes>, ilmenite_base::memory::MemoryReservation)>,
 }
 
@@ -84,12 +85,17 @@ impl CorrelatedLocks {
             return Ok(None);
         };
         if lock_modes(planned).any(|mode| mode.wait == LockWait::SkipLocked) {
+            // Implicit locks would wait for the rows that the statement has skipped.
+            if mode.is_implicit {
+                return Ok(None);
+            }
             return Err(Error::not_supported_yet(
                 "SKIP LOCKED in a statement with a locking clause in a correlated subquery or recursive CTE",
             ));
         }
         Ok(Some(CorrelatedLocks {
             locker: RowLocker::new(mode, env, for_update_ts),
+            is_implicit: mode.is_implicit,
             keys: Mutex::new((BTreeSet::new(), env.statement.memory.holder())),
         }))
     }
@@ -101,6 +107,11 @@ impl CorrelatedLocks {
             keys.insert(Bytes::copy_from_slice(key));
         }
         Ok(())
+    }
+
+    /// Returns whether the locks are those of a program's expression, and its subqueries found no rows.
+    pub(crate) fn implicit_read_found_none(&self) -> bool {
+        self.is_implicit && self.keys.lock().0.is_empty()
     }
 
     pub(crate) async fn lock(&self, txn: &mut Transaction) -> Result<()> {

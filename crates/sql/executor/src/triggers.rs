@@ -39,6 +39,9 @@ pub(crate) struct NullRules<'r> {
     pub is_omitted: &'r (dyn Fn(usize) -> bool + Sync),
     /// Returns the value to store in place of a NULL that the statement gave, or the statement's error.
     pub replacement: &'r (dyn Fn(usize) -> Result<Datum> + Sync),
+    /// Whether IGNORE replaces a NULL that a trigger assigned, instead of skipping the row. In MySQL, only
+    /// INSERT … SELECT does that.
+    pub ignore_keeps_row: bool,
 }
 
 /// A table to which a statement writes one row at a time.
@@ -177,9 +180,13 @@ impl<'a> TriggeredTable<'a> {
                     continue;
                 }
                 if assigned.get(at) == Some(&true) {
-                    // A NULL that a trigger assigns is never replaced, whatever the SQL mode.
+                    // A NULL that a trigger assigns is an error, whatever the SQL mode.
                     self.write.forgive(Error::column_cannot_be_null(&column.name))?;
-                    return Ok(false);
+                    if !rules.ignore_keeps_row {
+                        return Ok(false);
+                    }
+                    row[at] = Datum::implicit_default(&column.field_type);
+                    continue;
                 }
                 let mark = eval.warnings.mark();
                 row[at] = match (of_omitted, (rules.is_omitted)(at)) {

@@ -12,6 +12,8 @@ pub enum LockWait {
 pub struct LockMode {
     pub wait: LockWait,
     pub is_for_update: bool,
+    /// Whether the query has no locking clause, and locks because it is in an expression of a stored program.
+    pub is_implicit: bool,
 }
 
 impl LockMode {
@@ -20,6 +22,7 @@ impl LockMode {
         LockMode {
             wait: self.wait.max(other.wait),
             is_for_update: self.is_for_update || other.is_for_update,
+            is_implicit: self.is_implicit && other.is_implicit,
         }
     }
 }

@@ -19,7 +19,8 @@ pub struct PlannedStatement {
     pub stars: Vec<WildcardExpansion>,
     /// Warnings about parts of the statement that the plan ignores. They are reported on every execution.
     pub warnings: Vec<Error>,
-    /// The lock mode of the locking clauses in correlated subqueries and recursive CTEs, if there are any.
+    /// The lock mode of the implicit locks, and of the locking clauses in correlated subqueries and recursive
+    /// CTEs, if there are any.
     pub correlated_lock: Option<LockMode>,
 }
 

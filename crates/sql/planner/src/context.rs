@@ -8,7 +8,7 @@ use ilmenite_catalog::{IndexInfo, RoutineInfo, RoutineKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, UserVariable};
 use ilmenite_plan::{
-    Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, UsedVariables, VirtualTable,
+    LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, UsedVariables, VirtualTable,
     WildcardExpansion,
 };
 use ilmenite_store::Timestamp;
@@ -60,6 +60,11 @@ pub trait PlanContext: PrivilegeChecker {
         Ok(None)
     }
 
+    /// Returns the lock that a query without a locking clause takes on the rows of `table`, if it takes one.
+    fn implicit_lock(&self, _table: &ResolvedTable) -> Option<LockMode> {
+        None
+    }
+
     /// Returns the type of a system variable, or error 1193 if the variable does not exist.
     fn system_variable_type(&self, name: &str) -> Result<FieldType>;
 }
@@ -102,7 +107,7 @@ pub struct PlanEnv<'a> {
     /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
-    pub(crate) correlated_lock: std::cell::Cell<Option<ilmenite_plan::LockMode>>,
+    pub(crate) correlated_lock: std::cell::Cell<Option<LockMode>>,
 }
 
 impl<'a> PlanEnv<'a> {

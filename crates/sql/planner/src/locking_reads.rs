@@ -4,7 +4,8 @@
 //! A nested locking query becomes a separate plan that runs and takes its locks before the rest of the
 //! statement, which then reads the materialized rows. Grouped rows no longer have keys, so an auxiliary
 //! query, whose result is discarded, locks the underlying rows. A correlated query cannot run first, so the
-//! executor collects the keys that its scans return, and locks them after the statement has run.
+//! executor collects the keys that its scans return, and locks them after the statement has run. The same
+//! applies to the implicit locks of a stored program's expressions.
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateKind, SortOrder};
@@ -41,8 +42,7 @@ impl Binder<'_> {
         self.outermost_read = self.outermost_read.min(before);
         let plan = plan?;
         if is_correlated {
-            let modes = self.env.correlated_lock.get().into_iter().chain(plan.lock);
-            self.env.correlated_lock.set(modes.reduce(LockMode::combined));
+            self.lock_scanned_rows(plan.lock);
             return Ok(unlocked(plan));
         }
         if !plan.lock_keys.is_empty() {
@@ -52,6 +52,27 @@ impl Binder<'_> {
             self.lock_first(rows);
         }
         Ok(QueryPlan { lock: None, ..plan })
+    }
+
+    /// Adds the implicit locks for the tables of a block without a locking clause. Returns whether there are any.
+    pub(crate) fn lock_implicitly(&mut self, level: usize) -> bool {
+        let mut locks = false;
+        for source in 0..self.blocks[level].sources.len() {
+            let table = self.blocks[level].sources[source].table();
+            let mode = table.and_then(|table| self.env.context.implicit_lock(table));
+            if mode.is_some() {
+                self.blocks[level].key_slot(source);
+                self.lock_scanned_rows(mode);
+                locks = true;
+            }
+        }
+        locks
+    }
+
+    /// Makes the executor lock the rows of the scans that have a key slot, after the statement has run.
+    fn lock_scanned_rows(&self, mode: Option<LockMode>) {
+        let modes = self.env.correlated_lock.get().into_iter().chain(mode);
+        self.env.correlated_lock.set(modes.reduce(LockMode::combined));
     }
 
     /// Plans the auxiliary query that locks the input rows of a grouped SELECT. For a lone MIN or MAX, only

@@ -166,6 +166,7 @@ impl Binder<'_> {
                     None => LockWait::Wait,
                 },
                 is_for_update: query.locks.iter().any(|lock| lock.lock_type == LockType::Update),
+                is_implicit: false,
             }),
         };
         let all = query.locks.iter().any(|lock| lock.of.is_none());

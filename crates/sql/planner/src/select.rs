@@ -61,12 +61,15 @@ impl Binder<'_> {
         let keys = clauses.grouped.then_some(&clauses.keys[..]);
         mark_never_null(&self.blocks[level], &mut clauses.items, keys);
         self.take_keys(level, &mut clauses)?;
-        let joinable = self
+        let mut joinable = self
             .joinable(level, &clauses, &tail)
             .filter(|_| select.optimizer_hints.is_empty());
         self.check_columns_read(level)?;
         if let Some(lock) = tail.lock {
             self.carry_keys(level, &tail.lock_of, lock.is_for_update)?;
+        } else if self.lock_implicitly(level) {
+            // Flattening would copy the tables without their key slots.
+            joinable = None;
         }
         self.blocks[level].may_lose_rows =
             tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);

@@ -339,12 +339,14 @@ pub trait StoredPrograms: Send + Sync {
     /// Runs one trigger for one row.
     async fn run_trigger(&self, ctx: &mut SessionContext, firing: TriggerFiring<'_>) -> Result<()>;
 
-    /// Runs a stored function, and returns a value of the type `call.returns`.
+    /// Runs a stored function, and returns a value of the type `call.returns`. If the calling statement has
+    /// IGNORE, an argument that does not fit its parameter is adjusted with a warning.
     async fn call_function(
         &self,
         ctx: &mut SessionContext,
         call: &StoredFunctionCall,
         arguments: Vec<Datum>,
+        has_ignore: bool,
     ) -> Result<Datum>;
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use ilmenite_catalog::ProgramId;
 use ilmenite_error::Error;
+use ilmenite_parser::TableName;
 use ilmenite_planner::same_name;
 use ilmenite_types::{Datum, FieldType};
 
@@ -20,6 +21,8 @@ pub struct ProgramState {
     pub call_stack: Vec<ProgramId>,
     /// Whether one of those programs declares a handler for errors.
     pub has_error_handler: bool,
+    /// Whether the outermost statement that is running triggers or functions is a SELECT.
+    pub(crate) is_called_by_select: bool,
     /// What happens to the result of the current query or expression.
     pub result_use: ResultUse,
     /// The session's compiled programs and their plans. The frontend defines the type.
@@ -44,6 +47,8 @@ pub struct Frame {
     /// The scope whose variables the current statement sees. It is `None` outside a program and for
     /// statements that must see no variables, such as dynamic SQL.
     pub scope: Option<usize>,
+    /// Whether a standalone expression is being evaluated, such as that of SET, IF or RETURN.
+    pub is_in_expression: bool,
     /// The values, by slot.
     pub values: Vec<Datum>,
 }
@@ -53,6 +58,8 @@ pub struct FrameLayout {
     pub slots: Vec<Slot>,
     /// The parent of each scope, and the slots that the scope declares.
     pub scopes: Vec<(Option<usize>, Vec<usize>)>,
+    /// The tables that the program's own statements may change.
+    pub written_tables: Vec<TableName>,
 }
 
 #[derive(Debug, Clone)]

@@ -8,6 +8,7 @@
 //! - `run` executes a plan and retries it on write conflicts.
 //! - `with_programs` does the same for a plan that fires triggers or calls stored functions.
 //! - `evaluate` evaluates standalone expressions, and `expression_plan` those of stored programs.
+//!   `implicit_locks` decides which rows their subqueries lock.
 //! - `views` resolves view definitions, and `result_columns` derives a table's columns from a query.
 //! - `collecting_sink` and `discard` receive results that are not sent to the client.
 
@@ -16,6 +17,7 @@ mod discard;
 mod eval_context;
 mod evaluate;
 mod expression_plan;
+mod implicit_locks;
 mod lock_wait;
 mod plan;
 mod prepared;

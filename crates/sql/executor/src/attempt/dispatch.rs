@@ -50,7 +50,9 @@ pub fn attempt<'a>(
                 reads => reads,
             }
         };
-        if !env.store.has_shared_locks() && lock_modes(planned).any(|mode| !mode.is_for_update) {
+        if !env.store.has_shared_locks()
+            && lock_modes(planned).any(|mode| !mode.is_for_update && !mode.is_implicit)
+        {
             eval.warn(Error::not_supported_yet(
                 "shared row locks on a remote store (FOR SHARE takes exclusive locks)",
             ));
@@ -72,11 +74,12 @@ pub fn attempt<'a>(
                 },
             },
         };
-        let (result, found_none) = work.run(planned, &mut transaction).await?;
+        let (result, mut found_none) = work.run(planned, &mut transaction).await?;
         // A scan records its range when it is dropped, and the subquery runner may still have open scans.
         drop(runner);
         let mut transaction = transaction.lock()?;
         if let Some(locks) = &correlated_locks {
+            found_none |= locks.implicit_read_found_none();
             Box::pin(locks.lock(&mut transaction)).await?;
         }
         match (&reads, &result) {

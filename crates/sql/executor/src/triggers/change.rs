@@ -141,6 +141,7 @@ impl TriggeredTable<'_> {
             }
         }
         let rules = NullRules {
+            ignore_keeps_row: false,
             is_omitted: &|_| false,
             replacement: &|at| column_value(&table, at, Datum::Null, type_of(at), eval, refuses_null),
         };

@@ -208,6 +208,8 @@ impl TriggeredTable<'_> {
             found,
             old,
         };
+        // MySQL counts one row if a trigger or a replaced NULL reverts the statement's change.
+        let had_change = changed(&change.old, &change.new) && !table.info().triggers.is_empty();
         let slots: Vec<_> = (0..table.public).map(|column| (column, column)).collect();
         let checks = ViewChecks {
             checks: &plan.checks,
@@ -219,7 +221,7 @@ impl TriggeredTable<'_> {
             UpdateOutcome::Missing | UpdateOutcome::Skipped => {}
             UpdateOutcome::Unchanged(row) => {
                 inserted.met(&table, &row);
-                inserted.affected += u64::from(self.write.env.settings.found_rows);
+                inserted.affected += u64::from(had_change) + u64::from(self.write.env.settings.found_rows);
             }
             UpdateOutcome::Written(row) => {
                 inserted.met(&table, &row);

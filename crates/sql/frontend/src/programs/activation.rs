@@ -90,6 +90,7 @@ impl<'a> Activation<'a> {
             frame: Frame {
                 layout: Some(loaded.layout.clone()),
                 scope: None,
+                is_in_expression: false,
                 values,
             },
         };

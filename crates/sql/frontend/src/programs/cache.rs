@@ -252,6 +252,7 @@ fn layout_of(
     Ok(FrameLayout {
         slots,
         scopes: scopes.collect(),
+        written_tables: program.references().written_tables,
     })
 }
 

@@ -64,6 +64,7 @@ impl StoredPrograms for ProgramRunner {
         ctx: &mut SessionContext,
         call: &StoredFunctionCall,
         arguments: Vec<Datum>,
+        has_ignore: bool,
     ) -> Result<Datum> {
         if ctx.program_state.call_stack.contains(&call.id) {
             return Err(Error::recursive_function_or_trigger());
@@ -90,7 +91,7 @@ impl StoredPrograms for ProgramRunner {
         let mut values = Vec::with_capacity(slots.len());
         for ((value, field_type), slot) in arguments.into_iter().zip(&call.argument_types).zip(slots) {
             let field_type = field_type.clone();
-            values.push(convert(ctx, TypedValue { value, field_type }, slot, true)?);
+            values.push(convert(ctx, TypedValue { value, field_type }, slot, !has_ignore)?);
         }
         let result_slot = loaded.program.variables.len();
         let connection = Connection::Nested(ctx, ProgramKind::Function);

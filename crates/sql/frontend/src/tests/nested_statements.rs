@@ -363,3 +363,75 @@ async fn a_statement_whose_triggers_stage_their_writes_is_undone_as_a_whole() {
     assert_eq!(rows(s, stored).await, ["71|70|71"]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subqueries_in_expressions_lock_the_latest_rows_unless_a_select_calls_the_program() {
+    let node = Node::open().await;
+    let (a, b) = (&mut node.session(), &mut node.session());
+    let tables = [
+        "CREATE TABLE t (v INT)",
+        "CREATE TABLE k (id INT PRIMARY KEY, n INT, KEY (n))",
+        "CREATE VIEW total AS SELECT SUM(n) AS n FROM k",
+        "INSERT INTO k VALUES (1, 0)",
+        "CREATE TRIGGER calls BEFORE INSERT ON t FOR EACH ROW CALL p()",
+        "CREATE FUNCTION f() RETURNS INT BEGIN CALL p(); RETURN 1; END",
+    ];
+    all(a, &tables).await;
+    for (body, is_expression) in [
+        ("SET @n = (SELECT n FROM k WHERE id = 1)", true),
+        ("SET @n = (SELECT MAX(n) FROM k)", true),
+        ("DO @n := (SELECT n FROM total)", true),
+        (
+            "SET @n = (SELECT n FROM (SELECT n FROM k) d UNION SELECT n FROM k)",
+            true,
+        ),
+        (
+            "SET @n = (SELECT COUNT(*) FROM (SELECT 1 x) d WHERE x IN (SELECT n FROM k))",
+            true,
+        ),
+        (
+            "IF EXISTS (SELECT 1 FROM k WHERE n = 1) THEN SET @n = 1; END IF",
+            true,
+        ),
+        ("SELECT n INTO @n FROM k", false),
+    ] {
+        all(
+            a,
+            &[
+                "DROP PROCEDURE IF EXISTS p",
+                &format!("CREATE PROCEDURE p() {body}"),
+            ],
+        )
+        .await;
+        for caller in ["INSERT INTO t VALUES (1)", "SELECT f()", "CALL p()", "DO f()"] {
+            all(
+                a,
+                &["UPDATE k SET n = 0", "SET @n = 0", "BEGIN", "SELECT * FROM k"],
+            )
+            .await;
+            ok(b, "UPDATE k SET n = 1").await;
+            ok(a, caller).await;
+            let is_latest = rows(a, "SELECT @n").await == ["1"];
+            let is_locked = run(b, "SELECT * FROM k FOR UPDATE NOWAIT").await.is_err();
+            let expected = is_expression && caller != "SELECT f()";
+            assert_eq!([is_latest, is_locked], [expected; 2], "{caller}: {body}");
+            ok(a, "ROLLBACK").await;
+        }
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trigger_that_numbers_rows_repeats_no_number() {
+    let node = Node::open().await;
+    let (a, b) = (&mut node.session(), &mut node.session());
+    let trigger = "CREATE TRIGGER numbers BEFORE INSERT ON t FOR EACH ROW \
+                   SET NEW.no = (SELECT IFNULL(MAX(no), 0) + 1 FROM t)";
+    let insert = "INSERT INTO t VALUES (0)";
+    all(a, &["CREATE TABLE t (no INT)", trigger, "BEGIN", insert]).await;
+    ok(b, insert).await;
+    assert_eq!(fails(a, "COMMIT").await, 1213);
+    ok(a, insert).await;
+    assert_eq!(rows(a, "SELECT no FROM t ORDER BY no").await, ["1", "2"]);
+    node.stop().await;
+}

@@ -15,7 +15,7 @@ use ilmenite_executor::{
     ProgramHost, Row, Settings, SharedTransaction, StatementContext, StatementEnv, TriggerCall,
     VirtualFilter, VirtualRows,
 };
-use ilmenite_expr::{FunctionFuture, StoredFunctionCall, StoredFunctions};
+use ilmenite_expr::{EvalContext, FunctionFuture, StoredFunctionCall, StoredFunctions};
 use ilmenite_plan::VirtualTable;
 use ilmenite_types::{Collation, Datum};
 use parking_lot::Mutex;
@@ -84,6 +84,7 @@ impl ProgramCalls {
     pub(crate) async fn drive<T>(
         &self,
         ctx: &mut SessionContext,
+        eval: &EvalContext,
         variables: &RunVariables,
         statement: impl Future<Output = Result<T>>,
     ) -> Result<T> {
@@ -102,22 +103,22 @@ impl ProgramCalls {
                 ControlFlow::Continue(request) => request,
             };
             variables.exchange(ctx);
-            let served = self.serve(ctx, request).await;
+            let served = self.serve(ctx, eval, request).await;
             variables.exchange(ctx);
             served?;
         }
     }
 
     /// Serves one request. A reply is dropped if the operator that asked for it no longer waits.
-    async fn serve(&self, ctx: &mut SessionContext, request: Request) -> Result<()> {
+    async fn serve(&self, ctx: &mut SessionContext, eval: &EvalContext, request: Request) -> Result<()> {
         match request {
             Request::VirtualRows(table, filter, reply) => {
                 drop(reply.send(without_panic(ctx.rows(&table, &filter)).await?));
             }
             Request::Function(call, arguments, reply) => {
                 let (runner, outer) = self.enter(ctx, "function")?;
-                let result = without_panic(runner.call_function(ctx, &call, arguments)).await;
-                drop(reply.send(self.leave(ctx, outer, result, true)?));
+                let result = without_panic(runner.call_function(ctx, &call, arguments, eval.ignores())).await;
+                drop(reply.send(self.leave(ctx, eval, outer, result, true)?));
             }
             Request::Triggers(mut call, reply) => {
                 for trigger in call.table.triggers_for(call.timing, call.event) {
@@ -131,7 +132,7 @@ impl ProgramCalls {
                     };
                     let (runner, outer) = self.enter(ctx, "trigger")?;
                     let result = without_panic(runner.run_trigger(ctx, firing)).await;
-                    self.leave(ctx, outer, result, false)?;
+                    self.leave(ctx, eval, outer, result, false)?;
                 }
                 drop(reply.send(call));
             }
@@ -157,18 +158,19 @@ impl ProgramCalls {
     fn leave<T>(
         &self,
         ctx: &mut SessionContext,
+        eval: &EvalContext,
         outer: OuterState,
         result: Result<T>,
         keeps_warnings: bool,
     ) -> Result<T> {
         let warnings = outer.restore(ctx);
-        if keeps_warnings || result.is_err() {
-            // The error itself is recorded when the statement ends, after the statement's own warnings.
-            let error = result.as_ref().err();
-            for warning in warnings.kept() {
-                if !error.is_some_and(|error| warning.is_error(error)) {
-                    ctx.warnings.add(warning.clone());
-                }
+        for warning in warnings.kept() {
+            match &result {
+                // These follow the statement's own warnings. The error is recorded when the statement ends.
+                Err(error) if !warning.is_error(error) => eval.warnings.add(warning.clone()),
+                // The expression may be evaluated again, which would discard them from `eval`.
+                Ok(_) if keeps_warnings => ctx.warnings.add(warning.clone()),
+                _ => {}
             }
         }
         ctx.txn.leave_program(&self.transaction)?;

@@ -31,7 +31,9 @@ pub fn evaluate_variable<'a>(
             let collation = ctx.vars.collation_connection;
             return Ok(UserVariable { value, collation });
         }
+        ctx.program_state.frame.is_in_expression = true;
         let result = compute(ctx, expr, params).await;
+        ctx.program_state.frame.is_in_expression = false;
         ctx.txn.statement_done();
         result
     })

@@ -59,7 +59,9 @@ impl ExpressionPlan {
             // A plan binding of the program's previous statement must not apply.
             ctx.digest = 0;
             let mut result = CollectingSink::default();
+            ctx.program_state.frame.is_in_expression = true;
             let outcome = run_prepared(ctx, &self.query, &mut self.plan, params, &mut result).await;
+            ctx.program_state.frame.is_in_expression = false;
             ctx.plan = None;
             outcome?;
             let value = result.rows.pop().and_then(|row| row.into_iter().next());

@@ -18,6 +18,7 @@ use ilmenite_types::{Collation, Datum, TimeKind};
 use sqlparser::ast::Statement;
 
 use super::eval_context::eval_context;
+use super::implicit_locks::ImplicitLocks;
 use super::plan::{access, is_dml, plan};
 use super::run::run_planned;
 use super::stored_functions::same_functions;
@@ -34,6 +35,7 @@ pub struct PreparedPlan {
     params: Vec<ParamType>,
     /// The types of all user variables, if the statement references any.
     user_variables: Option<Vec<(String, ParamType, Collation)>>,
+    implicit_locks: ImplicitLocks,
     settings: Settings,
     made: Instant,
     /// The earliest snapshot timestamp at which the plan's tables and indexes are readable.
@@ -231,6 +233,7 @@ impl PreparedPlan {
         Ok(
             (self.settings.variables.is_some() || self.params.iter().copied().eq(params))
                 && self.settings.hold(ctx)
+                && self.implicit_locks == ImplicitLocks::of(ctx)
                 && self.has_same_user_variables(ctx)
                 && self.made.elapsed() < PLAN_AGE
                 && same_functions(ctx, &self.planned.planned)
@@ -331,6 +334,7 @@ async fn plan_to_keep(
     });
     Ok(PreparedPlan {
         user_variables,
+        implicit_locks: ImplicitLocks::of(ctx),
         may_read_much: !params.is_empty() && made.planned.is_worth_planning_again(None),
         planned: made,
         tables,

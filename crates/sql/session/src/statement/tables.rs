@@ -16,6 +16,7 @@ use ilmenite_store::TxnMode;
 use ilmenite_types::{Collation, FieldType};
 use sqlparser::ast::{Expr, FromTable, Insert, SetExpr, Statement, TableWithJoins};
 
+use super::implicit_locks::ImplicitLocks;
 use super::lock_wait::TableLockWait;
 use super::views::ViewSource;
 use crate::context::SessionContext;
@@ -497,6 +498,10 @@ impl PlanContext for PlanView<'_> {
                 .map_or(Ok(Some((at, &slot.field_type))), Err),
             None => Ok(None),
         }
+    }
+
+    fn implicit_lock(&self, table: &ResolvedTable) -> Option<ilmenite_plan::LockMode> {
+        ImplicitLocks::of(self.ctx).mode(self.ctx, table)
     }
 
     fn system_variable_type(&self, name: &str) -> Result<FieldType> {

@@ -50,6 +50,10 @@ impl Unit {
         eval: &EvalContext,
         tables: Arc<[TableId]>,
     ) -> Result<Unit> {
+        if !ctx.is_nested() {
+            let state = &mut ctx.program_state;
+            state.is_called_by_select = work.access != Access::Write && !state.frame.is_in_expression;
+        }
         let txn = ctx.txn.begin_unit(&ctx.vars, work).await?;
         let calls = ProgramCalls::new(ctx, txn.shared.clone(), tables);
         eval.functions
@@ -183,7 +187,10 @@ async fn send_rows(
         &env,
         send(&env, plan, subqueries, rows, statement.eval, view, sink),
     );
-    let sent = unit.calls.drive(ctx, statement.variables, sending).await?;
+    let sent = unit
+        .calls
+        .drive(ctx, statement.eval, statement.variables, sending)
+        .await?;
     ctx.txn.confirm_read(unit.txn.read_ts)?;
     Ok(sent)
 }
@@ -249,7 +256,12 @@ async fn attempt_once(
     );
     let done = unit
         .calls
-        .drive(ctx, statement.variables, until_stopped(&env, attempting))
+        .drive(
+            ctx,
+            statement.eval,
+            statement.variables,
+            until_stopped(&env, attempting),
+        )
         .await?;
     ctx.txn.confirm_read(newest.as_of)?;
     Ok(done)
@@ -344,7 +356,7 @@ pub async fn load_with_programs(
     let loaded = {
         let (env, txn) = (unit.calls.env(), TxnHandle::Shared(&*unit.calls));
         let loading = until_stopped(&env, load(&env, statement, path, plan, eval, txn, sink));
-        unit.calls.drive(ctx, variables, loading).await
+        unit.calls.drive(ctx, eval, variables, loading).await
     };
     let loaded = unit.settle(ctx, loaded).await;
     unit.end(ctx, loaded).await
