@@ -15,5 +15,14 @@ pub(super) fn explain(table: &Table, search: &Search) -> Option<&'static str> {
             "MySQL's ORDER BY MATCH with LIMIT returns a negative relevance before a relevance of 0",
         );
     }
+    // Outside boolean mode, only a `*` that stands alone makes the word before it a prefix.
+    let has_prefix = |text: &String| text.split([' ', '\n', '%', '"']).any(|word| word == "*");
+    if search.sql.contains("EXPANSION") && search.strings.iter().any(has_prefix) {
+        return Some("MySQL's query expansion of a prefix changes when it flushes its word cache");
+    }
+    let has_accent = search.strings.iter().any(|text| text.contains(['ü', 'é']));
+    if has('*') && has_accent && table.collation.contains("_as_") {
+        return Some("MySQL's scan for an accented prefix stops at a word without the accent");
+    }
     None
 }

@@ -34,6 +34,9 @@ impl Generator {
             text += &format!("DECLARE {name} VARCHAR(14) DEFAULT {};\n", self.string(&scope));
             scope.strings.push(name);
         }
+        // The handlers get their own block, because MySQL loses track of all handlers if a variable's default
+        // raises a condition that its own block handles.
+        text += "BEGIN\n";
         let mut handled = Vec::new();
         while self.rng.percent(45) {
             let condition = *self.rng.pick(&CONDITIONS);
@@ -43,7 +46,7 @@ impl Generator {
             }
         }
         scope.labels.push(label);
-        format!("{text}{}END;\n", self.statements(&scope, depth))
+        format!("{text}{}END; END;\n", self.statements(&scope, depth))
     }
 
     fn handler(&mut self, scope: &Scope, condition: &str) -> String {
@@ -140,7 +143,7 @@ impl Generator {
                 let field = self.rng.pick(&scope.fields);
                 format!("SET {field} = {}", self.value_or_subquery(scope))
             }
-            0..10 if scope.is_top_level => self.query(scope),
+            0..10 if scope.is_top_level => self.query_in_body(scope),
             10..12 if scope.is_top_level => {
                 let sql = self
                     .dml(&Scope {
@@ -154,7 +157,7 @@ impl Generator {
                 (*self.rng.pick(&["START TRANSACTION", "COMMIT", "ROLLBACK"])).into()
             }
             0..28 => format!("SET {variable} = {}", self.value_or_subquery(scope)),
-            28..35 => format!("{} INTO {variable}", self.query(scope)),
+            28..35 => format!("{} INTO {variable}", self.query_in_body(scope)),
             35..55 => self.dml(scope),
             55..58 => format!("{}; SET {variable} = ROW_COUNT()", self.dml(scope)),
             58..65 => self.call(scope),

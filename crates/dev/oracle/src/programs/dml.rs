@@ -60,14 +60,23 @@ impl Generator {
         }
     }
 
-    /// Returns a query with one integer column.
+    /// Returns a query with one integer column. The cast is needed because `1 + NULL` is a DOUBLE in MySQL.
     pub(super) fn query(&mut self, scope: &Scope) -> String {
         if self.rng.percent(40) {
-            return format!("SELECT {}", self.value(scope));
+            return format!("SELECT CAST({} AS SIGNED)", self.value(scope));
         }
         let table = self.rng.below(TABLES);
         let value = self.value(&scope.in_row_of(table));
-        format!("SELECT {value} FROM t{table} {}", self.filter(scope))
+        format!(
+            "SELECT CAST({value} AS SIGNED) FROM t{table} {}",
+            self.filter(scope)
+        )
+    }
+
+    /// Returns a query for a program's body. It calls no function, because MySQL leaves partial results if one
+    /// fails: an empty result set, or NULL in the variable of INTO. INTO also skips the calls for a second row.
+    pub(super) fn query_in_body(&mut self, scope: &Scope) -> String {
+        self.query(&scope.using(TABLES))
     }
 
     pub(super) fn call(&mut self, scope: &Scope) -> String {

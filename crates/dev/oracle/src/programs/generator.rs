@@ -52,6 +52,8 @@ pub(super) struct Generator {
     pub rng: OracleRng,
     pub functions: Vec<Routine>,
     pub procedures: Vec<Routine>,
+    /// Whether each table's column `b` is NOT NULL.
+    is_not_null: [bool; TABLES],
     names: usize,
 }
 
@@ -61,6 +63,7 @@ impl Generator {
             rng: OracleRng::new(seed),
             functions: Vec::new(),
             procedures: Vec::new(),
+            is_not_null: [false; TABLES],
             names: 0,
         }
     }
@@ -117,12 +120,18 @@ impl Generator {
     }
 
     fn create_table(&mut self, table: usize) -> String {
+        self.is_not_null[table] = self.rng.percent(30);
+        // MySQL can count the assignment of NULL to NULL as a change if the column's default is not 0.
+        let (constraint, default) = match self.is_not_null[table] {
+            true => (" NOT NULL", " DEFAULT 7"),
+            false => ("", " DEFAULT 0"),
+        };
         let mut optional = |share, text| if self.rng.percent(share) { text } else { "" };
         format!(
             "CREATE TABLE t{table} (id INT PRIMARY KEY, a INT{}, b INT{}{}, s VARCHAR(12){}{})",
             optional(25, " UNIQUE"),
-            optional(30, " NOT NULL"),
-            optional(50, " DEFAULT 7"),
+            constraint,
+            optional(50, default),
             optional(25, ", g BIGINT AS (a + b) STORED"),
             optional(20, ", CHECK (b <> 4 OR id = 4)"),
         )
@@ -176,12 +185,17 @@ impl Generator {
 
     fn create_trigger(&mut self) -> String {
         let (name, table) = (self.name("tr"), self.rng.below(TABLES));
-        let timing = *self.rng.pick(&["BEFORE", "AFTER"]);
         let (event, rows) = *self.rng.pick(&[
             ("INSERT", &["NEW"][..]),
             ("UPDATE", &["OLD", "NEW"][..]),
             ("DELETE", &["OLD"][..]),
         ]);
+        // MySQL has two bugs if a NOT NULL column is NULL during a BEFORE trigger. The NULL can fail a later
+        // statement, and IGNORE can skip all remaining rows.
+        let timing = match self.is_not_null[table] && event != "DELETE" {
+            true => "AFTER",
+            false => *self.rng.pick(&["BEFORE", "AFTER"]),
+        };
         let fields = |columns: &[&str]| -> Vec<String> {
             let of_row = |row| columns.iter().map(move |column| format!("{row}.{column}"));
             rows.iter().flat_map(of_row).collect()

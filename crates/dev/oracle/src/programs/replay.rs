@@ -167,8 +167,16 @@ async fn observe(client: &mut Client, step: &Step) -> Vec<(&'static str, String)
     if let Outcome::Rows(rows) = &mut warnings {
         // Compare the levels and the codes, but not the messages.
         rows.iter_mut().for_each(|row| row.truncate(2));
+        // MySQL still stores the NULL of a function that has failed, which can add error 1048.
+        rows.dedup_by(|next, first| {
+            first[0].as_deref() == Some("Error") && next[1].as_deref() == Some("1048")
+        });
+        // Ilmenite lists the warnings of functions before those of their statement.
+        rows.sort();
     }
-    let variables = client.run("SELECT @trace, @x, @y, @errno, @state").await;
+    let variables = client
+        .run("SELECT @trace, CAST(@x AS SIGNED), CAST(@y AS SIGNED), @errno, @state")
+        .await;
     let tables = (0..TABLES).map(|table| format!("SELECT * FROM t{table} ORDER BY id;"));
     let tables = tables.collect::<String>() + "SELECT entry FROM log ORDER BY n DESC LIMIT 30";
     let tables: Vec<_> = client
