@@ -1,5 +1,5 @@
-//! Records the objects of a replication source that were not created here, such as triggers. They do not stop
-//! replication, but an application may need them after a cut-over.
+//! Records the objects of a replication source that were not created here, such as invalid views. They do not
+//! stop replication, but an application may need them after a cut-over.
 
 use bytes::Bytes;
 use ilmenite_alter::Result;

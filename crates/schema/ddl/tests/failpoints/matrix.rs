@@ -20,7 +20,9 @@ use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cell::{Action, Cell, Counts, STATE_WRITES, Scenario, Size, cells, one_per_scenario, points, sample};
+use cell::{
+    Action, Cell, Counts, Kind, STATE_WRITES, Scenario, Size, cells, one_per_scenario, points, sample,
+};
 use fixture::MatrixFixture;
 use futures::FutureExt;
 use ilmenite_testkit::{by_tier, seed};
@@ -95,7 +97,10 @@ async fn whole_matrix(size: Size) {
     let _turn = TURN.lock().await;
     let mut rng = StdRng::seed_from_u64(seed());
     let mut matrix = Matrix::default();
-    let scenarios = Scenario::all().into_iter().filter(|s| s.size == size);
+    let kind = std::env::var("ILMENITE_TEST_KIND").ok();
+    let kind: Option<Kind> = kind.map(|name| name.parse().unwrap());
+    let is_chosen = |s: &Scenario| s.size == size && kind.is_none_or(|kind| s.kind == kind);
+    let scenarios = Scenario::all().into_iter().filter(is_chosen);
     let counts = matrix.counts(scenarios.collect()).await;
     for (scenario, counts) in &counts {
         println!("{scenario:?}: {counts:?}");
