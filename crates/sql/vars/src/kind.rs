@@ -273,23 +273,7 @@ impl VarDef {
                 }
                 self.clamp(value, i128::from(min), i128::from(max))
             }
-            VariableKind::Double { min, max } => {
-                let number = match value {
-                    SetValue::Double(n) => Some(*n),
-                    SetValue::Int(n) => Some(*n as f64),
-                    SetValue::UInt(n) => Some(*n as f64),
-                    SetValue::Text(s) => s.trim().parse().ok(),
-                    SetValue::Null | SetValue::Default => None,
-                };
-                let number = number
-                    .filter(|n: &f64| n.is_finite())
-                    .ok_or_else(|| Error::wrong_type_for_variable(self.name))?;
-                let cut = number.clamp(min, max);
-                Ok(NormalizedValue {
-                    text: cut.to_string(),
-                    clamped: cut != number,
-                })
-            }
+            VariableKind::Double { min, max } => self.clamp_double(value, min, max),
             VariableKind::Enum(names) => {
                 let found = match value.integer() {
                     Some(n) => usize::try_from(n).ok().and_then(|n| names.get(n)),
@@ -344,6 +328,24 @@ impl VarDef {
         let text = value.text().trim().to_owned();
         let is_window = BuildWindow::parse(&text, "+00:00").is_some();
         (text.is_empty() || is_window).then_some(text)
+    }
+
+    fn clamp_double(&self, value: &SetValue, min: f64, max: f64) -> Result<NormalizedValue> {
+        let number = match value {
+            SetValue::Double(n) => Some(*n),
+            SetValue::Int(n) => Some(*n as f64),
+            SetValue::UInt(n) => Some(*n as f64),
+            SetValue::Text(s) => s.trim().parse().ok(),
+            SetValue::Null | SetValue::Default => None,
+        };
+        let number = number
+            .filter(|n: &f64| n.is_finite())
+            .ok_or_else(|| Error::wrong_type_for_variable(self.name))?;
+        let cut = number.clamp(min, max);
+        Ok(NormalizedValue {
+            text: cut.to_string(),
+            clamped: cut != number,
+        })
     }
 
     fn clamp(&self, value: &SetValue, min: i128, max: i128) -> Result<NormalizedValue> {
