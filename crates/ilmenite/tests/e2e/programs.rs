@@ -50,7 +50,8 @@ async fn the_command_line_client() {
         assert!(said.contains("ERROR 1054 (42S22) at line 1: Unknown column 'nothing' in 'field list'"), "{said}");
         let (status, said) = ask(&["test", "-N", "-e", "SELECT $$"]).await;
         assert!(status == Some(1) && said.contains("ERROR 1064 (42000)"), "{said}");
-        let (status, said) = ask(&["--ssl", "test", "-e", "\\s"]).await;
+        // MySQL's client uses TLS by default, and no longer has this option.
+        let (status, said) = ask(&["--loose-ssl", "test", "-e", "\\s"]).await;
         assert!(status == Some(0) && said.contains("Cipher in use is TLS_"), "{said}");
 
         // Repeatedly add an index to an empty table with global sort enabled (tidb#49770).

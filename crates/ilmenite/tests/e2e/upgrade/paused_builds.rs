@@ -40,6 +40,10 @@ async fn jobs_paused_in_each_step_continue_from_their_runs() {
             continue;
         }
         assert_eq!(job.state, "synced", "{job:?}");
+        // An import of local files restarts after a reboot, and the fixture is from another boot.
+        if IMPORTED.contains(&job.table.as_str()) {
+            continue;
+        }
         // The key of a build's task ends in the number of times that the build has started again.
         let has_round = |round: u32| server.log().contains(&format!("ddl/backfill/{id}/{round}"));
         assert!(has_round(0) && !has_round(1), "the job started again: {job:?}");
