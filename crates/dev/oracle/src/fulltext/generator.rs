@@ -98,7 +98,7 @@ impl Generator {
             collation,
             is_ngram: rng.percent(30),
             vocabulary: Vocabulary::new(&mut rng, collation),
-            key: *rng.pick(KEYS),
+            key: rng.pick::<&str>(KEYS),
             indexes,
         };
         Generator {

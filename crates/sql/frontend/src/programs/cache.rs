@@ -123,6 +123,7 @@ pub(super) struct LoadedProgram {
 
 #[derive(Default)]
 struct ProgramCache {
+    #[expect(clippy::vec_box, reason = "every call moves its program out and back")]
     programs: AHashMap<ProgramId, Vec<Box<LoadedProgram>>>,
     bytes: u64,
 }
