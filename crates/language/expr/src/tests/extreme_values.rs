@@ -46,6 +46,10 @@ fn pool() -> Vec<Expr> {
             Datum::Json(Json::parse(b"{\"k\": [1.5]}").expect("json")),
             types::json(),
         ),
+        // In this order, `calls` passes these as the first, third and second argument of DISTANCE.
+        text(b"[3e38, -3e38]"),
+        text(b"cosine"),
+        text(b"[0, 1e-45]"),
     ]
 }
 

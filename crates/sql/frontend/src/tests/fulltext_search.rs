@@ -23,7 +23,7 @@ async fn search_of_a_large_table_reads_only_its_words_and_the_wanted_rows() {
     numbers(ctx).await;
     let setup = "CREATE TABLE t (id INT PRIMARY KEY, a TEXT, n INT, FULLTEXT f (a)); \
                  INSERT INTO t SELECT n, CONCAT('all', REPEAT(' rare', IF(n % 50 = 0, n DIV 50, 0))), n \
-                 FROM numbers WHERE n <= 5000";
+                 FROM numbers WHERE n <= 5000; ANALYZE TABLE t, numbers";
     all(ctx, setup).await;
     // The word has 100 index entries, which each statement reads once.
     let rare = "MATCH (a) AGAINST ('rare')";
