@@ -152,6 +152,11 @@ async fn backup_includes_data_dropped_while_it_runs() {
         while !store.gc_holds().await.unwrap().iter().any(is_backup) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+        // A drop directly after the hold makes the backup retry with a newer snapshot, so wait for its data.
+        let is_data = |entry: std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("data-");
+        while !directory.path().read_dir().unwrap().flatten().any(is_data) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
         all(
             s,
             "ALTER TABLE d.i DROP INDEX k; ALTER TABLE d.p DROP PARTITION a; TRUNCATE d.i",
