@@ -362,7 +362,7 @@ codes! {
     vector_key(column) = 6134 b"HY000" User "Non-scalar (e.g., vector) column '{column}' cannot be used as key.",
         "Remove the column from the index.";
     invalid_vector_for_column(kind, size) = 6136 b"HY000" User "Value of type '{kind}, size: {size}' cannot be converted to 'vector' type.",
-        "Store a result of STRING_TO_VECTOR, or text such as '[1,2]'.";
+        "Store a result of STRING_TO_VECTOR, or text such as '[1,2.5]'.";
     vector_too_long(bytes, dimension, column) = 6137 b"HY000" User "Data size ({bytes} Bytes, {dimension} dimensions) exceeds VECTOR max (65532 Bytes, 16383 dimensions) for column: '{column}'",
         "Use at most 16383 dimensions.";
     invalid_vector(text) = 6138 b"HY000" User "Data cannot be converted to a valid vector: '{text}'",
