@@ -207,7 +207,7 @@ impl<'a> TriggeredTable<'a> {
         Ok(true)
     }
 
-    /// Starts the write of one row. The write is atomic by itself, because the statement may not be undone.
+    /// Starts the write of one row. The write has its own savepoint, because a handler may keep earlier rows.
     fn begin_write(&self) -> Result<(Savepoint, Retries)> {
         Ok((self.txn()?.savepoint(), Retries::default()))
     }

@@ -23,7 +23,7 @@ pub struct ProgramState {
     pub has_error_handler: bool,
     /// Whether the outermost statement that is running triggers or functions is a SELECT.
     pub(crate) is_called_by_select: bool,
-    /// What happens to the result of the current query or expression.
+    /// The destination of the result of the current query or expression.
     pub result_use: ResultUse,
     /// The session's compiled programs and their plans. The frontend defines the type.
     pub cache: Option<Box<dyn Any + Send + Sync>>,

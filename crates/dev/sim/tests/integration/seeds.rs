@@ -68,7 +68,7 @@ fn seed_whose_faults_end_with_an_unreadable_table_passes() {
     run(869..870, Duration::from_secs(600));
 }
 
-/// Of the seeds that `fixed_seeds_pass` runs in the fast tier, none has FULLTEXT indexes.
+/// The seeds that `fixed_seeds_pass` runs in the fast tier have no FULLTEXT indexes.
 #[test]
 fn seed_with_fulltext_indexes_passes() {
     assert!(ilmenite_sim::settings::Settings::of(8, None).fulltext);
