@@ -18,6 +18,7 @@ const LAYERS: &[&str] = &[
     "language",
     "schema",
     "sql",
+    "replication",
     "server",
     "ilmenite",
     "dev",

@@ -23,7 +23,7 @@ const OK: &[u8] = &[0, 0, 0, 2, 0, 0, 0];
 const EOF: &[u8] = &[0xfe, 0, 0, 2, 0];
 
 fn recorded(name: &str, extension: &str) -> Vec<u8> {
-    let logs = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../storage/binlog/tests/logs");
+    let logs = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../replication/binlog/tests/logs");
     std::fs::read(logs.join(format!("{name}.{extension}"))).expect("a recorded file")
 }
 

@@ -36,9 +36,9 @@ fn sources() -> String {
         crates.join("sql/vars/src"),
         crates.join("sql/session/src"),
         crates.join("sql/infoschema/src"),
-        crates.join("sql/source/src"),
-        crates.join("sql/replica/src"),
-        crates.join("sql/frontend/src"),
+        crates.join("replication/source/src"),
+        crates.join("replication/replica/src"),
+        crates.join("server/frontend/src"),
         crates.join("language/expr/src"),
         crates.join("server/server/src"),
     ];

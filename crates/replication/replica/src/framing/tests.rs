@@ -104,7 +104,7 @@ fn log(file: &str, script: &str) -> Vec<Bytes> {
 
 fn recorded(name: &str) -> Vec<Bytes> {
     let path = format!(
-        "{}/../../storage/binlog/tests/logs/{name}.binlog",
+        "{}/../binlog/tests/logs/{name}.binlog",
         env!("CARGO_MANIFEST_DIR")
     );
     dump("binlog.000001", &std::fs::read(path).unwrap()[MAGIC.len()..])
