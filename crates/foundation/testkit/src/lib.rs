@@ -5,7 +5,10 @@
 //! Both tiers run the same tests. The *fast tier* is the default, and repeats each scenario as few times as
 //! still exercises it. The *long tier* runs full rounds. `scripts/test-long` selects it.
 
-use std::env::{self, VarError};
+use std::{
+    env::{self, VarError},
+    time::Duration,
+};
 
 /// The environment variable that selects the tier. Its values are `fast` and `long`.
 const TIER_VARIABLE: &str = "ILMENITE_TEST_TIER";
@@ -74,4 +77,21 @@ pub fn data_directory() -> tempfile::TempDir {
         false => tempfile::tempdir(),
     };
     directory.expect("a temporary directory")
+}
+
+/// Asserts in the long tier that `operation` took less than `limit`.
+///
+/// The fast tier does not check the limit, because it must pass on a busy machine.
+///
+/// # Panics
+///
+/// Panics in the long tier if `elapsed` has reached `limit`.
+#[track_caller]
+pub fn assert_time_limit(elapsed: Duration, limit: Duration, operation: &str) {
+    if by_tier(false, true) {
+        assert!(
+            elapsed < limit,
+            "{operation} took {elapsed:?}, but the limit is {limit:?}"
+        );
+    }
 }
