@@ -308,7 +308,7 @@ pub(crate) async fn catch_up(run: &Run, job: &MigrationJob) -> Result<()> {
     let end = job
         .copy_end
         .clone()
-        .ok_or_else(|| Error::bug("the copy has no end position"))?;
+        .ok_or_else(|| Error::bug("the migration did not record the binary log position after its copy"))?;
     let objects = run.objects().await?;
     run.report("applying the changes that were made during the copy")
         .await?;

@@ -28,7 +28,7 @@ use crate::job::refused;
 /// The time for which a statement waits for bytes from the job. It is below the default threshold of the
 /// slow query log.
 const RECEIVE_WAIT: Duration = Duration::from_millis(200);
-/// The time without such a statement after which the client is considered gone.
+/// A relay closes if its client has not polled it with `ADMIN RELAY MIGRATION` for this long.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
 const MAX_RELAYS_PER_ACCOUNT: usize = 32;
 const MAX_CONNECTIONS: usize = 300;

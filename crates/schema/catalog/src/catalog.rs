@@ -300,7 +300,7 @@ impl Catalog {
             tracing::warn!(error = %e, "failed to check or elect the DDL owner; retrying");
         } else if let Some(term) = self.owner_term() {
             if let Err(e) = self.clear_questions(&term).await {
-                tracing::warn!(error = %e, "failed to delete obsolete requests for nodes to confirm a schema version; retrying");
+                tracing::warn!(error = %e, "failed to delete old schema sync requests; retrying");
             }
             if self.is_cleanup_due() {
                 if let Err(e) = self.remove_dead_nodes(term.guard()).await {

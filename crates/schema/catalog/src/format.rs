@@ -41,7 +41,8 @@ pub(crate) const fn newest(upgrades: &[Upgrade]) -> u32 {
 /// format is newer than `known`.
 pub(crate) async fn known_at(store: &StoreRef, ts: Timestamp, known: u32) -> Result<(Format, Bytes)> {
     let raw = store.get(keys::BOOTSTRAP, ts).await?;
-    let raw = raw.ok_or_else(|| Error::Damaged("the bootstrap row is missing".into()))?;
+    let missing = "the bootstrap row, which records the catalog's format version, is missing";
+    let raw = raw.ok_or_else(|| Error::Damaged(missing.into()))?;
     let found = Format::decode("the bootstrap row", &raw)?;
     found.check("the store", known)?;
     Ok((found, raw))

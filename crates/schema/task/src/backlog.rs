@@ -15,7 +15,8 @@ pub(crate) struct TaskBacklog {
 #[derive(Default)]
 pub(crate) struct Backlog {
     tasks: BTreeMap<TaskId, TaskBacklog>,
-    /// The scopes that have a series. A scope keeps its series after its tasks end, so that it reads 0.
+    /// The service scopes for which backlog metrics are exported. A scope stays here after its tasks end, so
+    /// that its gauges drop to 0.
     scopes: BTreeSet<String>,
 }
 

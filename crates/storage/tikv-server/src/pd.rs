@@ -443,7 +443,9 @@ impl PdService {
     async fn timestamps(&self, request: TsoRequest) -> Result<TsoResponse, Status> {
         self.check(request.header.as_ref())?;
         if request.count == 0 {
-            return Err(Status::invalid_argument("tso count should be positive"));
+            return Err(Status::invalid_argument(
+                "a TSO request must ask for at least one timestamp",
+            ));
         }
         let last = self
             .0

@@ -143,7 +143,8 @@ impl<'a> Outbox<'a> {
         filling.is_in_flight = true;
         let (transport, address) = (self.engine.transport.get().cloned(), owner.status_address.clone());
         let pushed = async move {
-            let transport = transport.ok_or("this node has no shuffle transport to other nodes")?;
+            let transport =
+                transport.ok_or("this node is not configured to send index entries to other nodes")?;
             transport.push(&address, label.put_on(parcel)?).await
         };
         self.in_flight.spawn(async move {

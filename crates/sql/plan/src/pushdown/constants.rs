@@ -70,7 +70,7 @@ impl Domain {
 /// A constant in the domain of an operand.
 pub(super) enum Converted {
     Exact(Datum),
-    /// The operand is an integer, and the constant lies between this integer and the next one.
+    /// The floor of a fractional constant that is compared with an integer operand, such as 2 for `n < 2.5`.
     Above(Datum),
 }
 

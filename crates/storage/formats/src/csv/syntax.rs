@@ -136,7 +136,8 @@ enum StrayQuoteRule {
     Close,
 }
 
-/// How the stray quotes of a record were read, in ascending order of doubt.
+/// The parser's interpretation of the unescaped quotes inside a record's quoted fields. The variants are
+/// ordered from the most reliable interpretation to the least reliable one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StrayQuotes {
     None,
