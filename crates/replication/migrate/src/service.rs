@@ -5,79 +5,85 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use ilmenite_error::Result;
+use futures::future::BoxFuture;
+use ilmenite_catalog::{OwnerService, OwnerTerm, ServiceResult};
 use ilmenite_session::NodeServices;
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::context::SessionFactory;
 use crate::{records, runner};
 
-/// The delay before the jobs are read again after an error.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The runners, by job id, job generation and owner epoch.
-type Runners = BTreeMap<(u64, u64, u64), AbortOnDropHandle<()>>;
-
 /// Starts the migration service of a SQL node. Its runners stop when the node ceases to be the owner, which
 /// includes shutdown.
 pub fn start(services: &Arc<NodeServices>, sessions: Arc<dyn SessionFactory>) {
-    let (mut owner, mut settings) = (
-        services.catalog.owner_changed(),
-        services.catalog.settings_changed(),
-    );
-    let services = Arc::downgrade(services);
-    tokio::spawn(async move {
-        let mut runners = Runners::new();
-        while services.strong_count() > 0 {
-            owner.mark_seen();
-            settings.mark_unchanged();
-            if let Err(error) = reconcile(&services, &sessions, &mut runners).await {
-                tracing::warn!(%error, "cannot read the migration jobs; will retry");
-                tokio::time::sleep(RETRY_DELAY).await;
-                continue;
-            }
-            tokio::select! {
-                () = owner.notified() => {}
-                _ = settings.changed() => {}
-            }
-        }
-    });
+    let (catalog, stop) = (services.catalog.clone(), services.stopped());
+    let mut service = Service {
+        services: Arc::downgrade(services),
+        sessions,
+        settings: catalog.settings_changed(),
+        runners: BTreeMap::new(),
+    };
+    tokio::spawn(async move { catalog.while_owner("migration", &stop, &mut service).await });
 }
 
-async fn reconcile(
-    services: &Weak<NodeServices>,
-    sessions: &Arc<dyn SessionFactory>,
-    runners: &mut Runners,
-) -> Result<()> {
-    let owner = services
-        .upgrade()
-        .and_then(|services| Some((services.catalog.owner_term()?, services)));
-    let Some((term, services)) = owner else {
-        runners.clear();
-        return Ok(());
-    };
-    let jobs = records::jobs(&services.store).await?;
-    let wanted = jobs
-        .into_iter()
-        .map(|row| row.value)
-        .filter(|job| job.needs_runner());
-    let mut wanted: BTreeMap<_, _> = wanted
-        .map(|job| ((job.id, job.generation, term.epoch), job))
-        .collect();
-    for (key, runner) in std::mem::take(runners) {
-        if wanted.remove(&key).is_some() {
-            runners.insert(key, runner);
-        } else {
-            // Wait for the old runner, so that a job never has two on this node.
-            runner.abort();
-            drop(runner.await);
-        }
+struct Service {
+    services: Weak<NodeServices>,
+    sessions: Arc<dyn SessionFactory>,
+    settings: watch::Receiver<u64>,
+    /// The runners, by job id and job generation.
+    runners: BTreeMap<(u64, u64), AbortOnDropHandle<()>>,
+}
+
+impl OwnerService for Service {
+    fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            self.settings.mark_unchanged();
+            let Some(services) = self.services.upgrade() else {
+                return Ok(());
+            };
+            let jobs = records::jobs(&services.store).await?;
+            let mut wanted: BTreeMap<_, _> = jobs
+                .into_iter()
+                .map(|row| row.value)
+                .filter(|job| job.needs_runner())
+                .map(|job| ((job.id, job.generation), job))
+                .collect();
+            for (key, runner) in std::mem::take(&mut self.runners) {
+                if wanted.remove(&key).is_some() {
+                    self.runners.insert(key, runner);
+                } else {
+                    cancel(runner).await;
+                }
+            }
+            for (key, job) in wanted {
+                let running = runner::run(services.clone(), self.sessions.clone(), term.clone(), job);
+                self.runners
+                    .insert(key, AbortOnDropHandle::new(tokio::spawn(running)));
+            }
+            Ok(())
+        })
     }
-    for (key, job) in wanted {
-        let running = runner::run(services.clone(), sessions.clone(), term.clone(), job);
-        runners.insert(key, AbortOnDropHandle::new(tokio::spawn(running)));
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // The sender is in the catalog, which outlives the service.
+            let _ = self.settings.changed().await;
+        })
     }
-    Ok(())
+
+    fn step_down(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            while let Some((_, runner)) = self.runners.pop_first() {
+                cancel(runner).await;
+            }
+        })
+    }
+}
+
+/// Cancels a runner and waits for it, so that a job never has two runners on this node.
+async fn cancel(runner: AbortOnDropHandle<()>) {
+    runner.abort();
+    drop(runner.await);
 }

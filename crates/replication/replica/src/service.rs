@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_binlog::ServerUuid;
-use ilmenite_catalog::OwnerTerm;
+use ilmenite_catalog::{OwnerService, OwnerTerm, ServiceResult};
 use ilmenite_ddl::FollowedTables;
 use ilmenite_error::{Error, Result};
 use ilmenite_session::NodeServices;
@@ -44,12 +44,15 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 /// Makes the followed tables read-only on this node, and starts the service.
 pub async fn start(engine: &Arc<NodeServices>, translator: Arc<dyn StatementTranslator>) -> Result<()> {
     engine.followed.watch(followed_tables).await?;
-    let service = Service {
+    let (catalog, stop) = (engine.catalog.clone(), engine.stopped());
+    let mut service = Service {
+        engine: Arc::downgrade(engine),
+        settings: catalog.settings_changed(),
         translator,
         spool: None,
         run: None,
     };
-    tokio::spawn(service.run(Arc::downgrade(engine)));
+    tokio::spawn(async move { catalog.while_owner("replica", &stop, &mut service).await });
     Ok(())
 }
 
@@ -63,6 +66,8 @@ fn followed_tables(store: StoreRef) -> BoxFuture<'static, Result<Option<Arc<dyn 
 }
 
 struct Service {
+    engine: Weak<NodeServices>,
+    settings: watch::Receiver<u64>,
     translator: Arc<dyn StatementTranslator>,
     spool: Option<Arc<Spool>>,
     run: Option<Run>,
@@ -105,47 +110,49 @@ impl<K> Task<K> {
     }
 }
 
-impl Service {
-    async fn run(mut self, engine: Weak<NodeServices>) {
-        let Some((mut settings, mut owner)) = engine
-            .upgrade()
-            .map(|engine| (engine.catalog.settings_changed(), engine.catalog.owner_changed()))
-        else {
-            return;
-        };
-        let mut attempts = RETRIES.begin();
-        while let Some(engine) = engine.upgrade() {
-            settings.mark_unchanged();
-            owner.mark_seen();
-            let outcome = self.reconcile(&engine).await;
-            drop(engine);
-            if let Err(error) = outcome {
-                tracing::warn!(%error, "cannot start or stop the replica; will retry");
-                attempts.again().await;
-                continue;
+impl OwnerService for Service {
+    fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            if let Some(engine) = self.engine.upgrade() {
+                self.reconcile(&engine, term).await?;
             }
-            attempts = RETRIES.begin();
-            tokio::select! {
-                biased;
-                changed = settings.changed() => if changed.is_err() { return },
-                () = owner.notified() => {}
-            }
-        }
+            Ok(())
+        })
     }
 
-    async fn reconcile(&mut self, engine: &Arc<NodeServices>) -> Result<()> {
-        let term = engine.catalog.owner_term();
-        if self
-            .run
-            .as_ref()
-            .is_some_and(|run| Some(&run.term) != term.as_ref())
-        {
-            self.cancel_run().await;
-        }
-        if term.is_none() && !spool::exists(&engine.spill_dir) {
-            return Ok(());
-        }
-        let mut state = State::read(&engine.store).await?;
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // The sender is in the catalog, which outlives the service.
+            let _ = self.settings.changed().await;
+        })
+    }
+
+    fn step_down(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(self.cancel_run())
+    }
+
+    /// Deletes this node's spool once another owner or a statement has replaced it.
+    fn between_terms(&mut self) -> BoxFuture<'_, ServiceResult> {
+        Box::pin(async move {
+            while let Some(engine) = self
+                .engine
+                .upgrade()
+                .filter(|engine| spool::exists(&engine.spill_dir))
+            {
+                self.remove_stale_spools(&engine).await?;
+                drop(engine);
+                self.wait().await;
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Service {
+    /// Reads and returns the channel's state, and deletes the spools that the state does not refer to.
+    async fn remove_stale_spools(&mut self, engine: &NodeServices) -> Result<State> {
+        self.settings.mark_unchanged();
+        let state = State::read(&engine.store).await?;
         let current = state.progress.spool.as_ref().map(|mark| mark.id.as_str());
         if self
             .spool
@@ -156,7 +163,11 @@ impl Service {
             self.spool = None;
         }
         spool::remove_others(&engine.spill_dir, current)?;
-        let Some(term) = term else { return Ok(()) };
+        Ok(state)
+    }
+
+    async fn reconcile(&mut self, engine: &Arc<NodeServices>, term: &OwnerTerm) -> Result<()> {
+        let mut state = self.remove_stale_spools(engine).await?;
         let config = &state.config;
         if config.has_source() || self.run.is_some() {
             let has_failed = config.receiver_error.is_some() || config.applier_error.is_some();
@@ -169,7 +180,7 @@ impl Service {
             Some(spool) => spool,
             None => self
                 .spool
-                .insert(open_spool(engine, &term, &mut state).await?)
+                .insert(open_spool(engine, term, &mut state).await?)
                 .clone(),
         };
         let run = match &mut self.run {
@@ -178,7 +189,7 @@ impl Service {
                 let (activity, watcher) = watch::channel(Activity::default());
                 let reporting = keep_reporting(engine.clone(), term.clone(), spool.clone(), watcher);
                 none.insert(Run {
-                    term,
+                    term: term.clone(),
                     activity,
                     reporter: Task::spawn((), reporting)?,
                     receiver: None,

@@ -11,12 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::{Notifier, RetryPolicy};
-use ilmenite_catalog::OwnerTerm;
+use ilmenite_catalog::{OwnerService, OwnerTerm, SchemaVersion, ServiceResult};
 use ilmenite_error::{Error, Result};
 use ilmenite_session::NodeServices;
 use ilmenite_store::Timestamp;
 use ilmenite_store::rows::{self, ConditionalWrite};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::layout::WANTED_KEY;
 use crate::log::BinaryLog;
@@ -33,8 +35,6 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 const RENEWAL_LEASES: u32 = 2;
 /// The time without such a record after which the owner turns the log off, in node leases.
 const GRACE_LEASES: u32 = 20;
-/// The interval at which a node checks its role while the log is on, because a lease lapses without a signal.
-const ROLE_POLL: Duration = Duration::from_secs(1);
 
 /// The server flags that concern the binary log.
 #[derive(Debug, Clone, Copy, Default)]
@@ -47,7 +47,7 @@ pub struct LogOptions {
 /// the node serves clients.
 pub fn start(services: &Arc<NodeServices>, options: LogOptions) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let service = Service {
+        let service = Arc::new(Service {
             resources: Resources {
                 catalog: services.catalog.clone(),
                 globals: services.globals.clone(),
@@ -55,9 +55,22 @@ pub fn start(services: &Arc<NodeServices>, options: LogOptions) -> BoxFuture<'_,
                 rotated: Notifier::new(),
             },
             options,
-        };
+        });
         service.apply_flags().await?;
-        tokio::spawn(services.stopped().run_until_cancelled_owned(service.run()));
+        let (catalog, stop) = (services.catalog.clone(), services.stopped());
+        if options.log_bin && !catalog.store().exclusive() {
+            tokio::spawn(
+                stop.clone()
+                    .run_until_cancelled_owned(service.clone().keep_log_on()),
+            );
+        }
+        let mut owner = LogOwner {
+            service,
+            schema: catalog.changed(),
+            log: None,
+            task: None,
+        };
+        tokio::spawn(async move { catalog.while_owner("binary log", &stop, &mut owner).await });
         Ok(())
     })
 }
@@ -67,49 +80,77 @@ struct Service {
     options: LogOptions,
 }
 
-/// The facts that decide which work a node does.
-#[derive(PartialEq)]
-struct Role {
-    term: Option<OwnerTerm>,
-    /// The identity of the log, if it is on.
+/// Runs `work_as_owner`, and restarts it when the log is turned on, turned off or reset.
+struct LogOwner {
+    service: Arc<Service>,
+    schema: watch::Receiver<SchemaVersion>,
+    /// The identity of the log for which `task` was started.
     log: Option<Timestamp>,
+    task: Option<AbortOnDropHandle<()>>,
+}
+
+impl OwnerService for LogOwner {
+    fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            let log = self.service.log();
+            if self.task.is_none() || self.log != log {
+                self.step_down().await;
+                let (service, term) = (self.service.clone(), term.clone());
+                let task = tokio::spawn(async move { service.work_as_owner(log, &term).await });
+                (self.log, self.task) = (log, Some(AbortOnDropHandle::new(task)));
+            }
+            Ok(())
+        })
+    }
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // The sender is in the catalog, which outlives the service.
+            let _ = self.schema.changed().await;
+        })
+    }
+
+    fn step_down(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(task) = self.task.take() {
+                task.abort();
+                drop(task.await);
+            }
+            if self.log.take().is_some() {
+                METRICS.lag_seconds.set(0);
+                METRICS.size_bytes.set(0);
+            }
+        })
+    }
 }
 
 impl Service {
     async fn apply_flags(&self) -> Result<()> {
         let catalog = &self.resources.catalog;
-        match (self.options.log_bin, self.role().log) {
+        match (self.options.log_bin, self.log()) {
             (true, _) => lifecycle::enable(catalog, self.options.server_id).await,
             (false, Some(_)) if catalog.store().exclusive() => lifecycle::disable(catalog).await,
             (false, _) => Ok(()),
         }
     }
 
-    fn role(&self) -> Role {
-        let catalog = &self.resources.catalog;
-        Role {
-            term: catalog.owner_term(),
-            log: catalog.view().binary_log().map(|info| info.since),
-        }
+    /// Returns the identity of the log, if it is on.
+    fn log(&self) -> Option<Timestamp> {
+        self.resources.catalog.view().binary_log().map(|info| info.since)
     }
 
-    async fn run(self) {
-        let catalog = &self.resources.catalog;
-        let (mut owner, mut schema) = (catalog.owner_changed(), catalog.changed());
+    /// On a node with the flag, keeps an owner without the flag from turning the log off.
+    async fn keep_log_on(self: Arc<Self>) {
+        let mut schema = self.resources.catalog.changed();
         loop {
-            let role = self.role();
+            let log = self.log();
             let changed = async {
-                while self.role() == role {
-                    tokio::select! {
-                        biased;
-                        () = owner.notified() => {}
-                        _ = schema.changed() => {}
-                        () = sleep(ROLE_POLL), if role.log.is_some() => {}
-                    }
+                while self.log() == log {
+                    let _ = schema.changed().await;
                 }
             };
             let work = async {
-                tokio::join!(self.keep_log_on(&role), self.work_as_owner(&role));
+                self.request_log(log).await;
                 pending::<()>().await;
             };
             tokio::select! {
@@ -117,20 +158,13 @@ impl Service {
                 () = changed => {}
                 () = work => {}
             }
-            if role.log.is_some() {
-                METRICS.lag_seconds.set(0);
-                METRICS.size_bytes.set(0);
-            }
         }
     }
 
-    /// On a node with the flag, keeps an owner without the flag from turning the log off.
-    async fn keep_log_on(&self, role: &Role) {
+    /// Turns the log on if it is off, and otherwise keeps recording that this node has the flag.
+    async fn request_log(&self, log: Option<Timestamp>) {
         let catalog = &self.resources.catalog;
-        if !self.options.log_bin || catalog.store().exclusive() {
-            return;
-        }
-        if role.log.is_none() {
+        if log.is_none() {
             // The owner has turned the log off while this node was cut off from the cluster.
             let enable = || lifecycle::enable(catalog, self.options.server_id);
             return until_done("turn the binary log on", enable).await;
@@ -150,13 +184,12 @@ impl Service {
         Ok(())
     }
 
-    async fn work_as_owner(&self, role: &Role) {
-        let Some(term) = &role.term else { return };
+    async fn work_as_owner(&self, log: Option<Timestamp>, term: &OwnerTerm) {
         let store = self.resources.catalog.store();
         let clean_up = until_done("delete purged binary logs", || {
             retention::delete_unreachable(store)
         });
-        if role.log.is_none() {
+        if log.is_none() {
             return clean_up.await;
         }
         let retain = async {
@@ -167,16 +200,18 @@ impl Service {
                 let _ = timeout(EXPIRY_INTERVAL, rotated.notified()).await;
             }
         };
-        tokio::join!(self.keep_producing(role, term), retain, self.end_unwanted_log());
+        tokio::join!(self.keep_producing(log, term), retain, self.end_unwanted_log());
     }
 
-    async fn keep_producing(&self, role: &Role, term: &OwnerTerm) {
+    async fn keep_producing(&self, log: Option<Timestamp>, term: &OwnerTerm) {
+        let catalog = &self.resources.catalog;
+        let is_current = || self.log() == log && catalog.owner_term().as_ref() == Some(term);
         let mut attempts = RETRY.begin();
         loop {
             let started = Instant::now();
             let Err(error) = produce(&self.resources, term).await;
             // A reset or a new owner also fails the producer's commit, and neither is worth a report.
-            if self.resources.catalog.refresh().await.is_err() || self.role() == *role {
+            if catalog.refresh().await.is_err() || is_current() {
                 self.report(term, &error).await;
             }
             if started.elapsed() > HEALTHY_RUN {

@@ -383,18 +383,22 @@ impl Catalog {
         }
     }
 
+    pub(crate) async fn stop_background_tasks(&self) {
+        self.stop.cancel();
+        let tasks = std::mem::take(&mut *self.tasks.lock());
+        for task in tasks {
+            if let Err(e) = task.await {
+                tracing::error!(error = %e, "a background task of the catalog failed");
+            }
+        }
+    }
+
     /// Resigns as DDL owner, leaves the cluster and stops the background tasks. All transactions should have
     /// ended first, because otherwise other nodes must wait for this node's lease to expire. The call is
     /// idempotent and times out after two seconds.
     pub async fn shutdown(&self) {
-        self.stop.cancel();
-        let tasks = std::mem::take(&mut *self.tasks.lock());
         let work = async {
-            for task in tasks {
-                if let Err(e) = task.await {
-                    tracing::error!(error = %e, "a background task of the catalog failed");
-                }
-            }
+            self.stop_background_tasks().await;
             if !self.is_live() {
                 return Ok::<_, Error>(());
             }

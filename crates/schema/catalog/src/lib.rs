@@ -15,6 +15,7 @@
 //! all of that state, so these modules refer to each other.
 //!
 //! - `node`, `owner`: node registration and leases, and the election of the DDL owner.
+//! - `owner_service`: the loop that runs a background service on the DDL owner.
 //! - `role`: the difference between SQL nodes and workers.
 //! - `schema_sync`: the owner's wait until every SQL node uses a new schema version.
 //! - `auto_id`, `sequences`: AUTO_INCREMENT values, row ids and sequence values.
@@ -47,6 +48,7 @@ mod node;
 mod node_requests;
 mod node_state;
 mod owner;
+mod owner_service;
 mod participation;
 pub mod pending_deletion;
 mod pins;
@@ -72,6 +74,7 @@ pub use model::*;
 pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodeThrottling, directory_of};
 pub use node_requests::{CallHandler, CallResponse};
 pub use owner::{OwnerInfo, OwnerTerm};
+pub use owner_service::{OwnerService, ServiceResult};
 pub use pins::{Blocker, OpenTransaction, UsedTable};
 pub use role::NodeRole;
 pub use settings::{Settings, SettingsMark};

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{
     Check, CommitOptions, Durability, Error as StoreError, ScanOptions, StoreRef, StoreResourceUsage,
@@ -111,6 +112,8 @@ pub struct NodeInfo {
     #[serde(default)]
     pub health: NodeHealth,
 }
+
+json_codec!(NodeInfo);
 
 /// A node's health figures, which are informational only. `None` means that a figure is unavailable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -385,15 +388,22 @@ impl Catalog {
         {
             self.local.lease.next_incarnation();
         }
-        self.local.lease.renewed(asked, self.config.lease, end);
-        self.owner.announce();
+        self.extend_lease(asked, end);
         Ok(())
+    }
+
+    /// Records a lease that the store has accepted. If the previous lease had expired, even only while the
+    /// reply was in transit, the owner's services have stopped and must be woken.
+    fn extend_lease(&self, asked: Duration, end: Timestamp) {
+        if self.local.lease.renewed(asked, self.config.lease, end) {
+            self.owner.announce();
+        }
     }
 
     /// Renews the lease, or fails with `LeaseLost` if it has already expired. A node that cannot load the
     /// newest schema version lets its lease expire. It then stops writing, and the DDL owner stops waiting
     /// for it.
-    async fn renew(&self) -> Result<()> {
+    pub(crate) async fn renew(&self) -> Result<()> {
         self.failpoint("catalog::renew::before")?;
         if self.is_behind.load(Ordering::Relaxed) && !self.config.alone {
             self.refresh().await?;
@@ -415,7 +425,7 @@ impl Catalog {
         };
         match txn.commit(options).await {
             Ok(_) => {
-                self.local.lease.renewed(asked, self.config.lease, end);
+                self.extend_lease(asked, end);
                 METRICS.lease_renewals.inc();
                 Ok(())
             }

@@ -59,14 +59,24 @@ impl Lease {
     }
 
     /// Records a lease renewal. `asked` is a local clock reading taken before the store timestamp at which
-    /// the lease starts.
-    pub(crate) fn renewed(&self, asked: Duration, lease: Duration, end: Timestamp) {
+    /// the lease starts. Returns whether the previous lease had already expired on the local clock.
+    pub(crate) fn renewed(&self, asked: Duration, lease: Duration, end: Timestamp) -> bool {
         let (until, end) = match self.alone {
             true => (u64::MAX, Timestamp::MAX),
             false => ((asked + lease).as_nanos() as u64, end),
         };
         self.end.store(end.0, Ordering::SeqCst);
-        self.live_until.store(until, Ordering::SeqCst);
+        let previous = self.live_until.swap(until, Ordering::SeqCst);
+        // The clock is read after the swap, so the result covers every call of `is_live` that returned false.
+        self.clock.now() >= Duration::from_nanos(previous)
+    }
+
+    /// Waits until the lease has expired on the local clock.
+    pub(crate) async fn expired(&self) {
+        while self.is_live() {
+            let until = Duration::from_nanos(self.live_until.load(Ordering::SeqCst));
+            tokio::time::sleep(until.saturating_sub(self.clock.now())).await;
+        }
     }
 
     pub(crate) fn lost(&self) {

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_base::{Notifier, Subscription};
+use ilmenite_base::{Notifier, Subscription, json_codec};
 use ilmenite_store::rows::{self, StoredMetadataRow, decode, encode};
 use ilmenite_store::{Check, Error as StoreError, Precondition, Transaction, TxnMode};
 use parking_lot::Mutex;
@@ -26,6 +26,8 @@ pub struct OwnerInfo {
     /// The term number, which increases by one with each new owner.
     pub epoch: u64,
 }
+
+json_codec!(OwnerInfo);
 
 /// One term of this node as the DDL owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,10 +93,13 @@ impl Ownership {
         });
     }
 
-    /// Resumes reporting this node's term as DDL owner, if it holds one, after the node has rejoined the
-    /// cluster.
+    /// Resumes reporting this node's term as DDL owner, if it holds one, after its lease had expired.
+    /// Subscribers are notified even if `silence` was not called, because the expiry alone hides the term.
     pub(crate) fn announce(&self) {
-        self.change(|terms| terms.announced = terms.held.clone());
+        let mut terms = self.terms.lock();
+        terms.announced = terms.held.clone();
+        drop(terms);
+        self.changed.notify();
     }
 
     /// Stops reporting this node as the DDL owner, because the node has lost its lease.
@@ -113,8 +118,9 @@ impl Catalog {
         }
     }
 
-    /// Returns a subscription that fires when this node gains or loses ownership, or begins a new term.
-    pub fn owner_changed(&self) -> Subscription {
+    /// Returns a subscription that fires when this node gains or loses ownership, begins a new term, or
+    /// regains its lease.
+    pub(crate) fn owner_changed(&self) -> Subscription {
         self.owner.changed.subscribe()
     }
 

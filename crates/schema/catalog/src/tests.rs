@@ -15,6 +15,7 @@ mod format;
 mod locks;
 mod meta;
 mod nodes;
+mod owner_service;
 mod pins;
 mod sequences;
 mod tidb_compatibility;

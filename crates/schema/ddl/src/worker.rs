@@ -43,9 +43,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, JobId, Result};
-use ilmenite_base::{Notifier, RetryPolicy};
-use ilmenite_catalog::{Catalog, OwnerTerm, TableId, Topic};
+use ilmenite_base::{Notifier, RetryPolicy, Subscription};
+use ilmenite_catalog::{Catalog, OwnerService, OwnerTerm, ServiceResult, TableId, Topic};
 use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_store::{StoreRef, Timestamp};
 use ilmenite_task::Tasks;
@@ -119,6 +120,28 @@ impl RunningJob {
     }
 }
 
+/// The service that starts the jobs' drivers. It need not stop them, because a driver checks the term before
+/// each step.
+struct Dispatcher {
+    worker: Arc<Worker>,
+    changed: Subscription,
+}
+
+impl OwnerService for Dispatcher {
+    fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            self.changed.mark_seen();
+            Ok(self.worker.dispatch(term).await?)
+        })
+    }
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _ = tokio::time::timeout(self.worker.poll, self.changed.notified()).await;
+        })
+    }
+}
+
 impl Worker {
     pub(crate) fn estimator(&self) -> Estimator<'_> {
         Estimator {
@@ -144,23 +167,13 @@ impl Worker {
 
     /// Dispatches jobs whenever this node is the owner, until the worker stops.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut changed = self.changed.subscribe();
-        let mut owner = self.catalog.owner_changed();
-        loop {
-            changed.mark_seen();
-            if let Some(term) = self.catalog.owner_term()
-                && let Err(error) = self.dispatch(&term).await
-            {
-                tracing::warn!(%error, "the queue of DDL jobs could not be read");
-            }
-            tokio::select! {
-                biased;
-                _ = self.stop.cancelled() => return,
-                _ = changed.notified() => {}
-                _ = owner.notified() => {}
-                _ = tokio::time::sleep(self.poll) => {}
-            }
-        }
+        let mut dispatcher = Dispatcher {
+            worker: self.clone(),
+            changed: self.changed.subscribe(),
+        };
+        self.catalog
+            .while_owner("DDL worker", &self.stop, &mut dispatcher)
+            .await;
     }
 
     /// Starts every job that is ready to run.

@@ -16,8 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_base::RetryPolicy;
-use ilmenite_catalog::Topic;
+use futures::future::BoxFuture;
+use ilmenite_base::{RetryPolicy, Subscription};
+use ilmenite_catalog::{OwnerService, OwnerTerm, ServiceResult, Topic};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -47,6 +48,49 @@ pub(crate) struct Scheduler {
     decided: Notify,
 }
 
+struct SchedulerService {
+    scheduler: Arc<Scheduler>,
+    changed: Subscription,
+    stop: CancellationToken,
+}
+
+impl OwnerService for SchedulerService {
+    fn round<'a>(&'a mut self, _: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move { Ok(self.scheduler.round(&self.stop).await?) })
+    }
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let scheduler = &self.scheduler;
+            let next_poll = Instant::now() + scheduler.context.timing.poll;
+            loop {
+                let next_round = scheduler.first_due().map_or(next_poll, |due| due.min(next_poll));
+                tokio::select! {
+                    biased;
+                    () = self.changed.notified() => return scheduler.make_all_due(),
+                    () = scheduler.decided.notified() => {}
+                    () = std::future::ready(()), if next_round <= Instant::now() => return,
+                    () = tokio::time::sleep_until(next_round) => return,
+                }
+            }
+        })
+    }
+
+    fn step_down(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move { self.scheduler.reset() })
+    }
+
+    fn between_terms(&mut self) -> BoxFuture<'_, ServiceResult> {
+        Box::pin(async move {
+            // A decision that outlasts its term may publish the backlog again.
+            loop {
+                self.scheduler.decided.notified().await;
+                self.scheduler.reset();
+            }
+        })
+    }
+}
+
 impl Scheduler {
     pub(crate) fn new(rows: TaskRows, kinds: TaskKinds, retry: RetryPolicy, timing: Timing) -> Self {
         Scheduler {
@@ -66,33 +110,18 @@ impl Scheduler {
     /// once per `poll` interval as a fallback.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let catalog = &self.context.rows.catalog;
-        let mut changed = catalog.notifier(Topic::Tasks).subscribe();
-        let mut owner = catalog.owner_changed();
-        let mut next_poll = Instant::now();
-        loop {
-            let next_round = self.first_due().map_or(next_poll, |due| due.min(next_poll));
-            let is_woken = tokio::select! {
-                biased;
-                () = stop.cancelled() => break,
-                () = changed.notified() => true,
-                () = owner.notified() => true,
-                () = self.decided.notified() => continue,
-                () = std::future::ready(()), if next_round <= Instant::now() => false,
-                () = tokio::time::sleep_until(next_round) => false,
-            };
-            if is_woken {
-                self.set_timers(Instant::now());
-            }
-            next_poll = Instant::now() + self.context.timing.poll;
-            if catalog.owner_term().is_none() {
-                self.timers.lock().retain(|_, timer| timer.is_deciding);
-                self.context.backlog.lock().withdraw();
-            } else if let Err(error) = self.round(&stop).await {
-                tracing::warn!(%error, "task scheduler could not read its tasks");
-                next_poll = Instant::now() + self.context.timing.poll;
-                self.set_timers(next_poll);
-            }
-        }
+        let mut service = SchedulerService {
+            scheduler: self.clone(),
+            changed: catalog.notifier(Topic::Tasks).subscribe(),
+            stop: stop.clone(),
+        };
+        catalog.while_owner("task scheduler", &stop, &mut service).await;
+    }
+
+    /// Withdraws the backlog metrics, and makes the next term examine every task immediately.
+    fn reset(&self) {
+        self.timers.lock().retain(|_, timer| timer.is_deciding);
+        self.make_all_due();
         self.context.backlog.lock().withdraw();
     }
 
@@ -105,7 +134,8 @@ impl Scheduler {
             .min()
     }
 
-    fn set_timers(&self, due: Instant) {
+    fn make_all_due(&self) {
+        let due = Instant::now();
         self.timers
             .lock()
             .values_mut()

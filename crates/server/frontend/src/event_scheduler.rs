@@ -21,10 +21,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_base::clock;
 use ilmenite_base::lanes::Lanes;
-use ilmenite_catalog::{EventInfo, EventStatus, LastExecutions, OwnerTerm, ProgramId, ReadOnly, SchemaView};
+use ilmenite_catalog::{
+    EventInfo, EventStatus, LastExecutions, OwnerService, OwnerTerm, ProgramId, ReadOnly, SchemaVersion,
+    SchemaView, ServiceResult,
+};
 use ilmenite_error::Result;
 use ilmenite_session::NodeServices;
 use ilmenite_types::time_zone;
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -69,6 +73,10 @@ struct Scheduler {
     engine: Arc<NodeServices>,
     lanes: Lanes,
     stop: CancellationToken,
+    schema: watch::Receiver<SchemaVersion>,
+    settings: watch::Receiver<u64>,
+    /// The Unix time of the next pass, if one is due without a wakeup.
+    wake_at: Option<i64>,
     /// The stored last executions, with the epoch of the owner's term in which they were read.
     last_executions: Option<(u64, LastExecutions)>,
     /// Whether `event_scheduler` may have changed since the global variables were loaded.
@@ -82,12 +90,48 @@ struct Scheduler {
     running: Vec<ProgramId>,
 }
 
+impl OwnerService for Scheduler {
+    fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            self.schema.mark_unchanged();
+            // The settings may have changed during a backoff, or while another node was the owner.
+            self.has_stale_settings |= self.settings.borrow_and_update().has_changed();
+            let now = clock::since_epoch().as_secs() as i64;
+            let next = self.pass(term, now).await?;
+            self.wake_at = next.map(|next| next.min(now + MAX_SLEEP_SECONDS));
+            Ok(())
+        })
+    }
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let wake_at = Duration::from_secs(self.wake_at.unwrap_or(0) as u64);
+            let delay = wake_at.saturating_sub(clock::since_epoch());
+            tokio::select! {
+                biased;
+                _ = self.settings.changed() => self.has_stale_settings = true,
+                Some(Ok(event)) = self.tasks.join_next() => self.forget_task(event),
+                _ = self.schema.changed() => {}
+                () = tokio::time::sleep(delay), if self.wake_at.is_some() => {}
+            }
+        })
+    }
+
+    /// Leaves the running events alone, because no other node repeats a claimed occurrence.
+    fn step_down(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move { self.is_paused = false })
+    }
+}
+
 impl Scheduler {
     fn new(engine: &Arc<NodeServices>, lanes: Lanes) -> Scheduler {
         Scheduler {
             engine: engine.clone(),
             lanes,
             stop: engine.stopped(),
+            schema: engine.catalog.changed(),
+            settings: engine.catalog.settings_changed(),
+            wake_at: None,
             last_executions: None,
             has_stale_settings: false,
             is_paused: false,
@@ -99,50 +143,22 @@ impl Scheduler {
 
     async fn run(mut self) {
         let (catalog, stop) = (self.engine.catalog.clone(), self.stop.clone());
-        let (mut schema, mut settings) = (catalog.changed(), catalog.settings_changed());
-        let mut owner = catalog.owner_changed();
-        loop {
-            schema.mark_unchanged();
-            owner.mark_seen();
-            let now = clock::since_epoch().as_secs() as i64;
-            let wake_at = match stop.run_until_cancelled(self.pass(now)).await {
-                None => break,
-                Some(Ok(next)) => next.map(|next| next.min(now + MAX_SLEEP_SECONDS)),
-                Some(Err(error)) => {
-                    tracing::warn!(%error, "cannot schedule the events; will retry");
-                    Some(now + RETRY_SECONDS)
-                }
-            };
-            let delay = Duration::from_secs(wake_at.unwrap_or(0) as u64).saturating_sub(clock::since_epoch());
-            tokio::select! {
-                biased;
-                () = stop.cancelled() => break,
-                _ = settings.changed() => self.has_stale_settings = true,
-                Some(Ok(event)) = self.tasks.join_next() => self.forget_task(event),
-                _ = schema.changed() => {}
-                () = owner.notified() => {}
-                () = tokio::time::sleep(delay), if wake_at.is_some() => {}
-            }
-        }
+        catalog.while_owner("event scheduler", &stop, &mut self).await;
         while self.tasks.join_next().await.is_some() {}
     }
 
     /// Starts everything that is due at the Unix time `now`. Returns the time of the next pass, or `None` if
     /// only a change of the schema, the settings or the running tasks can make something due.
-    async fn pass(&mut self, now: i64) -> Result<Option<i64>> {
+    async fn pass(&mut self, term: &OwnerTerm, now: i64) -> Result<Option<i64>> {
         let view = self.engine.catalog.view();
         let has_events = view
             .all_events()
             .any(|(_, event)| event.status == EventStatus::Enabled);
-        let term = self.engine.catalog.owner_term();
-        if let Some(term) = &term {
-            self.forget_dropped(term, &view).await?;
-        }
-        let Some(term) = term.filter(|_| has_events) else {
+        self.forget_dropped(term, &view).await?;
+        if !has_events {
             self.is_paused = false;
-            // A lease that is late is not announced as a change of the owner.
-            return Ok(has_events.then_some(now + MAX_SLEEP_SECONDS));
-        };
+            return Ok(None);
+        }
         if self.has_stale_settings {
             self.engine.load_settings().await?;
             self.has_stale_settings = false;
@@ -173,7 +189,7 @@ impl Scheduler {
                 Some(at) if at > now => at,
                 Some(_) if has_slot => {
                     let last = last_executions.insert(id, now);
-                    if !self.engine.catalog.claim_event(&term, id, last, now).await? {
+                    if !self.engine.catalog.claim_event(term, id, last, now).await? {
                         return Ok(Some(now + RETRY_SECONDS));
                     }
                     self.spawn(id, scheduled.execute().boxed());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ilmenite_base::lanes::Lanes;
+use ilmenite_catalog::OwnerTerm;
 use tokio::runtime::Handle;
 
 use super::{EventScheduler, MAX_RUNNING_PER_EVENT, Scheduler};
@@ -20,6 +21,7 @@ struct Fixture {
     node: Node,
     client: Session,
     scheduler: Scheduler,
+    term: OwnerTerm,
 }
 
 fn lanes() -> Lanes {
@@ -47,6 +49,7 @@ impl Fixture {
         let mut fixture = Fixture {
             client: Session::internal(&node.engine),
             scheduler: Scheduler::new(&node.engine, lanes()),
+            term: node.engine.catalog.owner_term().unwrap(),
             node,
         };
         let setup = "USE test; SET time_zone = '+00:00'; CREATE TABLE log (what VARCHAR(99)); \
@@ -70,7 +73,7 @@ impl Fixture {
 
     /// Runs a pass `seconds` after `START`, waits for what it has started, and returns the size of the log.
     async fn pass(&mut self, seconds: i64) -> String {
-        self.scheduler.pass(START + seconds).await.unwrap();
+        self.scheduler.pass(&self.term, START + seconds).await.unwrap();
         while let Some(event) = self.scheduler.tasks.join_next().await {
             self.scheduler.forget_task(event.unwrap());
         }
@@ -82,21 +85,21 @@ impl Fixture {
 async fn each_occurrence_runs_once_and_missed_ones_are_skipped() {
     let mut f = Fixture::open().await;
     assert_eq!(
-        f.scheduler.pass(START).await.unwrap(),
+        f.scheduler.pass(&f.term, START).await.unwrap(),
         None,
         "an idle scheduler has no timer"
     );
     let schedule = "EVERY 1 HOUR STARTS @start ENDS @start + INTERVAL 9 HOUR ON COMPLETION PRESERVE";
     f.create("hourly", schedule, "INSERT INTO log VALUES ('')").await;
-    assert_eq!(f.scheduler.pass(START - 100).await.unwrap(), Some(START));
+    assert_eq!(f.scheduler.pass(&f.term, START - 100).await.unwrap(), Some(START));
     // This scheduler has read the last executions before the other one's claim, as a former owner may have.
     let mut stale = Scheduler::new(&f.node.engine, lanes());
-    stale.pass(START - 100).await.unwrap();
+    stale.pass(&f.term, START - 100).await.unwrap();
     assert_eq!(
         [f.pass(0).await, f.pass(0).await, f.pass(59).await],
         ["1", "1", "1"]
     );
-    stale.pass(START + 1).await.unwrap();
+    stale.pass(&f.term, START + 1).await.unwrap();
     assert!(stale.running.is_empty());
     // A new owner runs an occurrence that is slightly late, but none of the older ones.
     f.scheduler = Scheduler::new(&f.node.engine, lanes());
@@ -169,7 +172,7 @@ async fn executions_of_a_slow_event_are_limited_and_can_be_killed() {
     )
     .await;
     for second in 0..10 {
-        f.scheduler.pass(START + second).await.unwrap();
+        f.scheduler.pass(&f.term, START + second).await.unwrap();
     }
     assert_eq!(f.scheduler.running.len(), MAX_RUNNING_PER_EVENT);
     wait_until(async || f.sql(RUNNING).await.len() == MAX_RUNNING_PER_EVENT).await;
