@@ -19,7 +19,7 @@ const KINDS: [(&str, &str); 8] = [
 async fn sql_support_page_matches_the_server() {
     let server = Server::start().await;
     let query = "SELECT KIND, FEATURE, SUPPORT, CODE, EXAMPLE FROM information_schema.sql_features \
-                 ORDER BY FIELD(SUPPORT, 'done', 'warned'), UPPER(FEATURE), EXAMPLE";
+                 ORDER BY FIELD(SUPPORT, 'done', 'warned', 'refused'), UPPER(FEATURE), EXAMPLE";
     let mut features = rows(&mut server.connect().await, query).await;
     let mut page = Page::default();
     for (kind, heading) in KINDS {
