@@ -17,12 +17,12 @@ unsafe extern "C" {
 
 /// Returns free memory to the operating system immediately. mimalloc otherwise retains it for one second,
 /// during which it is indistinguishable from memory in use.
-pub(crate) fn give_back() {
+pub(crate) fn purge() {
     mi_collect(true);
 }
 
 /// The minimum interval between two collections of a thread's freed memory.
-const REST: Duration = Duration::from_secs(1);
+const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Collects the calling thread's freed memory. Call this when the thread becomes idle.
 ///
@@ -30,7 +30,10 @@ const REST: Duration = Duration::from_secs(1);
 /// collects it. A thread that goes idle after a large statement could otherwise retain about 100 MB.
 pub(crate) fn at_rest() {
     thread_local!(static LOOKED: Cell<Option<Instant>> = const { Cell::new(None) });
-    if LOOKED.get().is_none_or(|looked| looked.elapsed() >= REST) {
+    if LOOKED
+        .get()
+        .is_none_or(|looked| looked.elapsed() >= COLLECT_INTERVAL)
+    {
         mi_collect(false);
         LOOKED.set(Some(Instant::now()));
     }

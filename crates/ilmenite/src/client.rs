@@ -11,7 +11,7 @@ mod transfer;
 use connection::ClientArgs;
 pub(crate) use explain::{ExplainArgs, run as explain};
 pub(crate) use jobs::{JobsArgs, run as jobs};
-pub(crate) use migrate::{MigrateArgs, StartArgs, run as migrate, take_over};
+pub(crate) use migrate::{MigrateArgs, StartArgs, run as migrate, run_take_over_command};
 pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backup, export, import, restore};
 
 fn text(e: mysql_async::Error) -> String {

@@ -110,7 +110,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
     if args.open {
         show_in_browser(&format!("http://{}/", node.server.status_address()));
     }
-    let interrupted = crate::startup::told_to_stop()?;
+    let interrupted = crate::startup::shutdown_signal()?;
     let demo = Demo::new(&node, args.rows);
     let shown = async {
         demo.run(&uri, args.target_p99).await?;
@@ -218,7 +218,7 @@ impl<'a> Demo<'a> {
         let left = objects.map_err(text)?.len();
         let written: u64 = jobs
             .iter()
-            .filter_map(|job| job.taken)
+            .filter_map(|job| job.actual_cost)
             .map(|cost| cost.objects)
             .sum();
         println!("  The builds wrote {written} temporary objects, and {left} remain in");

@@ -203,7 +203,7 @@ fn main() -> ExitCode {
         Command::Import(args) => runtime.block_on(client::import(args)),
         Command::Export(args) => runtime.block_on(client::export(args)),
         Command::Migrate(args) => runtime.block_on(client::migrate(args)),
-        Command::TakeOver(args) => runtime.block_on(client::take_over(args)),
+        Command::TakeOver(args) => runtime.block_on(client::run_take_over_command(args)),
         Command::Demo(args) => runtime.block_on(demo::run(args)),
         Command::Completions { shell } => completions(shell),
         Command::ManPages { dir } => man_pages(&dir),

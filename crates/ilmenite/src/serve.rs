@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 
 use crate::config::{ServerArgs, Switch};
 use crate::shipping::InProcessStore;
-use crate::startup::{self, CheckedInputs, STOP, told_to_stop};
+use crate::startup::{self, CheckedInputs, STOP, shutdown_signal};
 use crate::units::ByteSize;
 use crate::{exposure, file_permissions, systemd};
 
@@ -27,12 +27,12 @@ use crate::{exposure, file_permissions, systemd};
 const DRAIN: Duration = Duration::from_secs(4);
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
-    let mut told_to_stop = std::pin::pin!(told_to_stop()?);
+    let mut shutdown_signal = std::pin::pin!(shutdown_signal()?);
     let node = tokio::select! {
         node = Node::start(&args) => node?,
         // A standby does not finish starting until it takes over as leader, so it must also handle stop
         // signals during startup.
-        () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
+        () = &mut shutdown_signal, if args.shipping.is_asked_for() => return Ok(()),
     };
     let address = node.server.address();
     exposure::warn_about_open_accounts(address, &node.engine.accounts());
@@ -44,7 +44,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
         }
     };
     let ended = tokio::select! {
-        () = told_to_stop => None,
+        () = shutdown_signal => None,
         () = node.engine.shutdown_request.cancelled() => {
             systemd::notify_stopping();
             None

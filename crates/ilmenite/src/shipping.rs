@@ -266,7 +266,7 @@ async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &LogShippingArgs) 
     }
     let standby = Standby::new(dir, options, ship);
     let (told, mut signals) = (
-        standby.take_over(),
+        standby.failover_trigger(),
         signal(SignalKind::user_defined1()).map_err(|e| e.to_string())?,
     );
     tokio::spawn(async move {

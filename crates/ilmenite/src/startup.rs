@@ -24,7 +24,7 @@ pub(crate) const STOP: Duration = Duration::from_secs(9);
 const MEMORY_PERCENT: u64 = 80;
 
 /// Installs handlers for SIGTERM and SIGINT, and returns a future that completes when either signal arrives.
-pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
+pub(crate) fn shutdown_signal() -> Result<impl Future<Output = ()>, String> {
     let mut terminate = signal(SignalKind::terminate()).map_err(|e| e.to_string())?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| e.to_string())?;
     Ok(async move {
@@ -38,10 +38,10 @@ pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
 
 /// Starts the watchdog of the background threads, and sets the memory limit of the process.
 pub(crate) fn prepare_process(args: &ServerArgs) {
-    background::start_steward();
+    background::start_watchdog();
     let share = || Some(memory::machine_bytes()? / 100 * MEMORY_PERCENT);
     if let Some(bytes) = args.memory_limit.map(|size| size.0).or_else(share) {
-        memory::set_limit(bytes, crate::allocator::give_back);
+        memory::set_limit(bytes, crate::allocator::purge);
     }
 }
 

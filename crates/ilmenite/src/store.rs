@@ -10,7 +10,7 @@ use ilmenite_tikv_server::{Server, ServerOptions};
 
 use crate::config::{StoreArgs, Switch};
 use crate::shipping::InProcessStore;
-use crate::startup::told_to_stop;
+use crate::startup::shutdown_signal;
 use crate::units::ByteSize;
 use crate::{exposure, systemd};
 
@@ -22,8 +22,8 @@ const DRAIN: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(6);
 
 pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
-    let mut told_to_stop = std::pin::pin!(told_to_stop()?);
-    background::start_steward();
+    let mut shutdown_signal = std::pin::pin!(shutdown_signal()?);
+    background::start_watchdog();
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),
@@ -72,7 +72,7 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     let own = tokio::select! {
         own = InProcessStore::open(&dir, options, &args.shipping) => own?,
         // Opening a standby does not return until it takes over, so it must handle signals here too.
-        () = &mut told_to_stop, if args.shipping.is_asked_for() => return Ok(()),
+        () = &mut shutdown_signal, if args.shipping.is_asked_for() => return Ok(()),
     };
     own.store
         .name_partitions_with(crate::partition_names::namer(None));
@@ -97,7 +97,7 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     tracing::info!(address = %server.address(), "store is ready for connections");
     systemd::notify_ready(&format!("Listening on {}", server.address()));
     let ended = tokio::select! {
-        () = told_to_stop => None,
+        () = shutdown_signal => None,
         ended = own.ended() => Some(ended),
     };
     server.stop(DRAIN).await;

@@ -13,7 +13,7 @@ use ilmenite_session::NodeServices;
 use ilmenite_tikv::TikvOptions;
 
 use crate::config::{ServerArgs, WorkerSettings};
-use crate::startup::{self, CheckedInputs, STOP, told_to_stop};
+use crate::startup::{self, CheckedInputs, STOP, shutdown_signal};
 use crate::{file_permissions, systemd};
 
 /// The time for which a worker that receives SIGTERM continues to start. It may already have claimed
@@ -23,11 +23,11 @@ const FINISH_START: Duration = Duration::from_secs(2);
 const MAX_DIRECTORIES: u32 = 4096;
 
 pub(crate) async fn run(settings: WorkerSettings) -> Result<(), String> {
-    let mut told_to_stop = pin!(told_to_stop()?);
+    let mut shutdown_signal = pin!(shutdown_signal()?);
     let mut starting = pin!(Worker::start(&settings.node));
     let worker = tokio::select! {
         worker = &mut starting => worker?,
-        () = &mut told_to_stop => {
+        () = &mut shutdown_signal => {
             if let Ok(Ok(worker)) = tokio::time::timeout(FINISH_START, starting).await {
                 worker.stop(STOP - FINISH_START).await;
             }
@@ -42,7 +42,7 @@ pub(crate) async fn run(settings: WorkerSettings) -> Result<(), String> {
         }
     };
     tokio::select! {
-        () = told_to_stop => {}
+        () = shutdown_signal => {}
         () = idle => {
             tracing::info!("no subtask within the time of --exit-when-idle: stopping");
             systemd::notify_stopping();

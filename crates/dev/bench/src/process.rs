@@ -202,7 +202,7 @@ pub(crate) fn ticks_of(roots: &[u32]) -> u64 {
 
 /// The CPU usage, as a fraction of one core, below which the servers count as idle.
 const REST: f64 = 0.05;
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Flushes the page cache and waits until the servers are idle, so that background work from one measurement
 /// does not affect the next. Returns `false` on timeout.
@@ -216,9 +216,9 @@ pub(crate) async fn settle(roots: &[u32], patience: Duration) -> bool {
         if Instant::now() >= deadline {
             return false;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let now = ticks_of(roots);
-        let used = now.saturating_sub(before) as f64 / 100.0 / LOOK.as_secs_f64();
+        let used = now.saturating_sub(before) as f64 / 100.0 / POLL_INTERVAL.as_secs_f64();
         quiet = if used < REST { quiet + 1 } else { 0 };
         before = now;
     }

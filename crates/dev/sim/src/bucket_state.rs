@@ -44,7 +44,7 @@ pub struct Object {
 }
 
 impl BucketState {
-    pub fn set_trouble(&mut self, trouble: BucketFault) {
+    pub fn set_fault(&mut self, trouble: BucketFault) {
         self.trouble = trouble;
         if trouble != BucketFault::ListingLag {
             for object in self.objects.values_mut() {

@@ -402,7 +402,7 @@ pub fn jobs_ended_rightly(sim: &Sim) {
             other => {
                 let text = other.to_string();
                 let of_objects = text.contains("object storage") || text.contains("simulated: 404");
-                sim.settings.troubles.object_refusals && of_objects
+                sim.settings.enabled_faults.object_refusals && of_objects
             }
         };
         if !explained {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::heap;
 
 /// The timeout for a request to an unreachable target.
-const CUT_PATIENCE: Duration = Duration::from_millis(700);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The node number used by observers that access the stores from outside the cluster.
 pub const OUTSIDE: usize = 99_999;
@@ -189,13 +189,14 @@ impl Link {
         }
     }
 
-    /// Returns whether `target` is reachable, waiting up to `CUT_PATIENCE` for a network partition to heal.
+    /// Returns whether `target` is reachable, waiting up to `UNREACHABLE_TIMEOUT` for a network partition to
+    /// heal.
     pub async fn reach(&self, target: Target) -> bool {
         self.running().await;
         if !self.is_cut(target) {
             return true;
         }
-        let deadline = Instant::now() + CUT_PATIENCE;
+        let deadline = Instant::now() + UNREACHABLE_TIMEOUT;
         loop {
             let mut changed = self.changed.subscribe();
             if !self.is_cut(target) {

@@ -31,29 +31,29 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
         if Instant::now() >= deadline {
             break;
         }
-        let troubles = sim.settings.troubles;
+        let enabled_faults = sim.settings.enabled_faults;
         let Some(node) = victim(&sim, &mut rng).await else {
             continue;
         };
         let ms = |rng: &mut StdRng, range| Duration::from_millis(rng.random_range(range));
-        if troubles.garbled_rows && rng.random_bool(0.3) {
+        if enabled_faults.garbled_rows && rng.random_bool(0.3) {
             under_way.spawn(garble(sim.clone(), node, ms(&mut rng, 200..10_000)));
             continue;
         }
-        if troubles.newer_program && rng.random_bool(0.2) {
+        if enabled_faults.newer_program && rng.random_bool(0.2) {
             let number = rng.random_range(0..sim.settings.tables);
             let (lasts, adds) = (ms(&mut rng, 0..8_000), rng.random_bool(0.7));
             under_way.spawn(newer_version::visit(sim.clone(), number, lasts, adds));
             continue;
         }
-        if troubles.membership_changes && rng.random_bool(0.25) {
+        if enabled_faults.membership_changes && rng.random_bool(0.25) {
             let joins = sim.workers().len() < MAX_WORKERS && rng.random_bool(0.5);
             let leaving = (!joins).then_some(node);
             under_way.spawn(change_membership(sim.clone(), leaving, ms(&mut rng, 0..4000)));
             continue;
         }
         match rng.random_range(0..10) {
-            0 | 1 if troubles.crashes => {
+            0 | 1 if enabled_faults.crashes => {
                 sim.kill(&node);
                 let (sim, after) = (sim.clone(), ms(&mut rng, 0..4000));
                 under_way.spawn(async move {
@@ -61,7 +61,7 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
                     sim.start(node.catalog.role()).await;
                 });
             }
-            2 | 3 if troubles.freezes => {
+            2 | 3 if enabled_faults.freezes => {
                 let lasts = if rng.random_bool(0.5) {
                     Duration::from_secs(15)
                 } else {
@@ -69,7 +69,7 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
                 };
                 under_way.spawn(freeze(sim.clone(), node, lasts, rng.random_bool(0.5)));
             }
-            4 | 5 if troubles.partitions => {
+            4 | 5 if enabled_faults.partitions => {
                 let target = if rng.random_bool(0.7) {
                     Target::Store
                 } else {
@@ -78,7 +78,7 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
                 let lasts = ms(&mut rng, 200..12_000);
                 under_way.spawn(cut(sim.clone(), node, target, lasts));
             }
-            6 if troubles.time_jumps => {
+            6 if enabled_faults.time_jumps => {
                 let jump: i64 = [200, 2_000, 30_000, -500, -5_000][rng.random_range(0..5)];
                 sim.world
                     .log
@@ -86,9 +86,9 @@ pub async fn run(sim: Arc<Sim>, seed: u64) {
                 sim.world.core.lock().time_off_ms += jump;
                 *sim.world.wall_off_ms.lock() += rng.random_range(-3_600_000..3_600_000);
             }
-            7 if troubles.regions_move => move_regions(&sim, &mut rng),
+            7 if enabled_faults.regions_move => move_regions(&sim, &mut rng),
             8 | 9 => {
-                if let Some(trouble) = object_trouble(&sim, &mut rng) {
+                if let Some(trouble) = object_store_fault(&sim, &mut rng) {
                     let lasts = ms(&mut rng, 200..8_000);
                     under_way.spawn(distress(sim.clone(), trouble, lasts));
                 }
@@ -238,16 +238,16 @@ pub fn split_regions(core: &mut crate::store_state::SimStoreState, n: usize, rng
     }
 }
 
-fn object_trouble(sim: &Sim, rng: &mut StdRng) -> Option<BucketFault> {
-    let troubles = sim.settings.troubles;
+fn object_store_fault(sim: &Sim, rng: &mut StdRng) -> Option<BucketFault> {
+    let enabled_faults = sim.settings.enabled_faults;
     let mut choices = Vec::new();
-    if troubles.object_outages {
+    if enabled_faults.object_outages {
         choices.push(BucketFault::Down);
     }
-    if troubles.listing_lag {
+    if enabled_faults.listing_lag {
         choices.push(BucketFault::ListingLag);
     }
-    if troubles.object_refusals {
+    if enabled_faults.object_refusals {
         choices.extend([
             BucketFault::ReadOnly,
             BucketFault::NoDelete,
@@ -265,8 +265,8 @@ async fn distress(sim: Arc<Sim>, trouble: BucketFault, lasts: Duration) {
     sim.world.log.event(&[308, trouble as u64], || {
         format!("OBJECT STORE {trouble:?} for {lasts:?}")
     });
-    sim.world.objects.lock().set_trouble(trouble);
+    sim.world.objects.lock().set_fault(trouble);
     tokio::time::sleep(lasts).await;
-    sim.world.objects.lock().set_trouble(BucketFault::None);
+    sim.world.objects.lock().set_fault(BucketFault::None);
     sim.world.log.event(&[309], || "OBJECT STORE recovered".into());
 }

@@ -86,12 +86,12 @@ impl<'a> NewerVersionChange<'a> {
         // Wait until all nodes have loaded the current schema version before publishing the next one. Nodes
         // must never be two schema versions apart, even if a newer Ilmenite version makes the change.
         if visit.is_everywhere(version).await? {
-            visit.take_and_give_back(lasts, adds).await?;
+            visit.acquire_and_release(lasts, adds).await?;
         }
         visit.ask_no_more().await
     }
 
-    async fn take_and_give_back(&mut self, lasts: Duration, adds: bool) -> Result<()> {
+    async fn acquire_and_release(&mut self, lasts: Duration, adds: bool) -> Result<()> {
         let before = self.row.clone();
         let mut newer: Value = serde_json::from_slice(&before)?;
         newer["state"] = NEWER_STATE.into();
@@ -155,7 +155,7 @@ impl<'a> NewerVersionChange<'a> {
             "job_id": self.job_id, "owner": "newer", "epoch": 0, "version": version, "table_ids": table_ids
         });
         let question = Bytes::from(question.to_string());
-        let (key, prefix) = (self.question_key(), format!("i/sync/{}/", self.job_id));
+        let (key, prefix) = (self.sync_request_key(), format!("i/sync/{}/", self.job_id));
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             // Write the request for schema version acknowledgements again if it is missing, because a new DDL
@@ -184,14 +184,14 @@ impl<'a> NewerVersionChange<'a> {
         Ok(false)
     }
 
-    fn question_key(&self) -> Bytes {
+    fn sync_request_key(&self) -> Bytes {
         format!("i/mdl/newer{}", self.job_id).into()
     }
 
     async fn ask_no_more(&self) -> Result<()> {
         // Delete the request for schema version acknowledgements first, so that the nodes write no more of
         // them.
-        self.write(vec![(self.question_key(), None)]).await?;
+        self.write(vec![(self.sync_request_key(), None)]).await?;
         let answers = self
             .sim
             .world

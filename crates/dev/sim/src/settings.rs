@@ -76,7 +76,7 @@ pub struct Settings {
     /// The duration of the fault injection phase.
     pub chaos: Duration,
     pub rates: SimFaultRates,
-    pub troubles: EnabledFaults,
+    pub enabled_faults: EnabledFaults,
     pub mutation: Option<Mutation>,
 }
 
@@ -101,7 +101,7 @@ impl Settings {
         settings.region_bytes = 100 << 20;
         settings.boundaries = 20;
         settings.rates = SimFaultRates::default();
-        settings.troubles = EnabledFaults::default();
+        settings.enabled_faults = EnabledFaults::default();
         settings
     }
 
@@ -114,7 +114,7 @@ impl Settings {
             rng.random_range(2..=4)
         };
         let mut often = |p: f64| !quiet && rng.random_bool(p);
-        let troubles = EnabledFaults {
+        let enabled_faults = EnabledFaults {
             crashes: often(0.6),
             freezes: often(0.5),
             partitions: often(0.5),
@@ -186,7 +186,7 @@ impl Settings {
             boundaries: rng.random_range(0..20),
             chaos: Duration::from_millis(rng.random_range(2_000..12_000)),
             rates,
-            troubles,
+            enabled_faults,
             mutation,
         };
         // Draw newly added settings from the RNG last. The earlier draws then stay the same, so seeds that
@@ -198,8 +198,8 @@ impl Settings {
         };
         // Derive these faults from the seed's value instead of drawing them from the RNG, so that seeds
         // without these faults keep their behaviour.
-        settings.troubles.garbled_rows = !quiet && seed % 5 == 4;
-        settings.troubles.newer_program = !quiet && seed % 7 == 2;
+        settings.enabled_faults.garbled_rows = !quiet && seed % 5 == 4;
+        settings.enabled_faults.newer_program = !quiet && seed % 7 == 2;
         settings
     }
 }

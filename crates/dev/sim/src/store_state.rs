@@ -101,7 +101,7 @@ impl SchemaChange {
 /// deleted later and the final checks detect any leftovers.
 fn only_keeps_more(held: &TableInfo, now: &TableInfo) -> bool {
     let mut held = held.clone();
-    held.kept_indexes
+    held.retained_indexes
         .retain(|kept| now.kept_index(kept.index.id).is_some());
     outline(&held) == outline(now)
 }
@@ -130,9 +130,9 @@ pub fn outline(table: &TableInfo) -> String {
     let mut indexes: Vec<String> = indexes
         .map(|i| format!("{} {}", i.name, i.state.as_str()))
         .collect();
-    let kept = table.kept_indexes.iter();
+    let kept = table.retained_indexes.iter();
     indexes.extend(kept.map(|kept| format!("{} retained", kept.index.name)));
-    let division = table.new_division.as_ref();
+    let division = table.repartition_target.as_ref();
     let division = division.map_or(String::new(), |new| {
         format!(", repartitioning {}", new.state.as_str())
     });

@@ -55,8 +55,8 @@ impl TaskKind for SimTaskKind {
         self.inner.ends_with_its_node()
     }
 
-    fn gives_way(&self) -> bool {
-        self.inner.gives_way()
+    fn is_low_priority(&self) -> bool {
+        self.inner.is_low_priority()
     }
 
     fn may_overlap(&self, task: &Task, step: usize) -> bool {

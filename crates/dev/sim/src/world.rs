@@ -273,7 +273,7 @@ impl World {
             return;
         };
         let number = before.name.lower.strip_prefix('t').and_then(|n| n.parse().ok());
-        let Some(number) = number.filter(|_| before.new_division.is_none()) else {
+        let Some(number) = number.filter(|_| before.repartition_target.is_none()) else {
             return;
         };
         for partition in before.ids_not_in(now) {

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-pub use modules::{Crate, circles, crates};
+pub use modules::{Crate, crates, cycles};
 
 /// Returns the root directory of the repository.
 pub fn root() -> PathBuf {

@@ -75,7 +75,7 @@ type Modules = BTreeMap<Path, Module>;
 
 /// Returns the dependency cycles among a crate's modules, as strongly connected components of two or more
 /// modules. Test code is ignored, and so are the dependencies of the modules named in `dispatchers`.
-pub fn circles(of: &Crate, dispatchers: &[&str]) -> Vec<Vec<String>> {
+pub fn cycles(of: &Crate, dispatchers: &[&str]) -> Vec<Vec<String>> {
     let mut modules = read_modules(of);
     let paths: Vec<Path> = modules.keys().cloned().collect();
     for path in &paths {
@@ -104,7 +104,7 @@ pub fn circles(of: &Crate, dispatchers: &[&str]) -> Vec<Vec<String>> {
     let reached: BTreeMap<&Path, BTreeSet<Path>> = paths.iter().map(|path| (path, reach(path))).collect();
     let mut found: BTreeSet<Vec<String>> = BTreeSet::new();
     for path in &paths {
-        let circle: Vec<String> = paths
+        let cycle: Vec<String> = paths
             .iter()
             .filter(|other| reached[path].contains(*other) && reached[other].contains(path))
             .map(|path| match path.is_empty() {
@@ -112,8 +112,8 @@ pub fn circles(of: &Crate, dispatchers: &[&str]) -> Vec<Vec<String>> {
                 false => path.join("::"),
             })
             .collect();
-        if circle.len() > 1 {
-            found.insert(circle);
+        if cycle.len() > 1 {
+            found.insert(cycle);
         }
     }
     found.into_iter().collect()

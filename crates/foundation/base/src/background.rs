@@ -15,7 +15,7 @@ mod watchdog;
 /// A no-op watchdog for systems other than Linux, where thread placement is left to the OS.
 #[cfg(not(target_os = "linux"))]
 mod watchdog {
-    pub fn start_steward() {}
+    pub fn start_watchdog() {}
     pub fn leaves_a_processor(_per_second: f64) -> bool {
         false
     }
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 
 use crate::pacing::ALL;
 pub use runtime::BackgroundRuntime;
-pub use watchdog::{leaves_a_processor, start_steward};
+pub use watchdog::{leaves_a_processor, start_watchdog};
 
 /// The time slice: how long a background thread works before it yields.
 const TURN: Duration = Duration::from_micros(200);
@@ -39,7 +39,7 @@ const TURN: Duration = Duration::from_micros(200);
 /// idle, a thread that wakes up is often queued behind another statement, even though a different CPU runs
 /// only background work. Sleeping makes that CPU idle, so it picks up the thread immediately. A longer sleep
 /// brings no further benefit.
-const REST: Duration = Duration::from_micros(100);
+const YIELD_SLEEP: Duration = Duration::from_micros(100);
 /// The maximum long-run ratio of time spent yielding to time spent working. Without this bound a background
 /// thread would make no progress on a busy machine, because each yield forfeits a mostly unused OS time
 /// slice.
@@ -49,7 +49,7 @@ const PATIENCE: i64 = 4;
 const ENGINE_PATIENCE: i64 = 1;
 /// The maximum credit and the maximum debt, in microseconds, of a background thread's yield budget. The
 /// thread earns budget by working and spends it by yielding the CPU.
-const MAX_PATIENCE_MICROS: i64 = 100_000;
+const MAX_YIELD_BUDGET_MICROS: i64 = 100_000;
 const MAX_OWED_MICROS: i64 = 1_000_000;
 /// The maximum time for which one time slice earns a thread yield budget (time that it may spend yielding the
 /// CPU). In a longer slice, the thread was probably blocked rather than working.
@@ -220,9 +220,9 @@ pub fn has_waited() {
 }
 
 /// Returns how long to sleep after working for `worked`, given a throttle of `share` thousandths. If
-/// statements are arriving (`is_in_the_way`), the sleep is at least as long as that of an unthrottled thread.
-fn held_for(worked: Duration, share: u32, is_in_the_way: bool) -> Duration {
-    let least = if is_in_the_way { REST } else { Duration::ZERO };
+/// statements are arriving (`is_blocker`), the sleep is at least as long as that of an unthrottled thread.
+fn held_for(worked: Duration, share: u32, is_blocker: bool) -> Duration {
+    let least = if is_blocker { YIELD_SLEEP } else { Duration::ZERO };
     (worked.min(MAX_HELD_TURN) * (ALL - share) / share).clamp(least, MAX_HELD)
 }
 
@@ -236,9 +236,9 @@ fn end_turn(turn: TimeSlice, worked: Duration) {
     // The scheduler treats a CPU that runs only `SCHED_IDLE` threads as idle, so such threads need not sleep
     // to free the CPU.
     let is_of_idle_class = turn.patience == PATIENCE && watchdog::at_work();
-    let is_in_the_way = statements() != turn.statements && !is_of_idle_class;
+    let is_blocker = statements() != turn.statements && !is_of_idle_class;
     if may_be_held && share < ALL {
-        std::thread::sleep(held_for(worked, share, is_in_the_way));
+        std::thread::sleep(held_for(worked, share, is_blocker));
         TURNS.set(Some(TimeSlice {
             since: Instant::now(),
             statements: statements(),
@@ -248,11 +248,11 @@ fn end_turn(turn: TimeSlice, worked: Duration) {
     }
     let micros = |time: Duration| time.as_micros() as i64;
     let saved = turn.patience_micros + turn.patience * micros(worked.min(MAX_TURN));
-    let mut patience_micros = saved.min(MAX_PATIENCE_MICROS);
+    let mut patience_micros = saved.min(MAX_YIELD_BUDGET_MICROS);
     let mut since = Instant::now();
     if patience_micros > 0 {
-        match is_in_the_way {
-            true => std::thread::sleep(REST),
+        match is_blocker {
+            true => std::thread::sleep(YIELD_SLEEP),
             false => std::thread::yield_now(),
         }
         let began = std::mem::replace(&mut since, Instant::now());
@@ -304,13 +304,13 @@ mod tests {
         let rested = || {
             let began = Instant::now();
             let turn = TimeSlice {
-                patience_micros: MAX_PATIENCE_MICROS,
+                patience_micros: MAX_YIELD_BUDGET_MICROS,
                 ..TimeSlice::begin(PATIENCE)
             };
             note_statement();
             end_turn(turn, TURN);
             TURNS.take();
-            began.elapsed() >= REST
+            began.elapsed() >= YIELD_SLEEP
         };
         assert!((0..10).all(|_| rested()));
         // A thread that has used up its budget of time for yielding the CPU keeps working.
@@ -329,7 +329,7 @@ mod tests {
         let turn = Duration::from_micros(200);
         assert_eq!(held_for(turn, ALL, false), Duration::ZERO);
         assert_eq!(held_for(turn, 800, false), turn / 4);
-        assert_eq!(held_for(turn, 800, true), REST, "as at the full share");
+        assert_eq!(held_for(turn, 800, true), YIELD_SLEEP, "as at the full share");
         assert_eq!(held_for(turn, 250, true), 3 * turn);
         assert_eq!(
             held_for(Duration::from_secs(9), 10, false),
@@ -361,6 +361,6 @@ mod tests {
             -MAX_OWED_MICROS + PATIENCE * 10_000,
             "a long wait is no work"
         );
-        assert!(after(MAX_PATIENCE_MICROS, 10) <= MAX_PATIENCE_MICROS);
+        assert!(after(MAX_YIELD_BUDGET_MICROS, 10) <= MAX_YIELD_BUDGET_MICROS);
     }
 }

@@ -15,13 +15,13 @@ use bytes::Bytes;
 
 /// The process's memory limit in bytes, or 0 for no limit.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
-static GIVE_BACK: OnceLock<fn()> = OnceLock::new();
+static PURGE_ALLOCATOR: OnceLock<fn()> = OnceLock::new();
 
 /// The length from which a value counts as large and carries its own memory reservation.
 pub const LARGE_VALUE_BYTES: usize = 64 << 10;
 /// A memory tracker checks the process's memory use once per this many reserved bytes, because the check is a
 /// system call. The value must be a power of two.
-const LOOK_BYTES: u64 = 4 << 20;
+const CHECK_INTERVAL_BYTES: u64 = 4 << 20;
 /// A client that holds less than this may continue even when the process is at its memory limit, because
 /// aborting it would free almost nothing.
 pub const SMALL_HOLDER_BYTES: u64 = 16 << 20;
@@ -35,16 +35,16 @@ const CROWDED_PERCENT: u64 = 70;
 const CLIENT_SHARE: u64 = 2;
 /// The maximum memory that all clients together may hold, in quarters of the process limit.
 const CLIENTS_QUARTERS: u64 = 3;
-/// The memory that all clients hold, in units of [`LOOK_BYTES`], rounded down per client.
+/// The memory that all clients hold, in units of [`CHECK_INTERVAL_BYTES`], rounded down per client.
 static HELD_LOOKS: AtomicU64 = AtomicU64::new(0);
 
-/// Sets the process's memory limit. `give_back` must make the allocator return its cached free memory to the
-/// OS.
-pub fn set_limit(bytes: u64, give_back: fn()) {
+/// Sets the process's memory limit. `purge_allocator` must make the allocator return its cached free memory
+/// to the OS.
+pub fn set_limit(bytes: u64, purge_allocator: fn()) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
-    // Registering `give_back` fails only if another engine in this process has already registered the same
-    // function, so the error is ignored.
-    let _first = GIVE_BACK.set(give_back);
+    // Registering `purge_allocator` fails only if another engine in this process has already registered the
+    // same function, so the error is ignored.
+    let _first = PURGE_ALLOCATOR.set(purge_allocator);
 }
 
 pub fn limit() -> Option<u64> {
@@ -190,7 +190,7 @@ impl MemoryTracker {
     fn take(&self, bytes: u64) -> Result<(), MemoryExhausted> {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let used = before + bytes;
-        let looks = used / LOOK_BYTES - before / LOOK_BYTES;
+        let looks = used / CHECK_INTERVAL_BYTES - before / CHECK_INTERVAL_BYTES;
         if looks > 0 {
             HELD_LOOKS.fetch_add(looks, Ordering::Relaxed);
         }
@@ -201,21 +201,22 @@ impl MemoryTracker {
             } else {
                 MemoryLimitKind::Quota
             }
-        } else if looks > 0 && (used > SMALL_HOLDER_BYTES || bytes >= LOOK_BYTES) && is_full(bytes) {
+        } else if looks > 0 && (used > SMALL_HOLDER_BYTES || bytes >= CHECK_INTERVAL_BYTES) && is_full(bytes)
+        {
             MemoryLimitKind::Process
         } else {
             return Ok(());
         };
-        self.give_back(bytes);
+        self.release(bytes);
         Err(MemoryExhausted {
             owner: self.owner,
             what,
         })
     }
 
-    fn give_back(&self, bytes: u64) {
+    fn release(&self, bytes: u64) {
         let before = self.used.fetch_sub(bytes, Ordering::Relaxed);
-        let looks = before / LOOK_BYTES - (before - bytes) / LOOK_BYTES;
+        let looks = before / CHECK_INTERVAL_BYTES - (before - bytes) / CHECK_INTERVAL_BYTES;
         if looks > 0 {
             HELD_LOOKS.fetch_sub(looks, Ordering::Relaxed);
         }
@@ -227,7 +228,7 @@ impl MemoryTracker {
 pub fn resident_over(most: u64) -> Option<u64> {
     let over = || resident_bytes().filter(|resident| *resident > most);
     over()?;
-    GIVE_BACK.get()?();
+    PURGE_ALLOCATOR.get()?();
     over()
 }
 
@@ -235,7 +236,7 @@ pub fn resident_over(most: u64) -> Option<u64> {
 /// memory becomes resident only when it is written.
 #[cold]
 fn is_full(bytes: u64) -> bool {
-    let held = HELD_LOOKS.load(Ordering::Relaxed) * LOOK_BYTES;
+    let held = HELD_LOOKS.load(Ordering::Relaxed) * CHECK_INTERVAL_BYTES;
     limit().is_some_and(|limit| {
         held > limit / 4 * CLIENTS_QUARTERS || resident_over(limit.saturating_sub(bytes)).is_some()
     })
@@ -271,7 +272,8 @@ impl MemoryReservation {
         // Start checking for memory pressure at half of `SMALL_HOLDER_BYTES`, so that the client spills
         // before it reaches that size. Clients below that size are not aborted, even if the storage engine
         // has used up the process's memory.
-        let looks = used > SMALL_HOLDER_BYTES / 2 && used / LOOK_BYTES > before / LOOK_BYTES;
+        let looks =
+            used > SMALL_HOLDER_BYTES / 2 && used / CHECK_INTERVAL_BYTES > before / CHECK_INTERVAL_BYTES;
         quota.saturating_sub(used) >= quota / LEFT_SHARE
             && !(looks && is_crowded(used))
             && self.grow(bytes).is_ok()
@@ -288,7 +290,7 @@ impl MemoryReservation {
 
     pub fn shrink_to(&mut self, bytes: u64) {
         let most = self.bytes.min(bytes);
-        self.tracker.give_back(self.bytes - most);
+        self.tracker.release(self.bytes - most);
         self.bytes = most;
     }
 

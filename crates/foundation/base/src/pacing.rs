@@ -128,7 +128,7 @@ pub struct BackgroundActivity {
     /// latency does not show how much background work statements tolerate.
     pub is_here: bool,
     /// Whether another node did enough background work to affect statement latency.
-    pub hinders_elsewhere: bool,
+    pub affects_latency_elsewhere: bool,
 }
 
 /// Estimates the baseline p99 latency, which statements have when no background work interferes.
@@ -213,13 +213,13 @@ impl ThrottleController {
     }
 
     fn learn(&mut self, took: Duration, target: Duration, work: BackgroundActivity) {
-        let is_hindered = work.hinders_elsewhere || (work.is_here && self.hinders());
+        let is_hindered = work.affects_latency_elsewhere || (work.is_here && self.affects_latency());
         self.unhindered.note((!is_hindered).then_some(took));
         let before = std::mem::replace(
             &mut self.anyway,
             self.unhindered.p99().filter(|p99| *p99 > target),
         );
-        let has_rested_in_vain = self.anyway.is_some() && before.is_none() && !self.hinders();
+        let has_rested_in_vain = self.anyway.is_some() && before.is_none() && !self.affects_latency();
         if !work.is_here && self.remembered == 0 {
             self.begin_at(CAREFUL);
         } else if has_rested_in_vain {
@@ -244,13 +244,13 @@ impl ThrottleController {
     }
 
     /// Returns whether background work's current share of time is high enough to affect statement latency.
-    pub fn hinders(&self) -> bool {
+    pub fn affects_latency(&self) -> bool {
         self.share > HARMLESS
     }
 
     /// Returns the p99 latency of statements without any background work, if that baseline exceeds the
     /// target.
-    pub fn p99_anyway(&self) -> Option<Duration> {
+    pub fn baseline_p99(&self) -> Option<Duration> {
         self.anyway
     }
 
@@ -283,7 +283,7 @@ mod tests {
     fn here(is_here: bool) -> BackgroundActivity {
         BackgroundActivity {
             is_here,
-            hinders_elsewhere: false,
+            affects_latency_elsewhere: false,
         }
     }
 
@@ -430,7 +430,7 @@ mod tests {
         mean_share(&mut governor, 2 * TRUSTED_WHILES, here(true), own);
         let of_its_own = mean_share(&mut governor, 500, here(true), own);
         assert!((60..150).contains(&of_its_own), "{of_its_own}");
-        assert_eq!(governor.p99_anyway(), None);
+        assert_eq!(governor.baseline_p99(), None);
     }
 
     /// Latency caused by another node's background work must not count as the baseline (the latency without
@@ -441,7 +441,7 @@ mod tests {
         let mut governor = ThrottleController::default();
         let beside_another = BackgroundActivity {
             is_here: true,
-            hinders_elsewhere: true,
+            affects_latency_elsewhere: true,
         };
         assert!(mean_share(&mut governor, 200, beside_another, |_| 3.0) < 40);
     }

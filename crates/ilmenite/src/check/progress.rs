@@ -46,7 +46,7 @@ impl State {
         }
     }
 
-    fn tell(&self) {
+    fn report(&self) {
         let read = self.read();
         eprintln!(
             "table {} of {}, {}: {} rows and index entries read, {:.0}/s, {:.1} MiB/s",
@@ -73,7 +73,7 @@ impl Progress {
         let teller = tokio::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                told.tell();
+                told.report();
             }
         });
         Progress { state, teller }

@@ -179,7 +179,7 @@ pub(crate) async fn run(args: MigrateArgs) -> Result<(), String> {
 }
 
 /// Runs `ilmenite take-over`, whose URL has always been resolved on the client's machine.
-pub(crate) async fn take_over(args: StartArgs) -> Result<(), String> {
+pub(crate) async fn run_take_over_command(args: StartArgs) -> Result<(), String> {
     let relay = !args.follow;
     start(StartArgs { relay, ..args }).await
 }

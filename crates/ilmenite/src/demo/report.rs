@@ -130,7 +130,7 @@ pub(super) fn print_load(periods: &[(Vec<u32>, Duration); 3], clients: &[DemoCli
 /// Prints the indexes that each job built, and their size.
 pub(super) fn print_jobs(jobs: &[JobRow]) {
     let rows = jobs.iter().filter_map(|job| {
-        let cost = job.taken?;
+        let cost = job.actual_cost?;
         let indexes: Vec<_> = job.verified.iter().map(|index| index.name.to_string()).collect();
         Some(vec![
             job.job_id.to_string(),

@@ -12,11 +12,11 @@ pub struct CodeInfo {
     /// The message template, with `{name}` placeholders for its arguments.
     pub message: &'static str,
     /// Advice that tells the user how to resolve the error. It is published in the error reference.
-    pub way_out: &'static str,
+    pub advice: &'static str,
 }
 
 macro_rules! codes {
-    ($($name:ident($($arg:ident),*) = $code:literal $state:literal $class:ident $text:literal, $way_out:literal;)*) => {
+    ($($name:ident($($arg:ident),*) = $code:literal $state:literal $class:ident $text:literal, $advice:literal;)*) => {
         use std::fmt::Display;
 
         use super::{CodeInfo, ErrorClass};
@@ -27,7 +27,7 @@ macro_rules! codes {
             sqlstate: *$state,
             class: ErrorClass::$class,
             message: $text,
-            way_out: $way_out,
+            advice: $advice,
         }),*];
 
         #[allow(non_upper_case_globals)]
@@ -37,7 +37,7 @@ macro_rules! codes {
 
         impl Error {
             $(
-                #[doc = concat!(stringify!($code), ": `", $text, "`. ", $way_out)]
+                #[doc = concat!(stringify!($code), ": `", $text, "`. ", $advice)]
                 pub fn $name($($arg: impl Display),*) -> Self {
                     Error {
                         code: $code,

@@ -166,7 +166,7 @@ mod tests {
                 "{}",
                 info.code
             );
-            assert!(!info.way_out.is_empty(), "{} has no way out", info.code);
+            assert!(!info.advice.is_empty(), "{} has no way out", info.code);
         }
     }
 

@@ -17,7 +17,7 @@ fn error_reference_matches_the_error_table() {
     for info in codes() {
         let state = String::from_utf8_lossy(&info.sqlstate);
         let (code, class) = (info.code, info.class.as_str());
-        let [message, advice] = [info.message, info.way_out].map(|text| text.replace('|', "\\|"));
+        let [message, advice] = [info.message, info.advice].map(|text| text.replace('|', "\\|"));
         writeln!(table, "| {code} | {state} | {class} | {message} | {advice} |").expect("text");
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/errors.md");

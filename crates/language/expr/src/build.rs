@@ -31,7 +31,7 @@ use crate::scope::Scope;
 const MAX_DEPTH: usize = 500;
 
 /// The number of nodes compiled between checks for statement cancellation.
-const NODES_PER_LOOK: usize = 4096;
+const NODES_PER_CHECK: usize = 4096;
 
 /// The part of a window function call that is currently being compiled.
 enum WindowCallPart {
@@ -84,7 +84,7 @@ impl<'a> ExprBuilder<'a> {
             return Err(Error::stack_overrun());
         }
         self.nodes += 1;
-        if self.nodes.is_multiple_of(NODES_PER_LOOK) {
+        if self.nodes.is_multiple_of(NODES_PER_CHECK) {
             self.scope.check_cancelled()?;
         }
         self.depth += 1;

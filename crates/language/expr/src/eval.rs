@@ -191,7 +191,7 @@ impl Expr {
             cast::CastTarget::Double | cast::CastTarget::Float | cast::CastTarget::Decimal { .. } => {
                 x.eval_for_number(row, ctx)?
             }
-            cast::CastTarget::Time { .. } => x.as_moment(x.eval_ref(row, ctx)?),
+            cast::CastTarget::Time { .. } => x.coerce_temporal(x.eval_ref(row, ctx)?),
             _ => x.eval_ref(row, ctx)?,
         };
         let value = cast::cast(&from, &x.ty, target, ctx)?;
@@ -269,7 +269,7 @@ impl Expr {
     /// Converts `given`, a value of this expression, from a string back to a date or time if the expression
     /// returns its temporal result as a string, as date arithmetic on a string does. Other values are
     /// unchanged.
-    pub(crate) fn as_moment<'v>(&self, given: Cow<'v, Datum>) -> Cow<'v, Datum> {
+    pub(crate) fn coerce_temporal<'v>(&self, given: Cow<'v, Datum>) -> Cow<'v, Datum> {
         if !self.is_moment_as_text() {
             return given;
         }

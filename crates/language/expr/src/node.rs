@@ -509,7 +509,7 @@ impl Expr {
     /// Returns whether this operator depends on the session time zone, the week mode or the current date. If
     /// so, the value that a table stores for the expression, as in a generated column, may differ from the
     /// value that the session would compute.
-    pub fn goes_by_settings(&self) -> bool {
+    pub fn depends_on_settings(&self) -> bool {
         // Converting a TIME to a date uses the current date.
         let of_time = self.args.iter().any(|arg| arg.ty.tp == TypeCode::Duration);
         match &self.op {

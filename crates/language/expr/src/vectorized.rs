@@ -2,7 +2,7 @@
 //!
 //! The most common operators have loops specialized by value type. All other expressions and value types fall
 //! back to row-at-a-time evaluation, so both paths give the same results. Only expressions that depend on
-//! nothing but the row can be vectorized; see [`Expr::suits_columns`].
+//! nothing but the row can be vectorized; see [`Expr::is_vectorizable`].
 
 mod aggregate;
 mod arith;
@@ -134,14 +134,14 @@ impl Expr {
     ///
     /// This excludes blocking functions, correlated subqueries and volatile expressions. It also excludes
     /// computations on long values, because a whole batch of such values would take too much memory and time.
-    pub fn suits_columns(&self) -> bool {
+    pub fn is_vectorizable(&self) -> bool {
         let suits = match &self.op {
             Op::Subquery { fixed: false, .. } | Op::Assign(_) | Op::Aggregate { .. } | Op::Window { .. } => {
                 false
             }
             op => !op.is_volatile(),
         };
-        suits && !self.may_wait() && !self.may_be_long() && self.args.iter().all(Expr::suits_columns)
+        suits && !self.may_wait() && !self.may_be_long() && self.args.iter().all(Expr::is_vectorizable)
     }
 
     /// Evaluates the expression like `eval` for the selected `rows`, which must be in ascending order.

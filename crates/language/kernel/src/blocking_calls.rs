@@ -57,7 +57,7 @@ enum CallProgress {
 
 /// The time slice after which `BENCHMARK` yields to other tasks.
 const TURN: Duration = Duration::from_millis(2);
-const ROUNDS_PER_LOOK: i64 = 16;
+const ROUNDS_PER_CHECK: i64 = 16;
 
 impl EvalContext {
     /// Evaluates an expression that may block, for one row. `eval` runs again after each wait and must behave
@@ -177,7 +177,7 @@ impl EvalContext {
             // Forget the function results recorded during this `BENCHMARK` iteration, so that the next
             // iteration calls the functions again instead of replaying the results.
             state.made.truncate(index + 1);
-            if round % ROUNDS_PER_LOOK == 0 && began.elapsed() >= TURN {
+            if round % ROUNDS_PER_CHECK == 0 && began.elapsed() >= TURN {
                 state.made[index].1 = CallProgress::Rounds(round + 1);
                 drop(state);
                 self.check_cancelled()?;

@@ -143,14 +143,19 @@ impl LikePattern {
         all.ok_or_else(Error::query_interrupted)
     }
 
-    /// Matches `text` character by character. Calls `go_on` at each step, and returns `None` if it returns
-    /// false.
-    fn fits(&self, text: &[u8], collation: Collation, mut go_on: impl FnMut() -> bool) -> Option<bool> {
+    /// Matches `text` character by character. Calls `should_continue` at each step, and returns `None` if it
+    /// returns false.
+    fn fits(
+        &self,
+        text: &[u8],
+        collation: Collation,
+        mut should_continue: impl FnMut() -> bool,
+    ) -> Option<bool> {
         let (mut piece, mut at) = (0, 0);
         // The backtracking point. If the pattern after the last `%` does not match, that `%` consumes one
         // more character.
         let mut retry: Option<(usize, usize)> = None;
-        while go_on() {
+        while should_continue() {
             match self.pieces.get(piece) {
                 Some(LikeToken::Many) => {
                     retry = Some((piece + 1, at));

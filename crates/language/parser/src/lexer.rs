@@ -70,11 +70,11 @@ struct Lexer<'a> {
 
 /// The number of tokens for which the lexer reserves memory at a time. The first batch of tokens needs no
 /// reservation.
-pub(crate) const TOKENS_AT_ONCE: usize = 4096;
+pub(crate) const TOKENS_PER_RESERVATION: usize = 4096;
 
 /// Splits `text` into tokens, dropping white space and comments. Optimizer hints `/*+ … */` remain as comment
-/// tokens. `more` is called to reserve memory for [`TOKENS_AT_ONCE`] more tokens, and returns whether it
-/// succeeded.
+/// tokens. `more` is called to reserve memory for [`TOKENS_PER_RESERVATION`] more tokens, and returns whether
+/// it succeeded.
 pub(crate) fn tokenize(
     text: &[u8],
     mode: LexMode,
@@ -104,7 +104,7 @@ pub(crate) fn tokenize_with_markers(
         in_comment: false,
         tokens: Vec::with_capacity(text.len() / 4 + 4),
         markers: Vec::new(),
-        room: TOKENS_AT_ONCE,
+        room: TOKENS_PER_RESERVATION,
     };
     lexer.run(more)?;
     let Lexer { tokens, markers, .. } = lexer;
@@ -159,7 +159,7 @@ impl Lexer<'_> {
                 if !more() {
                     return Err(LexError { offset: before });
                 }
-                self.room += TOKENS_AT_ONCE;
+                self.room += TOKENS_PER_RESERVATION;
             }
             match self.text[before] {
                 b'\n' => {

@@ -159,7 +159,7 @@ fn parse_within(
     }
     let mut full = None;
     let mut more = || {
-        let taken = held.grow(lexer::TOKENS_AT_ONCE as u64 * TOKEN_BYTES);
+        let taken = held.grow(lexer::TOKENS_PER_RESERVATION as u64 * TOKEN_BYTES);
         taken.map_err(|exhausted| full = Some(exhausted)).is_ok()
     };
     let lexed = lexer::tokenize_with_markers(text, mode, &mut more);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_alter::{DdlStatement, ImportInto, JobId, JobOrigin, JobRequest, SourceFile, TableName};
+use ilmenite_base::JsonCodec;
 use ilmenite_error::{Error, Result};
 use ilmenite_import::{EXTERNAL_SCHEME, ImportReadSettings, RecordSource};
 use ilmenite_parser::{DataFormat, ImportSource, LoadData, LoadTarget};
@@ -205,15 +206,17 @@ fn import_request(
         uri: input.uri,
         source,
         files: (0..input.parts).map(part).collect(),
-        only_at: Some(ctx.engine.catalog.local_id().to_owned()).filter(|id| !id.is_empty()),
-        reading: serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?,
+        pinned_node: Some(ctx.engine.catalog.local_id().to_owned()).filter(|id| !id.is_empty()),
+        read_settings: reading
+            .to_json_value()
+            .map_err(|error| Error::bug(error.to_string()))?,
         user: ctx.users.account.clone(),
         group_key: String::new(),
         tolerated_errors: 0,
         on_duplicate: Default::default(),
         load_into: None,
         creates: None,
-        found: Default::default(),
+        state: Default::default(),
     };
     Ok(JobRequest {
         query,

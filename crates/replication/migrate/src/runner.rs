@@ -87,7 +87,7 @@ async fn drive(run: &Run) -> Result<()> {
                 run.report(activity).await?;
                 tokio::time::sleep(delay).await;
             }
-            None => give_up(run, &job, error.message).await?,
+            None => record_failure(run, &job, error.message).await?,
         }
     }
 }
@@ -111,7 +111,7 @@ fn phase<'a>(run: &'a Run, job: &'a MigrationJob) -> BoxFuture<'a, Result<()>> {
 
 /// Records an error that ends the phase. A job that uses replication stays resumable, because its tables are
 /// protected from other writers meanwhile.
-async fn give_up(run: &Run, job: &MigrationJob, message: String) -> Result<()> {
+async fn record_failure(run: &Run, job: &MigrationJob, message: String) -> Result<()> {
     let is_resumable = job.uses_replication() && job.phase != Phase::Checking;
     if !is_resumable {
         copy::cancel_imports(run).await?;

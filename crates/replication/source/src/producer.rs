@@ -56,7 +56,7 @@ pub(crate) async fn produce(resources: &Resources, term: &OwnerTerm) -> Result<I
     let checkpoint = writer.state().checkpoint;
     METRICS.set_progress(checkpoint);
     hold(store, checkpoint).await?;
-    writer.take_over().await?;
+    writer.delete_orphan_chunks().await?;
     let view = SchemaView::empty().advanced_to(store, checkpoint).await?;
     // The schema at the start of a log does not have the log's identity yet.
     let current = resources.catalog.view();

@@ -60,7 +60,7 @@ impl Fixture {
     async fn writer(&self) -> LogWriter {
         let term = self.catalog.owner_term().unwrap();
         let mut writer = LogWriter::open(&self.catalog, &term).await.unwrap();
-        writer.take_over().await.unwrap();
+        writer.delete_orphan_chunks().await.unwrap();
         writer
     }
 

@@ -68,7 +68,7 @@ impl LogWriter {
     }
 
     /// Deletes the chunks that earlier writers have left beyond the end. Call it before appending.
-    pub(crate) async fn take_over(&mut self) -> Result<()> {
+    pub(crate) async fn delete_orphan_chunks(&mut self) -> Result<()> {
         self.tail = std::mem::take(&mut self.state.header);
         // This commit also keeps a delayed commit of an earlier writer from adding more chunks.
         self.flush().await?;

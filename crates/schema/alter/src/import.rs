@@ -27,10 +27,11 @@ pub struct ImportInto {
     pub source: String,
     pub files: Vec<SourceFile>,
     /// If set, the files are on a local disk that only the node with this `local_id` can read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub only_at: Option<String>,
+    #[serde(rename = "only_at", default, skip_serializing_if = "Option::is_none")]
+    pub pinned_node: Option<String>,
     /// The format options for parsing the files. Only the `RowSource` implementation interprets them.
-    pub reading: serde_json::Value,
+    #[serde(rename = "reading")]
+    pub read_settings: serde_json::Value,
     /// The user that ran the statement.
     pub user: String,
     #[serde(default)]
@@ -51,7 +52,7 @@ pub struct ImportInto {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub creates: Option<Box<TableInfo>>,
     #[serde(flatten)]
-    pub found: ImportJobState,
+    pub state: ImportJobState,
 }
 
 /// The policy for rows that share a unique key. Rows are ordered with the table's existing rows first,
@@ -78,7 +79,8 @@ pub struct ImportJobState {
     pub in_place: bool,
     /// Whether importing directly into the live table proved impossible. The job then loads a shadow table
     /// and blocks writes to the original.
-    pub writers_wait: bool,
+    #[serde(rename = "writers_wait")]
+    pub needs_shadow_table: bool,
     /// The latest timestamp at which the import ingests data directly into the live table. The ingest stays
     /// pending until it is published or abandoned, and until then transactions that write the ingested keys
     /// must wait.
@@ -90,10 +92,12 @@ pub struct ImportJobState {
     /// Whether the foreign keys of new rows are checked against their parent tables.
     pub checks_foreign_keys: bool,
     /// Whether rows that arrive in key order may be ingested without sorting.
-    pub trusts_order: bool,
+    #[serde(rename = "trusts_order")]
+    pub may_skip_sort: bool,
     /// The digest of all rows and index entries that the import produced. Verification compares the store
     /// with it.
-    pub made: EntryDigest,
+    #[serde(rename = "made")]
+    pub digest: EntryDigest,
     /// The first AUTO_INCREMENT value that was assigned to an imported row.
     pub first_auto_id: Option<u64>,
     /// The id of the table that receives rows with duplicate keys. Each shadow table that the import loads

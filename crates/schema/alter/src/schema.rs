@@ -33,7 +33,7 @@ pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback
 pub use column_diff::{gains_members, lossy_columns};
 pub use create_table::{build_table, copy_table};
 pub use exchange::{check_exchange, have_same_layout};
-pub use foreign_key::{check_tied_values, own_path, rename_constraints, tie};
+pub use foreign_key::{check_foreign_key_values, own_path, rename_constraints, tie};
 use index::forbid_nulls;
 pub use index::recompute_key_flags;
 pub use index::{build_index, index_warnings};
@@ -85,7 +85,7 @@ pub fn check_table_name(name: &str) -> Result<()> {
 /// Returns whether every row must be scanned before the change can become visible. That is the case if
 /// writers already enforce a constraint that existing rows have not been validated against, or if existing
 /// rows lack a column that is computed from other columns. The `validate` task performs the scan.
-pub fn goes_through_rows(table: &TableInfo) -> bool {
+pub fn needs_validation_scan(table: &TableInfo) -> bool {
     let is_new = |check: &CheckInfo| check.enforced && check.state != SchemaState::Public;
     let is_lacking = |column: &ColumnInfo| ilmenite_table::is_looked_at(table, column);
     let mut columns = table.columns.iter();
@@ -114,10 +114,10 @@ pub(crate) fn reorder_columns(table: &mut TableInfo, change: impl FnOnce(&mut Ta
     let TableInfo {
         columns,
         indexes,
-        kept_indexes,
+        retained_indexes,
         ..
     } = table;
-    let kept = kept_indexes.iter_mut().map(|kept| &mut kept.index);
+    let kept = retained_indexes.iter_mut().map(|kept| &mut kept.index);
     for index in indexes.iter_mut().chain(kept) {
         for part in &mut index.columns {
             let id = before.get(part.offset).copied();

@@ -48,7 +48,7 @@ impl TaskKind for BackfillKind {
         let ingests_as_read = |meta: &BuildMeta| {
             meta.import
                 .as_ref()
-                .is_some_and(|import| import.found.trusts_order)
+                .is_some_and(|import| import.state.may_skip_sort)
         };
         step % SORT_STEPS != READ_STEP
             || task

@@ -226,7 +226,7 @@ pub(super) async fn plan_reading(input: &GatherInput<'_>) -> Result<PlanPage, Ta
             marks: marks.clone(),
             bytes,
             is_new: read.rows > 0,
-            remarks: read.remarks,
+            diagnostics: read.diagnostics,
         };
         subtasks.push(value(&ReadMeta::of(
             BackfillRowSource::AsRead(Box::new(as_read)),

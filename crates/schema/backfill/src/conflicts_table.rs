@@ -36,7 +36,7 @@ pub fn last_captured_id(subtasks: usize) -> u64 {
 /// Returns the definition of the conflicts table, which has only the column names and types of the import's
 /// target table `filled`. Returns `None` if the import does not capture conflicting rows.
 pub fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option<TableInfo> {
-    let (name, id) = import.conflicts_name().zip(import.found.conflicts_id)?;
+    let (name, id) = import.conflicts_name().zip(import.state.conflicts_id)?;
     let plain = |(offset, column): (usize, &ColumnInfo)| {
         let mut field_type = column.field_type.clone();
         field_type.flags.set(RULES, false);

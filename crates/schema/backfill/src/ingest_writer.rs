@@ -7,7 +7,7 @@ use ilmenite_base::clock;
 use ilmenite_catalog::IndexId;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_store::{Ingest, KeyRange, KvBatch};
-use ilmenite_task::{Bottleneck, RetryStatus, SubtaskContext, TaskError};
+use ilmenite_task::{Bottleneck, RetryStatus, SubtaskContext, TaskError, hold_point};
 use tokio::time::Instant;
 
 use crate::distinct_counts::{DistinctCounts, KeyColumns};
@@ -27,7 +27,7 @@ async fn open_ingest(
         .await
         .map_err(store_error)?;
     let shown = context.report.clone();
-    ingest.tell(Arc::new(move |hindrance| {
+    ingest.on_stall(Arc::new(move |hindrance| {
         let now_ms = clock::wall_ms();
         shown.retrying(hindrance.map(|error| RetryStatus {
             error: TaskError::new(error.class(), error.to_string()),
@@ -182,6 +182,7 @@ impl<'a> IngestWriter<'a> {
     /// Makes all written entries visible at the snapshot timestamp, and returns the distinct-value counts.
     /// The entries are durable at the latest with the subtask's next checkpoint or its result.
     pub(crate) async fn finish(self) -> Result<DistinctCounts, TaskError> {
+        hold_point("ingest", &self.context.cancel).await?;
         if self.context.cancel.is_cancelled() {
             return Err(cancelled());
         }

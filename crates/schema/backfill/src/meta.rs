@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, ImportInto, JobId, Result, VerifyLevel};
-use ilmenite_base::ErrorClass;
+use ilmenite_base::{ErrorClass, json_codec};
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableInfo};
 use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{decode_table_id, index_prefix, record_prefix};
@@ -85,6 +85,8 @@ pub struct BuildMeta {
     pub only_foreign_keys: bool,
 }
 
+json_codec!(BuildMeta);
+
 impl BuildMeta {
     /// Returns the partition that contains `range`, or `None` if the table is not partitioned. A range of
     /// rows never spans two partitions.
@@ -130,13 +132,13 @@ impl BuildMeta {
 
     /// Returns whether this is an in-place import, which adds rows directly to a table that is in use.
     pub(crate) fn is_in_place(&self) -> bool {
-        self.import.as_ref().is_some_and(|import| import.found.in_place)
+        self.import.as_ref().is_some_and(|import| import.state.in_place)
     }
 
     /// Returns the key prefixes that an import writes to: those of the rows, including any table that
     /// captures duplicate rows, and those of each index.
     pub(crate) fn prefixes_filled(&self) -> Vec<Bytes> {
-        let captured = self.import.as_ref().and_then(|import| import.found.conflicts_id);
+        let captured = self.import.as_ref().and_then(|import| import.state.conflicts_id);
         let of_rows = self.table.physical_ids().chain(captured);
         let mut prefixes: Vec<Vec<u8>> = of_rows.map(|id| record_prefix(id).to_vec()).collect();
         for index in self.table.maintained_indexes() {
@@ -172,7 +174,7 @@ impl BuildMeta {
     /// Returns the ids of the physical tables whose rows are read. Repartitioning reads only the partitions
     /// being replaced, unless there is a global index, which also needs the rows of the unchanged partitions.
     pub(crate) fn ids_read(&self) -> Vec<TableId> {
-        match self.table.divided_anew() {
+        match self.table.after_repartitioning() {
             Some(new) if !new.indexes.iter().any(IndexInfo::is_global) => self.table.ids_not_in(&new),
             _ => self.table.physical_ids().collect(),
         }
@@ -217,10 +219,10 @@ impl BuildMeta {
 
     /// Returns the key ranges that copied rows and their index entries are written to.
     pub(crate) fn ranges_copied(&self) -> Vec<KeyRange> {
-        match (&self.import, self.table.divided_anew()) {
+        match (&self.import, self.table.after_repartitioning()) {
             (Some(import), _) => {
                 let mut ids = self.table.ids_in_keys();
-                ids.extend(import.found.conflicts_id);
+                ids.extend(import.state.conflicts_id);
                 whole_tables(ids)
             }
             (None, Some(new)) => ranges_only_in(&new, &self.table),
@@ -289,7 +291,7 @@ pub struct ReadOutput {
     pub indexes: Vec<ReadIndexOutput>,
     /// The warnings and counters from reading import files.
     #[serde(flatten)]
-    pub remarks: ImportDiagnostics,
+    pub diagnostics: ImportDiagnostics,
     /// The number of rows that were skipped because they share a unique key with another row.
     #[serde(default)]
     pub conflicting: u64,
@@ -408,7 +410,8 @@ pub struct SavedRows {
     /// The total size of the saved rows, in bytes.
     pub bytes: u64,
     pub is_new: bool,
-    pub remarks: ImportDiagnostics,
+    #[serde(rename = "remarks")]
+    pub diagnostics: ImportDiagnostics,
 }
 
 impl ReadMeta {
@@ -491,7 +494,7 @@ pub fn parse<T: DeserializeOwned>(value: &serde_json::Value) -> Result<T> {
     T::deserialize(value).map_err(|e| DdlError::permanent(format!("cannot decode the task's metadata: {e}")))
 }
 
-pub fn value<T: Serialize>(value: &T) -> Result<serde_json::Value> {
+pub(crate) fn value<T: Serialize>(value: &T) -> Result<serde_json::Value> {
     serde_json::to_value(value).map_err(|e| DdlError::bug(format!("cannot encode the task's metadata: {e}")))
 }
 

@@ -75,11 +75,11 @@ impl<'a> OrderedIngest<'a> {
         meta: &'a BuildMeta,
         bytes: u64,
     ) -> Result<Option<Self>, TaskError> {
-        let trusts_order = meta
+        let may_skip_sort = meta
             .import
             .as_ref()
-            .is_some_and(|import| import.found.trusts_order);
-        if !trusts_order || meta.finds_conflicts() || bytes < LEAST_BYTES {
+            .is_some_and(|import| import.state.may_skip_sort);
+        if !may_skip_sort || meta.finds_conflicts() || bytes < LEAST_BYTES {
             return Ok(None);
         }
         Ok(Some(OrderedIngest {

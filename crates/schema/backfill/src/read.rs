@@ -72,7 +72,7 @@ pub(super) async fn run(
     let statistics_bytes = statistics::memory_bytes(meta, slot_bytes.saturating_sub(SCAN_BYTES + least));
     let slot_bytes = slot_bytes - statistics_bytes;
     let pushes_to = meta.layout.as_ref().filter(|_| part.lost.is_empty());
-    let (at_once, per_index) = match meta.import {
+    let (indexes_per_scan, per_index) = match meta.import {
         _ if pushes_to.is_some() => (meta.index_ids.len(), 0),
         // Import files are read only once, so all sorters share a single pass.
         Some(_) => (
@@ -81,7 +81,7 @@ pub(super) async fn run(
         ),
         None => sorters(slot_bytes, meta.index_ids.len(), least),
     };
-    let needed = per_index * at_once as u64 + SCAN_BYTES + source_bytes + statistics_bytes;
+    let needed = per_index * indexes_per_scan as u64 + SCAN_BYTES + source_bytes + statistics_bytes;
     let needed = needed + pushes_to.map_or(0, |layout| outbox_bytes(layout.ranges.len()));
     let _memory = engine.take_memory(needed, context).await?;
 
@@ -119,7 +119,7 @@ pub(super) async fn run(
         }
         pass.finish(&mut state.output, &mut state.progress).await?;
     } else {
-        reading.scan_table(at_once, &mut state).await?;
+        reading.scan_table(indexes_per_scan, &mut state).await?;
     }
     Ok(value(&state.output)?)
 }
@@ -143,16 +143,16 @@ impl ReadIndexContext<'_> {
         report(self.context, &self.storage, progress)
     }
 
-    /// Scans the rows once for every `at_once` indexes, from the position in `state`.
-    async fn scan_table(&self, at_once: usize, state: &mut ReadState) -> Result<(), TaskError> {
+    /// Scans the rows once for every `indexes_per_scan` indexes, from the position in `state`.
+    async fn scan_table(&self, indexes_per_scan: usize, state: &mut ReadState) -> Result<(), TaskError> {
         // An attempt that had more memory may have sorted more indexes together than this one can.
-        if state.indexes.len() > at_once {
+        if state.indexes.len() > indexes_per_scan {
             (state.position, state.rows, state.indexes) = Default::default();
         }
         while let ids @ [_, ..] = &self.meta.index_ids[state.output.indexes.len()..] {
             let is_first = state.output.indexes.is_empty();
             let count = if state.indexes.is_empty() {
-                at_once
+                indexes_per_scan
             } else {
                 state.indexes.len()
             };

@@ -34,7 +34,7 @@ const KEY: RetryPolicy = RetryPolicy {
 };
 /// The number of keys reconciled in one transaction, provided that no other transaction has locked any of
 /// them.
-const KEYS_AT_ONCE: usize = 128;
+const KEYS_PER_BATCH: usize = 128;
 /// The batch size of the lock-free check that finds which of the keys written during the build have belonged
 /// to more than one row.
 const KEYS_LOOKED_AT: usize = 2048;
@@ -264,7 +264,7 @@ pub(super) async fn run(
                 continue;
             }
             if keys.len() == KEYS_LOOKED_AT {
-                conflicts.extend(set_right(engine, context, &mut reconciler, &keys).await?);
+                conflicts.extend(reconcile_batch(engine, context, &mut reconciler, &keys).await?);
                 keys.clear();
                 if conflicts.len() >= MAX_CONFLICTS {
                     break 'notes;
@@ -276,7 +276,7 @@ pub(super) async fn run(
         context.progress(progress);
     }
     if !keys.is_empty() {
-        conflicts.extend(set_right(engine, context, &mut reconciler, &keys).await?);
+        conflicts.extend(reconcile_batch(engine, context, &mut reconciler, &keys).await?);
     }
     conflicts.truncate(MAX_CONFLICTS);
     if let Some(first) = conflicts.first() {
@@ -290,7 +290,7 @@ pub(super) async fn run(
     Ok(value(&reconciler.changed)?)
 }
 
-async fn set_right(
+async fn reconcile_batch(
     engine: &Backfill,
     context: &SubtaskContext,
     reconciler: &mut Reconciler<'_>,
@@ -300,7 +300,7 @@ async fn set_right(
         return Err(cancelled());
     }
     let mut conflicts = Vec::new();
-    for keys in reconciler.contested(keys).await?.chunks(KEYS_AT_ONCE) {
+    for keys in reconciler.contested(keys).await?.chunks(KEYS_PER_BATCH) {
         conflicts.extend(under_locks(engine, context, reconciler, keys).await?);
     }
     Ok(conflicts)

@@ -344,7 +344,7 @@ pub(crate) async fn plan_read(
 }
 
 fn rows_planner<'a>(store: &'a StoreRef, meta: &BuildMeta, slots: u32) -> ScanPlanner<'a> {
-    let of_import = meta.import.as_ref().map(|import| import.found.with_rows.clone());
+    let of_import = meta.import.as_ref().map(|import| import.state.with_rows.clone());
     let ids = of_import.unwrap_or_else(|| meta.ids_read());
     ScanPlanner {
         store,

@@ -10,8 +10,11 @@ pub(crate) const SCAN_BYTES: u64 = 2 << 20;
 /// of each sorter in bytes. Every sorter gets at least `least_bytes`.
 pub fn sorters(slot_bytes: u64, indexes: usize, least_bytes: u64) -> (usize, u64) {
     let bytes = slot_bytes.saturating_sub(SCAN_BYTES);
-    let at_once = (bytes / least_bytes.max(1)).clamp(1, indexes.max(1) as u64);
-    (at_once as usize, (bytes / at_once).max(least_bytes))
+    let indexes_per_scan = (bytes / least_bytes.max(1)).clamp(1, indexes.max(1) as u64);
+    (
+        indexes_per_scan as usize,
+        (bytes / indexes_per_scan).max(least_bytes),
+    )
 }
 
 /// The size of one batch written to the store, in bytes.
@@ -96,21 +99,21 @@ pub fn merge_resources(total_bytes: u64, slots: u32, slot_bytes: u64, is_shared:
 
 /// The target total size of the outgoing batches that one read-index subtask fills during a shuffle, and the
 /// minimum and maximum size of one batch, in bytes.
-const PARCELS_BYTES: usize = 8 << 20;
-const PARCEL_BYTES: (usize, usize) = (32 << 10, 512 << 10);
+const SHUFFLE_BUFFER_BYTES: usize = 8 << 20;
+const SHUFFLE_BATCH_BYTES: (usize, usize) = (32 << 10, 512 << 10);
 /// Spare capacity in each shuffle batch, so that appending its routing metadata and the transport's overhead
 /// does not reallocate the buffer.
-pub(crate) const PARCEL_SPARE_BYTES: usize = 256;
-pub(crate) const PARCELS_IN_FLIGHT: usize = 2;
+pub(crate) const SHUFFLE_BATCH_SPARE_BYTES: usize = 256;
+pub(crate) const SHUFFLE_BATCHES_IN_FLIGHT: usize = 2;
 
-pub(crate) fn parcel_bytes(ranges: usize) -> usize {
-    (PARCELS_BYTES / ranges.max(1)).clamp(PARCEL_BYTES.0, PARCEL_BYTES.1)
+pub(crate) fn shuffle_batch_bytes(ranges: usize) -> usize {
+    (SHUFFLE_BUFFER_BYTES / ranges.max(1)).clamp(SHUFFLE_BATCH_BYTES.0, SHUFFLE_BATCH_BYTES.1)
 }
 
 /// Returns the memory, in bytes, that one read-index subtask needs for its outgoing batches in a shuffle with
 /// `ranges` key ranges.
 pub(crate) fn outbox_bytes(ranges: usize) -> u64 {
-    ((ranges + PARCELS_IN_FLIGHT) * (parcel_bytes(ranges) + PARCEL_SPARE_BYTES)) as u64
+    ((ranges + SHUFFLE_BATCHES_IN_FLIGHT) * (shuffle_batch_bytes(ranges) + SHUFFLE_BATCH_SPARE_BYTES)) as u64
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub struct BackfillTotals {
     pub runs: u64,
     pub objects: u64,
     /// The diagnostics of an import, and the number of rows that it skipped because of duplicate keys.
-    pub remarks: ImportDiagnostics,
+    pub diagnostics: ImportDiagnostics,
     pub conflicting: u64,
     /// The smallest generated AUTO_INCREMENT value of an import, and the number of its subtasks that had
     /// generated or explicit values.
@@ -112,8 +112,8 @@ impl BackfillTotals {
     fn add_read(&mut self, meta: &BuildMeta, read: ReadOutput) {
         self.rows += read.rows;
         self.conflicting += read.conflicting;
-        self.remarks.add(&read.remarks);
-        let (generated, explicit) = (read.remarks.first_auto_id, read.remarks.greatest_own_id);
+        self.diagnostics.add(&read.diagnostics);
+        let (generated, explicit) = (read.diagnostics.first_auto_id, read.diagnostics.greatest_own_id);
         self.least_auto_id = self.least_auto_id.into_iter().chain(generated).min();
         self.numbered_subtasks += u32::from(generated.or(explicit).is_some());
         for output in read.indexes {

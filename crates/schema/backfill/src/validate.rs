@@ -16,7 +16,7 @@
 //!
 //! 1. Add a state to the table definition in which writers enforce the constraint. Set the state in
 //!    `schema::begin_alter`, clear it in `schema::rollback_alter`, and detect it in
-//!    `schema::goes_through_rows`, which makes the job run this validation.
+//!    `schema::needs_validation_scan`, which makes the job run this validation.
 //! 2. Implement a [`RowCheck`], and create it from the same state in `checks_of`.
 //! 3. Publish the constraint in `schema::publish_alter`.
 
@@ -70,7 +70,7 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
     let all = meta
         .import
         .as_ref()
-        .is_some_and(|import| import.found.checks_foreign_keys);
+        .is_some_and(|import| import.state.checks_foreign_keys);
     if let Some(orphans) = ilmenite_table::OrphanRowFinder::of(&meta.table, all)? {
         checks.push(Box::new(foreign_keys::ForeignKeysCheck::new(
             orphans, engine, meta,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
-use ilmenite_base::background;
+use ilmenite_base::{background, json_codec};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, after_key};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
@@ -58,6 +58,8 @@ pub(crate) struct CopyMeta {
     /// The directory for the sorted data files (runs) that this backup writes. No other backup writes to it.
     pub directory: String,
 }
+
+json_codec!(CopyMeta);
 
 #[derive(Serialize, Deserialize)]
 struct CopyPart {
@@ -144,14 +146,14 @@ struct CopySubtask<'a> {
 impl CopySubtask<'_> {
     /// Reports progress, applies the rate limit and checks for cancellation. Called before each batch is
     /// processed.
-    async fn go_on(&mut self) -> Result<()> {
+    async fn begin_batch(&mut self) -> Result<()> {
         self.progress.rows += self.batch.len() as u64;
         self.progress.bytes += self.batch.bytes() as u64;
         let stats = self.storage.stats();
         self.progress.object_requests = self.resumed.object_requests + stats.requests();
         self.progress.object_bytes = self.resumed.object_bytes + stats.bytes_out;
         self.context.progress(self.progress);
-        self.pace.go_on(self.batch.bytes()).await
+        self.pace.throttle(self.batch.bytes()).await
     }
 
     async fn write(&mut self, backups: &Backups, range: &KeyRange) -> Result<()> {
@@ -168,7 +170,7 @@ impl CopySubtask<'_> {
             }
             let mut pairs = MultiRangeScan::new(backups.store(), self.ts, &[section], range);
             while pairs.next(&mut self.batch).await? {
-                self.go_on().await?;
+                self.begin_batch().await?;
                 self.run_bytes += self.batch.bytes() as u64;
                 for at in 0..self.batch.len() {
                     background::at(at);
@@ -224,7 +226,7 @@ impl CopySubtask<'_> {
         let mut digest = EntryDigest::default();
         let mut pairs = MultiRangeScan::new(backups.store(), self.ts, &self.ranges, range);
         while pairs.next(&mut self.batch).await? {
-            self.go_on().await?;
+            self.begin_batch().await?;
             self.batch.iter().for_each(|(key, value)| digest.add(key, value));
         }
         Ok(digest)
@@ -244,7 +246,7 @@ async fn read_again(
         KvBatch::new(),
     );
     while entries.next(&mut batch).await? {
-        pace.go_on(0).await?;
+        pace.throttle(0).await?;
     }
     Ok(())
 }
@@ -365,7 +367,7 @@ impl CopyKind {
                     && let Err(error) =
                         read_again(&copying.storage, &run, budget, &mut copying.pace, cancel).await
                 {
-                    copying.pace.go_on(0).await?;
+                    copying.pace.throttle(0).await?;
                     tracing::warn!(%error, "cannot read a data file of the previous backup; copying its key range from the \
                          store instead of reusing the file");
                     continue;

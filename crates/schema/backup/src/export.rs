@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_base::background;
+use ilmenite_base::{background, json_codec};
 use ilmenite_catalog::{ColumnInfo, TableId, TableInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::{decode_record_handle, record_range};
@@ -45,6 +45,8 @@ pub struct ExportSpec {
     /// The file name prefixes of this export, one per database.
     pub stems: Vec<String>,
 }
+
+json_codec!(ExportSpec);
 
 /// The totals of a finished export.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -228,7 +230,7 @@ impl ExportKind {
         };
         let (mut batch, mut timer) = (KvBatch::new(), CheckpointTimer::start());
         while pairs.next(&mut batch).await? {
-            pace.go_on(batch.bytes()).await?;
+            pace.throttle(batch.bytes()).await?;
             let (data, entries) = batch.into_parts();
             for (at, &(start, middle, end)) in entries.iter().enumerate() {
                 background::at(at);

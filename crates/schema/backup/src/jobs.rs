@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use ilmenite_base::{ErrorClass, rng};
+use ilmenite_base::{ErrorClass, JsonCodec, json_codec, rng};
 use ilmenite_catalog::{Catalog, TableId};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::MemoryBudget;
@@ -17,7 +17,6 @@ use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, run_
 use ilmenite_table::ByteRateLimiter;
 use ilmenite_task::{Task, TaskError, TaskId, TaskKind, TaskSpec, TaskState, Tasks};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +33,7 @@ const NEWEST_BACKUP: &[u8] = b"i/newest_backup";
 /// The number of most recent jobs that are retained as history after they finish.
 const KEPT: usize = 50;
 /// The interval at which a subtask checks whether its job was cancelled.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two checkpoints of a subtask. A checkpoint waits for the subtask's uploads, and
 /// lists all its files so far.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
@@ -93,6 +92,8 @@ struct BackupJobRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     awaited: Option<TableId>,
 }
+
+json_codec!(BackupJobRecord);
 
 /// The status of a running or finished job.
 #[derive(Debug, Clone)]
@@ -183,11 +184,11 @@ impl Backups {
         self.forget_old(tasks).await?;
         let name = rng::hex_id();
         let place = ObjectStorage::from_uri(&request.uri)?.redacted_uri().to_owned();
-        let (mut only_at, mut awaited) = (None, None);
+        let (mut pinned_node, mut awaited) = (None, None);
         let (kind, meta) = match request.work {
             BackupOperation::Backup(spec) => {
                 let directory = format!("data-{name}");
-                (CopyKind::NAME, json!(CopyMeta { spec, directory }))
+                (CopyKind::NAME, CopyMeta { spec, directory }.to_json_value())
             }
             BackupOperation::Restore {
                 manifest,
@@ -195,22 +196,22 @@ impl Backups {
                 is_local,
                 checksum,
             } => {
-                only_at = is_local.then(|| self.config.catalog.local_id().to_owned());
+                pinned_node = is_local.then(|| self.config.catalog.local_id().to_owned());
                 awaited = manifest.tables().find_map(|table| ids.of(table.info.id));
                 (
                     RestoreKind::NAME,
-                    json!(RestoreMeta::new(&manifest, ids, is_local, checksum)),
+                    RestoreMeta::new(&manifest, ids, is_local, checksum).to_json_value(),
                 )
             }
-            BackupOperation::Export(spec) => (ExportKind::NAME, json!(spec)),
+            BackupOperation::Export(spec) => (ExportKind::NAME, spec.to_json_value()),
         };
         let spec = TaskSpec {
             key: format!("backup/{name}"),
             kind: kind.into(),
-            meta,
+            meta: meta.map_err(|e| Error::Bug(format!("cannot encode the task's metadata: {e}")))?,
             concurrency: request.concurrency,
             service_scope: self.config.catalog.task_scope(),
-            only_at: only_at.filter(|id| !id.is_empty()),
+            pinned_node: pinned_node.filter(|id| !id.is_empty()),
             manual_recovery: false,
         };
         let job = BackupJobRecord {
@@ -257,7 +258,7 @@ impl Backups {
             Err(ilmenite_task::Error::Cancelled) => {
                 // Set the job's cancellation flag and return without waiting. The nodes notice the flag and
                 // delete their partial output in the background.
-                self.take_back(id).await?;
+                self.mark_cancelled(id).await?;
                 return Err(Error::Cancelled);
             }
             Err(error) => return Err(error.into()),
@@ -379,7 +380,7 @@ impl Backups {
     }
 
     /// Marks the job as cancelled.
-    async fn take_back(&self, task: TaskId) -> Result<()> {
+    async fn mark_cancelled(&self, task: TaskId) -> Result<()> {
         self.change(task, |job| job.cancelled = true).await
     }
 
@@ -468,9 +469,9 @@ impl<'a> SubtaskThrottle<'a> {
     }
 
     /// Waits until the rate limit allows transferring `bytes` bytes. Fails if the job is cancelled.
-    pub(crate) async fn go_on(&mut self, bytes: usize) -> Result<()> {
+    pub(crate) async fn throttle(&mut self, bytes: usize) -> Result<()> {
         loop {
-            if self.looked_at.is_none_or(|at| at.elapsed() > LOOK) || self.cancel.is_cancelled() {
+            if self.looked_at.is_none_or(|at| at.elapsed() > POLL_INTERVAL) || self.cancel.is_cancelled() {
                 self.look().await?;
             }
             let Some(wait) = self.limiter.take(bytes as u64) else {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use ilmenite_base::background;
+use ilmenite_base::{background, json_codec};
 use ilmenite_catalog::{IndexId, TableId};
 use ilmenite_codec::index::renumber_partition;
 use ilmenite_codec::key::{
@@ -53,6 +53,8 @@ pub(crate) struct RestoreMeta {
     #[serde(default)]
     checksum: bool,
 }
+
+json_codec!(RestoreMeta);
 
 /// Reads the entries of a run and verifies them against the run's digest.
 pub(crate) struct RunEntries<'a> {
@@ -145,7 +147,7 @@ impl RestoreKind {
         };
         let mut batch = KvBatch::new();
         while entries.next(&mut batch).await? {
-            pace.go_on(batch.bytes()).await?;
+            pace.throttle(batch.bytes()).await?;
             sections.write(&batch).await?;
             let (so_far, stats) = (entries.merge.emitted(), storage.stats());
             context.progress(Progress {
@@ -166,7 +168,7 @@ impl RestoreKind {
             loop {
                 let more = cancel.run_until_cancelled(stream.add_next(&mut found)).await;
                 // This fails if the step was cancelled.
-                pace.go_on(0).await?;
+                pace.throttle(0).await?;
                 if more.transpose()? == Some(false) {
                     break;
                 }

@@ -118,7 +118,7 @@ pub struct Catalog {
     pub(crate) blockers: Mutex<BTreeMap<i64, Vec<Blocker>>>,
     pub(crate) asked: Mutex<SyncRequests>,
     /// Whether the current loss of the lease has already been logged.
-    pub(crate) lost_told: AtomicBool,
+    pub(crate) is_lease_loss_reported: AtomicBool,
     pub(crate) renew_now: Arc<Notify>,
     pub(crate) campaign_now: Arc<Notify>,
     pub(crate) waking: WakeupState,
@@ -197,7 +197,7 @@ impl Catalog {
             auto_ids: AutoIdTable::default(),
             blockers: Mutex::default(),
             asked: Mutex::default(),
-            lost_told: AtomicBool::new(false),
+            is_lease_loss_reported: AtomicBool::new(false),
             renew_now: Arc::default(),
             campaign_now: Arc::default(),
             waking: WakeupState::default(),
@@ -299,7 +299,7 @@ impl Catalog {
         if let Err(e) = self.campaign().await {
             tracing::warn!(error = %e, "failed to check or elect the DDL owner; retrying");
         } else if let Some(term) = self.owner_term() {
-            if let Err(e) = self.clear_questions(&term).await {
+            if let Err(e) = self.clear_sync_requests(&term).await {
                 tracing::warn!(error = %e, "failed to delete old schema sync requests; retrying");
             }
             if self.is_cleanup_due() {
@@ -371,14 +371,14 @@ impl Catalog {
             tracing::warn!(error = %e, "failed to check for new schema versions; retrying");
             false
         });
-        if let Err(e) = self.look_at_settings().await {
+        if let Err(e) = self.poll_settings().await {
             tracing::warn!(error = %e, "failed to check for changed settings; retrying");
         }
         Pause {
             time: self
                 .config
                 .poll
-                .unwrap_or_else(|| self.waking.look_interval(suits)),
+                .unwrap_or_else(|| self.waking.poll_interval(suits)),
             until_pins_go: open,
         }
     }
@@ -509,7 +509,7 @@ impl Catalog {
     }
 
     /// Checks the store for settings changes made by any node, and notifies subscribers.
-    pub(crate) async fn look_at_settings(&self) -> Result<()> {
+    pub(crate) async fn poll_settings(&self) -> Result<()> {
         let ts = self.store.timestamp().await?;
         let now = self.store.get(keys::SETTINGS, ts).await?;
         let mut known = self.settings.lock();

@@ -1,6 +1,7 @@
 //! Implements cluster-wide table locks. The locks are part of the schema metadata, so each schema version
 //! records their holders, and a requester can wait until every node has seen its lock.
 
+use ilmenite_base::json_codec;
 use serde::{Deserialize, Serialize};
 
 use crate::mdl::PinOutcome;
@@ -48,6 +49,8 @@ pub struct TemporaryTableRecord {
     pub dropped: bool,
 }
 
+json_codec!(TemporaryTableRecord);
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableLock {
     /// The locked table, or `ALL_TABLES`.
@@ -58,9 +61,11 @@ pub struct TableLock {
     /// Whether the lock's holder has already acted on the assumption that the table has no writers. Until
     /// then, a transaction that the holder is waiting for may still write to the table, to avoid a deadlock.
     /// Afterwards none may.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub writers_gone: bool,
+    #[serde(rename = "writers_gone", default, skip_serializing_if = "std::ops::Not::not")]
+    pub writers_drained: bool,
 }
+
+json_codec!(TableLock);
 
 /// The cluster-wide read-only mode, set by the variables `read_only` and `super_read_only`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -72,6 +77,8 @@ pub enum ReadOnly {
     Users,
     Everybody,
 }
+
+json_codec!(ReadOnly);
 
 impl TableLock {
     pub fn is_held_by_session(&self, session: &SessionId) -> bool {
@@ -103,7 +110,7 @@ pub(crate) fn admitted(
     for lock in of_table(view, table) {
         if lock.excludes(writes) && !lock.is_held_by_session(session) {
             version = version.min(before(lock, holding, view).ok_or(PinOutcome::Locked)?);
-            if writes && lock.writers_gone {
+            if writes && lock.writers_drained {
                 return Err(PinOutcome::Deadlocked);
             }
         }
@@ -133,12 +140,7 @@ fn before(lock: &TableLock, holding: &HeldPins, view: &SchemaView) -> Option<Sch
 
 /// Returns whether the metadata lock `pin` blocks a DDL job that waits for all transactions to use `tables`
 /// at schema version `version` or later. If the tables are read-locked, only writers block the job.
-pub(crate) fn is_in_the_way(
-    pin: &Pin,
-    view: &SchemaView,
-    tables: &[TableId],
-    version: SchemaVersion,
-) -> bool {
+pub(crate) fn is_blocker(pin: &Pin, view: &SchemaView, tables: &[TableId], version: SchemaVersion) -> bool {
     let named = tables.contains(&pin.table.id);
     let read_locked = view
         .lock(pin.table.id)

@@ -229,7 +229,7 @@ impl TransactionPins {
         holding.pins.clear();
         holding.since = None;
         drop(holding);
-        self.local.pins.tell();
+        self.local.pins.notify_released();
     }
 }
 

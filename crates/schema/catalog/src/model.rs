@@ -21,6 +21,7 @@ mod view;
 
 use std::sync::Arc;
 
+use ilmenite_base::json_codec;
 use ilmenite_types::FieldType;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -171,6 +172,8 @@ pub struct SchemaInfo {
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
+
+json_codec!(SchemaInfo);
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ColumnInfo {
@@ -387,7 +390,7 @@ pub struct TableInfo {
         default,
         skip_serializing_if = "Vec::is_empty"
     )]
-    pub kept_indexes: Vec<RetainedIndex>,
+    pub retained_indexes: Vec<RetainedIndex>,
     /// Dropped columns whose values rows still carry, so that the drop can be undone.
     #[serde(
         rename = "ilmenite_kept_columns",
@@ -460,7 +463,7 @@ pub struct TableInfo {
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub new_division: Option<Box<RepartitionTarget>>,
+    pub repartition_target: Option<Box<RepartitionTarget>>,
     /// Whether this is a global temporary table (CREATE GLOBAL TEMPORARY TABLE). Its rows are private to each
     /// transaction and vanish when that transaction ends.
     #[serde(
@@ -483,6 +486,8 @@ pub struct TableInfo {
     #[serde(skip)]
     pub obstacle: Option<UnusableReason>,
 }
+
+json_codec!(TableInfo);
 
 /// The column id of `_tidb_rowid`, the hidden handle of tables without a clustered primary key.
 pub const EXTRA_HANDLE_ID: ColumnId = -1;
@@ -538,10 +543,10 @@ impl TableInfo {
             (check.enforced, check.state) = (check.is_validated(), SchemaState::Public);
         }
         self.foreign_keys.own.retain(|key| is_public(key.state));
-        self.kept_indexes.clear();
+        self.retained_indexes.clear();
         self.kept_columns.clear();
         self.undone = NonUndoableJobs::default();
-        self.new_division = None;
+        self.repartition_target = None;
         self
     }
 

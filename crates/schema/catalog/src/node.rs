@@ -146,11 +146,11 @@ pub struct NodeThrottling {
     /// reported.
     pub share: u32,
     /// Whether index builds are running, and get enough time to affect statement latency.
-    #[serde(default)]
-    pub hinders: bool,
+    #[serde(rename = "hinders", default)]
+    pub affects_latency: bool,
     /// The baseline p99 latency without any builds, in microseconds, if it exceeds the target. Otherwise 0.
-    #[serde(default)]
-    pub anyway_micros: u64,
+    #[serde(rename = "anyway_micros", default)]
+    pub baseline_p99_micros: u64,
 }
 
 impl NodeInfo {
@@ -205,11 +205,11 @@ impl Catalog {
         self.renew_now.notify_one();
     }
 
-    /// Sets the latency and throttling figures that the next lease renewal publishes. `at_once` triggers that
-    /// renewal immediately.
-    pub fn show_pace(&self, pace: NodeThrottling, at_once: bool) {
+    /// Sets the latency and throttling figures that the next lease renewal publishes. `immediately` triggers
+    /// that renewal immediately.
+    pub fn publish_throttling(&self, pace: NodeThrottling, immediately: bool) {
         *self.pace.lock() = pace;
-        if at_once {
+        if immediately {
             self.renew_now.notify_one();
         }
     }
@@ -460,14 +460,14 @@ impl Catalog {
         }
         self.local.lease.lost();
         self.owner.silence();
-        if !self.lost_told.swap(true, Ordering::Relaxed) {
+        if !self.is_lease_loss_reported.swap(true, Ordering::Relaxed) {
             METRICS.leases_lost.inc();
             tracing::error!(node = %self.local.node_id, "this node lost its lease and rejects writes until it has rejoined the cluster");
         }
         match self.join().await {
             Ok(()) => {
                 self.wake_others(Topic::Nodes);
-                self.lost_told.store(false, Ordering::Relaxed);
+                self.is_lease_loss_reported.store(false, Ordering::Relaxed);
                 tracing::info!(node = %self.local.node_id, "this node rejoined the cluster");
                 lease / 3
             }

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_base::rng;
+use ilmenite_base::{json_codec, rng};
 use ilmenite_store::ScanOptions;
 use ilmenite_store::rows::{self, ConditionalWrite, StoredMetadataRow, encode};
 use serde::{Deserialize, Serialize};
@@ -22,8 +22,8 @@ use crate::wake::Topic;
 use crate::{Catalog, NodeInfo, keys};
 
 /// The initial and maximum intervals between polls for responses.
-const LOOK: Duration = Duration::from_millis(2);
-const LOOK_MAX: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval at which a node polls its mailbox when no wakeup arrives.
 const MAILBOX_POLL: Duration = Duration::from_secs(1);
 /// The age in milliseconds after which a request counts as abandoned by its caller.
@@ -42,6 +42,8 @@ struct CallRow {
     #[serde(default)]
     answer: Option<String>,
 }
+
+json_codec!(CallRow);
 
 impl Catalog {
     /// Starts a background task that answers other nodes' requests with `answerer`. Call this method only
@@ -90,12 +92,12 @@ impl Catalog {
         let mut open = asked.clone();
         let mut answers = BTreeMap::new();
         let began = Instant::now();
-        let mut pause = LOOK;
+        let mut pause = POLL_INTERVAL;
         while !open.is_empty() && began.elapsed() < patience {
             tokio::time::sleep(pause).await;
             // Sleep for a quarter of the time elapsed so far, so that polling adds at most 25 % to the
             // response time.
-            pause = (began.elapsed() / 4).clamp(LOOK, LOOK_MAX);
+            pause = (began.elapsed() / 4).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL);
             let ts = self.store.timestamp().await?;
             for (node, key) in open.clone() {
                 let row: Option<StoredMetadataRow<CallRow>> = rows::read_at(&self.store, key, ts).await?;

@@ -203,7 +203,7 @@ impl Catalog {
         // Earlier DDL owners may have left rows that ask nodes to confirm a schema version. Those requests
         // are obsolete, so delete them.
         self.asked.lock().of_others();
-        if let Err(e) = self.clear_questions(&term).await {
+        if let Err(e) = self.clear_sync_requests(&term).await {
             tracing::warn!(error = %e, "failed to delete earlier DDL owners' requests for nodes to confirm a schema version; will \
                  retry later");
         }

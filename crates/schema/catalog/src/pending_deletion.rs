@@ -12,6 +12,7 @@
 //! last changes.
 
 use bytes::Bytes;
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, ConditionalWrite, RowError, StoredMetadataRow, encode};
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ const PREFIX: &[u8] = b"i/doomed/";
 /// deletion of dropped key ranges.
 pub const HOLD_PREFIX: &str = "backup/";
 /// The maximum number of records deleted in one transaction.
-const AT_ONCE: usize = 1000;
+const RECORDS_PER_BATCH: usize = 1000;
 
 #[derive(Serialize, Deserialize)]
 struct PendingDeletion {
@@ -31,6 +32,8 @@ struct PendingDeletion {
     /// The time at which the deletion was recorded. In later snapshots, no table uses the range.
     since: Timestamp,
 }
+
+json_codec!(PendingDeletion);
 
 /// Records in one transaction that the ranges, which no table uses any more, are pending deletion. Returns
 /// for each range whether it may be deleted now. Each range comes with an id, which must be the same on every
@@ -94,7 +97,7 @@ pub async fn forget_old(store: &StoreRef) -> Result<(), RowError> {
     }
     let safe_point = store.gc_safe_point().await?;
     old.retain(|stored| stored.value.since < safe_point);
-    for some in old.chunks(AT_ONCE) {
+    for some in old.chunks(RECORDS_PER_BATCH) {
         let mut change = ConditionalWrite::default();
         some.iter().for_each(|stored| change.remove(stored));
         let _ = change.commit(store, CommitOptions::default()).await?;

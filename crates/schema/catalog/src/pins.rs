@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::locks::is_in_the_way;
+use crate::locks::is_blocker;
 use crate::{SchemaVersion, SchemaView, TableId, TableRef};
 
 /// The number of shards in the transaction map. Sharding reduces lock contention when transactions begin.
@@ -158,7 +158,7 @@ impl PinTable {
     pub(crate) fn end(&self, cell: &TransactionEntry) {
         let removed = self.shard(cell.id).lock().remove(&cell.id);
         drop(removed);
-        self.tell();
+        self.notify_released();
     }
 
     /// Returns the transactions that use one of `tables` at a version older than `version`, longest-running
@@ -179,7 +179,7 @@ impl PinTable {
                 let old = holding
                     .pins
                     .iter()
-                    .filter(|pin| is_in_the_way(pin, view, tables, version));
+                    .filter(|pin| is_blocker(pin, view, tables, version));
                 holders.extend(old.map(|pin| PinHolder {
                     connection_id: cell.connection_id,
                     user: holding.user.clone(),
@@ -244,7 +244,7 @@ impl PinTable {
     }
 
     /// Notifies waiters that a transaction has released its metadata locks.
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify_released(&self) {
         if self.waiters.load(Ordering::SeqCst) > 0 {
             self.gone.notify_waiters();
         }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_base::{ErrorClass, clock};
+use ilmenite_base::{ErrorClass, clock, json_codec};
 use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome, StoredMetadataRow, encode};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, Precondition, ScanOptions, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,8 @@ struct WaitRow {
     table_ids: Vec<TableId>,
 }
 
+json_codec!(WaitRow);
+
 /// A node's reply to the DDL owner's request to confirm a schema version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ReportRow {
@@ -69,6 +71,8 @@ struct ReportRow {
     /// uses an older version of the tables.
     blockers: Vec<Blocker>,
 }
+
+json_codec!(ReportRow);
 
 /// The DDL owner's request to confirm a schema version, with the blocking transactions that this node last
 /// reported in reply.
@@ -186,7 +190,7 @@ impl Catalog {
             let holders = self.own_holders(table_ids, version);
             let mut blockers = self.blockers_of(holders);
             let own = blockers.len();
-            match self.others_in_the_way(job_id, version, table_ids, began).await {
+            match self.remote_blockers(job_id, version, table_ids, began).await {
                 Ok(others) => {
                     errors = 0;
                     blockers.extend(others);
@@ -217,7 +221,7 @@ impl Catalog {
                 Err(e) => return Err(e),
             }
             let pause = if errors > 0 || blockers.len() > own {
-                self.waking.look_interval(ANSWER_INTERVAL)
+                self.waking.poll_interval(ANSWER_INTERVAL)
             } else {
                 OWN_INTERVAL
             };
@@ -235,7 +239,7 @@ impl Catalog {
         METRICS.mdl_wait_seconds.observe(began.elapsed().as_secs_f64());
         drop(shown);
         if let Some(term) = self.owner_term()
-            && let Err(e) = self.clear_questions(&term).await
+            && let Err(e) = self.clear_sync_requests(&term).await
         {
             tracing::warn!(error = %e, job = job_id, "failed to delete the rows in which other nodes confirmed a schema version; will retry later");
         }
@@ -263,7 +267,7 @@ impl Catalog {
         // is deleted together with the request, so a later write would never be cleaned up.
         change.require(Precondition {
             key: keys::wait(slot),
-            value: Some(self.question(job_id, version, table_ids, &term)?),
+            value: Some(self.encode_sync_request(job_id, version, table_ids, &term)?),
         });
         self.commit_as_owner(change).await
     }
@@ -325,7 +329,7 @@ impl Catalog {
 
     /// Returns the blockers on other nodes: live nodes that have not reported yet, and the transactions that
     /// nodes have reported.
-    async fn others_in_the_way(
+    async fn remote_blockers(
         &self,
         job_id: i64,
         version: SchemaVersion,
@@ -370,7 +374,7 @@ impl Catalog {
         Ok(blockers)
     }
 
-    fn question(
+    fn encode_sync_request(
         &self,
         job_id: i64,
         version: SchemaVersion,
@@ -395,7 +399,7 @@ impl Catalog {
         term: &OwnerTerm,
         ts: Timestamp,
     ) -> Result<()> {
-        let row = self.question(job_id, version, table_ids, term)?;
+        let row = self.encode_sync_request(job_id, version, table_ids, term)?;
         let key = keys::wait(self.asked.lock().ask(job_id));
         if self.store.get(&key, ts).await?.as_ref() == Some(&row) {
             return Ok(());
@@ -437,7 +441,7 @@ impl Catalog {
 
     /// Deletes obsolete sync requests and their reports, left by finished or abandoned waits or by an earlier
     /// owner. The DDL owner runs this periodically.
-    pub(crate) async fn clear_questions(&self, term: &OwnerTerm) -> Result<()> {
+    pub(crate) async fn clear_sync_requests(&self, term: &OwnerTerm) -> Result<()> {
         let (of_others, over) = {
             let asked = self.asked.lock();
             let over = asked.jobs.iter().filter(|(_, question)| !question.waits);

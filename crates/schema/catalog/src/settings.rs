@@ -116,7 +116,7 @@ impl Catalog {
         .await?;
         match done {
             true => self.announce_settings().await?,
-            false => self.look_at_settings().await?,
+            false => self.poll_settings().await?,
         }
         Ok(done)
     }
@@ -133,6 +133,6 @@ impl Catalog {
     /// Notifies the subscribers on all nodes of a committed settings change, without waiting for their polls.
     pub async fn announce_settings(&self) -> Result<()> {
         self.wake_others(Topic::Schema);
-        self.look_at_settings().await
+        self.poll_settings().await
     }
 }

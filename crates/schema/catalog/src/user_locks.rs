@@ -1,6 +1,7 @@
 //! Implements cluster-wide named locks for `GET_LOCK`. Each lock is a row that is valid as long as the lease
 //! of its holder's node. Each node arbitrates among its own connections separately.
 
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome, encode};
 use ilmenite_store::{Precondition, ScanOptions};
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,8 @@ pub struct UserLock {
     /// acquisition does not release the current one.
     pub ticket: u64,
 }
+
+json_codec!(UserLock);
 
 impl Catalog {
     /// Returns the named lock if a session on another live node holds it.
@@ -49,7 +52,7 @@ impl Catalog {
     }
 
     /// Deletes the lock's row, unless the lock has been acquired again since.
-    pub async fn give_back_user_lock(&self, lock: &UserLock) -> Result<()> {
+    pub async fn release_user_lock(&self, lock: &UserLock) -> Result<()> {
         let row = rows::read::<UserLock>(&self.store, keys::user_lock(&lock.name)).await?;
         if let Some(row) = row.filter(|row| row.value == *lock) {
             let mut change = ConditionalWrite::default();

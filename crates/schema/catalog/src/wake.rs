@@ -113,7 +113,7 @@ impl WakeupState {
 
     /// Returns the interval for polling other nodes' writes. It is `polled` if there is no wakeup transport,
     /// and otherwise at least the fallback interval.
-    pub(crate) fn look_interval(&self, polled: Duration) -> Duration {
+    pub(crate) fn poll_interval(&self, polled: Duration) -> Duration {
         match &*self.transport.lock() {
             Some(_) => polled.max(SAFETY_NET),
             None => polled,
@@ -166,7 +166,7 @@ impl WakeupState {
         };
         for (_, peer) in peers.iter().filter(|(id, peer)| is_addressee(id, peer)) {
             if peer.pending.fetch_or(topic as u8 | BUSY, Ordering::AcqRel) & BUSY == 0 {
-                tokio::spawn(peer.clone().tell(transport.clone()));
+                tokio::spawn(peer.clone().send_pending(transport.clone()));
             }
         }
     }
@@ -200,7 +200,7 @@ impl WakeupState {
 
 impl Peer {
     /// Sends the pending topics to the node until none are left.
-    async fn tell(self: Arc<Self>, transport: Arc<dyn WakeTransport>) {
+    async fn send_pending(self: Arc<Self>, transport: Arc<dyn WakeTransport>) {
         loop {
             let topics = self.pending.fetch_and(BUSY, Ordering::AcqRel) & !BUSY;
             if topics == 0 {
@@ -254,7 +254,7 @@ mod tests {
 
     fn notify(peer: &Arc<Peer>, transport: &Arc<BlockingTransport>, topic: Topic) {
         if peer.pending.fetch_or(topic as u8 | BUSY, Ordering::AcqRel) & BUSY == 0 {
-            tokio::spawn(peer.clone().tell(transport.clone()));
+            tokio::spawn(peer.clone().send_pending(transport.clone()));
         }
     }
 

@@ -109,7 +109,7 @@ impl Ddl {
     }
 
     /// Monitors statement latency and CPU load and throttles builds accordingly, until the node stops.
-    pub async fn keep_pace(self: Arc<Self>) {
+    pub async fn run_throttler(self: Arc<Self>) {
         self.worker.pacer.run(self.worker.stop.clone()).await;
     }
 
@@ -216,7 +216,7 @@ impl Ddl {
     /// Returns the job once its outcome is certain.
     async fn ended_job(&self, id: JobId) -> Result<Option<Job>> {
         match self.worker.rows.job(id).await? {
-            Some(stored) => Ok(Some(stored.value).filter(|job| job.told)),
+            Some(stored) => Ok(Some(stored.value).filter(|job| job.is_outcome_ready)),
             // A job moves from the queue to the history atomically, so it cannot be missed between the two
             // reads.
             None => {
@@ -259,7 +259,7 @@ impl Ddl {
                 Err(DdlError::CannotCancel { id: job.id })
             }
             _ => {
-                job.told &= !job.is_postponed();
+                job.is_outcome_ready &= !job.is_postponed();
                 job.state = JobState::Cancelling;
                 job.error = job.error.take().or_else(|| error.clone());
                 job.pause_reason.clear();
@@ -319,7 +319,7 @@ impl Ddl {
         };
         self.each(ids, too_late, shows, |job| match job.state {
             JobState::Paused => {
-                job.go_on(now);
+                job.resume(now);
                 // An explicit resume overrides the job's time window.
                 job.reorg.window.clear();
                 Ok(())
@@ -351,7 +351,7 @@ impl Ddl {
                     // The job goes back to the queue instead of running immediately, because a session may
                     // have locked its table while the job was postponed.
                     job.state = JobState::Queueing;
-                    job.told = false;
+                    job.is_outcome_ready = false;
                     job.reorg.round += 1;
                     job.stage = JobStage::Reconcile;
                 }

@@ -190,7 +190,7 @@ impl Estimator<'_> {
             && part.subtasks > 1
             && !indexes.is_empty()
             && table.partition.is_none()
-            && table.new_division.is_none()
+            && table.repartition_target.is_none()
             && !job.statement.imports()
         {
             let sampled = indexes.iter().zip(&estimate.indexes).zip(&sample.entries);
@@ -515,7 +515,7 @@ impl Estimator<'_> {
             verify: job.reorg.verify,
         };
         cost.write_speed = job.reorg.max_write_speed;
-        estimate.builds = way.foretell(cost, workers, &rates);
+        estimate.builds = way.predict_cost(cost, workers, &rates);
         let buffered = cost.bytes + cost.entries * 40 + (u64::from(workers.threads_of_one) * least);
         let most_bytes = match cost.is_shuffled {
             true => self.backfill.config.memory.status().limit_bytes,
@@ -561,7 +561,7 @@ impl Estimator<'_> {
                 // lowered since, so it is capped at this node's current budget.
                 let own_bytes = self.backfill.config.memory.status().limit_bytes;
                 let budget_bytes = match node.health.build_budget_bytes {
-                    told @ 1.. if node.id != self.catalog.node_id() => told.min(own_bytes),
+                    reported @ 1.. if node.id != self.catalog.node_id() => reported.min(own_bytes),
                     _ => own_bytes,
                 };
                 let owner = RangeOwner {

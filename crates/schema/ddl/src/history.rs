@@ -25,7 +25,7 @@ const PAGE_PAUSE: Duration = Duration::from_millis(20);
 fn retained_until_ms(job: &Job, retention_ms: u64) -> u64 {
     let end_ms = job.end_ts.max(job.start_ts).millis();
     let undo_ms = job.undo.as_ref().map_or(0, |undo| undo.until_ms);
-    let recovery_ms = match job.kept_tables.is_empty() {
+    let recovery_ms = match job.retained_tables.is_empty() {
         true => 0,
         false => end_ms + job.undo_seconds * 1000,
     };

@@ -21,6 +21,7 @@ use ilmenite_alter::schema::SubJob;
 use ilmenite_alter::{
     Conflict, DdlError, DdlStatement, InvolvedObject, JobId, JobOrigin, JobSettings, JobWarning,
 };
+use ilmenite_base::json_codec;
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
 use ilmenite_store::Timestamp;
 use ilmenite_task::RetryStatus;
@@ -225,8 +226,8 @@ pub struct Job {
     #[serde(default)]
     pub copies_rows: bool,
     /// The shadow table that an import fills and that will replace the existing table.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub successor: Option<Box<TableInfo>>,
+    #[serde(rename = "successor", default, skip_serializing_if = "Option::is_none")]
+    pub shadow_table: Option<Box<TableInfo>>,
     /// Whether the job drops a clustered primary key. Existing rows keep their storage keys, which serve as
     /// hidden row ids from then on.
     #[serde(default)]
@@ -248,8 +249,8 @@ pub struct Job {
     /// The cost estimated when the build started. `taken` is the measured cost.
     #[serde(default)]
     pub estimated: Option<BuildCost>,
-    #[serde(default)]
-    pub taken: Option<BuildCost>,
+    #[serde(rename = "taken", default)]
+    pub actual_cost: Option<BuildCost>,
     /// The assignment of key ranges to nodes for an in-memory shuffle. The cost estimate computes it, and
     /// this field carries it to the backfill task, in whose record it is persisted.
     #[serde(skip)]
@@ -313,13 +314,13 @@ pub struct Job {
     #[serde(default)]
     pub delete_ranges: u32,
     /// The dropped or truncated partitions whose entries must still be removed from global indexes.
-    #[serde(default)]
-    pub gone_partitions: Vec<TableId>,
+    #[serde(rename = "gone_partitions", default)]
+    pub removed_partitions: Vec<TableId>,
     /// Whether the waiting client may be answered before the job finishes. It is set when the outcome is
     /// certain but open transactions delay the remaining steps, and when the job starts waiting for
     /// `ADMIN COMPLETE DDL JOBS`.
-    #[serde(default)]
-    pub told: bool,
+    #[serde(rename = "told", default)]
+    pub is_outcome_ready: bool,
     #[serde(default)]
     pub pause_reason: String,
     #[serde(default)]
@@ -345,13 +346,15 @@ pub struct Job {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<UndoRecord>,
     /// The tables that the job dropped and that were retained for recovery.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub kept_tables: Vec<TableId>,
+    #[serde(rename = "kept_tables", default, skip_serializing_if = "Vec::is_empty")]
+    pub retained_tables: Vec<TableId>,
     /// The conflicts that made the build fail, such as duplicate values of a unique key, recorded for
     /// diagnosis.
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
 }
+
+json_codec!(Job);
 
 fn utc() -> String {
     "+00:00".into()
@@ -414,7 +417,7 @@ impl Job {
             error: None,
             validates: false,
             copies_rows: false,
-            successor: None,
+            shadow_table: None,
             leaves_key: false,
             foreign_keys_wait: false,
             locked_copy: None,
@@ -422,7 +425,7 @@ impl Job {
             error_count: 0,
             row_count: 0,
             estimated: None,
-            taken: None,
+            actual_cost: None,
             layout: None,
             verified: Vec::new(),
             snapshot: Timestamp::ZERO,
@@ -443,8 +446,8 @@ impl Job {
             loose_foreign_keys: !settings.foreign_key_checks,
             time_zone: settings.time_zone.clone(),
             delete_ranges: 0,
-            gone_partitions: Vec::new(),
-            told: false,
+            removed_partitions: Vec::new(),
+            is_outcome_ready: false,
             pause_reason: String::new(),
             paused_ts: Timestamp::ZERO,
             pauses: PauseHistory::default(),
@@ -453,7 +456,7 @@ impl Job {
             announces,
             undo_seconds,
             undo: None,
-            kept_tables: Vec::new(),
+            retained_tables: Vec::new(),
             conflicts: Vec::new(),
         }
     }
@@ -491,7 +494,7 @@ impl Job {
     /// publishes.
     pub(crate) fn replaces(&self) -> bool {
         let replaces =
-            |s: &SubJob| s.stands_in_for.is_some() || s.numbered_column().is_some() || s.fills_from_default;
+            |s: &SubJob| s.shadow_of.is_some() || s.numbered_column().is_some() || s.fills_from_default;
         self.leaves_key || self.copies_rows || self.subjobs.iter().any(replaces)
     }
 
@@ -499,13 +502,13 @@ impl Job {
     pub(crate) fn imports_in_place(&self) -> bool {
         self.statement
             .import()
-            .is_some_and(|import| import.found.in_place)
+            .is_some_and(|import| import.state.in_place)
     }
 
     /// Returns the timestamp at which an import has ingested rows that are still invisible into the existing
     /// table. See `ImportJobState::pending_ts`.
     pub(crate) fn pending_ts(&self) -> Option<Timestamp> {
-        self.statement.import()?.found.pending_ts
+        self.statement.import()?.state.pending_ts
     }
 
     /// Returns whether a step of this job may need table locks.
@@ -541,7 +544,7 @@ impl Job {
     /// Restarts the build in a new round (attempt), whose first step takes a new snapshot. Entries that were
     /// already ingested are harmless, because their timestamps are older than the new snapshot and later
     /// writes supersede them.
-    pub(crate) fn begin_anew(&mut self) {
+    pub(crate) fn restart_build(&mut self) {
         self.snapshot = Timestamp::ZERO;
         self.reorg.round += 1;
         self.stage = match self.stage {
@@ -553,7 +556,7 @@ impl Job {
     }
 
     /// Resumes a paused job by queueing it again.
-    pub(crate) fn go_on(&mut self, now: Timestamp) {
+    pub(crate) fn resume(&mut self, now: Timestamp) {
         self.state = JobState::Queueing;
         self.pause_reason.clear();
         if self.paused_ts != Timestamp::ZERO {

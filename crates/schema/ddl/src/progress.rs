@@ -319,7 +319,9 @@ mod tests {
 
     #[test]
     fn eta_applies_the_write_speed_limit_only_to_ingestion() {
-        let near = |told: f64, truth: f64| assert!((told / truth - 1.0).abs() < 0.05, "{told} for {truth}");
+        let near = |reported: f64, truth: f64| {
+            assert!((reported / truth - 1.0).abs() < 0.05, "{reported} for {truth}")
+        };
         // Under the write speed limit, ingestion takes 100 seconds. In this build the read-index step ingests
         // the entries itself.
         let limited = planned(10);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_alter::{JobId, Result};
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, ConditionalWrite, encode};
 use ilmenite_store::{CommitOptions, Durability, KeyRange, ScanOptions};
 use serde::{Deserialize, Serialize};
@@ -17,10 +18,10 @@ use crate::ddl::Ddl;
 use crate::job::{SAMPLES_PREFIX, samples_key};
 use crate::progress::JobProgress;
 
-const LOOK: Duration = Duration::from_secs(2);
-/// The number of nodes for which a build is measured at every `LOOK`. A measurement reads a few rows per
-/// node.
-const NODES_PER_LOOK: usize = 4;
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The number of nodes for which a build is measured at every `POLL_INTERVAL`. A measurement reads a few rows
+/// per node.
+const NODES_PER_CHECK: usize = 4;
 const SAMPLES_MAX: usize = 120;
 const ERROR_BYTES_MAX: usize = 256;
 
@@ -71,6 +72,8 @@ pub struct JobSamples {
     pub(crate) changed: Option<(u64, f64)>,
 }
 
+json_codec!(JobSamples);
+
 /// The operator-controlled limits that determine a build's speed.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 struct BuildLimits {
@@ -92,11 +95,11 @@ impl JobSamples {
     /// Returns the number of sampling passes that may be skipped after a measurement. A large cluster is
     /// measured less often, but at least once for each stored sample.
     fn passes_to_skip(&self, nodes: usize) -> usize {
-        (nodes / NODES_PER_LOOK).clamp(1, 1 << self.halvings) - 1
+        (nodes / NODES_PER_CHECK).clamp(1, 1 << self.halvings) - 1
     }
 
     fn add(&mut self, sample: JobSample) {
-        let whole_ms = (LOOK.as_millis() as u64) << self.halvings;
+        let whole_ms = (POLL_INTERVAL.as_millis() as u64) << self.halvings;
         // The last sample is extended only if it is contiguous with the new one, so never across a pause.
         let open = self
             .samples
@@ -148,7 +151,7 @@ impl Ddl {
     pub async fn keep_samples(self: Arc<Self>) {
         let mut last = ProgressSnapshot::new();
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             last = self.sample(&last).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "failed to sample build progress; the throughput history will have a gap");
                 ProgressSnapshot::new()

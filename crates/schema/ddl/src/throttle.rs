@@ -109,7 +109,8 @@ impl BuildThrottler {
             ThrottleController::default(),
             CpuUsage::from_now(),
         );
-        let (mut own, mut has_worked, mut hinders, mut held_to) = (StatementLoad::Idle, false, false, ALL);
+        let (mut own, mut has_worked, mut affects_latency, mut held_to) =
+            (StatementLoad::Idle, false, false, ALL);
         let mut round_start = Instant::now();
         loop {
             let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
@@ -133,13 +134,16 @@ impl BuildThrottler {
                         let others = self.of_others().await;
                         let work = BackgroundActivity {
                             is_here: has_worked,
-                            hinders_elsewhere: others.iter().flatten().any(|pace| pace.hinders),
+                            affects_latency_elsewhere: others
+                                .iter()
+                                .flatten()
+                                .any(|pace| pace.affects_latency),
                         };
                         governor.judge(worst(own, others.as_deref()), target, work);
                     }
                     None => governor = ThrottleController::default(),
                 }
-                hinders = has_worked && governor.hinders() && pace.target_p99.is_some();
+                affects_latency = has_worked && governor.affects_latency() && pace.target_p99.is_some();
                 has_worked = false;
             }
             let borne = pace.target_p99.map_or(ALL, |_| governor.share());
@@ -154,8 +158,8 @@ impl BuildThrottler {
                     _ => 0,
                 },
                 share,
-                hinders,
-                anyway_micros: governor.p99_anyway().map_or(0, micros),
+                affects_latency,
+                baseline_p99_micros: governor.baseline_p99().map_or(0, micros),
             };
             self.show(shown, pace.target_p99);
         }
@@ -191,8 +195,9 @@ impl BuildThrottler {
         let is_over =
             |pace: NodeThrottling| target.is_some_and(|of| u128::from(pace.p99_micros) > of.as_micros());
         let has_changed = shown.share > 0 && pace.share.abs_diff(shown.share) > NEWS;
-        let is_news = has_changed || is_over(pace) != is_over(shown) || pace.hinders != shown.hinders;
-        self.catalog.show_pace(pace, is_news);
+        let is_news =
+            has_changed || is_over(pace) != is_over(shown) || pace.affects_latency != shown.affects_latency;
+        self.catalog.publish_throttling(pace, is_news);
     }
 
     fn note_health(&self, busy: Option<f64>, statements_per_second: f64) {
@@ -238,7 +243,7 @@ impl BuildThrottler {
         if share >= pace.max_percent * ALL / 100 {
             return by_hand;
         }
-        let anyway = match paces.iter().map(|pace| pace.anyway_micros).max()? {
+        let anyway = match paces.iter().map(|pace| pace.baseline_p99_micros).max()? {
             0 => String::new(),
             micros => format!(" ({:.2} ms without builds)", micros as f64 / 1000.0),
         };

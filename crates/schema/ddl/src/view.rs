@@ -17,7 +17,7 @@ use comments::{comments, public_comments};
 
 /// The maximum number of a job's dropped tables that are inspected for its comment, because each table costs
 /// requests to the store.
-const KEPT_TABLES_LOOKED_AT: usize = 16;
+const MAX_RETAINED_TABLES_READ: usize = 16;
 /// The number of subtasks per step that are listed in any state. It bounds the cost of the listing.
 const LISTED_SUBTASKS: usize = 4096;
 
@@ -54,11 +54,11 @@ pub struct JobRow {
     pub is_subjob: bool,
     /// The estimated cost of the job's index build. `taken` is the measured cost.
     pub estimated: Option<BuildCost>,
-    pub taken: Option<BuildCost>,
+    pub actual_cost: Option<BuildCost>,
     pub verified: Vec<VerifiedIndex>,
     pub undone_by: Option<JobId>,
     /// The follow-up action that is currently available for the job: `complete`, `undo` or `recover`.
-    pub offers: Option<&'static str>,
+    pub available_action: Option<&'static str>,
     /// The client that submitted the job, as `user@host`. Empty if it is unknown or was the server.
     pub submitted_by: String,
     /// The earlier jobs that must finish before this job can start.
@@ -113,7 +113,7 @@ impl Ddl {
         let mut rows = Vec::new();
         for stored in live.iter().rev() {
             let job = &stored.value;
-            let blocked_by = jobs_in_the_way(job, live.iter().map(|s| &s.value), &view);
+            let blocked_by = blocking_jobs(job, live.iter().map(|s| &s.value), &view);
             self.push_rows(job, &blockers, blocked_by, &mut rows).await?;
         }
         for job in self.worker.rows.newest_history(history_limit).await? {
@@ -140,7 +140,7 @@ impl Ddl {
             JobState::Queueing => self.worker.rows.jobs().await?,
             _ => Vec::new(),
         };
-        let blocked_by = jobs_in_the_way(&job, live.iter().map(|s| &s.value), &self.worker.catalog.view());
+        let blocked_by = blocking_jobs(&job, live.iter().map(|s| &s.value), &self.worker.catalog.view());
         let mut rows = Vec::new();
         self.push_rows(&job, &blockers, blocked_by, &mut rows).await?;
         Ok(rows)
@@ -290,7 +290,7 @@ impl Ddl {
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
         comments.extend(tasks.iter().find_map(missing_node_comment));
         let way_back = self.undo_comment(job, now).await?;
-        let offers = offers(job, way_back.is_some());
+        let available_action = available_action(job, way_back.is_some());
         comments.extend(way_back);
         comments.extend(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
@@ -335,10 +335,10 @@ impl Ddl {
             retry,
             is_subjob: false,
             estimated: job.estimated,
-            taken: job.taken,
+            actual_cost: job.actual_cost,
             verified: job.verified.clone(),
             undone_by: undone_by(job),
-            offers,
+            available_action,
             submitted_by: job.submitted_by.clone(),
             blocked_by_jobs: blocked_by,
             baseline_p99_micros: job.baseline_p99_micros,
@@ -356,7 +356,7 @@ impl Ddl {
         if let Some(id) = undone_by(job) {
             return Ok(Some(format!("undone by job {id}")));
         }
-        if !job.kept_tables.is_empty() && job.state.is_finished() {
+        if !job.retained_tables.is_empty() && job.state.is_finished() {
             return self.recovery_comment(job, now).await;
         }
         let left_ms = job
@@ -378,7 +378,7 @@ impl Ddl {
         {
             return Ok(None);
         }
-        for kept in table.kept_indexes.iter().filter(|kept| kept.job == job.id) {
+        for kept in table.retained_indexes.iter().filter(|kept| kept.job == job.id) {
             let mut bytes = 0;
             for id in table.ids_of_index(&kept.index) {
                 let (start, end) = index_range(id, kept.index.id);
@@ -401,7 +401,7 @@ impl Ddl {
             return Ok(None);
         }
         let (mut tables, mut bytes, mut until_ms) = (0_usize, 0_u64, 0_u64);
-        for &id in job.kept_tables.iter().take(KEPT_TABLES_LOOKED_AT) {
+        for &id in job.retained_tables.iter().take(MAX_RETAINED_TABLES_READ) {
             // The table may have been recovered and then dropped again by another job.
             let dropped = self.worker.rows.dropped_table(id).await?;
             if let Some(dropped) = dropped.filter(|kept| kept.job == job.id && kept.until_ms > now.millis()) {
@@ -412,9 +412,9 @@ impl Ddl {
                 }
             }
         }
-        let kept = match (tables, job.kept_tables.len()) {
+        let kept = match (tables, job.retained_tables.len()) {
             (0, _) => return Ok(None),
-            (_, all) if all > KEPT_TABLES_LOOKED_AT => {
+            (_, all) if all > MAX_RETAINED_TABLES_READ => {
                 format!("up to {all} tables are retained until then, of which {tables} use")
             }
             (1, _) => "1 table is retained until then and uses".to_owned(),
@@ -441,7 +441,7 @@ fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {
     } else {
         &[]
     };
-    let of_statement = children.iter().filter(|subjob| subjob.stands_in_for.is_none());
+    let of_statement = children.iter().filter(|subjob| subjob.shadow_of.is_none());
     let rows = of_statement.map(|subjob| JobRow {
         job_type: format!(
             "{} /* subjob */",
@@ -458,10 +458,10 @@ fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {
         retry: None,
         is_subjob: true,
         estimated: None,
-        taken: None,
+        actual_cost: None,
         verified: Vec::new(),
         bottleneck: None,
-        offers: None,
+        available_action: None,
         ..parent.clone()
     });
     rows.collect()
@@ -478,9 +478,9 @@ fn undone_by(job: &Job) -> Option<JobId> {
     job.undo.as_ref()?.undone_by
 }
 
-fn offers(job: &Job, has_undo_comment: bool) -> Option<&'static str> {
+fn available_action(job: &Job, has_undo_comment: bool) -> Option<&'static str> {
     let has_way_back = has_undo_comment && undone_by(job).is_none();
-    match (has_way_back, job.kept_tables.is_empty()) {
+    match (has_way_back, job.retained_tables.is_empty()) {
         (true, true) => Some("undo"),
         (true, false) => Some("recover"),
         (false, _) => job.is_postponed().then_some("complete"),
@@ -508,7 +508,7 @@ fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
 
 /// Returns a comment if no live node may run the task's subtasks.
 fn missing_node_comment(status: &TaskStatus) -> Option<String> {
-    status.waits_for_node.then(|| match &status.task.only_at {
+    status.waits_for_node.then(|| match &status.task.pinned_node {
         Some(_) => "waiting for the node that holds the job's local files".to_owned(),
         None => format!(
             "waiting for a node with service scope {}",
@@ -518,11 +518,14 @@ fn missing_node_comment(status: &TaskStatus) -> Option<String> {
 }
 
 fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {
-    Some(format!("waits while the server is {}", job.kept_still_by(view)?))
+    Some(format!(
+        "waits while the server is {}",
+        job.read_only_blocker(view)?
+    ))
 }
 
 /// Returns the jobs that must finish before `job` can start.
-fn jobs_in_the_way<'a>(job: &Job, all: impl Iterator<Item = &'a Job>, view: &SchemaView) -> Vec<JobId> {
+fn blocking_jobs<'a>(job: &Job, all: impl Iterator<Item = &'a Job>, view: &SchemaView) -> Vec<JobId> {
     if job.state != JobState::Queueing {
         return Vec::new();
     }

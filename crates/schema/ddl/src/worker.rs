@@ -203,7 +203,7 @@ impl Worker {
             }
             if job.state == JobState::Paused && job.goes_on_at_ms > 0 && job.goes_on_at_ms <= now.millis() {
                 let mut next = job.clone();
-                next.go_on(now);
+                next.resume(now);
                 // If the row was changed concurrently, the next dispatch sees the change.
                 self.rows
                     .replace(stored, &next, self.catalog.commit_options()?)
@@ -226,7 +226,7 @@ impl Worker {
                     (running.contains(&other.id) && job.conflicts_with(other)) || job.waits_for(other, &view)
                 };
                 if !job.lockers(&view).is_empty()
-                    || job.kept_still_by(&view).is_some()
+                    || job.read_only_blocker(&view).is_some()
                     || jobs.iter().any(|other| waits_for(&other.value))
                 {
                     if job.has_queued_too_long(now) {

@@ -102,7 +102,7 @@ pub async fn check_table_at(
         }
     }
     let mut ids = public_indexes(table);
-    ids.extend(table.kept_indexes.iter().map(|kept| kept.index.id));
+    ids.extend(table.retained_indexes.iter().map(|kept| kept.index.id));
     check_at(store, table, ids, ts, cancel).await?;
     values::check_values_at(store, table, ts, cancel).await
 }

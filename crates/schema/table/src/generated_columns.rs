@@ -99,7 +99,7 @@ impl CompiledGeneratedColumn {
             Datum::Duration(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
             other => other,
         };
-        let value = match self.converts && goes_by_text(from, to, self.is_copy) {
+        let value = match self.converts && converts_via_string(from, to, self.is_copy) {
             true => value
                 .to_text(from)
                 .map_or(Datum::Null, |text| Datum::Bytes(text.into())),
@@ -136,7 +136,7 @@ impl CompiledGeneratedColumn {
 ///
 /// This preserves the displayed value: 1 becomes the ENUM member '1' instead of the first member, a FLOAT
 /// gains no extra digits, a DOUBLE is not rounded to fit a short string, and leading zeros remain.
-fn goes_by_text(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
+fn converts_via_string(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
     let is_member = matches!(to.tp, TypeCode::Enum | TypeCode::Set);
     match from.tp {
         TypeCode::Float => is_member || to.is_string(),

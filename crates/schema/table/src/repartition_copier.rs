@@ -47,7 +47,7 @@ impl RowIdRenumbering {
     /// Returns the renumbering for the table's repartitioning, if one is needed. `gone` lists the partitions
     /// whose rows are copied.
     fn of(table: &TableInfo, gone: &[TableId]) -> Option<RowIdRenumbering> {
-        let greatest = table.new_division.as_ref()?.row_ids?;
+        let greatest = table.repartition_target.as_ref()?.row_ids?;
         let from = gone.iter().zip(0..);
         let mut from: Vec<_> = from.map(|(id, at)| (*id, greatest * at)).collect();
         from.sort_unstable();
@@ -68,7 +68,7 @@ impl RowIdRenumbering {
 impl RepartitionCopier {
     /// Returns a copier for the table's repartitioning, or `None` if none is in progress.
     pub fn of(table: &TableInfo) -> Result<Option<RepartitionCopier>> {
-        let Some(new) = table.divided_anew() else {
+        let Some(new) = table.after_repartitioning() else {
             return Ok(None);
         };
         let gone = table.ids_not_in(&new);

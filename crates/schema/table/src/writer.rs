@@ -125,8 +125,8 @@ impl TableWriter {
                 noted: index.unique && index.building_job.is_some() && index.state.writes(),
             });
         }
-        let copies = table.new_division.as_ref().map(|new| new.state.writes());
-        let next = table.divided_anew();
+        let copies = table.repartition_target.as_ref().map(|new| new.state.writes());
+        let next = table.after_repartitioning();
         let building = copies.is_some()
             || table
                 .indexes
@@ -279,11 +279,11 @@ impl TableWriter {
     ) -> Result<Vec<RowOutcome>> {
         let rows = self.batch_rows(changes, options);
         if changes.len() <= rows {
-            return self.apply_at_once(txn, changes, options).await;
+            return self.apply_as_batch(txn, changes, options).await;
         }
         let mut outcomes = Vec::with_capacity(changes.len());
         for batch in changes.chunks(rows) {
-            outcomes.extend(self.apply_at_once(txn, batch, options).await?);
+            outcomes.extend(self.apply_as_batch(txn, batch, options).await?);
         }
         Ok(outcomes)
     }
@@ -291,7 +291,7 @@ impl TableWriter {
     /// Returns how many of the changes can be applied as one batch.
     fn batch_rows(&self, changes: &[RowChange<'_>], options: WriteOptions<'_>) -> usize {
         // A self-referencing foreign key check may depend on an earlier change.
-        if changes.len() < 2 || (options.foreign_keys && self.ties_follow_order(changes)) {
+        if changes.len() < 2 || (options.foreign_keys && self.foreign_keys_need_row_order(changes)) {
             return 1;
         }
         if !self.has_fulltext {
@@ -312,7 +312,7 @@ impl TableWriter {
     }
 
     /// Applies the changes as one batch, locking the keys of all rows together.
-    async fn apply_at_once(
+    async fn apply_as_batch(
         &self,
         txn: &mut Transaction,
         changes: &[RowChange<'_>],
@@ -329,7 +329,7 @@ impl TableWriter {
         let places = self.places(changes, options)?;
         let encoded = self.encode(changes, &stored, &places, options)?;
         let current = self.lock(txn, &encoded, &stored, options).await?;
-        let others = self.look_at_others(txn, &encoded, options).await?;
+        let others = self.probe_related_tables(txn, &encoded, options).await?;
         let mut outcomes = Vec::with_capacity(changes.len());
         let mut copier = self.copier()?;
         let mut note = Vec::new();
@@ -357,7 +357,9 @@ impl TableWriter {
             };
             pass.check_unchanged(txn, stored.as_ref(), options)?;
             let refused = match pass.find_duplicate(txn)? {
-                None if !self.ties.is_empty() => pass.find_broken_tie(txn, &others, row * self.stride()),
+                None if !self.ties.is_empty() => {
+                    pass.find_foreign_key_violation(txn, &others, row * self.stride())
+                }
                 duplicate => duplicate,
             };
             let outcome = match refused {

@@ -227,13 +227,13 @@ impl Executor {
         eligible.retain(|task| task.is_open() && task.step.is_some());
         // Within each priority, prefer the task with the fewest subtasks running here, so that a large task
         // does not starve a small one that arrived later.
-        eligible.sort_by_cached_key(|task| (self.gives_way(task), self.running_of(task.id), task.id));
+        eligible.sort_by_cached_key(|task| (self.is_low_priority(task), self.running_of(task.id), task.id));
         // Low-priority tasks leave one execution slot free while a normal-priority task exists, even if that
         // task has no subtask ready to run. Otherwise every step of the normal task would have to wait for a
         // slot.
-        let reserved = usize::from(eligible.iter().any(|task| !self.gives_way(task)));
+        let reserved = usize::from(eligible.iter().any(|task| !self.is_low_priority(task)));
         for mut task in eligible {
-            let slots = self.slots - if self.gives_way(&task) { reserved } else { 0 };
+            let slots = self.slots - if self.is_low_priority(&task) { reserved } else { 0 };
             let filled = self.fill(&mut task, slots).await;
             has_work |= is_work(&task, filled);
         }
@@ -247,9 +247,9 @@ impl Executor {
         Ok(has_work || self.running() > 0)
     }
 
-    fn gives_way(&self, task: &Task) -> bool {
+    fn is_low_priority(&self, task: &Task) -> bool {
         let kind = self.kinds.get(task.kind.as_str());
-        kind.is_some_and(|kind| kind.gives_way())
+        kind.is_some_and(|kind| kind.is_low_priority())
     }
 
     /// Stops the attempts of the tasks that are stopping, or that are not among the `active` ones. Returns

@@ -95,15 +95,15 @@ pub trait TaskKind: Send + Sync + 'static {
     /// Returns the names of the steps in order, as shown to users.
     fn steps(&self) -> &'static [&'static str];
 
-    /// Returns whether a task fails when the only node that can run it (`Task::only_at`) is gone. Otherwise
-    /// the task's submitter must detect that case.
+    /// Returns whether a task fails when the only node that can run it (`Task::pinned_node`) is gone.
+    /// Otherwise the task's submitter must detect that case.
     fn ends_with_its_node(&self) -> bool {
         false
     }
 
     /// Returns whether tasks of this kind have low priority, so that the subtasks of other kinds start first
     /// even if they were submitted later. Running subtasks are not preempted.
-    fn gives_way(&self) -> bool {
+    fn is_low_priority(&self) -> bool {
         false
     }
 

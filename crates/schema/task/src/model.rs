@@ -1,6 +1,6 @@
 //! Defines the stored form of tasks and subtasks. The terms and state names follow TiDB's.
 
-use ilmenite_base::ErrorClass;
+use ilmenite_base::{ErrorClass, json_codec};
 use serde::{Deserialize, Serialize};
 
 use crate::schedule::{AttemptId, Schedule};
@@ -151,8 +151,8 @@ pub struct Task {
     pub service_scope: String,
     /// If set, only the node with this `local_id` may run the task, in any service scope, because the
     /// task's files are on that node's disk.
-    #[serde(default)]
-    pub only_at: Option<String>,
+    #[serde(rename = "only_at", default)]
+    pub pinned_node: Option<String>,
     /// Whether the task pauses and keeps its progress, instead of reverting, after an unrecoverable external
     /// failure.
     #[serde(default)]
@@ -167,6 +167,8 @@ pub struct Task {
     #[serde(default)]
     pub(crate) schedule: Schedule,
 }
+
+json_codec!(Task);
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Subtask {
@@ -202,6 +204,8 @@ pub struct Subtask {
     #[serde(default)]
     pub duplicates: u32,
 }
+
+json_codec!(Subtask);
 
 impl Subtask {
     /// Returns whether the attempt with this number holds the claim on the subtask.
@@ -276,7 +280,7 @@ impl Task {
 
     /// Returns whether a node with this service scope and local id may run the task.
     pub fn takes(&self, service_scope: &str, local_id: &str) -> bool {
-        match &self.only_at {
+        match &self.pinned_node {
             Some(at) => at == local_id,
             None => self.service_scope.is_empty() || self.service_scope == service_scope,
         }

@@ -151,7 +151,7 @@ impl TaskSnapshot {
             .max_by_key(|retry| retry.attempts);
         let retry = retry.cloned();
         let bottlenecks: Vec<_> = running.iter().filter_map(|entry| entry.bottleneck).collect();
-        let is_restricted = !task.service_scope.is_empty() || task.only_at.is_some();
+        let is_restricted = !task.service_scope.is_empty() || task.pinned_node.is_some();
         let has_work = steps.iter().any(|step| step.succeeded < step.subtasks);
         let mut waits_for_node = is_restricted && task.is_open() && has_work && running.is_empty();
         if waits_for_node {

@@ -59,8 +59,8 @@ pub struct TaskSpec {
     pub meta: serde_json::Value,
     pub concurrency: u32,
     pub service_scope: String,
-    /// See `Task::only_at`.
-    pub only_at: Option<String>,
+    /// See `Task::pinned_node`.
+    pub pinned_node: Option<String>,
     /// See `Task::manual_recovery`.
     pub manual_recovery: bool,
 }
@@ -78,7 +78,7 @@ impl Task {
             meta: spec.meta.into(),
             concurrency: spec.concurrency,
             service_scope: spec.service_scope,
-            only_at: spec.only_at,
+            pinned_node: spec.pinned_node,
             manual_recovery: spec.manual_recovery,
             error: None,
             retry: None,

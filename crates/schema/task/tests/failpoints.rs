@@ -74,7 +74,7 @@ async fn counting(dir: &Path, kind: CountingKind, poll: Duration) -> (Arc<Catalo
         meta: Value::Null,
         concurrency: 0,
         service_scope: String::new(),
-        only_at: None,
+        pinned_node: None,
         manual_recovery: false,
     };
     let id = tasks.put(&mut txn, spec).await.unwrap();

@@ -188,7 +188,7 @@ fn check_current_password(ctx: &SessionContext, account: &Account, password: Opt
 /// Checks that the session's user may alter or drop `account`. This is never allowed if the account has a
 /// privilege that the user lacks.
 pub(crate) fn check_may_change(ctx: &SessionContext, account: &Account) -> Result<()> {
-    let rights = ctx.engine.accounts().most_rights(account);
+    let rights = ctx.engine.accounts().privileges_with_all_roles(account);
     if !ctx.privileges.grants.cover(&rights) {
         return Err(Error::specific_access_denied("SYSTEM_USER"));
     }
@@ -197,7 +197,7 @@ pub(crate) fn check_may_change(ctx: &SessionContext, account: &Account) -> Resul
 
 /// Checks that the session's user may grant to `account`, revoke from it, or grant it as a role.
 pub(crate) fn check_may_grant(ctx: &SessionContext, account: &Account) -> Result<()> {
-    let rights = ctx.engine.accounts().most_rights(account);
+    let rights = ctx.engine.accounts().privileges_with_all_roles(account);
     if rights.has(Privilege::SystemUser, "", "") {
         ctx.check(Privilege::SystemUser, "", "")?;
     }
@@ -208,7 +208,7 @@ pub(crate) fn check_may_grant(ctx: &SessionContext, account: &Account) -> Result
 fn check_administrator_left(ctx: &SessionContext, operation: &str, changes: &[AccountChange]) -> Result<()> {
     let administered = |accounts: &Accounts| {
         let mut unlocked = accounts.iter().filter(|account| !account.locked);
-        unlocked.any(|account| accounts.most_rights(account).administer())
+        unlocked.any(|account| accounts.privileges_with_all_roles(account).administer())
     };
     let accounts = ctx.engine.accounts();
     if administered(&accounts) && !administered(&accounts.after(changes)) {

@@ -395,7 +395,7 @@ pub(crate) async fn maintain(
             None => Ok(()),
         };
         let database = ctx.database_of(name)?;
-        if ctx.own_tables.find(database, &name.name).is_some() {
+        if ctx.temp_tables.find(database, &name.name).is_some() {
             say("note", &format!("A temporary table doesn't support {op}"));
             continue;
         }

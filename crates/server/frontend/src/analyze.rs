@@ -348,7 +348,7 @@ pub(crate) async fn flush(
         }
     }
     ctx.txn.commit().await?;
-    engine.tell_written_rows().await?;
+    engine.flush_written_rows().await?;
     if cluster {
         let answers = ctx.ask_all(true, NodeRequest::TellWrittenRows).await?;
         for (address, _) in answers.iter().filter(|(_, told)| *told != Some(true)) {

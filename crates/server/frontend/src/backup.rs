@@ -339,7 +339,7 @@ async fn restore(
                 .await
         }
         Err(error) => {
-            claimed.give_up(&ctx.engine.catalog).await;
+            claimed.discard(&ctx.engine.catalog).await;
             Err(error)
         }
     }

@@ -47,7 +47,7 @@ pub(crate) use definer::check_definer;
 pub(crate) use fulltext::read_stopword_table;
 pub(crate) use partition::check_partitions_named;
 pub(crate) use preview::{PreviewRow, in_the_way, preview, what_it_takes};
-pub(crate) use privileges::check_rights;
+pub(crate) use privileges::check_ddl_privileges;
 pub(crate) use programs::{nothing_to_drop, routine_kind};
 pub(crate) use replicated::SourceTranslator;
 pub(crate) use run::{job_settings, run, submit_and_wait, table_with, translated, wait_for_end};
@@ -56,7 +56,7 @@ pub(crate) use run::{job_settings, run, submit_and_wait, table_with, translated,
 pub(crate) struct TranslateContext<'a> {
     pub database: Option<&'a str>,
     pub view: &'a SchemaView,
-    pub own_tables: &'a TemporaryTables,
+    pub temp_tables: &'a TemporaryTables,
     /// The value of `collation_server`.
     pub server_collation: Collation,
     /// The value of `default_collation_for_utf8mb4`.
@@ -114,7 +114,7 @@ impl TranslateContext<'_> {
     }
 
     fn own_table(&self, target: &Target) -> Option<&TableRef> {
-        self.own_tables
+        self.temp_tables
             .find(&target.schema.original, &target.table.original)
     }
 

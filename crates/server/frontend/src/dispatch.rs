@@ -300,7 +300,7 @@ impl Session {
             StatementWork::Parsed(parsed, _) if changes_own_password(&self.ctx, &parsed.statement) => {
                 self.refresh_privileges()?;
             }
-            _ => self.check_may_go_on()?,
+            _ => self.check_command_allowed()?,
         }
         match work {
             StatementWork::Parsed(parsed, params) => self.dispatch(parsed, params, sink).await,

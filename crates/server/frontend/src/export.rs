@@ -122,7 +122,7 @@ static TAKING_OVER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 /// Replaces the existing lock file with `own` if this server left it before its last restart, and fails
 /// otherwise. Another server's lock is never taken over, even if its lease has expired, because that server
 /// may resume and keep writing.
-async fn take_over(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) -> Result<()> {
+async fn reclaim_stale_lock(ctx: &SessionContext, storage: &ObjectStorage, own: Bytes) -> Result<()> {
     let (catalog, cancel) = (&ctx.engine.catalog, &ctx.statement.cancel);
     let turn = cancel.run_until_cancelled(TAKING_OVER.lock()).await;
     let _turn = turn.ok_or_else(|| ctx.statement.stop_error())?;
@@ -186,7 +186,7 @@ async fn claim(ctx: &SessionContext, storage: &ObjectStorage) -> Result<()> {
     let own = Bytes::from(serde_json::to_vec(&own).map_err(|error| Error::bug(error.to_string()))?);
     let is_own = storage.create(CLAIM, own.clone(), cancel).await;
     if !is_own.map_err(|error| export_failed(ctx, error))? {
-        take_over(ctx, storage, own).await?;
+        reclaim_stale_lock(ctx, storage, own).await?;
     }
     // Never delete files found in the destination, even after taking over a stale export lock, because the
     // files may not belong to the export that left the lock.
@@ -301,7 +301,7 @@ async fn write_definitions(
     };
     for (name, text) in definitions {
         if let Err(error) = storage.put(&name, text.into(), &ctx.statement.cancel).await {
-            give_up(storage, &spec.stems).await;
+            delete_partial_export(storage, &spec.stems).await;
             return Err(export_failed(ctx, error));
         }
     }
@@ -364,7 +364,7 @@ async fn definitions(
     Ok(files)
 }
 
-async fn give_up(storage: &ObjectStorage, stems: &[String]) {
+async fn delete_partial_export(storage: &ObjectStorage, stems: &[String]) {
     if let Err(error) = delete_files(storage, stems).await {
         tracing::warn!(%error, "cannot delete the files of a failed export");
     }
@@ -386,7 +386,7 @@ async fn query(
         Err(error) => Err(error),
     };
     if written.is_err() {
-        give_up(storage, &[RESULT.into()]).await;
+        delete_partial_export(storage, &[RESULT.into()]).await;
     }
     written
 }

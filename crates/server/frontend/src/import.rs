@@ -15,8 +15,8 @@ use ilmenite_alter::{
     VerifyLevel,
 };
 use ilmenite_auth::quote::identifier;
-use ilmenite_base::ErrorClass;
 use ilmenite_base::redact::redact_uri;
+use ilmenite_base::{ErrorClass, JsonCodec};
 use ilmenite_catalog::{TriggerEvent, TriggerInfo};
 use ilmenite_ddl::{ImportPreview, ImportRowSample};
 use ilmenite_error::{Error, Result, code};
@@ -207,9 +207,9 @@ pub(crate) async fn job_of(
         table,
         source,
         files: files?,
-        only_at: local_path(&uri)?.map(|_| local_id()).filter(|id| !id.is_empty()),
+        pinned_node: local_path(&uri)?.map(|_| local_id()).filter(|id| !id.is_empty()),
         uri,
-        reading: serde_json::Value::Null,
+        read_settings: serde_json::Value::Null,
         user: ctx.users.account.clone(),
         group_key: import.group_key.clone(),
         tolerated_errors: import.tolerated_errors,
@@ -221,7 +221,7 @@ pub(crate) async fn job_of(
         },
         load_into: None,
         creates: None,
-        found: Default::default(),
+        state: Default::default(),
     };
     if let Some(name) = job.conflicts_name() {
         // Creating the table that captures rows with duplicate keys requires the same privileges as CREATE
@@ -326,7 +326,9 @@ pub(crate) async fn request_of(
             .detect(specified_options(import), &job, &plan.table.info, cancel)
             .await?;
     }
-    job.reading = serde_json::to_value(&reading).map_err(|error| Error::bug(error.to_string()))?;
+    job.read_settings = reading
+        .to_json_value()
+        .map_err(|error| Error::bug(error.to_string()))?;
     let part_bytes = part_bytes(import, job.bytes());
     split_files(&mut job, &reading, &plan, part_bytes, cancel).await?;
     Ok(JobRequest {
@@ -366,7 +368,7 @@ fn check_target(ctx: &SessionContext, load: &mut LoadData, must_exist: bool) -> 
     for privilege in NEEDED {
         ctx.check(privilege, &database, &load.table.name)?;
     }
-    if ctx.own_tables.find(&database, &load.table.name).is_some() {
+    if ctx.temp_tables.find(&database, &load.table.name).is_some() {
         return Err(Error::unsupported_ddl("IMPORT INTO a temporary table"));
     }
     if ctx.table_locks.hold() {

@@ -39,7 +39,7 @@ pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName,
     let mut named = Vec::with_capacity(tables.len());
     for (table, write) in tables {
         let database = ctx.database_of(table)?;
-        if ctx.own_tables.find(database, &table.name).is_some() {
+        if ctx.temp_tables.find(database, &table.name).is_some() {
             // A temporary table needs no lock, because no other session can access it.
             continue;
         }

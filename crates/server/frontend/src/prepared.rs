@@ -137,7 +137,7 @@ impl Session {
 
     pub fn prepare<'a>(&'a mut self, text: &'a [u8]) -> BoxFuture<'a, Result<PreparedInfo>> {
         Box::pin(async move {
-            self.check_may_go_on()?;
+            self.check_command_allowed()?;
             self.ctx.renew_statement(Arc::default());
             let prepared = self.make(text).await?;
             let parsed = prepared.parsed();

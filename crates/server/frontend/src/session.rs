@@ -311,7 +311,7 @@ impl Session {
 
     /// Refreshes the privileges, and fails with error 1820 if the password has expired. This check precedes
     /// every command except a change of the user's own password.
-    pub(crate) fn check_may_go_on(&mut self) -> Result<()> {
+    pub(crate) fn check_command_allowed(&mut self) -> Result<()> {
         self.refresh_privileges()?;
         match self.expired_password {
             Some(_) => Err(Error::must_change_password()),
@@ -321,14 +321,14 @@ impl Session {
 
     /// Sets the current database, for `COM_INIT_DB` and USE.
     pub async fn init_db(&mut self, name: &str) -> Result<()> {
-        self.check_may_go_on()?;
+        self.check_command_allowed()?;
         self.ctx.use_database(name)
     }
 
     /// Returns the columns of a table with their constant default values, for `COM_FIELD_LIST`. A `pattern`
     /// that is not empty selects columns by name, as LIKE does.
     pub fn field_list(&mut self, table: &str, pattern: &str) -> Result<Vec<(ResultColumn, Option<String>)>> {
-        self.check_may_go_on()?;
+        self.check_command_allowed()?;
         let database = self.ctx.current_database()?.to_string();
         self.ctx.check(Privilege::Select, &database, table)?;
         let view = self.ctx.engine.catalog.view();

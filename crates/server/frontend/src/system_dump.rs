@@ -32,7 +32,7 @@ pub(crate) fn skip(ctx: &mut SessionContext, statement: &Statement) -> Result<bo
     let Some((table, privilege)) = dumped_table(statement) else {
         return Ok(false);
     };
-    if ctx.own_tables.find(SYSTEM_DATABASE, table).is_some() {
+    if ctx.temp_tables.find(SYSTEM_DATABASE, table).is_some() {
         return Ok(false);
     }
     ctx.check(privilege, SYSTEM_DATABASE, table)?;

@@ -97,7 +97,7 @@ fn without_terminator(mut text: &[u8]) -> &[u8] {
 }
 
 /// Returns a future that completes when the server shuts down or the connection is killed.
-fn told_to_end(stopping: &CancellationToken, session: &Session) -> impl Future<Output = ()> + use<> {
+fn close_requested(stopping: &CancellationToken, session: &Session) -> impl Future<Output = ()> + use<> {
     let (stopping, killed) = (stopping.clone(), session.killed());
     async move {
         tokio::select! {
@@ -130,7 +130,7 @@ impl Connection {
     pub(crate) async fn serve(&mut self) -> CommandLoopExit {
         // The shutdown future and the idle timer are reused across commands, because creating them costs more
         // than a short command does.
-        let mut told_to_end = std::pin::pin!(told_to_end(&self.stopping, &self.session));
+        let mut close_requested = std::pin::pin!(close_requested(&self.stopping, &self.session));
         let mut idle = IdleTimer::new(self.session.wait_timeout());
         loop {
             self.io.reset_sequence();
@@ -144,7 +144,7 @@ impl Connection {
             let payload = tokio::select! {
                 biased;
                 payload = self.io.read_packet() => payload,
-                _ = &mut told_to_end => {
+                _ = &mut close_requested => {
                     self.put_err(&Error::server_shutdown());
                     return CommandLoopExit::Aborted;
                 }
@@ -307,8 +307,15 @@ impl Connection {
     }
 
     async fn dump(&mut self, command: u8, payload: &[u8]) {
-        let told_to_end = told_to_end(&self.stopping, &self.session);
-        match dump::run(&mut self.io, &mut self.session, (command, payload), told_to_end).await {
+        let close_requested = close_requested(&self.stopping, &self.session);
+        match dump::run(
+            &mut self.io,
+            &mut self.session,
+            (command, payload),
+            close_requested,
+        )
+        .await
+        {
             DumpEnd::Complete => return self.put_end(StatusFlags::empty()),
             DumpEnd::Failed(error) => {
                 tracing::info!(connection = self.session.id(), %error, "a binary log dump ended");
@@ -358,7 +365,8 @@ impl Connection {
                 let _busy = self.client.busy();
                 self.session.execute_part(&text, multi, &mut sink).await
             };
-            sink.end(|| told_to_end(&self.stopping, &self.session)).await?;
+            sink.end(|| close_requested(&self.stopping, &self.session))
+                .await?;
             let Ok(Some(rest_at)) = result else {
                 self.conclude(result.map(drop));
                 return Ok(());
@@ -433,7 +441,8 @@ impl Connection {
             let _busy = self.client.busy();
             self.session.execute_prepared(id, &params, &mut sink).await
         };
-        sink.end(|| told_to_end(&self.stopping, &self.session)).await?;
+        sink.end(|| close_requested(&self.stopping, &self.session))
+            .await?;
         // A statement that failed or returned no result set leaves no open cursor.
         if let Some(cursor) = cursor.filter(|cursor| cursor.is_finished())
             && let Some(prepared) = self.prepared.get_mut(&id)

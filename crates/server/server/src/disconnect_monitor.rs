@@ -13,7 +13,7 @@ use socket2::Socket;
 use tokio_util::sync::CancellationToken;
 
 /// The interval between checks for disconnected clients.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct DisconnectMonitor {
@@ -64,7 +64,7 @@ impl DisconnectMonitor {
     /// Interrupts the statements of disconnected clients. Runs until the server stops.
     pub(crate) async fn watch(self: Arc<Self>, engine: Arc<NodeServices>, stop: CancellationToken) {
         while stop
-            .run_until_cancelled(tokio::time::sleep(LOOK_EVERY))
+            .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
             .await
             .is_some()
         {

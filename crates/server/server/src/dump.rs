@@ -34,12 +34,12 @@ impl From<std::io::Error> for DumpEnd {
     }
 }
 
-/// Runs the dump that a command requests, until it ends or `told_to_end` completes.
+/// Runs the dump that a command requests, until it ends or `close_requested` completes.
 pub(crate) async fn run(
     io: &mut PacketIo,
     session: &mut Session,
     (command, payload): (u8, &[u8]),
-    told_to_end: impl Future<Output = ()>,
+    close_requested: impl Future<Output = ()>,
 ) -> DumpEnd {
     let dumping = async {
         let mut dump = session.start_dump(command, payload).await?;
@@ -53,7 +53,7 @@ pub(crate) async fn run(
     };
     tokio::select! {
         biased;
-        () = told_to_end => DumpEnd::Disconnected,
+        () = close_requested => DumpEnd::Disconnected,
         result = dumping => result.err().unwrap_or(DumpEnd::Complete),
     }
 }

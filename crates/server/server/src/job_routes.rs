@@ -82,7 +82,7 @@ pub(crate) fn job_json(job: &JobRow) -> serde_json::Value {
         "verified": job.verified,
         "is_subjob": job.is_subjob,
         "estimated": job.estimated.as_ref().map(cost_json),
-        "taken": job.taken.as_ref().map(cost_json),
+        "taken": job.actual_cost.as_ref().map(cost_json),
         "progress": job.progress.as_ref().map(|p| json!({
             "phase": p.phase,
             "percent": p.percent,

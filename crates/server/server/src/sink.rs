@@ -66,7 +66,7 @@ impl<'a> Sink<'a> {
     /// is shutting down.
     pub(crate) async fn end<F: Future<Output = ()>>(
         mut self,
-        told_to_end: impl FnOnce() -> F,
+        close_requested: impl FnOnce() -> F,
     ) -> std::io::Result<()> {
         if !self.file_goes_on {
             return self.broken.map_or(Ok(()), Err);
@@ -80,7 +80,7 @@ impl<'a> Sink<'a> {
         tokio::select! {
             biased;
             () = pass_over => self.broken.map_or(Ok(()), Err),
-            () = told_to_end() => Err(std::io::ErrorKind::ConnectionAborted.into()),
+            () = close_requested() => Err(std::io::ErrorKind::ConnectionAborted.into()),
         }
     }
 

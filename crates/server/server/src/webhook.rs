@@ -47,7 +47,7 @@ pub(crate) async fn run(engine: Arc<NodeServices>, stop: CancellationToken) {
     // Event delivery and the check for delayed jobs run concurrently, so that a hanging webhook does not
     // prevent delayed jobs from being detected.
     stop.run_until_cancelled(futures::future::join(
-        look_for_delays(&engine),
+        detect_delays(&engine),
         deliver_all(&engine),
     ))
     .await;
@@ -58,7 +58,7 @@ fn target(engine: &NodeServices) -> Option<WebhookTarget> {
     engine.catalog.owner_term().and_then(|_| engine.webhook())
 }
 
-async fn look_for_delays(engine: &NodeServices) {
+async fn detect_delays(engine: &NodeServices) {
     let mut delays = DelayTracker::default();
     loop {
         tokio::time::sleep(POLL).await;

@@ -22,7 +22,7 @@ const WAIT: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(4);
 /// The maximum time that a login waits behind other throttled logins.
 const PATIENCE: Duration = Duration::from_secs(8);
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Failed logins are forgotten after this long without a new failure.
 const MEMORY: Duration = Duration::from_secs(600);
 /// The maximum number of failed login records in each of the two generations (young and old) of
@@ -122,7 +122,7 @@ impl LoginThrottle {
             if wait.is_zero() || began.elapsed() >= PATIENCE {
                 return wait.is_zero();
             }
-            tokio::time::sleep(wait.min(LOOK)).await;
+            tokio::time::sleep(wait.min(POLL_INTERVAL)).await;
         }
     }
 

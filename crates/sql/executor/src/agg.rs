@@ -24,7 +24,7 @@ use crate::profile::profiled;
 use crate::pushdown::PushedScan;
 use crate::result::Row;
 use crate::scan::BudgetedScan;
-use crate::statement::{LONG_BYTES, compute_aside};
+use crate::statement::{LONG_BYTES, compute_blocking};
 
 const PARTS: usize = 16;
 /// The maximum depth of recursive repartitioning. Beyond it, hashing is assumed not to separate the keys, and
@@ -351,7 +351,7 @@ impl Executor for AggregateExecutor<'_> {
                 let long = group.states.iter().any(|s| s.memory_bytes() > LONG_BYTES);
                 let finish = || finish(self.node, group, &rt.eval);
                 out.push(if long {
-                    compute_aside(finish).await?
+                    compute_blocking(finish).await?
                 } else {
                     finish()?
                 });

@@ -268,8 +268,9 @@ impl AttemptContext<'_> {
                 inserted.several = inserted.to_come > 1;
                 // If the VALUES list has subqueries, write its rows one at a time, because each subquery must
                 // see the rows that the statement has already inserted.
-                let at_once = if plan.subqueries.is_empty() { WRITE_ROWS } else { 1 };
-                let (mut rows, mut values) = (rows.chunks(at_once), values.chunks(at_once * width));
+                let rows_per_batch = if plan.subqueries.is_empty() { WRITE_ROWS } else { 1 };
+                let (mut rows, mut values) =
+                    (rows.chunks(rows_per_batch), values.chunks(rows_per_batch * width));
                 loop {
                     let first = inserted.records;
                     let rows = if let Some(chunk) = rows.next() {
@@ -436,7 +437,7 @@ impl AttemptResult {
     ) -> Result<StatementOutcome> {
         Ok(match self {
             AttemptResult::Insert(inserted) => {
-                let told = inserted.told_id(set);
+                let told = inserted.reported_insert_id(set);
                 let (records, duplicates) = (inserted.records, inserted.duplicates);
                 StatementOutcome {
                     affected: inserted.affected,

@@ -13,7 +13,7 @@ use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, holds};
 use crate::build::build;
 use crate::env::VirtualFilter;
 use crate::result::Row;
-use crate::statement::compute_aside;
+use crate::statement::compute_blocking;
 
 pub(crate) struct Dual {
     row: Option<Row>,
@@ -199,7 +199,7 @@ impl Executor for JsonRows<'_> {
                 .evaluate(&needs, &[], || self.document.eval(&[], &rt.eval))
                 .await?;
             let mut memory = MemoryGuard::new(rt);
-            let rows = compute_aside(|| self.table.rows(&document, &mut memory, &rt.eval)).await?;
+            let rows = compute_blocking(|| self.table.rows(&document, &mut memory, &rt.eval)).await?;
             self.rows = Some((rows.into_iter(), memory));
         }
         if let Some((rows, _)) = &mut self.rows {

@@ -74,7 +74,7 @@ impl WriteContext<'_> {
         }
         if !self.eval.ignores() {
             return self
-                .apply_tied(table, txn, changes, options, CascadePath::default())
+                .apply_with_foreign_keys(table, txn, changes, options, CascadePath::default())
                 .await;
         }
         let mut outcomes = Vec::with_capacity(changes.len());
@@ -83,7 +83,7 @@ impl WriteContext<'_> {
             let before = txn.savepoint();
             let one = std::slice::from_ref(change);
             match self
-                .apply_tied(table, txn, one, options, CascadePath::default())
+                .apply_with_foreign_keys(table, txn, one, options, CascadePath::default())
                 .await
             {
                 Ok(one) => {
@@ -171,7 +171,7 @@ impl WriteContext<'_> {
         key.transpose()
     }
 
-    fn apply_tied<'f>(
+    fn apply_with_foreign_keys<'f>(
         &'f self,
         table: &'f WritableTable,
         txn: &'f mut Transaction,
@@ -502,7 +502,7 @@ impl WriteContext<'_> {
             })
             .collect();
         let outcomes = self
-            .apply_tied(child, txn, &changes, self.options_utc(), way)
+            .apply_with_foreign_keys(child, txn, &changes, self.options_utc(), way)
             .await?;
         for (outcome, (_, _, new)) in outcomes.iter().zip(&rows) {
             let datums = new.as_ref().map_or(&[][..], |(_, datums)| datums);

@@ -60,7 +60,7 @@ pub struct InsertSummary {
 impl InsertSummary {
     /// Returns the insert ID to report to the client. `set` is the argument of LAST_INSERT_ID(n), if the
     /// statement called it.
-    pub(crate) fn told_id(&self, set: Option<u64>) -> Option<u64> {
+    pub(crate) fn reported_insert_id(&self, set: Option<u64>) -> Option<u64> {
         let last = self.last_id.filter(|_| self.wrote);
         self.first_generated.or(set).or(last)
     }

@@ -84,6 +84,8 @@ pub use runtime::{ReadView, SubqueryRows};
 pub use shared_transaction::{ProgramHost, SharedTransaction, TriggerCall, TxnHandle};
 pub use spill::SpillDir;
 pub use spool::{Spool, SpoolFiles};
-pub use statement::{LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_aside, compute_detached};
+pub use statement::{
+    LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_blocking, compute_detached,
+};
 pub use table_cache::TableCache;
 pub use write::RowNumbering;

@@ -22,7 +22,7 @@ impl Progress {
 
     /// Resets the progress (bytes read and background job phase) before the statement reads its input a
     /// second time.
-    pub fn read_anew(&self) {
+    pub fn restart_reading(&self) {
         self.bytes_read.store(0, Ordering::Relaxed);
         *self.build.lock() = None;
     }

@@ -10,7 +10,7 @@ use crate::statement::StatementContext;
 
 /// The number of initial retries that run without a backoff delay, because the conflicting transaction has
 /// usually finished already.
-const AT_ONCE: u32 = 2;
+const IMMEDIATE_RETRIES: u32 = 2;
 
 const POLICY: RetryPolicy = RetryPolicy {
     max_attempts: 256,
@@ -69,8 +69,8 @@ impl Retries {
         {
             return false;
         }
-        if self.attempt > AT_ONCE {
-            tokio::time::sleep(POLICY.delay(self.attempt - AT_ONCE)).await;
+        if self.attempt > IMMEDIATE_RETRIES {
+            tokio::time::sleep(POLICY.delay(self.attempt - IMMEDIATE_RETRIES)).await;
         }
         self.attempt += 1;
         true

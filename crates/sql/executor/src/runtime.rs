@@ -28,7 +28,7 @@ use crate::result::Row;
 use crate::row_locks::CorrelatedLocks;
 use crate::shared_transaction::SharedTransaction;
 use crate::spill::SpillWriter;
-use crate::statement::{LONG_BYTES, compute_aside};
+use crate::statement::{LONG_BYTES, compute_blocking};
 use crate::value_set::{SubqueryValueSet, extremes};
 use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
@@ -188,7 +188,7 @@ impl Runtime<'_> {
             _ => false,
         };
         if row.is_empty() || row.iter().any(long) {
-            compute_aside(eval).await
+            compute_blocking(eval).await
         } else {
             eval()
         }

@@ -29,7 +29,7 @@ pub(crate) use search::SearchExecutor;
 pub(crate) const FIRST_FETCH: usize = 32;
 pub(crate) const MAX_FETCH: usize = 2048;
 /// The maximum number of keys in one batched point lookup.
-const POINTS_AT_ONCE: usize = 1024;
+const POINTS_PER_BATCH: usize = 1024;
 /// The memory overhead of one stored key in bytes, excluding the key itself.
 const SEEN_KEY_BYTES: usize = 48;
 /// The batch size in bytes for a scan that is expected to return few rows.
@@ -558,7 +558,7 @@ impl TableScanCursor {
                 if self.ranges.is_empty() {
                     return Ok(false);
                 }
-                let count = self.ranges.len().min(POINTS_AT_ONCE);
+                let count = self.ranges.len().min(POINTS_PER_BATCH);
                 let keys: Vec<Bytes> = self
                     .ranges
                     .drain(..count)

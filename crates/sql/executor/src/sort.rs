@@ -104,13 +104,13 @@ async fn merge_down(
     rt: &Runtime<'_>,
 ) -> Result<Vec<SpillReader>> {
     let longest = runs.iter().map(|run| run.longest).max().unwrap_or(0);
-    let at_once = (MERGE_BYTES / longest.max(1)).clamp(2, MERGE_RUNS);
-    while runs.len() > at_once {
+    let fan_in = (MERGE_BYTES / longest.max(1)).clamp(2, MERGE_RUNS);
+    while runs.len() > fan_in {
         // Merge adjacent runs to keep the sort stable.
         let mut left = runs.into_iter().peekable();
         let mut merged = Vec::new();
         while left.peek().is_some() {
-            let some: Vec<SpillReader> = left.by_ref().take(at_once).collect();
+            let some: Vec<SpillReader> = left.by_ref().take(fan_in).collect();
             merged.push(merge_runs(some, keys, rt).await?);
         }
         runs = merged;
@@ -151,15 +151,15 @@ fn compare(a: &Row, b: &Row, keys: &[SortKey], eval: &EvalContext) -> Result<Ord
 }
 
 /// The approximate number of row bytes to compare between two checks for yielding and cancellation.
-const BYTES_PER_LOOK: usize = 1 << 20;
-const ROWS_PER_LOOK_MAX: usize = 1024;
+const BYTES_PER_CHECK: usize = 1 << 20;
+const MAX_ROWS_PER_CHECK: usize = 1024;
 
 /// Sorts the rows with a stable bottom-up merge sort. A single call to a library sort could neither be
 /// cancelled nor yield to other statements.
 async fn sort_rows(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> Result<()> {
     let eval = &rt.eval;
     let largest = rows.iter().map(|row| row_bytes(row)).max().unwrap_or_default();
-    let run = (BYTES_PER_LOOK / (largest as usize).max(1)).clamp(1, ROWS_PER_LOOK_MAX);
+    let run = (BYTES_PER_CHECK / (largest as usize).max(1)).clamp(1, MAX_ROWS_PER_CHECK);
     for run in rows.chunks_mut(run) {
         rt.env.statement.turn().await?;
         sort_run(run, keys, eval)?;

@@ -68,20 +68,20 @@ pub struct StatementContext {
 
 /// The time slice in microseconds, after which a statement yields its thread. It is short enough that logins
 /// and KILL stay responsive even when they are queued behind many running statements.
-const TURN_US: u64 = 2_000;
+const TIME_SLICE_US: u64 = 2_000;
 /// The number of time slices after which a statement counts as long-running and moves to the threads that are
 /// set aside for such statements.
 const LONG_TURNS: u32 = 3;
 /// The maximum number of rows between checks for time slice expiry. Reading the clock costs as much as
 /// processing a small row, so it is read for every row only if rows are slow to process. The value must be a
 /// power of two.
-const ROWS_PER_LOOK: usize = 16;
+const ROWS_PER_CHECK: usize = 16;
 /// If more than this many microseconds pass between two checks for time slice expiry, rows are slow to
 /// process, and the check then runs for every row.
-const LOOK_US: u64 = 500;
+const SLOW_CHECK_US: u64 = 500;
 
 /// SQL text and values larger than this many bytes take milliseconds to parse or process, so that work runs
-/// outside the async runtime, through [`compute_aside`].
+/// outside the async runtime, through [`compute_blocking`].
 pub const LONG_BYTES: usize = 128 << 10;
 
 /// Limits the number of CPU-heavy computations that run concurrently outside the async runtime. Additional
@@ -89,14 +89,14 @@ pub const LONG_BYTES: usize = 128 << 10;
 static ASIDE: Semaphore = Semaphore::const_new(4);
 /// The maximum time that a CPU-heavy computation waits for a permit from the `ASIDE` semaphore before it runs
 /// without one. Permit holders may run for a long time, and must not block shorter computations.
-const ASIDE_PATIENCE: Duration = Duration::from_millis(500);
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(500);
 
 async fn one_of_few() -> Option<SemaphorePermit<'static>> {
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     match ASIDE.try_acquire() {
         Ok(place) => Some(place),
-        Err(_) => tokio::time::timeout(ASIDE_PATIENCE, ASIDE.acquire())
+        Err(_) => tokio::time::timeout(PERMIT_TIMEOUT, ASIDE.acquire())
             .await
             .ok()?
             .ok(),
@@ -104,13 +104,13 @@ async fn one_of_few() -> Option<SemaphorePermit<'static>> {
 }
 
 /// Runs CPU-heavy work that cannot yield, without blocking other statements on the async runtime.
-pub async fn compute_aside<T>(work: impl FnOnce() -> T) -> T {
+pub async fn compute_blocking<T>(work: impl FnOnce() -> T) -> T {
     let _place = one_of_few().await;
     off_the_runtime(work)
 }
 
-/// Runs CPU-heavy work outside the async runtime like `compute_aside`, for a closure that owns its data. If
-/// the caller stops waiting, the work finishes in the background.
+/// Runs CPU-heavy work outside the async runtime like `compute_blocking`, for a closure that owns its data.
+/// If the caller stops waiting, the work finishes in the background.
 pub async fn compute_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let place = one_of_few().await;
     let computing = tokio::task::spawn_blocking(move || {
@@ -257,15 +257,15 @@ impl StatementContext {
     pub async fn turn(&self) -> Result<()> {
         self.check()?;
         let mut now = self.now_us();
-        let mask = if now - self.looked_us.load(Ordering::Relaxed) > LOOK_US {
+        let mask = if now - self.looked_us.load(Ordering::Relaxed) > SLOW_CHECK_US {
             0
         } else {
             // Increase the number of rows between clock checks gradually, because the first rows may be
             // unusually fast to process.
-            (self.look_mask.load(Ordering::Relaxed) << 1 | 1) & (ROWS_PER_LOOK - 1)
+            (self.look_mask.load(Ordering::Relaxed) << 1 | 1) & (ROWS_PER_CHECK - 1)
         };
         self.look_mask.store(mask, Ordering::Relaxed);
-        if now - self.turn_began_us.load(Ordering::Relaxed) >= TURN_US {
+        if now - self.turn_began_us.load(Ordering::Relaxed) >= TIME_SLICE_US {
             let turns = self.turns.load(Ordering::Relaxed).saturating_add(1);
             self.turns.store(turns, Ordering::Relaxed);
             if turns >= LONG_TURNS {

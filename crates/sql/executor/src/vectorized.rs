@@ -101,7 +101,7 @@ impl Executor for VectorizedExecutor<'_> {
                 match materialize::unless_too_large(start(self.node, rt).await, rt)? {
                     Some((stream, first)) => State::Running(stream, first, 0),
                     None => {
-                        materialize::take_back_warnings(&warned, rt);
+                        materialize::retract_warnings(&warned, rt);
                         State::ByRow(build_rows(self.node)?)
                     }
                 }

@@ -302,7 +302,7 @@ impl<'p> WindowFunctionState<'p> {
         // Remove the rows that left the frame. If the aggregate cannot remove a row exactly, recompute it
         // from scratch.
         while kept.start < frame.0 && !kept.is_empty() {
-            if !self.over.take_back(call, kept.start, rows, eval)? {
+            if !self.over.retract(call, kept.start, rows, eval)? {
                 kept = frame.0..frame.0;
                 self.over = FrameAggregate::new(call);
                 self.memory.reset();
@@ -447,7 +447,7 @@ impl FrameAggregate {
 
     /// Removes the frame's oldest row from the aggregate state. Returns `false` if the aggregate cannot
     /// subtract that row exactly, in which case it must be recomputed.
-    fn take_back(
+    fn retract(
         &mut self,
         call: &AggregateCall,
         at: usize,
@@ -455,7 +455,7 @@ impl FrameAggregate {
         eval: &EvalContext,
     ) -> Result<bool> {
         match self {
-            FrameAggregate::State(state) => state.take_back(call, rows.row(at)?, eval),
+            FrameAggregate::State(state) => state.retract(call, rows.row(at)?, eval),
             FrameAggregate::Extremes(values) => {
                 if values.front().is_some_and(|(first, _)| *first == at) {
                     values.pop_front();

@@ -230,7 +230,7 @@ impl PlanContext for TargetTable<'_> {
         }
     }
 
-    fn rights_in_views(&self) -> &dyn PrivilegeChecker {
+    fn privileges_in_views(&self) -> &dyn PrivilegeChecker {
         self
     }
 

@@ -319,7 +319,7 @@ impl Importer {
         }
         stored.is_trial = matches!(wanted, ImportRowRequest::First { .. });
         // A table that has not been created yet has no AUTO_INCREMENT counter.
-        if (import.found.in_place || stored.is_trial) && is_numbered && import.creates.is_none() {
+        if (import.state.in_place || stored.is_trial) && is_numbered && import.creates.is_none() {
             stored.next_auto_id = Some(self.catalog.next_auto_id(plan.table.info.id).await?);
         }
         let keeps = !(stored.is_trial && stored.may_wait());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_alter::ImportInto;
-use ilmenite_base::ErrorClass;
+use ilmenite_base::{ErrorClass, JsonCodec, json_codec};
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserNames;
@@ -51,6 +51,8 @@ pub struct ImportReadSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) detected: Option<DetectedInput>,
 }
+
+json_codec!(ImportReadSettings);
 
 impl ImportReadSettings {
     /// Captures a session's settings for an import. `load` must include its database and omit the URI, which
@@ -101,7 +103,7 @@ impl ImportReadSettings {
 
     /// Reads the settings that a job has stored.
     pub(crate) fn of_job(import: &ImportInto) -> Result<ImportReadSettings> {
-        ImportReadSettings::deserialize(&import.reading).map_err(|error| {
+        ImportReadSettings::from_json_value(&import.read_settings).map_err(|error| {
             Error::other(
                 ErrorClass::Permanent,
                 format!("the stored settings of the import job are corrupt: {error}"),

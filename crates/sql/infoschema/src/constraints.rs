@@ -16,7 +16,7 @@ use crate::keys::{Key, checks, foreign_keys, keys};
 use crate::objects::stored_tables;
 
 /// The number of tables whose statistics are read in one batch.
-const TABLES_AT_ONCE: usize = 64;
+const TABLES_PER_BATCH: usize = 64;
 
 pub(crate) const TABLES: &[VirtualTableDefinition] = &[
     VirtualTableDefinition {
@@ -127,7 +127,7 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
 fn statistics<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
         let mut rows = Vec::new();
-        for tables in stored_tables(ctx, filter).chunks(TABLES_AT_ONCE) {
+        for tables in stored_tables(ctx, filter).chunks(TABLES_PER_BATCH) {
             let ids: Vec<_> = tables.iter().map(|(_, table)| table.id).collect();
             let known = ilmenite_stats::read(&ctx.engine.store, &ids).await?;
             for ((schema, table), known) in tables.iter().zip(known) {

@@ -213,10 +213,10 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
         maybe_text(blocked_by),
         Datum::text(job.comments),
     ];
-    row.extend(cost_columns(job.taken));
+    row.extend(cost_columns(job.actual_cost));
     row.push(job.estimated.map_or(Datum::Null, |cost| Datum::UInt(cost.rows)));
     row.extend(cost_columns(job.estimated));
-    let prices = [job.taken, job.estimated].map(|cost| ctx.engine.price(&cost?));
+    let prices = [job.actual_cost, job.estimated].map(|cost| ctx.engine.price(&cost?));
     row.extend(prices.map(|price| price.map_or(Datum::Null, Datum::Double)));
     let verified = job.verified.iter();
     let verified =
@@ -225,7 +225,7 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
         maybe_text(job.bottleneck),
         maybe_text(verified.reduce(|all, one| all + "; " + &one)),
         job.undone_by.map_or(Datum::Null, Datum::Int),
-        maybe_text(job.offers),
+        maybe_text(job.available_action),
     ]);
     // Showing the name of another user who submitted the job, or the latency of other users' statements,
     // requires PROCESS, as in the process list.

@@ -123,7 +123,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         max_col_id: columns.len() as i64,
         columns,
         indexes: Vec::new(),
-        kept_indexes: Vec::new(),
+        retained_indexes: Vec::new(),
         kept_columns: Vec::new(),
         keyed_row_ids: false,
         undone: Default::default(),
@@ -143,7 +143,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         view: None,
         sequence: None,
         partition: None,
-        new_division: None,
+        repartition_target: None,
         ends_with_transaction: false,
         triggers: Vec::new(),
         options: Vec::new(),
@@ -246,7 +246,7 @@ pub(crate) fn stored_tables(ctx: &SessionContext, filter: &VirtualFilter) -> Vec
 
 /// Looks up a temporary table. Temporary tables are visible to SHOW but not to `information_schema` queries.
 fn own_table(ctx: &SessionContext, schema: &str, table: &str) -> Option<TableLike> {
-    let own = ctx.own_tables.find(schema, table)?;
+    let own = ctx.temp_tables.find(schema, table)?;
     let view = ctx.engine.catalog.view();
     Some(TableLike::Stored(view.schema(schema)?.clone(), own.clone()))
 }

@@ -36,7 +36,7 @@ pub trait PlanContext: PrivilegeChecker {
 
     /// Returns the user's privileges as they apply inside views, where the session's temporary tables are not
     /// visible.
-    fn rights_in_views(&self) -> &dyn PrivilegeChecker;
+    fn privileges_in_views(&self) -> &dyn PrivilegeChecker;
 
     /// Returns the virtual table with this name, such as a table of `information_schema`.
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
@@ -151,7 +151,7 @@ impl<'a> PlanEnv<'a> {
         match acting.iter().flatten().last() {
             Some(definer) => ask(&**definer),
             None if acting.is_empty() => ask(self.context),
-            None => ask(self.context.rights_in_views()),
+            None => ask(self.context.privileges_in_views()),
         }
     }
 
@@ -175,7 +175,7 @@ impl<'a> PlanEnv<'a> {
             rights.check_routine(Privilege::Execute, database, RoutineKind::Function, function)?;
             let (user, host) = rights.user();
             let is_definer = self.acting.borrow().iter().any(Option::is_some)
-                && (user, host) != self.context.rights_in_views().user();
+                && (user, host) != self.context.privileges_in_views().user();
             Ok(is_definer.then(|| (user.to_owned(), host.to_owned())))
         })
     }

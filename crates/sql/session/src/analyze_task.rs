@@ -186,7 +186,7 @@ impl TaskKind for AnalyzeKind {
         &["read"]
     }
 
-    fn gives_way(&self) -> bool {
+    fn is_low_priority(&self) -> bool {
         true
     }
 

@@ -37,7 +37,7 @@ pub(crate) async fn run(engine: Weak<NodeServices>, stop: CancellationToken) {
             _ = tokio::time::sleep(POLL) => {}
         }
         let Some(engine) = engine.upgrade() else { return };
-        if let Err(error) = engine.tell_written_rows().await {
+        if let Err(error) = engine.flush_written_rows().await {
             tracing::warn!(%error, "cannot flush the modified row counts to the store; will retry");
         }
         let began = Instant::now();
@@ -159,7 +159,7 @@ pub async fn keep_gathered(
     table: TableId,
     gathered: impl Future<Output = Result<TableStatistics>>,
 ) -> Result<TableStatistics> {
-    engine.tell_written_rows().await?;
+    engine.flush_written_rows().await?;
     let before = write_counters::of_table(&engine.store, table).await?.rows;
     let found = gathered.await?;
     let options = engine.catalog.commit_options()?;

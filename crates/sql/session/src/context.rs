@@ -55,7 +55,7 @@ pub struct SessionContext {
     pub table_locks: TableLocks,
     pub program_state: ProgramState,
     /// The session's temporary tables.
-    pub own_tables: TemporaryTables,
+    pub temp_tables: TemporaryTables,
     /// Whether the client set `CLIENT_FOUND_ROWS`, which makes UPDATE report matched rows instead of changed
     /// rows.
     pub client_found_rows: bool,
@@ -128,7 +128,7 @@ impl SessionContext {
             privileges,
             table_locks: TableLocks::default(),
             program_state: ProgramState::default(),
-            own_tables: TemporaryTables::default(),
+            temp_tables: TemporaryTables::default(),
             client_found_rows: false,
             job_origin: JobOrigin::Client,
             is_replicating: false,

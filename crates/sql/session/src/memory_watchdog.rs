@@ -41,7 +41,7 @@ const FULL_PERCENT: u64 = 85;
 /// The assumed maximum rate of memory growth. The next poll is scheduled before the remaining memory could
 /// fill at this rate.
 const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
-const LOOK_MS: std::ops::RangeInclusive<u64> = 5..=200;
+const POLL_INTERVAL_MS: std::ops::RangeInclusive<u64> = 5..=200;
 /// The time that a session stopped by the memory watchdog has to release memory before the largest consumer
 /// is chosen again.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -93,7 +93,7 @@ pub(crate) async fn watch(engine: Weak<NodeServices>, stop: CancellationToken) {
         }
         drop(engine);
         let pause = full.saturating_sub(resident) / GROWTH_BYTES_PER_MS;
-        let pause = Duration::from_millis(pause.clamp(*LOOK_MS.start(), *LOOK_MS.end()));
+        let pause = Duration::from_millis(pause.clamp(*POLL_INTERVAL_MS.start(), *POLL_INTERVAL_MS.end()));
         if stop
             .run_until_cancelled(tokio::time::sleep(pause))
             .await

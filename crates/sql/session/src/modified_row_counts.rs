@@ -61,7 +61,7 @@ impl ModifiedRowCounts {
 
     /// Flushes the counts to the cluster-wide totals in the store. `table_of` maps a partition to its table,
     /// and returns `None` for tables that other nodes do not know, whose counts are discarded.
-    pub(crate) async fn tell(
+    pub(crate) async fn flush(
         &self,
         store: &StoreRef,
         options: CommitOptions,

@@ -110,7 +110,7 @@ impl NodeServices {
             NodeRequest::WrittenKeys => serde_json::to_string(&self.written_rows.keys.minutes()),
             NodeRequest::TellWrittenRows => {
                 // Run the flush as a separate task, so that it completes even if this request times out.
-                let telling = tokio::spawn(async move { self.tell_written_rows().await });
+                let telling = tokio::spawn(async move { self.flush_written_rows().await });
                 let told = tokio::time::timeout(TELLING, telling).await;
                 serde_json::to_string(&matches!(told, Ok(Ok(Ok(())))))
             }

@@ -157,7 +157,7 @@ pub struct NodeServices {
     /// The named locks acquired with GET_LOCK.
     pub user_locks: Arc<UserLockTable>,
     /// The temporary tables in use by this node's sessions.
-    pub(crate) own_tables: Arc<Mutex<TablesInUse>>,
+    pub(crate) temp_tables: Arc<Mutex<TablesInUse>>,
     /// The directory for the spill files of statements.
     pub spill_dir: Arc<SpillDir>,
     known: Mutex<LoadedSettings>,
@@ -240,7 +240,7 @@ impl NodeServices {
                 summary: Summary::default(),
                 row_locks: Arc::default(),
                 prepared_statements: AtomicU64::new(0),
-                own_tables: Arc::default(),
+                temp_tables: Arc::default(),
                 spill_dir,
                 own_files,
                 given: config.given,
@@ -263,7 +263,7 @@ impl NodeServices {
                 engine.start_sql_services().await?;
             }
             tokio::spawn(Self::keep_settings(Arc::downgrade(&engine), engine.stop.clone()));
-            tokio::spawn(engine.ddl.clone().keep_pace());
+            tokio::spawn(engine.ddl.clone().run_throttler());
             tokio::spawn(crate::memory_watchdog::watch(
                 Arc::downgrade(&engine),
                 engine.stop.clone(),
@@ -329,7 +329,7 @@ impl NodeServices {
     }
 
     /// Adds this node's counts of modified rows to the per-table totals in the store.
-    pub async fn tell_written_rows(&self) -> Result<()> {
+    pub async fn flush_written_rows(&self) -> Result<()> {
         let view = self.catalog.view();
         let partitioned = view.all_tables().filter(|table| table.partition.is_some());
         let partitions = partitioned.flat_map(|table| table.physical_ids().map(|id| (id, table.id)));
@@ -343,7 +343,7 @@ impl NodeServices {
             durability: Durability::Relaxed,
             ..self.catalog.commit_options()?
         };
-        self.written_rows.tell(&self.store, options, table_of).await
+        self.written_rows.flush(&self.store, options, table_of).await
     }
 
     /// Passes global variables on to the components that do not read them directly: the index build memory

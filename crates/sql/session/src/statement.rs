@@ -41,7 +41,7 @@ use crate::summary::recorder::DigestedPlan;
 
 pub(crate) use collecting_sink::CollectingSink;
 pub use discard::DiscardSink;
-pub use eval_context::{RunVariables, begin_run, build_options, eval_context, take_over};
+pub use eval_context::{RunVariables, apply_side_effects, begin_run, build_options, eval_context};
 pub use evaluate::{evaluate, evaluate_variable};
 pub use expression_plan::{ExpressionPlan, with_eval_context};
 pub use plan::{access, is_dml, plan};

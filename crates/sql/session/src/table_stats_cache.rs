@@ -65,7 +65,7 @@ const SMALL_ROWS: f64 = 10_000.0;
 const MAX_TABLES: usize = 10_000;
 
 /// The number of partitions counted concurrently. Each count is a round trip to a remote store.
-const AT_ONCE: usize = 64;
+const CONCURRENT_COUNTS: usize = 64;
 
 async fn stored_rows(store: &StoreRef, physical: TableId) -> Result<f64> {
     let (start, end) = ilmenite_codec::record_range(physical);
@@ -97,7 +97,10 @@ impl TableStatsCache {
         };
         let counting = Instant::now();
         let counts = info.physical_ids().map(|id| stored_rows(store, id));
-        let stored: Vec<f64> = stream::iter(counts).buffered(AT_ONCE).try_collect().await?;
+        let stored: Vec<f64> = stream::iter(counts)
+            .buffered(CONCURRENT_COUNTS)
+            .try_collect()
+            .await?;
         let all = stored.iter().sum();
         let rows = match &statistics {
             Some(statistics) => statistics.rows_now(all),

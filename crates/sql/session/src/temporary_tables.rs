@@ -93,7 +93,7 @@ pub struct ClaimedTables {
 impl ClaimedTables {
     /// Deletes the tables whose ids were reserved, and their data, without making them visible to other
     /// sessions.
-    pub async fn give_up(self, catalog: &Catalog) {
+    pub async fn discard(self, catalog: &Catalog) {
         for table in self.ids {
             if let Err(e) = catalog.delete_private_table(table).await {
                 tracing::warn!(table, error = %e, "cannot delete a partially restored table; it will be cleaned up later");
@@ -157,11 +157,11 @@ impl SessionContext {
         }
         catalog.count_privately(&info);
         let info = Arc::new(info);
-        self.own_tables.tables.push(TemporaryTable {
+        self.temp_tables.tables.push(TemporaryTable {
             database: database.to_owned(),
             name: name.to_owned(),
             incarnation: Mutex::new(catalog.incarnation()),
-            _in_use: PrivateTableGuard::new(&self.engine.own_tables, info.id),
+            _in_use: PrivateTableGuard::new(&self.engine.temp_tables, info.id),
             info: info.clone(),
         });
         Ok(info)
@@ -175,7 +175,7 @@ impl SessionContext {
         let ids = first..first + count as TableId;
         let in_use = ids
             .clone()
-            .map(|id| PrivateTableGuard::new(&self.engine.own_tables, id));
+            .map(|id| PrivateTableGuard::new(&self.engine.temp_tables, id));
         Ok(ClaimedTables {
             _in_use: in_use.collect(),
             ids,
@@ -184,11 +184,11 @@ impl SessionContext {
 
     /// Drops a private table and returns whether it existed.
     pub async fn drop_own(&mut self, database: &str, name: &str) -> bool {
-        let Some(at) = self.own_tables.position(database, name) else {
+        let Some(at) = self.temp_tables.position(database, name) else {
             return false;
         };
-        let table = self.own_tables.tables.swap_remove(at);
-        self.own_tables.dropped.push(table.info.id);
+        let table = self.temp_tables.tables.swap_remove(at);
+        self.temp_tables.dropped.push(table.info.id);
         self.purge_own().await;
         true
     }
@@ -196,10 +196,10 @@ impl SessionContext {
     /// Deletes the rows of dropped private tables. Does nothing while a transaction is open, because the
     /// transaction may still write to them.
     pub async fn purge_own(&mut self) {
-        if self.own_tables.dropped.is_empty() || self.txn.in_transaction() {
+        if self.temp_tables.dropped.is_empty() || self.txn.in_transaction() {
             return;
         }
-        for table in std::mem::take(&mut self.own_tables.dropped) {
+        for table in std::mem::take(&mut self.temp_tables.dropped) {
             if let Err(e) = self.engine.catalog.delete_private_table(table).await {
                 tracing::warn!(table, error = %e, "cannot delete the rows of a dropped temporary table; they will be cleaned up later");
             }
@@ -209,8 +209,8 @@ impl SessionContext {
     /// Drops all private tables when the session is closed or reset. The session's transaction must already
     /// have ended.
     pub async fn drop_all_own(&mut self) {
-        let all = std::mem::take(&mut self.own_tables.tables);
-        self.own_tables
+        let all = std::mem::take(&mut self.temp_tables.tables);
+        self.temp_tables
             .dropped
             .extend(all.iter().map(|table| table.info.id));
         self.purge_own().await;
@@ -232,7 +232,7 @@ pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
     let is_owner = catalog.owner_term().is_some();
     let mut gone = BTreeSet::new();
     {
-        let mut in_use = engine.own_tables.lock();
+        let mut in_use = engine.temp_tables.lock();
         let abandoned = tables.iter().filter(|table| {
             if table.session.node == catalog.node_id() {
                 return !in_use.used.contains(&table.id);

@@ -18,9 +18,10 @@ use ilmenite_catalog::{Catalog, SessionId, UserLock};
 use ilmenite_error::Result;
 use ilmenite_expr::{LockWait, UserLocks};
 
-/// The initial interval for polling a lock that another node holds. The interval doubles up to `LOOK_MAX`.
-const LOOK: Duration = Duration::from_millis(5);
-const LOOK_MAX: Duration = Duration::from_millis(200);
+/// The initial interval for polling a lock that another node holds. The interval doubles up to
+/// `MAX_POLL_INTERVAL`.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 struct HeldUserLock {
     lock: UserLock,
@@ -65,7 +66,7 @@ impl UserLockTable {
     /// Releases all locks of a connection, and returns the sum of their re-entrancy counts.
     pub(crate) async fn release_all(&self, connection: u64) -> u64 {
         let gone = self.remove(|held| held.lock.session.connection_id == connection);
-        self.give_back(&gone).await;
+        self.release_in_store(&gone).await;
         gone.iter().map(|held| u64::from(held.times)).sum()
     }
 
@@ -114,7 +115,7 @@ impl UserLockTable {
                 false => live.iter().any(|node| node.id == lock.session.node),
             };
             if !is_held {
-                catalog.give_back_user_lock(lock).await?;
+                catalog.release_user_lock(lock).await?;
             }
         }
         let stored: HashMap<&str, &UserLock> = stored.iter().map(|lock| (&*lock.name, lock)).collect();
@@ -148,10 +149,10 @@ impl UserLockTable {
         gone
     }
 
-    async fn give_back(&self, gone: &[HeldUserLock]) {
+    async fn release_in_store(&self, gone: &[HeldUserLock]) {
         let Some(catalog) = &self.shared else { return };
         for held in gone {
-            if let Err(error) = catalog.give_back_user_lock(&held.lock).await {
+            if let Err(error) = catalog.release_user_lock(&held.lock).await {
                 return tracing::warn!(%error, "cannot remove a named lock from the store; other nodes cannot acquire it until a \
                      retry succeeds");
             }
@@ -196,7 +197,7 @@ impl UserLockTable {
                 return Ok(false);
             }
         };
-        let (claim, mut pause) = (Claim(self, &lock), LOOK);
+        let (claim, mut pause) = (Claim(self, &lock), POLL_INTERVAL);
         let mut incarnation = None;
         while let Some(catalog) = self.shared.as_ref().filter(|_| !is_had) {
             incarnation = catalog.incarnation();
@@ -207,7 +208,7 @@ impl UserLockTable {
                 return Ok(false);
             }
             tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
-            pause = (pause * 2).min(LOOK_MAX);
+            pause = (pause * 2).min(MAX_POLL_INTERVAL);
         }
         if let Some(held) = self.held.lock().get_mut(name) {
             held.times += 1;
@@ -257,7 +258,7 @@ impl UserLocks for UserLockTable {
                 return Ok(self.holder_of(&name).await?.map(|_| false));
             };
             self.released.notify();
-            self.give_back(freed.as_slice()).await;
+            self.release_in_store(freed.as_slice()).await;
             Ok(Some(true))
         })
     }

@@ -102,7 +102,7 @@ impl ChangeSource for EmbeddedChanges {
         };
         let round = self.round.insert(round);
         while let Some(scan) = &mut round.scan {
-            sorter.make_room().await?;
+            sorter.spill_if_full().await?;
             let Some(versions) = scan.next_batch().await? else {
                 round.scan = None;
                 break;

@@ -45,9 +45,9 @@ pub(crate) async fn commit(
         reads: _,
         max_commit_ts,
         durability,
-        // `at_once` is ignored, because a commit in the embedded store needs no timestamp from another
+        // `is_autocommit` is ignored, because a commit in the embedded store needs no timestamp from another
         // process.
-        at_once: _,
+        is_autocommit: _,
         lease,
         publishes,
     } = request;
@@ -65,7 +65,7 @@ pub(crate) async fn commit(
         core.transactions.end(start_ts);
         return core.oracle.timestamp();
     }
-    memtables::make_room(&core.keyspaces, bytes, &mutations, || core.check_open()).await?;
+    memtables::apply_backpressure(&core.keyspaces, bytes, &mutations, || core.check_open()).await?;
     let room = core.queue.room(bytes).await?;
     let locks = core
         .transactions
@@ -167,7 +167,7 @@ pub(crate) fn check(
         start_ts,
         conflict_ts,
     };
-    if view.times.others_go_on()
+    if view.times.has_other_active_writers()
         && let Some(holder) = read::staged_by(&core.keyspaces, view, &m.key)?
     {
         return Err(conflict(holder));

@@ -75,7 +75,7 @@ impl Holder {
 
     /// Upgrades a shared lock to an exclusive lock if the transaction is its only holder. Returns whether the
     /// transaction now holds the exclusive lock.
-    fn take_over(&mut self, start_ts: Timestamp) -> bool {
+    fn try_upgrade(&mut self, start_ts: Timestamp) -> bool {
         if matches!(self, Holder::Shared(sharers) if sharers[..] == [start_ts]) {
             *self = Holder::Txn(start_ts);
         }
@@ -273,7 +273,7 @@ impl LockTable {
                 shard.insert(key.clone(), Lock::new(Holder::Txn(start_ts)));
                 return Ok(TryLock::New);
             }
-            Some(lock) => match lock.holder.take_over(start_ts) {
+            Some(lock) => match lock.holder.try_upgrade(start_ts) {
                 true => TryLock::Own,
                 false if matches!(lock.holder, Holder::Commit(_)) => {
                     let (tx, rx) = oneshot::channel();
@@ -316,8 +316,8 @@ impl LockTable {
 
     /// Returns the deadlock cycle that would form if `waiter` waited for `holder`'s lock on `key`, starting
     /// with that wait.
-    pub(crate) fn circle(&self, waiter: Timestamp, holder: Timestamp, key: &Bytes) -> Vec<LockWait> {
-        self.waits.circle(waiter, holder, key)
+    pub(crate) fn cycle(&self, waiter: Timestamp, holder: Timestamp, key: &Bytes) -> Vec<LockWait> {
+        self.waits.cycle(waiter, holder, key)
     }
 
     /// Records the key under the transaction and charges it to the lock memory limits. Returns `false` if the
@@ -380,7 +380,7 @@ impl LockTable {
             shard.insert(key.clone(), Lock::new(Holder::new(start_ts, shared)));
             return Ok(None);
         };
-        if !shared && lock.holder.take_over(start_ts) {
+        if !shared && lock.holder.try_upgrade(start_ts) {
             return Ok(None);
         }
         let mut shares = false;
@@ -537,7 +537,7 @@ impl LockTable {
                         shard.insert(key.clone(), Lock::new(Holder::Commit(start_ts)));
                         locks.keys.push(key.clone());
                     }
-                    Some(lock) => match lock.holder.take_over(start_ts) {
+                    Some(lock) => match lock.holder.try_upgrade(start_ts) {
                         true => {}
                         false if matches!(lock.holder, Holder::Commit(_)) => {
                             let (tx, rx) = oneshot::channel();

@@ -188,7 +188,7 @@ impl Log {
         batch.insert(&keyspaces.meta, meta::LOG_POSITION, end.encode());
         // The batch may have been written despite the error, so the log may no longer match the store. Start
         // a new timeline, which needs its own base backup.
-        apply(batch).inspect_err(|error| self.begin_anew(error))?;
+        apply(batch).inspect_err(|error| self.start_new_timeline(error))?;
         let mut state = self.state.lock();
         (state.end, state.applied) = (end, end.offset);
         Ok(())
@@ -220,7 +220,7 @@ impl Log {
         match written {
             Ok(()) => end.offset += record.len() as u64,
             Err(error) => {
-                self.begin_anew(&error);
+                self.start_new_timeline(&error);
                 end = self.state.lock().end;
             }
         }
@@ -229,7 +229,7 @@ impl Log {
 
     /// Discards all unshipped records and restarts the log on a new timeline, which needs a new base backup.
     /// The caller must hold the `order` mutex.
-    fn begin_anew(&self, reason: &dyn std::fmt::Display) {
+    fn start_new_timeline(&self, reason: &dyn std::fmt::Display) {
         tracing::error!(%reason, "the replication log has a gap; later commits cannot be restored from it until a new base \
              backup is shipped");
         let end = LogPosition::of_new_timeline();

@@ -39,17 +39,17 @@ const FULL_MEMTABLES: u64 = 4;
 /// `QUIET_PAUSE` otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 const QUIET_PAUSE: Duration = Duration::from_secs(2);
-/// A store is considered idle when its total memtable size has changed by less than `REST_BYTES` for the
-/// duration `REST`.
-const REST_BYTES: u64 = 1 << 20;
-const REST: Duration = Duration::from_secs(30);
+/// A store is considered idle when its total memtable size has changed by less than `IDLE_BYTES` for the
+/// duration `IDLE_TIME`.
+const IDLE_BYTES: u64 = 1 << 20;
+const IDLE_TIME: Duration = Duration::from_secs(30);
 /// When the memtables of an idle store are flushed, up to `1 / REST_SHARE` of the memtable size limit may
 /// stay unflushed.
 const REST_SHARE: u64 = 8;
 
 /// Applies backpressure before a large commit of `bytes` bytes: seals full memtables and waits for pending
 /// flushes. `check_open` ends the wait if the store is closed.
-pub(crate) async fn make_room(
+pub(crate) async fn apply_backpressure(
     keyspaces: &Keyspaces,
     bytes: usize,
     mutations: &[Mutation],
@@ -121,7 +121,7 @@ impl<'s> MemtableMonitor<'s> {
 
     fn look(&mut self, keyspaces: &Keyspaces, now: Instant) -> Result<()> {
         let counted_bytes = hidden_api::total_memtable_bytes(&keyspaces.db);
-        if counted_bytes.abs_diff(self.counted_bytes) >= REST_BYTES {
+        if counted_bytes.abs_diff(self.counted_bytes) >= IDLE_BYTES {
             (self.counted_bytes, self.changed) = (counted_bytes, Some(now));
         } else if now - self.looked < QUIET_PAUSE {
             return Ok(());
@@ -166,7 +166,10 @@ impl<'s> MemtableMonitor<'s> {
             }
             return keyspaces.seal(&all, self.shutdown);
         }
-        let comes_to_rest = self.changed.take_if(|changed| now - *changed >= REST).is_some();
+        let comes_to_rest = self
+            .changed
+            .take_if(|changed| now - *changed >= IDLE_TIME)
+            .is_some();
         if !comes_to_rest || in_memory > free_bytes / 2 {
             return Ok(());
         }
@@ -272,9 +275,9 @@ mod tests {
         all.extend([filled(&keyspaces, 5, 9), filled(&keyspaces, 6, 8)]);
         watch.look(&keyspaces, began).unwrap();
         assert_eq!(sealed(&all), [0, 0, 0, 0, 0, 1, 1]);
-        watch.look(&keyspaces, began + REST / 2).unwrap();
+        watch.look(&keyspaces, began + IDLE_TIME / 2).unwrap();
         assert_eq!(sealed(&all), [0, 0, 0, 0, 0, 1, 1]);
-        watch.look(&keyspaces, began + REST).unwrap();
+        watch.look(&keyspaces, began + IDLE_TIME).unwrap();
         assert_eq!(sealed(&all), [1; 7]);
     }
 
@@ -303,7 +306,7 @@ mod tests {
         let shutdown = Shutdown::default();
         let mut watch = MemtableMonitor::new(began, &shutdown);
         let all = [(0, 0), (1, 7), (2, 0)].map(|(name, tenths)| filled(&keyspaces, name, tenths));
-        watch.look(&keyspaces, began + REST).unwrap();
+        watch.look(&keyspaces, began + IDLE_TIME).unwrap();
         assert_eq!(sealed(&all), [0, 1, 0]);
     }
 
@@ -354,7 +357,7 @@ mod tests {
         let began = Instant::now();
         let shutdown = Shutdown::default();
         let mut watch = MemtableMonitor::new(began, &shutdown);
-        for (after, expected) in [(REST, 2), (REST + QUIET_PAUSE, 1)] {
+        for (after, expected) in [(IDLE_TIME, 2), (IDLE_TIME + QUIET_PAUSE, 1)] {
             watch.look(&keyspaces, began + after).unwrap();
             assert_eq!(journals(), expected);
         }

@@ -63,8 +63,8 @@ struct InFlightBatch {
 /// The commit timestamps reserved for a batch: `first`, `first + 1`, and so on.
 pub(crate) struct ReservedTimestamps {
     pub first: Timestamp,
-    /// A new upper bound on allocated timestamps, which the batch must persist. Pass it to `end_flight` once
-    /// the batch is written.
+    /// A new upper bound on allocated timestamps, which the batch must persist. Pass it to `end_commit_batch`
+    /// once the batch is written.
     pub new_bound: Option<Timestamp>,
 }
 
@@ -171,7 +171,7 @@ impl Oracle {
 
     /// Reserves commit timestamps for a batch of `count` transactions. Only one batch can be in flight at a
     /// time, because there is only one writer.
-    pub(crate) fn begin_flight(&self, count: usize) -> Result<ReservedTimestamps> {
+    pub(crate) fn begin_commit_batch(&self, count: usize) -> Result<ReservedTimestamps> {
         let mut state = self.state.lock();
         self.advance(&mut state, GAP + count as u64)?;
         let max = state.last;
@@ -190,7 +190,7 @@ impl Oracle {
 
     /// Records that the commit batch in flight was applied or aborted, so that readers can get timestamps
     /// above it. `stored_bound` is the batch's `new_bound` if the batch persisted it.
-    pub(crate) fn end_flight(&self, stored_bound: Option<Timestamp>) {
+    pub(crate) fn end_commit_batch(&self, stored_bound: Option<Timestamp>) {
         let mut state = self.state.lock();
         state.flight = None;
         if let Some(bound) = stored_bound {
@@ -281,7 +281,7 @@ mod tests {
     async fn timestamps_allocated_during_a_commit_are_below_its_timestamp() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
         let before = o.begin().await.unwrap();
-        let flight = o.begin_flight(3).unwrap();
+        let flight = o.begin_commit_batch(3).unwrap();
         let read = o.timestamp().unwrap();
         let began = o.begin().await.unwrap();
         assert!(before <= read && read < flight.first);
@@ -290,7 +290,7 @@ mod tests {
             "begins are unique and below the flight"
         );
         assert_eq!(o.timestamp().unwrap(), began);
-        o.end_flight(None);
+        o.end_commit_batch(None);
         assert!(o.timestamp().unwrap() >= Timestamp(flight.first.0 + 2));
     }
 
@@ -298,7 +298,7 @@ mod tests {
     async fn begin_waits_for_the_commit_when_the_timestamp_gap_is_exhausted() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
         let o = Arc::new(o);
-        let flight = o.begin_flight(1).unwrap();
+        let flight = o.begin_commit_batch(1).unwrap();
         for _ in 0..GAP - 1 {
             assert!(o.begin().await.unwrap() < flight.first);
         }
@@ -308,7 +308,7 @@ mod tests {
         });
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert!(!waiting.is_finished());
-        o.end_flight(None);
+        o.end_commit_batch(None);
         assert!(waiting.await.unwrap() > flight.first);
     }
 
@@ -337,12 +337,12 @@ mod tests {
         let o = Oracle::new(Timestamp::ZERO, wall_ms, Box::new(|_| Ok(false)));
         let read = o.begin().await.unwrap();
         for written in [false, true] {
-            let flight = o.begin_flight(1).unwrap();
+            let flight = o.begin_commit_batch(1).unwrap();
             let bound = flight.new_bound.expect("a bound is owed");
             assert!(bound > flight.first && flight.first > read);
-            o.end_flight(written.then_some(bound));
+            o.end_commit_batch(written.then_some(bound));
         }
-        assert!(o.begin_flight(1).unwrap().new_bound.is_none());
+        assert!(o.begin_commit_batch(1).unwrap().new_bound.is_none());
     }
 
     #[tokio::test]
@@ -358,7 +358,7 @@ mod tests {
         assert!(o.begin_many(0).await.is_err() && o.begin_many(1 << 18).await.is_err());
         // While a commit batch is being written, timestamps come from the range reserved below its commit
         // timestamps, if enough of that range is left.
-        let flight = o.begin_flight(1).unwrap();
+        let flight = o.begin_commit_batch(1).unwrap();
         assert!(o.begin_many(100).await.unwrap() < flight.first);
         let o = Arc::new(o);
         let waiting = tokio::spawn({
@@ -367,7 +367,7 @@ mod tests {
         });
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert!(!waiting.is_finished());
-        o.end_flight(None);
+        o.end_commit_batch(None);
         let upto = waiting.await.unwrap();
         assert!(upto.0 - (2 * GAP - 1) > flight.first.0);
     }

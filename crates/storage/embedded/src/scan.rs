@@ -30,7 +30,7 @@ const FIRST_BYTES: usize = 32 << 10;
 
 /// Reserves capacity in an empty batch for up to `rows` rows of `row_bytes` bytes each, to avoid repeated
 /// reallocation as the batch grows.
-fn make_room(batch: &mut KvBatch, row_bytes: usize, rows: usize, options: &ScanOptions) {
+fn reserve_batch(batch: &mut KvBatch, row_bytes: usize, rows: usize, options: &ScanOptions) {
     if batch.is_empty() {
         let rows = rows.min(options.batch_bytes.min(FIRST_BYTES) / row_bytes.max(1) + 1);
         batch.reserve(rows, rows * row_bytes);
@@ -184,7 +184,7 @@ impl EmbeddedScan {
                     (Some(end), Some(last)) if **end >= **last => return Ok(false),
                     (Some(end), _) => end.clone(),
                 };
-                cursor.go_on(&self.keyspaces, &self.view, &end, self.ts)?;
+                cursor.resume(&self.keyspaces, &self.view, &end, self.ts)?;
                 return Ok(true);
             }
             if *next >= beyond {
@@ -258,7 +258,7 @@ impl EmbeddedScan {
             if let Some(value) = value {
                 let value = if self.options.key_only { &[] } else { value };
                 let row_bytes = keyspace.prefix.len() + key.len() + value.len();
-                make_room(batch, row_bytes, self.remaining, &self.options);
+                reserve_batch(batch, row_bytes, self.remaining, &self.options);
                 if keyspace.is_default() {
                     cursor.segment.decode_key(key, &mut self.scratch)?;
                     batch.push(&self.scratch, value);
@@ -415,7 +415,7 @@ impl EmbeddedScan {
             let value = if self.options.key_only { &[] } else { value };
             cursor.segment.decode_key(key, &mut self.scratch)?;
             let row_bytes = self.scratch.len() + value.len();
-            make_room(batch, row_bytes, self.remaining, &self.options);
+            reserve_batch(batch, row_bytes, self.remaining, &self.options);
             batch.push(&self.scratch, value);
             self.remaining -= 1;
         }

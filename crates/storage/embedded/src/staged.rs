@@ -163,7 +163,7 @@ impl CommitTimes {
     }
 
     /// Returns whether any other active transaction has stored uncommitted writes.
-    pub(crate) fn others_go_on(&self) -> bool {
+    pub(crate) fn has_other_active_writers(&self) -> bool {
         self.known
             .as_ref()
             .is_some_and(|known| known.open.iter().any(|txn| *txn != self.reader))

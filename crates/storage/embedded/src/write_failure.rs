@@ -17,7 +17,7 @@ use ilmenite_store::Result;
 
 /// The minimum time between opening the store and requesting a reopen. It prevents a tight restart loop if
 /// the store fails again immediately.
-const REST: Duration = Duration::from_secs(20);
+const MIN_REOPEN_INTERVAL: Duration = Duration::from_secs(20);
 /// The size of the test write that must succeed before the disk is considered writable again.
 const TRIAL_BYTES: usize = 1 << 20;
 
@@ -53,7 +53,7 @@ impl WriteFailureMonitor {
         if !self.told.swap(true, Ordering::Relaxed) {
             tracing::error!(path = %path.display(), "a disk write failed; the store is read-only until it is reopened");
         }
-        if self.opened.elapsed() < REST {
+        if self.opened.elapsed() < MIN_REOPEN_INTERVAL {
             return;
         }
         match room().and_then(|()| try_write(path)) {

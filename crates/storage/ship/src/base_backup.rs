@@ -27,7 +27,7 @@ const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 /// The interval for checking that the archive is complete. Segment writes would keep succeeding in a bucket
 /// that was emptied.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state that the writer of segments shares with the writer of base backups.
 pub(crate) struct ShippingProgress {
@@ -117,7 +117,7 @@ impl BaseBackupManager {
             if self.is_due(&newest) {
                 return self.write().await;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -185,7 +185,7 @@ impl BaseBackupManager {
             let first_segment = self.progress.next.load(Ordering::SeqCst);
             match ilmenite_base::off_the_runtime(|| self.log.base()) {
                 Some(base) => break (first_segment, base),
-                None => tokio::time::sleep(LOOK).await,
+                None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         };
         let mut manifest = Manifest {
@@ -215,7 +215,7 @@ impl BaseBackupManager {
         // the backup's position. Otherwise a standby that takes over could continue the log from an earlier
         // position and diverge from the base backup.
         while is_of_use() && !self.log.shipped_to().has_reached(manifest.position) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         if !is_of_use() {
             return self.archive.delete_base(&manifest.name).await;

@@ -247,7 +247,7 @@ impl Standby {
 
     /// Returns a handle that forces a failover when notified, even if the leader has no lease or is still
     /// running.
-    pub fn take_over(&self) -> Arc<Notify> {
+    pub fn failover_trigger(&self) -> Arc<Notify> {
         self.told.clone()
     }
 

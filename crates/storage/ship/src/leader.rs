@@ -119,7 +119,7 @@ impl Leader {
             || ilmenite_store::Error::Bug("the store was opened for log shipping but has no log".into());
         let log = store.log().ok_or_else(no_log)?;
         if let Some(last) = &last {
-            log.go_on(last.to);
+            log.resume_at(last.to);
         }
         let shown = log.clone();
         let show =
@@ -133,7 +133,7 @@ impl Leader {
             progress: ShippingProgress::at(last.map_or(0, |last| last.number + 1)),
             began: None,
         };
-        log.show(|shown| (shown.place, shown.epoch) = (archive.place().to_owned(), shipper.epoch));
+        log.show(|shown| (shown.archive_uri, shown.epoch) = (archive.place().to_owned(), shipper.epoch));
         // Persist the new epoch before writing any segment with it.
         note(path, EPOCH, shipper.epoch.to_string())?;
         shipper.ship().await?;

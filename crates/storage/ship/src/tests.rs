@@ -214,7 +214,7 @@ async fn every_point_in_time_restores_and_standby_has_latest_state() {
     let mut leader = world.lead().await;
     shipped(&leader).await;
     let standby = world.standby("second");
-    let told = standby.take_over();
+    let told = standby.failover_trigger();
     let following = tokio::spawn(standby.lead());
     let mut history = Vec::new();
     for step in 0..120 {
@@ -310,7 +310,7 @@ async fn unlogged_changes_trigger_a_new_base_backup() {
     let leader = world.lead().await;
     shipped(&leader).await;
     let standby = world.standby("second");
-    let told = standby.take_over();
+    let told = standby.failover_trigger();
     let following = tokio::spawn(standby.lead());
     put(&leader.store, "t1a", "logged").await.unwrap();
     leader.close(Duration::from_secs(60)).await.unwrap();
@@ -534,7 +534,7 @@ async fn late_base_backup_from_old_leader_does_not_hide_new_commits() {
     assert!(refused.contains("has a gap"), "{refused}");
 
     let standby = world.standby("second");
-    standby.take_over().notify_one();
+    standby.failover_trigger().notify_one();
     let second = standby.lead().await.unwrap();
     std::fs::rename(world.path("on its way"), late).unwrap();
     put(&second.store, "t1a", "second").await.unwrap();

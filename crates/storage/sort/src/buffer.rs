@@ -44,7 +44,7 @@ const PIECE: usize = 8 << 10;
 const PIECE_KEYS: usize = 1 << 10;
 
 /// The number of entries that [`SortBuffer::touch`] prefetches in one call.
-pub(crate) const TOUCHED_AT_ONCE: usize = 64;
+pub(crate) const PREFETCH_ENTRIES: usize = 64;
 const MAX_TOUCHED_LINES: usize = 4;
 const CACHE_LINE_BYTES: usize = 64;
 
@@ -296,9 +296,9 @@ impl SortBuffer {
     }
 
     /// Prefetches the entries starting at `from` into the CPU cache. In sorted order, entries are scattered
-    /// across the arena, and [`TOUCHED_AT_ONCE`] overlapping cache misses take little longer than one.
+    /// across the arena, and [`PREFETCH_ENTRIES`] overlapping cache misses take little longer than one.
     pub(crate) fn touch(&self, from: usize) {
-        let to = self.slots.len().min(from + TOUCHED_AT_ONCE);
+        let to = self.slots.len().min(from + PREFETCH_ENTRIES);
         self.touch_slots(self.slots.get(from..to).unwrap_or_default());
     }
 
@@ -392,7 +392,7 @@ impl SortBuffer {
     fn shared_bytes(&self, slots: &[Slot], at: usize) -> usize {
         let rest = |slot| self.key(slot).get(at..).unwrap_or_default();
         let mut shared = rest(&slots[0]);
-        for piece in slots.chunks(TOUCHED_AT_ONCE) {
+        for piece in slots.chunks(PREFETCH_ENTRIES) {
             if shared.is_empty() {
                 break;
             }

@@ -62,7 +62,7 @@ pub use reader::read_footer;
 pub use run::{Bucket, MAX_BUCKETS, RunMeta, common_prefix_len};
 pub use run_set::{RunSet, RunSetBuilder, RunSummary, SUMMARY_KEYS};
 pub use schedule::{MergeResources, MergeSchedule, RunLayout, SubtaskSize};
-pub use shuffle_batch::{ShuffleBatch, sort_parcels, split_points};
+pub use shuffle_batch::{ShuffleBatch, sort_shuffle_batches, split_points};
 pub use sorter::{RunSorter, SortOutput, SortedEntries, SortedRun, SorterOptions};
 pub use survey::{MAX_RANGES, PlannedRange, RangeInputs, RunSurvey, after_key};
 pub use writer::{RunSetWriter, TARGET_RUN_BYTES, WriterOptions};

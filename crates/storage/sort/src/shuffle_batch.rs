@@ -69,7 +69,10 @@ impl ShuffleBatch {
 
 /// Sorts the entries of all batches, and returns them with the duplicates that were removed. Uses no more
 /// memory than [`ShuffleBatch::settle`] reported.
-pub fn sort_parcels(parcels: Vec<ShuffleBatch>, policy: DuplicatePolicy) -> (SortedEntries, Duplicates) {
+pub fn sort_shuffle_batches(
+    parcels: Vec<ShuffleBatch>,
+    policy: DuplicatePolicy,
+) -> (SortedEntries, Duplicates) {
     let entries = parcels.iter().map(ShuffleBatch::entries).sum();
     let mut buffer = SortBuffer::of_chunks(
         parcels.into_iter().map(ShuffleBatch::into_bytes).collect(),

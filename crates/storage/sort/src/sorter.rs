@@ -6,7 +6,7 @@ use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::{EntryDigest, KvBatch};
 use tokio_util::sync::CancellationToken;
 
-use crate::buffer::{SortBuffer, TOUCHED_AT_ONCE, entries_held};
+use crate::buffer::{PREFETCH_ENTRIES, SortBuffer, entries_held};
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::run::RunMeta;
@@ -184,7 +184,7 @@ impl RunSorter {
             if index % CANCEL_CHECK_ENTRIES == 0 && self.cancel.is_cancelled() {
                 return Err(Error::Cancelled);
             }
-            if index.is_multiple_of(TOUCHED_AT_ONCE) {
+            if index.is_multiple_of(PREFETCH_ENTRIES) {
                 background::let_others_run();
                 self.buffer.touch(index);
             }
@@ -340,7 +340,7 @@ impl SortedEntries {
     pub fn next_batch(&mut self, batch: &mut KvBatch, batch_bytes: usize) -> bool {
         batch.clear();
         while self.next < self.len() && (batch.is_empty() || batch.bytes() < batch_bytes) {
-            if self.next.is_multiple_of(TOUCHED_AT_ONCE) {
+            if self.next.is_multiple_of(PREFETCH_ENTRIES) {
                 background::let_others_run();
                 self.buffer.touch(self.next);
             }

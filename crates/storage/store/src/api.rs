@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_base::json_codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -21,6 +22,8 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Timestamp(pub u64);
+
+json_codec!(Timestamp);
 
 impl Timestamp {
     pub const ZERO: Timestamp = Timestamp(0);
@@ -257,7 +260,7 @@ pub struct CommitRequest {
     /// Whether the client was already waiting for this commit when the transaction began, as in autocommit.
     /// Every commit that the client has seen then precedes `start_ts`, so the engine need not fetch a fresh
     /// timestamp as a lower bound for the commit timestamp.
-    pub at_once: bool,
+    pub is_autocommit: bool,
     /// The timestamp of a pending ingest, whose invisible data is committed atomically with this transaction
     /// (see [`PendingIngests`]). If the commit fails, the data stays pending.
     pub publishes: Option<Timestamp>,
@@ -290,7 +293,7 @@ pub type StallCallback = Arc<dyn Fn(Option<&Error>) + Send + Sync>;
 pub trait Ingest: Send {
     /// Registers a callback that is notified of stalls, such as unreachable or busy storage nodes. An
     /// in-process engine never calls it.
-    fn tell(&mut self, _: StallCallback) {}
+    fn on_stall(&mut self, _: StallCallback) {}
 
     /// Writes a batch. Keys must be within the range and strictly ascending across all calls, or this fails
     /// with `Error::IngestOrder`.
@@ -360,7 +363,7 @@ pub struct StoreResourceUsage {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogShippingStatus {
     /// The URI of the log archive, with credentials redacted.
-    pub place: String,
+    pub archive_uri: String,
     /// Whether commits wait until they are shipped.
     pub is_sync: bool,
     /// The leader epoch, which increases with every restart and failover.
@@ -405,7 +408,7 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns a timestamp with the guarantees of `timestamp` for a single read of a single key. An engine
     /// may be able to supply it without a network round trip.
-    async fn timestamp_of_one(&self) -> Result<Timestamp> {
+    async fn point_read_timestamp(&self) -> Result<Timestamp> {
         self.timestamp().await
     }
 
@@ -418,7 +421,7 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns the latest committed value of the key.
     async fn newest(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let ts = self.timestamp_of_one().await?;
+        let ts = self.point_read_timestamp().await?;
         self.get(key, ts).await
     }
 

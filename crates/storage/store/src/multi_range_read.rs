@@ -8,10 +8,10 @@ use futures::future::try_join_all;
 
 use crate::{KeyRange, KvBatch, Result, ScanOptions, Store, Timestamp};
 
-/// The maximum number of single-key ranges in one batch get. `RANGES_AT_ONCE` limits the concurrent scans of
-/// other ranges.
-const POINTS_AT_ONCE: usize = 1024;
-const RANGES_AT_ONCE: usize = 32;
+/// The maximum number of single-key ranges in one batch get. `CONCURRENT_SCANS` limits the concurrent scans
+/// of other ranges.
+const POINTS_PER_BATCH: usize = 1024;
+const CONCURRENT_SCANS: usize = 32;
 
 /// Performs one step of `Store::read_ranges`: reads some ranges from the front of `ranges` and appends their
 /// pairs to `batch`.
@@ -24,7 +24,7 @@ pub async fn read_first_ranges<S: Store + ?Sized>(
     first_only: bool,
 ) -> Result<()> {
     let points = ranges.iter().take_while(|range| range.is_point());
-    let points = points.take(POINTS_AT_ONCE).count();
+    let points = points.take(POINTS_PER_BATCH).count();
     if points > 0 {
         let keys: Vec<Bytes> = ranges.drain(..points).map(|range| range.start).collect();
         let values = store.batch_get(&keys, ts).await?;
@@ -33,8 +33,8 @@ pub async fn read_first_ranges<S: Store + ?Sized>(
         return Ok(());
     }
     let others = ranges.iter().take_while(|range| !range.is_point());
-    let others = others.take(RANGES_AT_ONCE).cloned();
-    let reads = others.map(|range| read_start(store, range, ts, batch_bytes / RANGES_AT_ONCE, first_only));
+    let others = others.take(CONCURRENT_SCANS).cloned();
+    let reads = others.map(|range| read_start(store, range, ts, batch_bytes / CONCURRENT_SCANS, first_only));
     for (pairs, rest) in try_join_all(reads).await? {
         batch.extend_from(&pairs, 0..pairs.len());
         ranges.pop_front();

@@ -92,7 +92,7 @@ pub struct Transaction {
     /// Whether writes are recorded in the undo log, which is needed while a savepoint exists.
     notes_undo: bool,
     bytes: usize,
-    /// The size up to which the buffer may grow before `make_room` must be called again.
+    /// The size up to which the buffer may grow before `reserve_buffer` must be called again.
     room_bytes: usize,
     limit_bytes: usize,
     large: StagingState,
@@ -361,7 +361,7 @@ impl Transaction {
     fn write(&mut self, key: Bytes, value: Option<Bytes>, check: Check) -> Result<()> {
         let added = write_bytes(&key, value.as_ref());
         if self.bytes + added > self.room_bytes {
-            self.make_room(self.bytes + added)?;
+            self.reserve_buffer(self.bytes + added)?;
         }
         self.bytes += added;
         if let Some(snapshot) = &mut self.snapshot {
@@ -511,7 +511,7 @@ impl Transaction {
             max_commit_ts: options.max_commit_ts,
             lease: self.lease.take(),
             durability: options.durability,
-            at_once: self.large.of_one_statement,
+            is_autocommit: self.large.of_one_statement,
             publishes: self.publishes,
         };
         let commit_ts = if is_spilled {

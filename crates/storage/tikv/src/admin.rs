@@ -145,7 +145,7 @@ impl Cluster {
                 return Err(Error::Unavailable(answer.error));
             }
             let info = answer.info.unwrap_or_default();
-            if let Some(lock) = lock_in_the_way(&info, &request.key)
+            if let Some(lock) = blocking_lock(&info, &request.key)
                 && let LockResolution::Alive { start_ts, .. } =
                     self.meet_for_write(&lock, &mut backoff).await?
             {
@@ -154,7 +154,7 @@ impl Cluster {
                 ));
                 backoff.wait(BackoffReason::Lock, "lock", last).await?;
                 continue;
-            } else if lock_in_the_way(&info, &request.key).is_some() {
+            } else if blocking_lock(&info, &request.key).is_some() {
                 continue;
             }
             return versions(info, since);
@@ -241,7 +241,7 @@ impl Cluster {
 
 /// Returns the key's lock if it may belong to a commit in progress. Pessimistic locks are ignored because
 /// they do not imply a new version.
-fn lock_in_the_way(info: &MvccInfo, key: &Bytes) -> Option<LockInfo> {
+fn blocking_lock(info: &MvccInfo, key: &Bytes) -> Option<LockInfo> {
     let lock = info.lock.as_ref().filter(|lock| lock.start_ts > 0)?;
     let lock = LockInfo {
         primary_lock: lock.primary.clone(),
@@ -334,20 +334,20 @@ mod tests {
     fn only_prewrite_locks_block_version_reads() {
         let key = Bytes::from("k");
         let mut info = MvccInfo::default();
-        assert!(lock_in_the_way(&info, &key).is_none());
+        assert!(blocking_lock(&info, &key).is_none());
         info.lock = Some(MvccLock {
             r#type: Op::PessimisticLock as i32,
             start_ts: 5,
             ..MvccLock::default()
         });
-        assert!(lock_in_the_way(&info, &key).is_none());
+        assert!(blocking_lock(&info, &key).is_none());
         info.lock = Some(MvccLock {
             r#type: Op::Put as i32,
             start_ts: 5,
             primary: "p".into(),
             ..MvccLock::default()
         });
-        let lock = lock_in_the_way(&info, &key).unwrap();
+        let lock = blocking_lock(&info, &key).unwrap();
         assert_eq!(
             (&lock.key[..], &lock.primary_lock[..], lock.lock_version),
             (&b"k"[..], &b"p"[..], 5)

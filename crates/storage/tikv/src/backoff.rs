@@ -102,7 +102,7 @@ impl Backoff {
         *tries += 1;
         let wait = pause.waits().delay(*tries) + least;
         if !self.bounds.allows(self.attempts, self.began.elapsed()) {
-            return Err(self.give_up(last));
+            return Err(self.final_error(last));
         }
         tokio::time::sleep(wait.min(self.remaining())).await;
         Ok(())
@@ -110,7 +110,7 @@ impl Backoff {
 
     /// Returns the final error after retries are exhausted. An `Unavailable` error gains the operation name,
     /// attempt count and elapsed time.
-    pub(crate) fn give_up(&self, last: Error) -> Error {
+    pub(crate) fn final_error(&self, last: Error) -> Error {
         match last {
             Error::Unavailable(text) => Error::Unavailable(format!(
                 "{} failed after {} attempts in {} ms: {text}",

@@ -89,7 +89,7 @@ impl ChangeSource for TikvChanges {
                 change.add_to(sorter);
             }
             self.resolved[update.range_index] = update.resolved;
-            sorter.make_room().await?;
+            sorter.spill_if_full().await?;
             count += 1;
             next = (count < UPDATES_PER_POLL)
                 .then(|| self.updates.try_recv().ok())

@@ -120,11 +120,11 @@ impl Engine {
         request: CommitRequest,
         spilled: Option<SpilledWrites>,
     ) -> Result<Timestamp> {
-        // `now` must be later than every commit acknowledged before this commit was requested. With `at_once`
-        // (as in autocommit), the start timestamp already meets that condition. A transaction that holds
-        // locks still needs a fresh timestamp, because `now` must not be older than any write to its unlocked
-        // keys since it started.
-        let now = match request.at_once && txn.locks.lock().keys.is_empty() {
+        // `now` must be later than every commit acknowledged before this commit was requested. With
+        // `is_autocommit` (as in autocommit), the start timestamp already meets that condition. A transaction
+        // that holds locks still needs a fresh timestamp, because `now` must not be older than any write to
+        // its unlocked keys since it started.
+        let now = match request.is_autocommit && txn.locks.lock().keys.is_empty() {
             true => txn.start_ts,
             false => self.cluster.timestamp().await?,
         };

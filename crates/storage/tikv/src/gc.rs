@@ -150,7 +150,7 @@ impl Gc {
     pub(crate) async fn register(&self) -> Result<()> {
         let cluster = self.cluster();
         let (registry, age) = (&self.engine.registry, cluster.options.max_transaction_age);
-        registry.give_up_older_than(age);
+        registry.abort_older_than(age);
         let now = cluster.timestamp().await?;
         // Subtract one, because other GC workers roll back transactions that started exactly at the safe
         // point.
@@ -343,13 +343,13 @@ impl Gc {
             .pd
             .update_service_safe_point(WORKER_SERVICE, target, i64::MAX)
             .await?;
-        self.look_for_orphan(&least.service_id, &holds).await?;
+        self.detect_orphan(&least.service_id, &holds).await?;
         Ok(Some(target.min(least.safe_point)).filter(|target| *target > before))
     }
 
     /// Removes the service safe point of an orphaned GC hold from PD. A hold is orphaned if, in two
     /// consecutive GC rounds, it is the minimum service safe point but no stored row records it.
-    async fn look_for_orphan(&self, service_id: &str, holds: &[GcHold]) -> Result<()> {
+    async fn detect_orphan(&self, service_id: &str, holds: &[GcHold]) -> Result<()> {
         let orphan = service_id
             .strip_prefix(HOLD_SERVICE)
             .filter(|id| holds.iter().all(|hold| hold.id != *id));

@@ -59,7 +59,7 @@ pub(crate) struct TikvIngest {
     /// The background task that is currently ingesting the previously buffered pairs.
     running: Option<AbortOnDropHandle<Result<IngestPlacement>>>,
     placed: IngestPlacement,
-    told: Option<StallCallback>,
+    stall_callback: Option<StallCallback>,
     /// Set if a write failed or was cancelled midway.
     broken: bool,
     _hold: IngestGcGuard,
@@ -91,7 +91,7 @@ impl TikvIngest {
             summary: IngestSummary::default(),
             running: None,
             placed: IngestPlacement::default(),
-            told: None,
+            stall_callback: None,
             broken: false,
             _hold: hold,
         })
@@ -158,7 +158,7 @@ impl TikvIngest {
             std::mem::take(&mut self.pieces),
             self.ts,
             self.placed,
-            self.told.clone(),
+            self.stall_callback.clone(),
         );
         self.running = Some(AbortOnDropHandle::new(tokio::spawn(work)));
         Ok(())
@@ -176,8 +176,8 @@ impl TikvIngest {
 
 #[async_trait]
 impl Ingest for TikvIngest {
-    fn tell(&mut self, told: StallCallback) {
-        self.told = Some(told);
+    fn on_stall(&mut self, stall_callback: StallCallback) {
+        self.stall_callback = Some(stall_callback);
     }
 
     async fn write(&mut self, batch: &KvBatch) -> Result<()> {

@@ -252,7 +252,7 @@ impl Engine {
 
     /// Releases the store's pessimistic locks on keys that the transaction does not hold or no longer needs.
     /// Retries are bounded, and any remaining locks expire through their TTL.
-    pub(crate) async fn give_back(&self, txn: &Txn, for_update_ts: Timestamp, keys: Vec<Bytes>) {
+    pub(crate) async fn release_locks(&self, txn: &Txn, for_update_ts: Timestamp, keys: Vec<Bytes>) {
         let mut backoff = self.cluster.backoff("releasing locks");
         let given = self
             .cluster
@@ -263,13 +263,13 @@ impl Engine {
         }
     }
 
-    /// Releases the store's pessimistic locks on `keys`, like `give_back`, but skips the keys that a later
-    /// request of the transaction has locked in the meantime.
-    async fn give_back_unheld(&self, txn: &Txn, for_update_ts: Timestamp, keys: &[Bytes]) {
+    /// Releases the store's pessimistic locks on `keys`, like `release_locks`, but skips the keys that a
+    /// later request of the transaction has locked in the meantime.
+    async fn release_unheld(&self, txn: &Txn, for_update_ts: Timestamp, keys: &[Bytes]) {
         let _turn = txn.turn.lock().await;
         match txn.partition_held(keys.to_vec()) {
             Ok((_, unheld)) if unheld.is_empty() => {}
-            Ok((_, unheld)) => self.give_back(txn, for_update_ts, unheld).await,
+            Ok((_, unheld)) => self.release_locks(txn, for_update_ts, unheld).await,
             Err(e) => {
                 tracing::warn!(error = %e, start_ts = %txn.start_ts, "releasing locks failed; they will expire when the transaction ends")
             }
@@ -512,7 +512,7 @@ impl LockAcquisition<'_> {
                     }
                     Err(conflict @ Error::WriteConflict { .. }) if self.keep_on_conflict => {
                         let mut keys = batch.items;
-                        self.overtaken(conflict, keys.len()).await?;
+                        self.handle_write_conflict(conflict, keys.len()).await?;
                         // A request locks all of its keys or none. Split the batch, because a smaller batch
                         // is less likely to conflict again.
                         let half = keys.split_off(keys.len().div_ceil(2));
@@ -539,7 +539,7 @@ impl LockAcquisition<'_> {
 
     /// Handles a write conflict in a batch of `keys` keys: records the conflict and takes a new
     /// `for_update_ts`, so that the retry locks the latest versions.
-    async fn overtaken(&mut self, conflict: Error, keys: usize) -> Result<()> {
+    async fn handle_write_conflict(&mut self, conflict: Error, keys: usize) -> Result<()> {
         if keys == 1 && self.conflict.is_some() {
             self.backoff
                 .wait(BackoffReason::Lock, "lock_conflict", conflict.clone())

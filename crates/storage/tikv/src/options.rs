@@ -51,7 +51,7 @@ pub struct TikvOptions {
     pub ingest_job_bytes: usize,
     /// The time that an ingest waits for an unresponsive store before it falls back to writing through the
     /// Raft log.
-    pub store_patience: Duration,
+    pub store_timeout: Duration,
     /// The number of bytes that an ingest writes to one region before splitting it.
     pub ingest_region_bytes: usize,
 }
@@ -76,7 +76,7 @@ impl Default for TikvOptions {
             gc: true,
             gc_life_time: Duration::from_secs(600),
             gc_interval: Duration::from_secs(30),
-            store_patience: Duration::from_secs(10),
+            store_timeout: Duration::from_secs(10),
             ingest_job_bytes: 32 << 20,
             ingest_region_bytes: 96 << 20,
         }

@@ -225,7 +225,7 @@ impl Registry {
 
     /// Aborts the transactions that exceed the maximum age. They stay registered until their owners end them,
     /// because their locks and writes may be gone and they must not commit partially.
-    pub(crate) fn give_up_older_than(&self, age: Duration) {
+    pub(crate) fn abort_older_than(&self, age: Duration) {
         self.undecided
             .lock()
             .retain(|_, (_, since)| since.elapsed() <= age);
@@ -238,7 +238,7 @@ impl Registry {
     }
 
     /// Returns the oldest timestamp that a transaction or ingest on this node may still read at. Transactions
-    /// older than `age` are ignored; see `give_up_older_than`.
+    /// older than `age` are ignored; see `abort_older_than`.
     pub(crate) fn oldest(&self, age: Duration) -> Option<Timestamp> {
         let txns = self.txns.lock();
         let txn = txns.values().find(|t| !t.is_older_than(age)).map(|t| t.start_ts);
@@ -363,7 +363,7 @@ mod tests {
         assert_eq!(registry.oldest(Duration::MAX), Some(Timestamp(8)));
         registry.end_ingest(later);
         assert_eq!(registry.oldest(Duration::ZERO), None);
-        registry.give_up_older_than(Duration::ZERO);
+        registry.abort_older_than(Duration::ZERO);
         assert!(registry.begin(Timestamp(9)).locks.lock().check().is_err());
     }
 }

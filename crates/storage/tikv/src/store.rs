@@ -152,7 +152,7 @@ impl Store for TikvStore {
     }
 
     /// Returns the maximum timestamp, at which TiKV reads the newest version of a key without a call to PD.
-    async fn timestamp_of_one(&self) -> Result<Timestamp> {
+    async fn point_read_timestamp(&self) -> Result<Timestamp> {
         Ok(Timestamp::MAX)
     }
 

@@ -145,14 +145,14 @@ impl StoreConnections {
     }
 
     /// Records that the store did not respond, and returns whether it has been failing for at least
-    /// `store_patience`. Also drops its connections, because it may come back at a different address.
+    /// `store_timeout`. Also drops its connections, because it may come back at a different address.
     pub(crate) fn missed(&self, store_id: u64) -> bool {
         self.forget(store_id);
         let now = Instant::now();
         let mut missing = self.missing.lock();
         let (since, last) = missing.entry(store_id).or_insert((now, now));
         *last = now;
-        now - *since >= self.options.store_patience
+        now - *since >= self.options.store_timeout
     }
 
     pub(crate) fn answered(&self, store_id: u64) {
@@ -160,11 +160,11 @@ impl StoreConnections {
     }
 
     /// Returns one of `stores` that is considered down because it has been failing for at least
-    /// `store_patience`. A store no longer counts as down once its latest failure is older than
-    /// `store_patience`, so that it is tried again.
+    /// `store_timeout`. A store no longer counts as down once its latest failure is older than
+    /// `store_timeout`, so that it is tried again.
     pub(crate) fn absent(&self, stores: impl Iterator<Item = u64>) -> Option<u64> {
         let missing = self.missing.lock();
-        let patience = self.options.store_patience;
+        let patience = self.options.store_timeout;
         let is_away = |store: &u64| {
             let known = missing.get(store);
             known.is_some_and(|(since, last)| since.elapsed() >= patience && last.elapsed() < patience)

@@ -10,7 +10,7 @@ use super::table::Table;
 use crate::peers::{DATABASE, mysql};
 use crate::workload::Index;
 
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct ObservedBuild {
     pub seconds: f64,
@@ -57,7 +57,7 @@ impl Table<'_> {
         looks: &mut Vec<ProgressPoll>,
     ) -> Result<Infallible, String> {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let progress = self.job(id).await?["progress"].take();
             looks.extend(progress["percent"].as_f64().map(|percent| ProgressPoll {
                 at_seconds: began.elapsed().as_secs_f64(),

@@ -172,7 +172,7 @@ async fn round(table: &Table<'_>, load: Load, target: f64) -> Result<PacingRound
 ///
 /// Returns the clients' throughput and latency, and the fraction of one CPU that the thread received.
 async fn beside_a_loop(table: &Table<'_>, rate: Option<f64>) -> Result<(ClientPhaseStats, f64), String> {
-    background::start_steward();
+    background::start_watchdog();
     let (stop, stops) = mpsc::channel::<()>();
     let computing = std::thread::spawn(move || {
         background::enter();

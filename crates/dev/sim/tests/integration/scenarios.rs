@@ -241,11 +241,11 @@ fn errors_during_cancel_are_retried_and_keep_the_cancel_reason() {
 fn objects_listed_late_are_cleaned_up() {
     course(Settings::still(2, 300), |sim| async move {
         let node = owner(&sim);
-        sim.world.objects.lock().set_trouble(BucketFault::ListingLag);
+        sim.world.objects.lock().set_fault(BucketFault::ListingLag);
         let id = submit(&sim, &node, false, jobs::plain_settings()).await;
         synced(&sim, id).await;
         assert!(!sim.world.objects.lock().objects.is_empty(), "nothing was missed");
-        sim.world.objects.lock().set_trouble(BucketFault::None);
+        sim.world.objects.lock().set_fault(BucketFault::None);
     });
 }
 
@@ -311,7 +311,7 @@ fn node_works(sim: &Sim) -> bool {
 #[test]
 fn a_job_that_fails_while_it_is_paused_ends_with_its_error() {
     let mut settings = Settings::still(2, 300);
-    settings.troubles.object_refusals = true;
+    settings.enabled_faults.object_refusals = true;
     course(settings, |sim| async move {
         let node = owner(&sim);
         let duplicates = table::alter("t0", vec![AlterAction::AddIndex(table::index("i", &["b"], true))]);
@@ -325,12 +325,12 @@ fn a_job_that_fails_while_it_is_paused_ends_with_its_error() {
                 .any(|(_, row)| row.windows(11).any(|w| w == b"\"reverting\""))
         };
         until("an object", || !sim.world.objects.lock().objects.is_empty()).await;
-        sim.world.objects.lock().set_trouble(BucketFault::NoDelete);
+        sim.world.objects.lock().set_fault(BucketFault::NoDelete);
         until("the task fails", reverting).await;
         let paused = node.ddl.pause(&[id]).await;
         assert!(paused[0].1.is_ok(), "{paused:?}");
         tokio::time::sleep(Duration::from_secs(1)).await;
-        sim.world.objects.lock().set_trouble(BucketFault::None);
+        sim.world.objects.lock().set_fault(BucketFault::None);
         let job = ended(&sim, id).await;
         assert_eq!(job.error.map(|e| e.code()), Some(1062));
     });
@@ -339,12 +339,12 @@ fn a_job_that_fails_while_it_is_paused_ends_with_its_error() {
 #[test]
 fn long_object_store_outage_rolls_back_the_job_and_leaks_nothing() {
     let mut settings = Settings::still(2, 300);
-    settings.troubles.object_refusals = true;
+    settings.enabled_faults.object_refusals = true;
     course(settings, |sim| async move {
         let node = owner(&sim);
         let id = submit(&sim, &node, false, jobs::plain_settings()).await;
         until("an object", || !sim.world.objects.lock().objects.is_empty()).await;
-        sim.world.objects.lock().set_trouble(BucketFault::Down);
+        sim.world.objects.lock().set_fault(BucketFault::Down);
         let began = tokio::time::Instant::now();
         while live(&sim, id).is_some() {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -357,7 +357,7 @@ fn long_object_store_outage_rolls_back_the_job_and_leaks_nothing() {
         let job = ended(&sim, id).await;
         assert_eq!(job.state, JobState::RollbackDone);
         assert!(!sim.world.objects.lock().objects.is_empty());
-        sim.world.objects.lock().set_trouble(BucketFault::None);
+        sim.world.objects.lock().set_fault(BucketFault::None);
     });
 }
 

@@ -85,7 +85,7 @@ fn nothing_was_lost(job: Job, steps: Steps) {
     );
     assert_eq!(steps["write&ingest"], (6, ROWS));
     assert_eq!(
-        job.taken.map(|taken| (taken.is_shuffled, taken.requests)),
+        job.actual_cost.map(|taken| (taken.is_shuffled, taken.requests)),
         Some((true, 0))
     );
 }
@@ -124,7 +124,7 @@ fn only_a_dead_nodes_ranges_are_rebuilt_through_run_files() {
                 (ROWS / 6..ROWS / 2).contains(&steps["ingest-lost"].1),
                 "{steps:?}"
             );
-            assert!(job.taken.unwrap().objects > 0);
+            assert!(job.actual_cost.unwrap().objects > 0);
         },
     );
 }

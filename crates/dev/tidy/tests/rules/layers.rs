@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use ilmenite_tidy::{Crate, circles, crates, read, root, shown};
+use ilmenite_tidy::{Crate, crates, cycles, read, root, shown};
 
 /// The maximum number of modules in a dependency cycle within one crate.
 const MAX_CIRCLE: usize = 6;
@@ -167,13 +167,13 @@ fn module_dependency_cycles_are_small() {
     for of in crates() {
         let listed = DISPATCHERS.iter().filter(|(name, ..)| *name == of.name);
         let dispatchers: Vec<&str> = listed.map(|(_, module, _)| *module).collect();
-        for circle in circles(&of, &dispatchers) {
-            if circle.len() > MAX_CIRCLE {
+        for cycle in cycles(&of, &dispatchers) {
+            if cycle.len() > MAX_CIRCLE {
                 large.push(format!(
                     "{}: {} modules form a dependency cycle: {}",
                     of.name,
-                    circle.len(),
-                    circle.join(", ")
+                    cycle.len(),
+                    cycle.join(", ")
                 ));
             }
         }
@@ -186,9 +186,9 @@ fn every_listed_dispatcher_is_in_a_large_cycle() {
     let crates = crates();
     for (name, module, _) in DISPATCHERS {
         let of = crates.iter().find(|of| of.name == *name).expect(name);
-        let is_large = |circle: &Vec<String>| circle.len() > MAX_CIRCLE && circle.iter().any(|m| m == module);
+        let is_large = |cycle: &Vec<String>| cycle.len() > MAX_CIRCLE && cycle.iter().any(|m| m == module);
         assert!(
-            circles(of, &[]).iter().any(is_large),
+            cycles(of, &[]).iter().any(is_large),
             "{name}: {module} needs no exception; remove it"
         );
     }
@@ -214,6 +214,6 @@ fn imports_inside_function_bodies_count_as_dependencies() {
         dir,
         knows: Vec::new(),
     };
-    assert_eq!(circles(&of, &[]), [["a", "b"]]);
-    assert!(circles(&of, &["a"]).is_empty());
+    assert_eq!(cycles(&of, &[]), [["a", "b"]]);
+    assert!(cycles(&of, &["a"]).is_empty());
 }

@@ -19,10 +19,11 @@ use std::time::{Duration, Instant};
 use super::statements;
 use super::thread::{Thread, processors};
 
-/// The polling intervals of the watchdog that schedules background threads: `LOOK` while those threads are
-/// working, and `REST` while they are idle and the watchdog only measures the statement rate.
-const LOOK: Duration = Duration::from_millis(25);
-const REST: Duration = Duration::from_secs(1);
+/// The polling intervals of the watchdog that schedules background threads: `POLL_INTERVAL` while those
+/// threads are working, and `IDLE_POLL_INTERVAL` while they are idle and the watchdog only measures the
+/// statement rate.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum window for measuring the statement rate, and the lowest statement rate at which background
 /// threads are kept off one CPU.
 const COUNTED: Duration = Duration::from_millis(200);
@@ -40,7 +41,7 @@ const LONGEST_RESPITE: u32 = 256;
 /// channel, because that takes a lock that a starving thread may hold.
 struct WatchdogHandle {
     enrolled: Sender<Weak<Thread>>,
-    steward: std::thread::Thread,
+    watchdog: std::thread::Thread,
 }
 
 /// The handle of the watchdog that schedules background threads. It is `None` if the watchdog thread failed
@@ -59,7 +60,7 @@ thread_local! {
 /// Starts the watchdog thread, which manages the CPU affinity and scheduling class of background threads.
 /// Call this function once, from a normal-priority thread, in a process that serves statements. Without the
 /// watchdog, the scheduling of background threads is left to the OS.
-pub fn start_steward() {
+pub fn start_watchdog() {
     DOOR.get_or_init(|| {
         // Cache the CPU count before any thread's affinity is restricted.
         crate::cpu::count();
@@ -68,7 +69,7 @@ pub fn start_steward() {
         match thread.spawn(move || StarvationWatchdog::new().run(&heard)) {
             Ok(started) => Some(WatchdogHandle {
                 enrolled,
-                steward: started.thread().clone(),
+                watchdog: started.thread().clone(),
             }),
             Err(error) => {
                 tracing::warn!(%error, "cannot start the watchdog thread for background work; index builds may increase \
@@ -81,13 +82,13 @@ pub fn start_steward() {
 
 /// Wakes the watchdog. `Some` registers a new background thread. `None` reports that background work has
 /// resumed after an idle period.
-fn tell(news: Option<Weak<Thread>>) {
+fn wake_watchdog(news: Option<Weak<Thread>>) {
     if let Some(Some(door)) = DOOR.get() {
         if let Some(thread) = news {
             // Sending fails only if the watchdog has exited. The thread's scheduling is then left to the OS.
             let _ = door.enrolled.send(thread);
         }
-        door.steward.unpark();
+        door.watchdog.unpark();
     }
 }
 
@@ -102,7 +103,7 @@ pub(super) fn enrol() {
     ENROLLED.with(|enrolled| {
         let thread = enrolled.get_or_init(|| Arc::new(Thread::current()));
         if Arc::weak_count(thread) == 0 {
-            tell(Some(Arc::downgrade(thread)));
+            wake_watchdog(Some(Arc::downgrade(thread)));
         }
     });
 }
@@ -112,7 +113,7 @@ pub(super) fn enrol() {
 pub(super) fn at_work() -> bool {
     HAS_WORKED.store(true, Ordering::Relaxed);
     if IS_RESTING.swap(false, Ordering::Relaxed) {
-        tell(None);
+        wake_watchdog(None);
     }
     ARE_OF_IDLE_CLASS.load(Ordering::Relaxed)
 }
@@ -191,19 +192,23 @@ impl StarvationWatchdog {
         let mut place = ThreadPlacement::default();
         loop {
             self.wards.extend(heard.try_iter().map(WatchedThread::new));
-            if self.worked.is_none() || self.looked.elapsed() >= LOOK {
-                place = self.look(place);
+            if self.worked.is_none() || self.looked.elapsed() >= POLL_INTERVAL {
+                place = self.poll(place);
             }
             ARE_OF_IDLE_CLASS.store(place.is_of_idle_class, Ordering::Relaxed);
             self.put(place);
-            let pause = if self.worked.is_some() { LOOK } else { REST };
+            let pause = if self.worked.is_some() {
+                POLL_INTERVAL
+            } else {
+                IDLE_POLL_INTERVAL
+            };
             std::thread::park_timeout(pause.saturating_sub(self.looked.elapsed()));
         }
     }
 
     /// Samples the statement rate and checks whether background threads are starving. Returns the CPU
     /// affinity and scheduling class that they should now have.
-    fn look(&mut self, so_far: ThreadPlacement) -> ThreadPlacement {
+    fn poll(&mut self, so_far: ThreadPlacement) -> ThreadPlacement {
         let now = Instant::now();
         let passed = now - std::mem::replace(&mut self.looked, now);
         let (since, before) = self.counted;
@@ -215,10 +220,10 @@ impl StarvationWatchdog {
         if HAS_WORKED.swap(false, Ordering::Relaxed) {
             self.worked = Some(now);
         }
-        self.worked = self.worked.filter(|worked| now - *worked < REST);
+        self.worked = self.worked.filter(|worked| now - *worked < IDLE_POLL_INTERVAL);
         IS_RESTING.store(self.worked.is_none(), Ordering::Relaxed);
         let is_wanting = so_far.is_of_idle_class && self.is_wanting(passed);
-        let are_fed = self.hunger.look(is_wanting);
+        let are_fed = self.hunger.poll(is_wanting);
         // When background work stops, the watchdog polls too rarely to detect starvation, so no thread may
         // stay in the idle scheduling class.
         let step_aside = self.are_many && self.worked.is_some();
@@ -297,7 +302,7 @@ struct StarvationTracker {
 impl StarvationTracker {
     /// Records one poll and returns whether threads may use the idle class. Starvation counts only if two
     /// consecutive polls see it, because a single poll may catch a thread that has just woken up.
-    fn look(&mut self, is_wanting: bool) -> bool {
+    fn poll(&mut self, is_wanting: bool) -> bool {
         if std::mem::replace(&mut self.was_wanting, is_wanting) && is_wanting {
             self.respite = match self.fed <= FIRST_RESPITE {
                 true => (self.respite * 2).clamp(FIRST_RESPITE, LONGEST_RESPITE),
@@ -322,8 +327,8 @@ mod tests {
     /// the normal class after each starvation.
     fn respites(hunger: &mut StarvationTracker, times: usize) -> Vec<usize> {
         let respite = |_| {
-            while hunger.look(true) {}
-            1 + std::iter::repeat_with(|| hunger.look(false))
+            while hunger.poll(true) {}
+            1 + std::iter::repeat_with(|| hunger.poll(false))
                 .take_while(|is_fed| !is_fed)
                 .count()
         };
@@ -333,30 +338,30 @@ mod tests {
     #[test]
     fn repeated_starvation_extends_the_time_in_the_normal_class() {
         let mut hunger = StarvationTracker::default();
-        assert!((0..20).all(|look| hunger.look(look % 2 == 0)), "once is chance");
+        assert!((0..20).all(|look| hunger.poll(look % 2 == 0)), "once is chance");
         assert_eq!(respites(&mut hunger, 8), [4, 8, 16, 32, 64, 128, 256, 256]);
-        assert!((0..10).all(|_| hunger.look(false)));
+        assert!((0..10).all(|_| hunger.poll(false)));
         assert_eq!(respites(&mut hunger, 1), [4], "a burst costs little");
     }
 
     #[test]
     fn background_threads_leave_one_cpu_free_only_under_heavy_load() {
         std::thread::spawn(|| {
-            let (mut steward, thread) = (StarvationWatchdog::new(), Arc::new(Thread::current()));
-            steward.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
+            let (mut watchdog, thread) = (StarvationWatchdog::new(), Arc::new(Thread::current()));
+            watchdog.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
             let mut after = |statements: u32, ago: Duration| {
-                steward.counted = (Instant::now() - ago, super::statements());
+                watchdog.counted = (Instant::now() - ago, super::statements());
                 (0..statements).for_each(|_| crate::background::note_statement());
-                steward.worked = Some(Instant::now());
-                let place = steward.look(ThreadPlacement::default());
-                steward.put(place);
+                watchdog.worked = Some(Instant::now());
+                let place = watchdog.poll(ThreadPlacement::default());
+                watchdog.put(place);
                 let processors = rustix::thread::sched_getaffinity(None).unwrap();
                 (processors, thread.is_of_usual_class())
             };
             let (all, fewer) = (processors(false).unwrap(), processors(true).unwrap());
             let is_usual = thread.is_of_usual_class();
             let (may, beside) = (may_use_idle_class(), after(100_000, COUNTED));
-            assert_eq!(after(1, 5 * REST), (all, is_usual));
+            assert_eq!(after(1, 5 * IDLE_POLL_INTERVAL), (all, is_usual));
             assert_eq!(beside, (fewer, is_usual && !may));
         })
         .join()
@@ -383,15 +388,15 @@ mod tests {
                 tell.send(Thread::current()).unwrap();
                 spin();
             });
-            let (mut steward, thread) = (StarvationWatchdog::new(), Arc::new(told.recv().unwrap()));
-            steward.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
+            let (mut watchdog, thread) = (StarvationWatchdog::new(), Arc::new(told.recv().unwrap()));
+            watchdog.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
             let mut place = ThreadPlacement::default();
             let is_taken_back = (0..200).any(|_| {
-                (steward.counted.0, steward.worked) = (Instant::now(), Some(Instant::now()));
-                steward.are_many = true;
-                place = steward.look(place);
-                steward.put(place);
-                std::thread::sleep(LOOK);
+                (watchdog.counted.0, watchdog.worked) = (Instant::now(), Some(Instant::now()));
+                watchdog.are_many = true;
+                place = watchdog.poll(place);
+                watchdog.put(place);
+                std::thread::sleep(POLL_INTERVAL);
                 !place.is_of_idle_class
             });
             ends.store(true, Ordering::Relaxed);

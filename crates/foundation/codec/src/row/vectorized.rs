@@ -16,7 +16,7 @@ use ilmenite_types::decimal::{Decimal64Decoder, Decimal128Decoder};
 use ilmenite_types::{Column, Result, Time, TimeKind};
 
 /// The maximum number of rows from which one call of `alike_cells` decodes a column.
-const AT_ONCE: usize = 32;
+const ROWS_PER_BATCH: usize = 32;
 
 /// A batch of encoded rows from a scan, stored contiguously in one buffer.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl StoredRows {
         out: &mut Vec<T>,
         read: impl Fn(&[u8], Range<usize>) -> Option<T>,
     ) -> usize {
-        let (mut values, mut left) = ([T::default(); AT_ONCE], named);
+        let (mut values, mut left) = ([T::default(); ROWS_PER_BATCH], named);
         while let Some(alike @ 1..) = self.alike_cells(left, place, &mut values, &read) {
             out.extend_from_slice(&values[..alike]);
             left = &left[alike..];
@@ -53,15 +53,15 @@ impl StoredRows {
         named.len() - left.len()
     }
 
-    /// Decodes one column from the first requested rows, up to `AT_ONCE` of them, as long as they have the
-    /// same row header. Returns the number of rows decoded.
+    /// Decodes one column from the first requested rows, up to `ROWS_PER_BATCH` of them, as long as they have
+    /// the same row header. Returns the number of rows decoded.
     // Not inlined, so that each loop gets its own leaf function and can keep its state in registers.
     #[inline(never)]
     fn alike_cells<T>(
         &self,
         named: &[u32],
         (id, near): (u8, usize),
-        values: &mut [T; AT_ONCE],
+        values: &mut [T; ROWS_PER_BATCH],
         read: &impl Fn(&[u8], Range<usize>) -> Option<T>,
     ) -> Option<usize> {
         let (data, entries) = (&self.data[..], &self.entries[..]);
@@ -70,7 +70,7 @@ impl StoredRows {
             let (_, mid, end) = *entries.get(row as usize)?;
             read(data, cells.find(data, mid, end)?)
         };
-        let named = &named[..named.len().min(AT_ONCE)];
+        let named = &named[..named.len().min(ROWS_PER_BATCH)];
         for (nth, row) in named.iter().enumerate() {
             let Some(value) = value_of(*row) else {
                 return Some(nth);

@@ -144,7 +144,7 @@ impl AggregateState {
 
     /// Removes a previously added row from the accumulator. Returns `false` if that cannot be done exactly,
     /// in which case the caller must discard the accumulator.
-    pub fn take_back(&mut self, call: &AggregateCall, row: &[Datum], ctx: &EvalContext) -> Result<bool> {
+    pub fn retract(&mut self, call: &AggregateCall, row: &[Datum], ctx: &EvalContext) -> Result<bool> {
         if self.distinct.is_some() {
             return Ok(false);
         }

@@ -43,7 +43,7 @@ impl<'a> Args<'a> {
         let arg = &self.expr.args[at];
         match arg.hex_number() {
             Some(number) => Ok(Cow::Owned(Datum::UInt(number))),
-            None => Ok(arg.as_moment(arg.eval_for_number(self.row, self.ctx)?)),
+            None => Ok(arg.coerce_temporal(arg.eval_for_number(self.row, self.ctx)?)),
         }
     }
 
@@ -51,7 +51,7 @@ impl<'a> Args<'a> {
     /// date or time that was returned as a string, as by date arithmetic on a string, is converted back to a
     /// temporal value.
     pub(super) fn by_name(&self, at: usize) -> Result<Option<Datum>> {
-        let datum = self.expr.args[at].as_moment(self.datum(at)?);
+        let datum = self.expr.args[at].coerce_temporal(self.datum(at)?);
         Ok(match &*datum {
             Datum::Null => None,
             known => Some(value::by_name(known, self.ty(at)).into_owned()),

@@ -130,7 +130,7 @@ fn vectorized_evaluation_matches_row_evaluation() {
         let named: Vec<u32> = (0..ROWS as u32).step_by(step).collect();
         for text in EXPRESSIONS {
             let expr = build_in(&mut table(), text).unwrap();
-            assert!(expr.suits_columns(), "{text}");
+            assert!(expr.is_vectorizable(), "{text}");
             let by_row: Result<Vec<Datum>> = named
                 .iter()
                 .map(|at| expr.eval(&rows[*at as usize], &context()))

@@ -104,7 +104,7 @@ impl TargetTable {
             (None, Some(index)) => index.columns.iter().map(|part| part.offset).collect(),
             (None, None) => Vec::new(),
         };
-        let is_partitioned = table.partition.is_some() || table.new_division.is_some();
+        let is_partitioned = table.partition.is_some() || table.repartition_target.is_some();
         let is_derived = |column: &ColumnInfo| match column.is_virtual() {
             true => is_partitioned && column.is_shown(),
             false => column.is_generated() && !column.is_shown(),

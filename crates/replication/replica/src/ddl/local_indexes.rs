@@ -58,7 +58,7 @@ pub(super) fn make_way(
         // A local index could serve a new foreign key, but the source creates an index for it.
         let implied = subjobs
             .iter()
-            .filter(|subjob| subjob.stands_in_for.is_none())
+            .filter(|subjob| subjob.shadow_of.is_none())
             .map(|subjob| &subjob.action);
         actions.extend(implied.filter(|action| matches!(action, AlterAction::AddIndex(spec) if spec.implicit && !spec.columns.is_empty())).cloned());
     }

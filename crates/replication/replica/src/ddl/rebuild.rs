@@ -225,7 +225,7 @@ impl Follower<'_> {
             }
             partition_ids = Some(claimed);
         }
-        for private in &mut ctx.own_tables.tables {
+        for private in &mut ctx.temp_tables.tables {
             private.info = Arc::new(loadable(table.clone()));
         }
         // If this fails or is dropped, the background cleanup deletes the private table.

@@ -291,7 +291,7 @@ pub fn own_path(table: &TableInfo, key: &ForeignKey) -> Result<KeyPath> {
 
 /// Rejects a change that converts or rounds the values of a foreign key's child or parent column. Rows could
 /// otherwise end up referencing different rows, or none.
-pub fn check_tied_values(before: &TableInfo, after: &TableInfo) -> Result<()> {
+pub fn check_foreign_key_values(before: &TableInfo, after: &TableInfo) -> Result<()> {
     let keys = &before.foreign_keys;
     let own = keys
         .own

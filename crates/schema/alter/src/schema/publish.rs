@@ -46,7 +46,7 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
 }
 
 fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
-    if let Some(of) = subjob.stands_in_for {
+    if let Some(of) = subjob.shadow_of {
         return settle_copy(table, subjob, of);
     }
     for id in subjob.dropped_indexes() {
@@ -148,7 +148,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
 
 fn convert_texts(table: &mut TableInfo, collation: Collation) -> Result<()> {
     for column in table.columns.iter_mut().filter(|c| is_text(c)) {
-        make_room(&mut column.field_type, collation);
+        widen_text_type(&mut column.field_type, collation);
         set_collation(&mut column.field_type, collation);
     }
     let texts = table.public_columns().filter(|c| is_text(c));
@@ -196,13 +196,13 @@ fn add_index(table: &mut TableInfo, id: IndexId, primary: bool) -> Result<()> {
 
 /// Makes an index that was dropped and retained for undo public again.
 fn restore_index(table: &mut TableInfo, id: IndexId) -> Result<()> {
-    let at = table.kept_indexes.iter().position(|kept| kept.index.id == id);
+    let at = table.retained_indexes.iter().position(|kept| kept.index.id == id);
     let at = at.ok_or_else(|| {
         DdlError::bug(format!(
             "index {id}, which was dropped and retained for undo, is missing from the table"
         ))
     })?;
-    let kept = table.kept_indexes.remove(at);
+    let kept = table.retained_indexes.remove(at);
     table.indexes.push(kept.index);
     add_index(table, id, false)
 }
@@ -267,7 +267,7 @@ fn modify_column(
 
 /// Widens a TEXT type to the next larger one if the new character set has longer characters. TEXT limits are
 /// in bytes, so this keeps the column able to hold as many characters as before.
-fn make_room(ty: &mut FieldType, collation: Collation) {
+fn widen_text_type(ty: &mut FieldType, collation: Collation) {
     if collation.charset().max_len > ty.charset().max_len {
         (ty.tp, ty.flen) = match ty.tp {
             TypeCode::TinyBlob => (TypeCode::Blob, 65_535),

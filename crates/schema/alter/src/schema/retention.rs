@@ -58,7 +58,7 @@ fn bears_kept(action: &AlterAction) -> bool {
 /// action would invalidate them, and any indexes and columns whose undo window has expired.
 pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
     if !actions.iter().all(bears_kept) {
-        table.kept_indexes.clear();
+        table.retained_indexes.clear();
     }
     for action in actions {
         if let AlterAction::ForgetKept {
@@ -69,7 +69,7 @@ pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
             table
                 .kept_columns
                 .retain(|kept| kept.until_ms > *columns_until_ms);
-            table.kept_indexes.retain(|kept| kept.until_ms > *until_ms);
+            table.retained_indexes.retain(|kept| kept.until_ms > *until_ms);
         }
     }
 }
@@ -92,12 +92,14 @@ pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, u
             .position(|index| Some(index.id) == subjob.index_id && can_be_kept(table, index));
         if let Some(at) = at {
             let index = table.indexes.remove(at);
-            table.kept_indexes.push(RetainedIndex { index, job, until_ms });
+            table
+                .retained_indexes
+                .push(RetainedIndex { index, job, until_ms });
             subjob.keeps = true;
         }
     }
-    let beyond = table.kept_indexes.len().saturating_sub(MAX_KEPT);
-    table.kept_indexes.drain(..beyond);
+    let beyond = table.retained_indexes.len().saturating_sub(MAX_KEPT);
+    table.retained_indexes.drain(..beyond);
 }
 
 /// Retains the values of the columns that a job drops, so that the drop can be undone. `zone` is the

@@ -25,8 +25,8 @@ pub struct SubJob {
     pub index_ids: Vec<IndexId>,
     /// Set if this subjob is not a clause of the statement, but builds a hidden replacement (shadow copy) for
     /// a column or index that the statement changes. It holds the id of the original column or index.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stands_in_for: Option<i64>,
+    #[serde(rename = "stands_in_for", default, skip_serializing_if = "Option::is_none")]
+    pub shadow_of: Option<i64>,
     /// Whether the dropped index is retained so that the drop can be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps: bool,
@@ -47,7 +47,7 @@ impl SubJob {
             column_id: about.column_id,
             foreign_key_id: about.foreign_key_id,
             index_ids: about.index_ids,
-            stands_in_for: None,
+            shadow_of: None,
             keeps: false,
             fills_from_default: false,
             skipped,

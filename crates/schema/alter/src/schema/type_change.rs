@@ -81,7 +81,7 @@ pub(super) fn begin_retype(
 
 fn stand_in(action: AlterAction, about: ResolvedIds, of: i64) -> SubJob {
     SubJob {
-        stands_in_for: Some(of),
+        shadow_of: Some(of),
         ..SubJob::new(action, about, None)
     }
 }

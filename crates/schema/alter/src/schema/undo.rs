@@ -41,7 +41,7 @@ pub fn reversible(
     // Detect the rebuild of an index that loses a dropped column. It needs no undo record here, because
     // `dropped_columns` records it with the column.
     let loses_column = |subjob: &SubJob| {
-        let rebuilt = subjob.stands_in_for.filter(|_| subjob.added_index().is_some());
+        let rebuilt = subjob.shadow_of.filter(|_| subjob.added_index().is_some());
         rebuilt
             .and_then(|id| before.index_by_id(id))
             .is_some_and(has_dropped)
@@ -52,7 +52,7 @@ pub fn reversible(
     let others = subjobs.iter().filter(is_other).map(|subjob| {
         let id = subjob.index_id.unwrap_or_default();
         match &subjob.action {
-            _ if subjob.stands_in_for.is_some() => None,
+            _ if subjob.shadow_of.is_some() => None,
             AlterAction::AddIndex(spec) if !spec.primary => Some(ReversibleChange::AddIndex(id)),
             AlterAction::DropIndex { .. } => {
                 let index = before.index_by_id(id).filter(|index| !index.primary)?;
@@ -134,9 +134,7 @@ fn dropped_columns(before: &TableInfo, subjobs: &[SubJob]) -> Option<Vec<Reversi
             index.id,
             Box::new(spec_of(before, index)?),
         ));
-        let rebuilds = subjobs
-            .iter()
-            .filter(|subjob| subjob.stands_in_for == Some(index.id));
+        let rebuilds = subjobs.iter().filter(|subjob| subjob.shadow_of == Some(index.id));
         changes.extend(
             rebuilds
                 .filter_map(SubJob::added_index)

@@ -29,12 +29,12 @@ impl ReadPass<'_> {
             BackfillRowSource::Table => {
                 self.expect(u64::MAX).await?;
                 if let Some(copying) = &mut self.copying {
-                    copying.rows_stay = import.found.in_place;
+                    copying.rows_stay = import.state.in_place;
                 }
                 self.read(None, state).await?;
             }
             BackfillRowSource::Files(parts) => {
-                output.remarks = self.read_files(import, parts, progress).await?;
+                output.diagnostics = self.read_files(import, parts, progress).await?;
                 output.rows = progress.rows;
             }
             BackfillRowSource::AsRead(as_read) => {
@@ -59,7 +59,7 @@ impl ReadPass<'_> {
                     progress.bytes += rows.bytes() as u64;
                     self.of.report(*progress);
                 }
-                (output.remarks, output.conflicting) = (as_read.remarks.clone(), remaining.left_out);
+                (output.diagnostics, output.conflicting) = (as_read.diagnostics.clone(), remaining.left_out);
             }
         }
         Ok(())
@@ -113,7 +113,7 @@ impl ReadPass<'_> {
             bytes: 0..0,
             failure: None,
         };
-        let mut remarks = ImportDiagnostics::default();
+        let mut diagnostics = ImportDiagnostics::default();
         for (file, range) in parts {
             importing.bytes = importing.bytes.end..importing.bytes.end + (range.end - range.start);
             let uri = engine.source_uri(meta.job_id).await?;
@@ -128,9 +128,9 @@ impl ReadPass<'_> {
             if let Some(failure) = importing.failure {
                 return Err(failure);
             }
-            remarks.add(&made?);
+            diagnostics.add(&made?);
         }
-        Ok(remarks)
+        Ok(diagnostics)
     }
 }
 

@@ -21,7 +21,7 @@ use crate::meta::INGEST_STEP;
 
 /// The interval between checks for buffered shuffle entries that are no longer needed or whose memory a
 /// subtask is waiting for. It is also the timeout for listing tasks in the store.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The metadata sent with a shuffle batch, which identifies the batch's destination and sender.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -186,12 +186,12 @@ impl Inboxes {
             if self.all.lock().is_empty() {
                 self.filled.notified().await;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             // Collect the ids of the tasks that have buffered entries before listing the tasks in the store.
             // Each of these tasks existed before the listing, so if it is missing from the list, it has been
             // deleted.
             let known: Vec<TaskId> = self.all.lock().keys().map(|(id, _)| *id).collect();
-            let listed = tokio::time::timeout(LOOK, tasks.list()).await;
+            let listed = tokio::time::timeout(POLL_INTERVAL, tasks.list()).await;
             let listed = listed.ok().and_then(Result::ok);
             if let Some(listed) = &listed {
                 let needs = |task: &Task| !task.state.is_final() && task.step <= Some(INGEST_STEP);

@@ -77,11 +77,14 @@ impl ShuffleLayout {
         if threads.is_empty() {
             return Err("no node is available to sort the index entries".into());
         }
-        let at_once = parts.clamp(1, threads.len() as u64);
+        let parallelism = parts.clamp(1, threads.len() as u64);
         let (mut ranges, mut held_bytes) = (Vec::new(), vec![0; sorters.len()]);
         for mut index in indexes {
             let bytes = index.bytes + index.entries * ShuffleBatch::ENTRY_BYTES as u64;
-            let wanted = bytes.div_ceil(MAX_RANGE_BYTES).max(1).next_multiple_of(at_once);
+            let wanted = bytes
+                .div_ceil(MAX_RANGE_BYTES)
+                .max(1)
+                .next_multiple_of(parallelism);
             index.keys.sort_unstable();
             let points = split_points(&index.keys, wanted.min(MAX_RANGES as u64) as usize);
             let range_bytes = bytes / (points.len() as u64 + 1);

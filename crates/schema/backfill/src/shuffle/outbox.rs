@@ -14,7 +14,7 @@ use super::ShuffleLayout;
 use super::inbox::ShuffleBatchLabel;
 use crate::Backfill;
 use crate::meta::cancelled;
-use crate::sizing::{PARCEL_SPARE_BYTES, PARCELS_IN_FLIGHT, parcel_bytes};
+use crate::sizing::{SHUFFLE_BATCH_SPARE_BYTES, SHUFFLE_BATCHES_IN_FLIGHT, shuffle_batch_bytes};
 
 /// The timeout for sending one batch. After a timeout, the subtask sends nothing more to that node.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ pub(crate) struct Outbox<'a> {
     /// For each index, the positions of its ranges and the digest of all its entries.
     indexes: Vec<(Range<usize>, EntryDigest)>,
     ranges: Vec<RangeSendBuffer>,
-    parcel_bytes: usize,
+    shuffle_batch_bytes: usize,
     in_flight: JoinSet<(usize, PushOutcome)>,
 }
 
@@ -62,7 +62,7 @@ impl<'a> Outbox<'a> {
             layout,
             indexes: indexes.collect(),
             ranges: layout.ranges.iter().map(|_| RangeSendBuffer::default()).collect(),
-            parcel_bytes: parcel_bytes(layout.ranges.len()),
+            shuffle_batch_bytes: shuffle_batch_bytes(layout.ranges.len()),
             in_flight: JoinSet::new(),
         }
     }
@@ -77,7 +77,7 @@ impl<'a> Outbox<'a> {
         let range = self.layout.find(of_index, key);
         let filling = &mut self.ranges[range];
         filling.entries += 1;
-        if filling.parcel.entries() == 0 || !filling.parcel.has_room(key, value, self.parcel_bytes) {
+        if filling.parcel.entries() == 0 || !filling.parcel.has_room(key, value, self.shuffle_batch_bytes) {
             return Some(range);
         }
         filling.parcel.push(key, value);
@@ -92,7 +92,7 @@ impl<'a> Outbox<'a> {
     ) -> Result<(), TaskError> {
         self.send(range).await?;
         let parcel = &mut self.ranges[range].parcel;
-        *parcel = ShuffleBatch::with_capacity(self.parcel_bytes + PARCEL_SPARE_BYTES);
+        *parcel = ShuffleBatch::with_capacity(self.shuffle_batch_bytes + SHUFFLE_BATCH_SPARE_BYTES);
         parcel.push(key, value);
         Ok(())
     }
@@ -115,7 +115,7 @@ impl<'a> Outbox<'a> {
 
     async fn send(&mut self, range: usize) -> Result<(), TaskError> {
         // Allow only one batch per range in flight, so that a range's batches arrive in order.
-        while self.ranges[range].is_in_flight || self.in_flight.len() >= PARCELS_IN_FLIGHT {
+        while self.ranges[range].is_in_flight || self.in_flight.len() >= SHUFFLE_BATCHES_IN_FLIGHT {
             self.wait_for_one().await?;
         }
         let (filling, owner) = (&mut self.ranges[range], self.layout.owner_of(range));

@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 use ilmenite_alter::DdlError;
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
-use ilmenite_sort::sort_parcels;
+use ilmenite_sort::sort_shuffle_batches;
 use ilmenite_task::{
     Cleanup, GatherInput, PAGE_SUBTASKS, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind,
 };
@@ -179,7 +179,7 @@ async fn ingest_range(
         Some(InboxContents::Sorted(sorted)) => sorted,
         Some(InboxContents::Parcels(parcels)) => {
             let (parcels, memory) = parcels.into_iter().unzip();
-            let (entries, duplicates) = sort_parcels(parcels, meta.duplicates(range.index_id));
+            let (entries, duplicates) = sort_shuffle_batches(parcels, meta.duplicates(range.index_id));
             Box::new(SortedShuffleRange {
                 entries: entries.with_key_prefix(&prefix),
                 duplicates,

@@ -25,11 +25,11 @@ pub struct RepartitionTarget {
 
 impl TableInfo {
     /// Returns the table's definition as it will be after the repartitioning in progress, if there is one.
-    pub fn divided_anew(&self) -> Option<TableInfo> {
-        let new = self.new_division.as_ref()?;
+    pub fn after_repartitioning(&self) -> Option<TableInfo> {
+        let new = self.repartition_target.as_ref()?;
         let mut table = TableInfo {
             partition: new.partition.clone(),
-            new_division: None,
+            repartition_target: None,
             ..self.clone()
         };
         for index in &mut table.indexes {

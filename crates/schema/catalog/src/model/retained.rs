@@ -76,12 +76,12 @@ impl TableInfo {
     }
 
     pub fn kept_index(&self, id: IndexId) -> Option<&RetainedIndex> {
-        self.kept_indexes.iter().find(|kept| kept.index.id == id)
+        self.retained_indexes.iter().find(|kept| kept.index.id == id)
     }
 
     /// Returns the table's indexes, including dropped indexes that are retained for undo.
     pub(super) fn all_indexes(&self) -> impl Iterator<Item = &IndexInfo> {
-        let kept = self.kept_indexes.iter().map(|kept| &kept.index);
+        let kept = self.retained_indexes.iter().map(|kept| &kept.index);
         self.indexes.iter().chain(kept)
     }
 }

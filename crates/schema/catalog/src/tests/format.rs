@@ -133,7 +133,7 @@ async fn upgrade_from_format_2_keeps_locks_and_deletes_sync_requests() {
         table_id: 7,
         mode: LockMode::Read,
         holders: vec![LockHolder::Job(9)],
-        writers_gone: true,
+        writers_drained: true,
     };
     // The second iteration simulates a crash after the upgrade step has converted the rows, but before the
     // new format number is written.

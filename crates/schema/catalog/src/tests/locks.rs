@@ -9,7 +9,7 @@ async fn lock(node: &Catalog, holder: &LockHolder, tables: &[(TableId, Option<Lo
         locks.remove(&table_id);
         if let Some(mode) = mode {
             let lock = TableLock {
-                writers_gone: false,
+                writers_drained: false,
                 table_id,
                 mode,
                 holders: vec![holder.clone()],

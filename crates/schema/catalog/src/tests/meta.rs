@@ -255,7 +255,7 @@ fn settled_strips_in_progress_schema_changes() {
     changing.columns.push(added);
     let mut dropped = index(4, "i4", 1);
     dropped.state = SchemaState::DeleteOnly;
-    changing.kept_indexes.push(RetainedIndex {
+    changing.retained_indexes.push(RetainedIndex {
         index: dropped.clone(),
         job: 1,
         until_ms: 1,

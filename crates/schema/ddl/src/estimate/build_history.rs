@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use serde::{Deserialize, Serialize};
@@ -63,6 +64,8 @@ pub(crate) struct BuildHistory {
     builds: Vec<BuildRecord>,
 }
 
+json_codec!(BuildHistory);
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct BuildRecord {
     through_storage: bool,
@@ -85,12 +88,12 @@ struct WeightedValue {
 }
 
 /// Returns the weighted, trimmed geometric mean, or `None` if the total weight is 0.
-fn middle(mut told: Vec<WeightedValue>) -> Option<f64> {
-    told.sort_by(|a, b| a.value.total_cmp(&b.value));
-    let all: f64 = told.iter().map(|told| told.weight).sum();
+fn middle(mut samples: Vec<WeightedValue>) -> Option<f64> {
+    samples.sort_by(|a, b| a.value.total_cmp(&b.value));
+    let all: f64 = samples.iter().map(|sample| sample.weight).sum();
     let (from, to) = (all * LEFT_OUT, all * (1.0 - LEFT_OUT));
     let (mut before, mut logs) = (0.0_f64, 0.0_f64);
-    for WeightedValue { value, weight } in told {
+    for WeightedValue { value, weight } in samples {
         let within = (before + weight).min(to) - before.max(from);
         logs += within.max(0.0) * value.ln();
         before += weight;
@@ -196,9 +199,9 @@ impl BuildHistory {
                 false => build.idle_waits_seconds(),
             };
             waits.push(WeightedValue { value, weight });
-            for (of_step, mut told) in rates.iter_mut().zip(build.rates()) {
-                told.weight *= weight;
-                of_step.push(told);
+            for (of_step, mut sample) in rates.iter_mut().zip(build.rates()) {
+                sample.weight *= weight;
+                of_step.push(sample);
             }
         }
         let mut steps = cost.supposed_seconds;
@@ -212,7 +215,7 @@ impl BuildHistory {
 impl BuildRecord {
     /// Extracts the timings of a finished job, or returns `None` if they are useless for predictions.
     fn of(job: &Job) -> Option<BuildRecord> {
-        let (mut reckoned, taken) = job.estimated.zip(job.taken)?;
+        let (mut reckoned, taken) = job.estimated.zip(job.actual_cost)?;
         let seconds: f64 = taken.step_seconds.iter().sum();
         // The duration of a build with a write speed limit reflects that limit and not the machine's speed.
         // Such a build is not recorded, even if the limit was removed while it ran.

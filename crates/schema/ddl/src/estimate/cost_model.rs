@@ -59,7 +59,7 @@ pub(crate) struct BuildStrategy {
 impl BuildStrategy {
     /// Fills in the predicted times of `cost`. Returns the number of earlier builds on which the prediction
     /// is based.
-    pub(crate) fn foretell(
+    pub(crate) fn predict_cost(
         &self,
         cost: &mut BuildCost,
         workers: &AvailableWorkers,
@@ -129,20 +129,20 @@ impl BuildStrategy {
         let ingested = of_entries(ingesting) + unpacked;
         // Computes the effective parallelism. The last wave of subtasks takes as long as a full wave, however
         // few subtasks it has.
-        let at_once = |subtasks: u64| {
+        let parallelism = |subtasks: u64| {
             let subtasks = subtasks.max(1);
             subtasks as f64 / subtasks.div_ceil(u64::from(workers.threads)) as f64
         };
         let seconds = |nanos: f64, threads: f64| nanos / workers.processors(threads, cost) / 1e9;
         let made = self.made_bytes as f64 * MADE_BYTE_NANOS;
-        let reading = seconds(read + made + sorted, at_once(self.reads));
+        let reading = seconds(read + made + sorted, parallelism(self.reads));
         // The store uses one extra writer thread for each ingesting subtask.
-        let ingesting = seconds(ingested, 2.0 * at_once(self.writers()));
+        let ingesting = seconds(ingested, 2.0 * parallelism(self.writers()));
         let merging = match self.sorted.merges {
             0 => 0.0,
             merges => {
                 let passes = self.sorted.passes.max(1);
-                f64::from(passes) * seconds(unpacked + sorted, at_once(merges / u64::from(passes)))
+                f64::from(passes) * seconds(unpacked + sorted, parallelism(merges / u64::from(passes)))
             }
         };
         let reconciling = match self.is_unique {
@@ -150,7 +150,7 @@ impl BuildStrategy {
             false => 0.0,
         };
         let verifying = match self.verify {
-            VerifyLevel::Full => seconds(read + of_entries(VERIFIED_NANOS), at_once(self.reads)),
+            VerifyLevel::Full => seconds(read + of_entries(VERIFIED_NANOS), parallelism(self.reads)),
             VerifyLevel::Sort | VerifyLevel::Off => 0.0,
         };
         [reading, merging, ingesting, reconciling, verifying]

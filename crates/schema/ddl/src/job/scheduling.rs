@@ -71,7 +71,7 @@ impl Job {
     /// Returns the name of the server's read-only option that keeps a resumed job in the queue, if any. This
     /// happens when the server became read-only while the job was paused or waiting for
     /// `ADMIN COMPLETE DDL JOBS`. The job continues once the server is writable.
-    pub(crate) fn kept_still_by(&self, view: &SchemaView) -> Option<&'static str> {
+    pub(crate) fn read_only_blocker(&self, view: &SchemaView) -> Option<&'static str> {
         let is_resumed = self.state == JobState::Queueing && self.stage != JobStage::Begin;
         self.forbidden_by(view.read_only()).filter(|_| is_resumed)
     }
@@ -93,8 +93,8 @@ impl Job {
             || (other.state == JobState::Queueing && !other.statement.is_about_locks());
         // A request for read locks, such as a dump makes, does not wait for a job that is postponed or held
         // up by read-only mode, because only an operator can let that job continue.
-        let is_passed =
-            self.statement.locks_to_read() && (other.is_postponed() || other.kept_still_by(view).is_some());
+        let is_passed = self.statement.locks_to_read()
+            && (other.is_postponed() || other.read_only_blocker(view).is_some());
         let sleeps = is_passed || (is_still && self.involving == [InvolvedObject::everything()]);
         is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
     }

@@ -35,7 +35,7 @@ impl ModelChecker {
                 {
                     *self.memory.state.lock() = state.clone();
                     let both = [(&writers[one], first), (&writers[other], second)];
-                    committed += u64::from(self.at_once(both, in_order)? == 2);
+                    committed += u64::from(self.run_concurrently(both, in_order)? == 2);
                     let way = format_args!("{first:?} in version {one}, {second:?} in version {other}");
                     self.exact().map_err(|e| format!("{e}\nafter {way}"))?;
                 }
@@ -66,7 +66,11 @@ impl ModelChecker {
 
     /// Runs two transactions concurrently and returns how many committed. A transaction that is blocked by
     /// the other, or that changes nothing, is rolled back.
-    fn at_once(&self, both: [(&TableWriter, Statement); 2], in_order: bool) -> Result<usize, String> {
+    fn run_concurrently(
+        &self,
+        both: [(&TableWriter, Statement); 2],
+        in_order: bool,
+    ) -> Result<usize, String> {
         let mut open = Vec::new();
         for (writer, statement) in both {
             let mut txn = self.resume(None);

@@ -140,7 +140,7 @@ fn checker_finds_a_violation_if_a_retained_index_is_not_maintained() {
         ..UNIQUE
     };
     let mut versions = versions(model);
-    assert_eq!(versions[3].kept_indexes.drain(..).count(), 1);
+    assert_eq!(versions[3].retained_indexes.drain(..).count(), 1);
     let error = ModelChecker::new(model).afterwards(&versions).unwrap_err();
     assert!(error.contains("PUBLISHED WRONG"), "{error}");
 }

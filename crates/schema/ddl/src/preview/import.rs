@@ -74,7 +74,7 @@ pub(crate) async fn preview_import(
     let (import, settings) = (job.statement.as_import()?, &request.settings);
     // Indexes that are not public may have been removed by the time the import runs.
     table.indexes.retain(|index| index.state == SchemaState::Public);
-    table.kept_indexes.clear();
+    table.retained_indexes.clear();
 
     let sample = sample_of(&table, &first.rows)?;
     let (keys, without_place) = unique_keys(&table, &sample, first.are_numbered)?;

@@ -48,7 +48,7 @@ pub(super) fn comments(
             (true, false) => "ingest, DXF".into(),
         });
         parts.extend(
-            job.taken
+            job.actual_cost
                 .as_ref()
                 .filter(|taken| taken.entries > 0)
                 .map(how_sorted),

@@ -48,7 +48,7 @@ impl Worker {
 
     /// Adds the step durations of a completed `finish` task to the job's actual cost.
     pub(super) async fn add_taken_by_finish(&self, job: &mut Job, task: &Task) -> StepResult<()> {
-        if let Some(cost) = &mut job.taken {
+        if let Some(cost) = &mut job.actual_cost {
             add_steps(cost, task, &self.steps_of(task).await?);
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_alter, check_tied_values, drop_step, gains_members, goes_through_rows, index_warnings,
-    leaves_clustered_key, lossy_columns, publish_alter,
+    SubJob, begin_alter, check_foreign_key_values, drop_step, gains_members, index_warnings,
+    leaves_clustered_key, lossy_columns, needs_validation_scan, publish_alter,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -27,7 +27,7 @@ impl Step<'_> {
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.retie(&schema, &before, &mut preview).await?;
         if !self.job.loose_foreign_keys {
-            check_tied_values(&before, &preview)?;
+            check_foreign_key_values(&before, &preview)?;
         }
         let renamed = self.job.subjobs.iter().filter_map(|s| s.action.new_name());
         for to in renamed.cloned().collect::<Vec<_>>() {
@@ -66,7 +66,7 @@ impl Step<'_> {
                 false => self.add_foreign_keys(&schema, &mut table).await?,
             }
         }
-        self.job.validates = goes_through_rows(&table);
+        self.job.validates = needs_validation_scan(&table);
         if !adds_index && !adds_column && !self.job.validates && !self.job.replaces() {
             return self.publish_to(schema, table).await;
         }
@@ -83,7 +83,7 @@ impl Step<'_> {
     pub(super) async fn publish_to(&mut self, schema: SchemaInfo, mut table: TableInfo) -> Result<()> {
         let before = table.clone();
         self.change_row_keys(&schema, &mut table).await?;
-        self.end_division(&mut table)?;
+        self.finish_repartitioning(&mut table)?;
         let subjobs = std::mem::take(&mut self.job.subjobs);
         let published = publish_alter(&mut table, &subjobs);
         self.job.subjobs = subjobs;
@@ -111,7 +111,7 @@ impl Step<'_> {
             self.replace(&mut table)?;
         }
         self.keep_for_undo(&schema, &before, &mut table)?;
-        self.update_ties(&schema, &before, &mut table).await?;
+        self.update_foreign_keys(&schema, &before, &mut table).await?;
         if let Some(copy) = self.job.locked_copy.take() {
             let old = table.clone();
             table.id = copy.targets[0];
@@ -136,7 +136,7 @@ impl Step<'_> {
                 self.check_rename(&table, &to).await?;
                 let target = self.known_schema(&to.schema).await?;
                 let from = std::mem::replace(&mut table.name, to.table.clone());
-                self.rename_ties(&from, &target, &mut table).await?;
+                self.rename_in_foreign_keys(&from, &target, &mut table).await?;
                 self.names.move_table(self.txn, &schema, &target, &table).await?;
                 self.job.schema_id = target.id;
             }
@@ -172,7 +172,7 @@ impl Step<'_> {
         let subjobs = &self.job.subjobs;
         let mut gone: Vec<i64> = subjobs.iter().flat_map(SubJob::dropped_indexes).collect();
         let copies = subjobs.iter().filter(|s| s.added_index().is_some());
-        gone.extend(copies.filter_map(|copy| copy.stands_in_for));
+        gone.extend(copies.filter_map(|copy| copy.shadow_of));
         self.delete_indexes(table, &gone)
     }
 }

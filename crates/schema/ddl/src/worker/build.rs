@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use ilmenite_alter::{BuildFailure, Conflict, DdlError, VerifyLevel};
 use ilmenite_backfill::meta::{
-    BACKFILL_KIND, BuildMeta, COPIES, FINISH_KIND, RESOLVING_KIND, SHUFFLING_KIND, value,
+    BACKFILL_KIND, BuildMeta, COPIES, FINISH_KIND, RESOLVING_KIND, SHUFFLING_KIND,
 };
 use ilmenite_backfill::shuffle::ShuffleKind;
 use ilmenite_backfill::{BackfillTotals, FinishTotals};
-use ilmenite_base::ErrorClass;
+use ilmenite_base::{ErrorClass, JsonCodec};
 use ilmenite_catalog::{OwnerTerm, TableInfo, directory_of};
 use ilmenite_error::{Error, code};
 use ilmenite_stats::IndexStatistics;
@@ -18,12 +18,12 @@ use ilmenite_task::{Task, TaskError, TaskSpec, TaskState, TaskStatus};
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::import::{begin_anew_without_writers, begins_anew_with_a_sort, note_read};
+use super::import::{note_read, restart_with_shadow_table, restart_with_sort};
 use super::outcome::{StepAction, StepError, StepResult};
 use crate::job::{Job, JobStage, JobState, ObjectSweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 
 /// The interval at which to check that the node to which a task is pinned is still alive.
-const LOOK_AT_NODES: Duration = Duration::from_secs(1);
+const NODE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Worker {
     /// Takes the timestamp at which the build scans rows and ingests entries. The index is write-only on
@@ -64,7 +64,7 @@ impl Worker {
 
     fn build_meta(&self, job: &Job, table: TableInfo) -> StepResult<serde_json::Value> {
         let import = job.statement.import().cloned().map(Box::new);
-        let copies = (table.new_division.is_some() || import.is_some()).then_some(COPIES);
+        let copies = (table.repartition_target.is_some() || import.is_some()).then_some(COPIES);
         let indexes = job.subjobs.iter().filter_map(|s| s.added_index());
         let meta = BuildMeta {
             job_id: job.id,
@@ -81,7 +81,8 @@ impl Worker {
             // keys remain.
             only_foreign_keys: job.stage == JobStage::Validating && job.builds_indexes(),
         };
-        Ok(value(&meta)?)
+        let encoded = meta.to_json_value();
+        Ok(encoded.map_err(|e| DdlError::bug(format!("cannot encode the task's metadata: {e}")))?)
     }
 
     pub(super) async fn submit_backfill(
@@ -93,7 +94,7 @@ impl Worker {
         // Other nodes cannot read sorted runs on this node's disk, so a local sort pins the task to this
         // node.
         let here = || Some(self.catalog.local_id().to_owned());
-        let only_at = match local_files_of(job) {
+        let pinned_node = match local_files_of(job) {
             Some(files) => Some(self.node_with(files).await?.unwrap_or_else(|| files.to_owned())),
             None if job.reorg.use_cloud_storage => None,
             None => here().filter(|id| !id.is_empty()),
@@ -103,7 +104,7 @@ impl Worker {
             _ if job.layout.is_some() => SHUFFLING_KIND,
             _ => BACKFILL_KIND,
         };
-        self.submit(txn, job, table, job.backfill_key(), kind, only_at)
+        self.submit(txn, job, table, job.backfill_key(), kind, pinned_node)
             .await
     }
 
@@ -137,7 +138,7 @@ impl Worker {
         table: TableInfo,
         key: String,
         kind: &str,
-        only_at: Option<String>,
+        pinned_node: Option<String>,
     ) -> StepResult<()> {
         let spec = TaskSpec {
             key,
@@ -145,7 +146,7 @@ impl Worker {
             meta: self.build_meta(job, table)?,
             concurrency: job.reorg.concurrency,
             service_scope: job.reorg.target_scope.clone(),
-            only_at,
+            pinned_node,
             manual_recovery: job.reorg.manual_recovery,
         };
         self.tasks.put(txn, spec).await.map_err(DdlError::from)?;
@@ -291,13 +292,13 @@ impl Worker {
     /// Completes when the node to which the task is pinned has left the cluster or lost its lease.
     async fn its_node_is_gone(&self, key: &str) -> StepResult<()> {
         loop {
-            tokio::time::sleep(LOOK_AT_NODES).await;
+            tokio::time::sleep(NODE_POLL_INTERVAL).await;
             let status = self.tasks.get_by_key(key).await?;
-            let Some(only_at) = status.and_then(|s| s.task.only_at) else {
+            let Some(pinned_node) = status.and_then(|s| s.task.pinned_node) else {
                 return std::future::pending().await;
             };
             let nodes = self.catalog.live_nodes().await?;
-            if !nodes.iter().any(|node| node.local_id == only_at) {
+            if !nodes.iter().any(|node| node.local_id == pinned_node) {
                 return Ok(());
             }
         }
@@ -335,7 +336,7 @@ impl Worker {
             // The old snapshot stays protected from garbage collection until the job ends, because the write
             // that records this restart may still fail, in which case the snapshot is still in use. For the
             // same reason, the old task is stopped only just before the next one starts.
-            next.begin_anew();
+            next.restart_build();
             return Ok(StepAction::JobOnly);
         };
         let task = match watched {
@@ -345,7 +346,7 @@ impl Worker {
             Err(StepError::Final(why))
                 if next.imports_in_place() && why.code() == code::import_precheck_failed =>
             {
-                begin_anew_without_writers(next, &why.to_string());
+                restart_with_shadow_table(next, &why.to_string());
                 return Ok(StepAction::JobOnly);
             }
             Err(error) => return Err(error),
@@ -373,7 +374,7 @@ impl Worker {
         // The build's actual cost is not measured for an empty table, because it would be useless for later
         // estimates and measuring it would delay the client.
         if meta.import.is_none() && totals.read_subtasks > 0 {
-            next.taken = Some(self.taken_by_backfill(&meta, &task, &totals).await?);
+            next.actual_cost = Some(self.taken_by_backfill(&meta, &task, &totals).await?);
         }
         let unique = meta.indexes().any(|i| i.unique);
         if unique && ingested > 0 {
@@ -433,12 +434,12 @@ impl Worker {
         let totals = totals.map_err(job_error)?;
         next.verified.clear();
         if totals.met_writers {
-            begin_anew_without_writers(next, "concurrent transactions accessed the imported keys");
+            restart_with_shadow_table(next, "concurrent transactions accessed the imported keys");
             return Ok(StepAction::JobOnly);
         }
         for (&id, &[table, index]) in meta.index_ids.iter().zip(&totals.digests) {
-            let table = meta.import.as_ref().map_or(table, |import| import.found.made);
-            if table != index && begins_anew_with_a_sort(next) {
+            let table = meta.import.as_ref().map_or(table, |import| import.state.digest);
+            if table != index && restart_with_sort(next) {
                 return Ok(StepAction::JobOnly);
             } else if table != index {
                 let ts = match totals.ts {
@@ -508,7 +509,7 @@ pub(super) fn job_error(error: TaskError) -> DdlError {
 
 /// Returns the local id of the node whose disk has the job's source files, if no other node can read them.
 fn local_files_of(job: &Job) -> Option<&str> {
-    job.statement.import()?.only_at.as_deref()
+    job.statement.import()?.pinned_node.as_deref()
 }
 
 /// Returns the cause of a task's failure, preferring the build's structured error if the task recorded one.
@@ -521,7 +522,7 @@ fn task_failure(error: Option<TaskError>) -> BuildFailure {
     };
     let failure = error
         .detail
-        .and_then(|detail| serde_json::from_value(detail).ok());
+        .and_then(|detail| BuildFailure::from_json_value(&detail).ok());
     failure.unwrap_or_else(|| BuildFailure {
         error: DdlError::Internal {
             class: error.class,

@@ -227,8 +227,8 @@ impl Worker {
         // The statistics of active jobs' tables must be kept too, because an import stores statistics for its
         // shadow table before that table appears in this node's schema.
         let live = self.rows.jobs().await?;
-        let successors = live.iter().filter_map(|job| job.value.successor.as_ref());
-        let mut coming: Vec<i64> = successors.map(|successor| successor.id).collect();
+        let shadow_tables = live.iter().filter_map(|job| job.value.shadow_table.as_ref());
+        let mut coming: Vec<i64> = shadow_tables.map(|shadow_table| shadow_table.id).collect();
         coming.extend(live.iter().map(|job| job.value.table_id));
         let is_there =
             |table: i64| coming.contains(&table) || self.catalog.view().table_by_id(table).is_some();

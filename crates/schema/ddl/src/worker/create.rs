@@ -39,17 +39,17 @@ impl Step<'_> {
         self.names.number(self.txn, &mut table).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
-        if self.ties_others(&schema, &table).await? {
+        if self.has_parent_tables(&schema, &table).await? {
             // The table has foreign keys, so it starts as write-only. Before it can have rows, every node
             // must know that it references its parent tables.
             table.state = SchemaState::WriteOnly;
-            self.tie_new(&schema, &mut table).await?;
+            self.link_new_table(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
             self.job.schema_state = SchemaState::WriteOnly;
             self.job.stage = JobStage::Publish;
             return Ok(());
         }
-        self.tie_new(&schema, &mut table).await?;
+        self.link_new_table(&schema, &mut table).await?;
         self.names.create_table(self.txn, &schema, &table).await?;
         self.done(SchemaState::Public);
         Ok(())
@@ -65,7 +65,7 @@ impl Step<'_> {
         let mut new = old.clone();
         self.names.number(self.txn, &mut new).await?;
         new.auto_inc_id = 0;
-        new.kept_indexes.clear();
+        new.retained_indexes.clear();
         forget_row_keys(&mut new);
         new.foreign_keys.referred_by.clear();
         for key in &mut new.foreign_keys.own {
@@ -76,7 +76,7 @@ impl Step<'_> {
         self.names.locks.table_gone(old.id, Some(new.id));
         // The foreign key links can be switched to the new table in this step. Transactions that write to a
         // related table also use the truncated table, so the job has already waited for them.
-        self.update_ties(&schema, &old, &mut new).await?;
+        self.update_foreign_keys(&schema, &old, &mut new).await?;
         self.adopt(&schema, &mut new).await?;
         self.names.create_table(self.txn, &schema, &new).await?;
         self.job.table_id = new.id;
@@ -85,7 +85,11 @@ impl Step<'_> {
     }
 
     /// Rolls back the creation of a table that has not become public.
-    pub(super) async fn give_up_table(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
+    pub(super) async fn roll_back_create_table(
+        &mut self,
+        schema: &SchemaInfo,
+        table: &TableInfo,
+    ) -> Result<()> {
         self.delete_table(schema, table).await?;
         self.end_rollback(table)
     }

@@ -83,7 +83,7 @@ impl Worker {
                 }
                 Err(StepError::Final(error)) => {
                     if !self
-                        .give_up(&stored, &term, error, &mut failures, &interrupt)
+                        .fail_job(&stored, &term, error, &mut failures, &interrupt)
                         .await
                     {
                         return;
@@ -107,7 +107,7 @@ impl Worker {
         let job = &stored.value;
         match job.state {
             JobState::Paused => {
-                self.give_up_snapshot(stored, term).await?;
+                self.release_snapshot(stored, term).await?;
                 return Ok(DriverControl::End);
             }
             JobState::Pausing => {
@@ -121,7 +121,7 @@ impl Worker {
             // A job in its first schema state, such as delete-only, has caused no data to be written, so its
             // rollback need not wait for any transaction.
             JobState::Cancelling if self.is_first_state(job) => {
-                self.cancel_at_once(stored, term, interrupt).await?;
+                self.cancel_immediately(stored, term, interrupt).await?;
                 return Ok(DriverControl::Next);
             }
             _ => {}
@@ -206,7 +206,7 @@ impl Worker {
         Ok(())
     }
 
-    async fn cancel_at_once(
+    async fn cancel_immediately(
         &self,
         stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
@@ -296,7 +296,7 @@ impl Worker {
             StepAction::Drop => step.drop_further().await?,
             StepAction::BeginRollback => step.begin_rollback().await?,
             StepAction::RollBack => step.roll_back_further().await?,
-            StepAction::RollBackAtOnce => step.roll_back_at_once().await?,
+            StepAction::RollBackAtOnce => step.roll_back_immediately().await?,
             StepAction::JobOnly => {}
         }
         if needed.is_empty() {
@@ -497,7 +497,7 @@ impl Worker {
             job.state = JobState::Synced;
         }
         job.retry = None;
-        if let Some(taken) = &mut job.taken {
+        if let Some(taken) = &mut job.actual_cost {
             let millis = job.end_ts.millis().saturating_sub(job.real_start_ts.millis());
             taken.seconds = millis as f64 / 1000.0;
         }
@@ -568,7 +568,7 @@ impl Worker {
 
     /// Releases the snapshot of a build that has been paused too long. The build restarts when it is resumed.
     /// Entries that were already ingested are harmless, because the next snapshot is newer than all of them.
-    async fn give_up_snapshot(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
+    async fn release_snapshot(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         let job = &stored.value;
         if !self.pause_is_over(job, self.store.timestamp().await?) {
             return Ok(());
@@ -577,14 +577,14 @@ impl Worker {
         if job.snapshot == Timestamp::ZERO {
             self.stop_earlier_rounds(job, term, &self.stop).await?;
             if let Some(import) = next.statement.import_mut() {
-                import.found.pending_ts = None;
+                import.state.pending_ts = None;
             }
             return self
                 .write(stored, next, term, StepAction::JobOnly)
                 .await
                 .map(drop);
         }
-        next.begin_anew();
+        next.restart_build();
         next.pause_reason =
             "paused for too long to retain the build's snapshot; the build will restart from the beginning \
              when resumed"
@@ -600,7 +600,7 @@ impl Worker {
 
 /// Completes when transactions have blocked the job for longer than its session's `lock_wait_timeout`.
 async fn transactions_outlast(job: &Job, live: &RunningJob) {
-    let Some(seconds) = job.lock_wait_seconds.filter(|_| !job.told) else {
+    let Some(seconds) = job.lock_wait_seconds.filter(|_| !job.is_outcome_ready) else {
         return std::future::pending().await;
     };
     tokio::time::sleep(Duration::from_secs(seconds)).await;

@@ -82,19 +82,19 @@ pub(crate) async fn dry_run(store: &StoreRef, catalog: &Catalog, request: &JobRe
     })
 }
 
-/// Performs the dry run of an import. `writers_wait` rules out importing in place.
+/// Performs the dry run of an import. `needs_shadow_table` rules out importing in place.
 pub(crate) async fn dry_run_import(
     store: &StoreRef,
     catalog: &Catalog,
     request: &JobRequest,
-    writers_wait: bool,
+    needs_shadow_table: bool,
 ) -> Result<ImportDryRun> {
     let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
     let (settings, ts) = (&request.settings, txn.start_ts());
     let mut job = Job::new(0, request.statement.clone(), String::new(), settings, ts);
     job.involve_relatives(&catalog.view());
     if let Some(import) = job.statement.import_mut() {
-        import.found.writers_wait = writers_wait;
+        import.state.needs_shadow_table = needs_shadow_table;
     }
     let names = StepCatalog::new(catalog, &job);
     let mut step = Step::new(&mut txn, names, &mut job);

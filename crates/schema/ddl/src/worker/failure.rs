@@ -62,7 +62,7 @@ impl Worker {
                 }
                 true
             }
-            None => self.give_up(stored, term, error, failures, interrupt).await,
+            None => self.fail_job(stored, term, error, failures, interrupt).await,
         }
     }
 
@@ -79,7 +79,7 @@ impl Worker {
         match next.state {
             JobState::Cancelling | JobState::RollingBack => {
                 next.error.get_or_insert(DdlError::JobCancelled);
-                next.told = true;
+                next.is_outcome_ready = true;
             }
             _ if is_reversible(&next) => {
                 next.state = JobState::Cancelling;
@@ -87,7 +87,7 @@ impl Worker {
                 // If new indexes must be removed one schema state at a time, the rollback has to wait for the
                 // same blocking transactions. The client then gets its error now, before the rollback ends.
                 // In all other cases the rollback is immediate.
-                next.told = next.stage != JobStage::Begin && !self.is_first_state(&next);
+                next.is_outcome_ready = next.stage != JobStage::Begin && !self.is_first_state(&next);
             }
             _ => {
                 let note = Error::ddl_outlasted(next.id);
@@ -95,7 +95,7 @@ impl Worker {
                     code: note.code,
                     message: note.message,
                 });
-                next.told = true;
+                next.is_outcome_ready = true;
             }
         }
         self.write(stored, next, term, StepAction::JobOnly).await
@@ -103,7 +103,7 @@ impl Worker {
 
     /// Fails the job without further retries, and backs off if the failure cannot be recorded. Returns
     /// `false` if the worker is stopping.
-    pub(super) async fn give_up(
+    pub(super) async fn fail_job(
         &self,
         stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,

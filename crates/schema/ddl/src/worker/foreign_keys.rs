@@ -17,15 +17,15 @@ impl Step<'_> {
     /// Returns whether a table that is about to be created has foreign keys to other tables. If so,
     /// transactions that delete from those parent tables must know about the new table before it can have
     /// rows.
-    pub(super) async fn ties_others(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<bool> {
+    pub(super) async fn has_parent_tables(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<bool> {
         let relatives = self.retie(schema, &untied(table), &mut table.clone()).await?;
         Ok(!relatives.is_empty())
     }
 
     /// Links a new table's foreign keys to their parent tables, and links unresolved foreign keys that
     /// reference its name to the new table.
-    pub(super) async fn tie_new(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
-        self.update_ties(schema, &untied(table), table).await?;
+    pub(super) async fn link_new_table(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
+        self.update_foreign_keys(schema, &untied(table), table).await?;
         self.adopt(schema, table).await
     }
 
@@ -46,7 +46,7 @@ impl Step<'_> {
         self.delete_tables(old.ids_in_keys())?;
         self.names.drop_table(self.txn, schema, old).await?;
         self.names.locks.table_gone(old.id, Some(new.id));
-        self.update_ties(schema, old, new).await?;
+        self.update_foreign_keys(schema, old, new).await?;
         self.adopt(schema, new).await?;
         self.names.create_table(self.txn, schema, new).await?;
         self.job.table_id = new.id;
@@ -55,7 +55,7 @@ impl Step<'_> {
 
     /// Updates the foreign keys from and to the table for its new definition, and writes the related tables
     /// that changed as a result.
-    pub(super) async fn update_ties(
+    pub(super) async fn update_foreign_keys(
         &mut self,
         schema: &SchemaInfo,
         before: &TableInfo,
@@ -119,10 +119,10 @@ impl Step<'_> {
                 // The table has just been given the name that one of its own unresolved foreign keys
                 // references.
                 let mut child = table.clone();
-                tie_waiting(&mut child, schema, table)?;
+                link_unresolved(&mut child, schema, table)?;
                 table.foreign_keys.own = child.foreign_keys.own;
             } else if let Some((child_schema, mut child)) = self.names.find_by_id(self.txn, id).await? {
-                tie_waiting(&mut child, schema, table)?;
+                link_unresolved(&mut child, schema, table)?;
                 self.names.update_table(self.txn, &child_schema, &child).await?;
             }
         }
@@ -197,7 +197,7 @@ impl Step<'_> {
 
     /// Updates foreign keys after a table is renamed. `table` already has the new name, and `from` is the old
     /// name.
-    pub(super) async fn rename_ties(
+    pub(super) async fn rename_in_foreign_keys(
         &mut self,
         from: &Name,
         schema: &SchemaInfo,
@@ -335,7 +335,7 @@ impl Step<'_> {
 }
 
 /// Links the unresolved foreign keys of `child` that reference the name of `table` to that table.
-fn tie_waiting(child: &mut TableInfo, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
+fn link_unresolved(child: &mut TableInfo, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
     for at in 0..child.foreign_keys.own.len() {
         let key = &child.foreign_keys.own[at];
         if key.parent.is_none()

@@ -24,7 +24,7 @@ use crate::job::Job;
 /// The number of row ranges processed concurrently.
 const WORKERS: usize = 4;
 /// The maximum number of entries removed in one transaction.
-const KEYS_AT_ONCE: usize = 1024;
+const KEYS_PER_BATCH: usize = 1024;
 /// The retry policy for a batch of entries that conflicts with concurrent writers. Once it is exhausted, the
 /// whole cleanup restarts.
 const KEYS: RetryPolicy = RetryPolicy {
@@ -47,7 +47,7 @@ impl Worker {
     /// Scans the rows of the removed partitions, which stay unchanged until the job ends, and deletes their
     /// global index entries. Returns the number of deleted entries.
     pub(super) async fn clear_partitions(&self, job: &Job, interrupt: &CancellationToken) -> StepResult<u64> {
-        if job.gone_partitions.is_empty() {
+        if job.removed_partitions.is_empty() {
             return Ok(0);
         }
         let gone = || {
@@ -63,7 +63,7 @@ impl Worker {
         let global = table.maintained_indexes().filter(|index| index.is_global());
         let indexes = global.map(|index| index.id).collect();
         let mut ranges = VecDeque::new();
-        for id in &job.gone_partitions {
+        for id in &job.removed_partitions {
             let (start, end) = record_range(*id);
             let whole = KeyRange::new(start, end);
             let regions = self.store.regions(&whole).await?;
@@ -73,7 +73,7 @@ impl Worker {
         let clearing = GlobalIndexCleanup {
             table,
             indexes,
-            gone: &job.gone_partitions,
+            gone: &job.removed_partitions,
             ranges: Mutex::new(ranges),
         };
         let workers = (0..WORKERS).map(|_| self.clear_ranges(&clearing, interrupt));
@@ -126,7 +126,7 @@ impl Worker {
                         }
                     }
                 }
-                for some in entries.chunks(KEYS_AT_ONCE) {
+                for some in entries.chunks(KEYS_PER_BATCH) {
                     if interrupt.is_cancelled() || self.stop.is_cancelled() {
                         return Err(ilmenite_store::Error::Cancelled.into());
                     }

@@ -19,20 +19,23 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
     let Some(import) = job.statement.import_mut() else {
         return Ok(());
     };
-    let remarks = totals.remarks.clone();
-    let (skipped, tolerated) = (remarks.skipped, import.tolerated_errors);
+    let diagnostics = totals.diagnostics.clone();
+    let (skipped, tolerated) = (diagnostics.skipped, import.tolerated_errors);
     if skipped > tolerated {
-        let first = remarks.warnings.first().map_or("", |warning| &warning.message);
+        let first = diagnostics
+            .warnings
+            .first()
+            .map_or("", |warning| &warning.message);
         let reason = format!(
             "{skipped} records are invalid, but record_errors allows only {tolerated}; for example: \
                  {first}"
         );
         return Err(Error::import_cannot_read(reason).into());
     }
-    import.found.first_auto_id = remarks.first_auto_id;
-    import.found.made = Default::default();
+    import.state.first_auto_id = diagnostics.first_auto_id;
+    import.state.digest = Default::default();
     for index in &totals.indexes {
-        import.found.made.merge(&index.read);
+        import.state.digest.merge(&index.read);
     }
     let conflicting = totals.conflicting;
     if conflicting > 0 && !is_in_turn && numbers_may_meet(totals) {
@@ -42,8 +45,8 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
     }
     let fate = match (import.conflicts_name(), import.on_duplicate) {
         (Some(name), _) => {
-            import.found.captured = conflicting;
-            import.found.last_captured_id = last_captured_id(totals.read_subtasks as usize);
+            import.state.captured = conflicting;
+            import.state.last_captured_id = last_captured_id(totals.read_subtasks as usize);
             format!("moved to {name} because of other")
         }
         (None, OnDuplicate::Replace) => "replaced by later".into(),
@@ -55,7 +58,7 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
     ];
     let counts = counts.into_iter().flatten();
     let counts = counts.map(|Error { code, message, .. }| JobWarning { code, message });
-    job.warnings = counts.chain(remarks.warnings).collect();
+    job.warnings = counts.chain(diagnostics.warnings).collect();
     Ok(())
 }
 
@@ -63,45 +66,45 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
 /// since the parts are numbered concurrently. One of the two rows would then be discarded as a duplicate,
 /// although the files contain no duplicate.
 fn numbers_may_meet(totals: &BackfillTotals) -> bool {
-    let (given, own) = (totals.least_auto_id, totals.remarks.greatest_own_id);
+    let (given, own) = (totals.least_auto_id, totals.diagnostics.greatest_own_id);
     totals.numbered_subtasks > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
 }
 
 /// Restarts an import with a full sort if verification failed and presorted rows had bypassed the sort.
 /// Bypassing the sort can cause the mismatch, because duplicate keys go undetected and a retried subtask may
 /// ingest rows again under different row ids. Returns whether the import restarts.
-pub(super) fn begins_anew_with_a_sort(job: &mut Job) -> bool {
+pub(super) fn restart_with_sort(job: &mut Job) -> bool {
     let import = job.statement.import_mut();
-    let trusted = import.is_some_and(|import| std::mem::take(&mut import.found.trusts_order));
+    let trusted = import.is_some_and(|import| std::mem::take(&mut import.state.may_skip_sort));
     if trusted {
         tracing::warn!(
             job = job.id,
             "verification of presorted rows failed; restarting the import with a full sort"
         );
-        job.begin_anew();
+        job.restart_build();
     }
     trusted
 }
 
 /// Restarts an in-place import from its first step, this time with a shadow table and a lock that blocks
 /// writers.
-pub(super) fn begin_anew_without_writers(job: &mut Job, why: &str) {
+pub(super) fn restart_with_shadow_table(job: &mut Job, why: &str) {
     tracing::warn!(
         job = job.id,
         why,
         "cannot import in place; restarting the import with writes to the table blocked"
     );
     if let Some(import) = job.statement.import_mut() {
-        (import.found.in_place, import.found.writers_wait) = (false, true);
+        (import.state.in_place, import.state.needs_shadow_table) = (false, true);
     }
-    job.begin_anew();
+    job.restart_build();
     job.stage = JobStage::Locked;
 }
 
 /// Rejects an import that could replace rows referenced by foreign keys, because an import performs no
 /// cascading actions. `with_rows` contains the ids of the table or its partitions that are not empty.
 pub(super) fn check_replacing(import: &ImportInto, table: &TableInfo, with_rows: &[TableId]) -> Result<()> {
-    let is_referred_to = import.found.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
+    let is_referred_to = import.state.checks_foreign_keys && !table.foreign_keys.referred_by.is_empty();
     if import.on_duplicate == OnDuplicate::Replace && is_referred_to && !with_rows.is_empty() {
         return Err(DdlError::unsupported(
             "IMPORT INTO that replaces rows in a table referenced by a foreign key, while \
@@ -167,7 +170,7 @@ impl Step<'_> {
         let in_place = self.txn.store().pending_ingests().is_some()
             && import.load_into.is_none()
             && import.on_duplicate != OnDuplicate::Replace
-            && !import.found.writers_wait
+            && !import.state.needs_shadow_table
             && !self.has_binary_log().await?
             && !self.with_rows(&table).await?.is_empty();
         if import.creates.is_none() && !in_place {
@@ -194,14 +197,14 @@ impl Step<'_> {
         }
         // Presorted rows may bypass the sort only if there is no replica. A replica would keep the data
         // ingested by an abandoned attempt, and verification does not read replicas.
-        let trusts_order = self.txn.store().exclusive()
+        let may_skip_sort = self.txn.store().exclusive()
             && self.txn.store().shipping().is_none()
             && self.job.reorg.verify == VerifyLevel::Full
             && self.job.reorg.max_write_speed == 0;
         if let Some(import) = self.job.statement.import_mut() {
-            import.found.in_place = in_place;
-            import.found.checks_foreign_keys = checks;
-            import.found.trusts_order = trusts_order;
+            import.state.in_place = in_place;
+            import.state.checks_foreign_keys = checks;
+            import.state.may_skip_sort = may_skip_sort;
         }
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
@@ -260,16 +263,16 @@ impl Step<'_> {
     /// Prepares and returns the table that the import fills. Any table that an earlier round started to fill
     /// is discarded.
     pub(super) async fn begin_filling(&mut self) -> Result<TableInfo> {
-        self.give_up_filled().await?;
+        self.discard_shadow_table().await?;
         let (schema, table) = self.own_table().await?;
         let filled = match self.job.imports_in_place() {
             true => self.begin_in_place(table).await?,
-            false => self.begin_successor(&schema, &table).await?,
+            false => self.begin_shadow_table(&schema, &table).await?,
         };
         if let Some(import) = self.job.statement.import_mut()
             && import.on_duplicate == OnDuplicate::Capture
         {
-            import.found.conflicts_id = Some(self.names.new_id(self.txn).await?);
+            import.state.conflicts_id = Some(self.names.new_id(self.txn).await?);
         }
         self.job.stage = JobStage::Backfill;
         Ok(filled)
@@ -278,10 +281,10 @@ impl Step<'_> {
     async fn begin_in_place(&mut self, table: TableInfo) -> Result<TableInfo> {
         let with_rows = self.with_rows(&table).await?;
         if let Some(import) = self.job.statement.import_mut() {
-            import.found.pending_ts = Some(self.job.snapshot);
+            import.state.pending_ts = Some(self.job.snapshot);
             // The existing rows stay where they are. They are read only if the import resolves duplicates, to
             // find the imported rows that share a key with them.
-            import.found.with_rows = if import.resolves() { with_rows } else { Vec::new() };
+            import.state.with_rows = if import.resolves() { with_rows } else { Vec::new() };
         }
         Ok(table)
     }
@@ -289,12 +292,12 @@ impl Step<'_> {
     /// Creates the import's shadow table, with the existing table's definition and new ids. The shadow table
     /// keeps that table's row id format even if the table is empty, because imported rows are encoded for the
     /// existing table.
-    async fn begin_successor(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<TableInfo> {
+    async fn begin_shadow_table(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<TableInfo> {
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
         let created = self.job.statement.as_import()?.creates.as_deref();
         let mut new = created.unwrap_or(table).clone();
         self.names.number(self.txn, &mut new).await?;
-        new.kept_indexes.clear();
+        new.retained_indexes.clear();
         let with_rows = self.with_rows(table).await?;
         if let Some(import) = self.job.statement.import_mut() {
             check_replacing(import, table, &with_rows)?;
@@ -306,24 +309,27 @@ impl Step<'_> {
                 )
                 .into());
             }
-            import.found.last_auto_id = last_auto_id;
-            import.found.with_rows = with_rows;
+            import.state.last_auto_id = last_auto_id;
+            import.state.with_rows = with_rows;
         }
-        self.job.successor = Some(Box::new(new.clone()));
+        self.job.shadow_table = Some(Box::new(new.clone()));
         Ok(new)
     }
 
     /// Discards the import's shadow table and the table that captures its duplicate rows. The AUTO_INCREMENT
     /// values allocated to the shadow table's rows become available again.
-    async fn give_up_filled(&mut self) -> Result<()> {
-        let successor = self.job.successor.take();
-        let mut ids: Vec<TableId> = successor.iter().flat_map(|table| table.ids_in_keys()).collect();
+    async fn discard_shadow_table(&mut self) -> Result<()> {
+        let shadow_table = self.job.shadow_table.take();
+        let mut ids: Vec<TableId> = shadow_table
+            .iter()
+            .flat_map(|table| table.ids_in_keys())
+            .collect();
         if let Some(import) = self.job.statement.import_mut() {
-            ids.extend(import.found.conflicts_id.take());
-            import.found.captured = 0;
+            ids.extend(import.state.conflicts_id.take());
+            import.state.captured = 0;
         }
         self.delete_tables(ids)?;
-        if successor.is_none() {
+        if shadow_table.is_none() {
             return Ok(());
         }
         let (schema, table) = self.own_table().await?;
@@ -336,8 +342,8 @@ impl Step<'_> {
     /// Returns the table on which the job's tasks operate: the shadow table if there is one, and otherwise
     /// the job's table.
     pub(super) async fn table_built(&mut self) -> Result<TableInfo> {
-        match &self.job.successor {
-            Some(successor) => Ok((**successor).clone()),
+        match &self.job.shadow_table {
+            Some(shadow_table) => Ok((**shadow_table).clone()),
             None => Ok(self.own_table().await?.1),
         }
     }
@@ -353,7 +359,7 @@ impl Step<'_> {
         self.number_on(&schema, &new).await?;
         let captured = self.show_captured(&schema, &new).await?;
         // Recording the row count triggers an automatic ANALYZE, in case the import collected no statistics.
-        let entries = self.job.statement.as_import()?.found.made.entries;
+        let entries = self.job.statement.as_import()?.state.digest.entries;
         // The number of entries gives the number of rows only if every index has one entry for each row.
         let rows = match new.maintained_indexes().all(|index| index.has_each_row()) {
             true => entries.saturating_sub(captured) / (1 + new.maintained_indexes().count() as u64),
@@ -385,7 +391,7 @@ impl Step<'_> {
     /// Publishes the table of captured duplicate rows if any were captured, and returns their number.
     async fn show_captured(&mut self, schema: &SchemaInfo, filled: &TableInfo) -> Result<u64> {
         let import = self.job.statement.as_import()?;
-        let (captured, last_id) = (import.found.captured, import.found.last_captured_id);
+        let (captured, last_id) = (import.state.captured, import.state.last_captured_id);
         let Some(mut table) = conflicts_table(import, filled).filter(|_| captured > 0) else {
             return Ok(0);
         };
@@ -403,7 +409,7 @@ impl Step<'_> {
     /// allocated before the import.
     async fn number_on(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         let import = self.job.statement.import();
-        let given_out = import.map_or(0, |import| import.found.last_auto_id);
+        let given_out = import.map_or(0, |import| import.state.last_auto_id);
         self.names
             .set_auto_id(self.txn, schema, table, Some(given_out))
             .await?;
@@ -415,8 +421,8 @@ impl Step<'_> {
 
     /// Rolls back an import. An existing table is left unchanged, and a table that the import was creating is
     /// dropped.
-    pub(super) async fn give_up_import(&mut self) -> Result<()> {
-        self.give_up_filled().await?;
+    pub(super) async fn roll_back_import(&mut self) -> Result<()> {
+        self.discard_shadow_table().await?;
         if self.job.statement.as_import()?.creates.is_some() {
             let (schema, table) = self.own_table().await?;
             self.delete_table(&schema, &table).await?;

@@ -90,7 +90,7 @@ impl StepLocks {
         let job = self.job.clone();
         // The job's earlier steps assumed that the tables it had locked have no writers. Mark those locks so
         // that they no longer admit a writer, not even to avoid a deadlock.
-        self.change_each(txn, |lock| lock.writers_gone |= lock.holders.contains(&job))
+        self.change_each(txn, |lock| lock.writers_drained |= lock.holders.contains(&job))
             .await?;
         let mut meta = Meta::new(txn);
         let mut locks = meta.read().locks().await?;
@@ -99,7 +99,7 @@ impl StepLocks {
                 table_id,
                 mode,
                 holders: Vec::new(),
-                writers_gone: false,
+                writers_drained: false,
             });
             // A job stays queued until its locks are available, so a conflict here is a bug. A job may
             // upgrade its own read lock to a write lock.

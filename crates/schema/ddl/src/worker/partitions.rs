@@ -26,7 +26,7 @@ impl Step<'_> {
             return self.exchange(name, partition, with).await;
         }
         if change.copies_rows() {
-            return self.begin_division(name, change, indexes).await;
+            return self.begin_repartitioning(name, change, indexes).await;
         }
         let (schema, mut table) = self.known_base_table(name).await?;
         self.job.schema_id = schema.id;
@@ -44,7 +44,7 @@ impl Step<'_> {
         self.done(SchemaState::Public);
         if table.maintained_indexes().any(IndexInfo::is_global) && !gone.is_empty() {
             // The removed partitions' global index entries are deleted online, after the table is unlocked.
-            self.job.gone_partitions = gone;
+            self.job.removed_partitions = gone;
             self.job.state = JobState::Running;
             self.job.stage = JobStage::Dropping;
         }
@@ -144,7 +144,7 @@ impl Step<'_> {
     /// Starts an online repartitioning, which follows the states of an index build. In delete-only, deleting
     /// a row also deletes its copy. In write-only, every write goes to both layouts. The existing rows are
     /// then copied by a backfill.
-    async fn begin_division(
+    async fn begin_repartitioning(
         &mut self,
         name: &TableName,
         change: &PartitionChange,
@@ -164,7 +164,7 @@ impl Step<'_> {
             .await?;
         new.indexes.retain(|index| index.id > table.max_idx_id);
         table.max_idx_id = new.max_idx_id;
-        table.new_division = Some(Box::new(RepartitionTarget {
+        table.repartition_target = Some(Box::new(RepartitionTarget {
             state: SchemaState::DeleteOnly,
             partition: new.partition,
             indexes: new.indexes,
@@ -201,8 +201,8 @@ impl Step<'_> {
 
     /// Switches the table to its new partitioning and schedules the old data for deletion. The job must hold
     /// an exclusive lock on the table.
-    pub(super) fn end_division(&mut self, table: &mut TableInfo) -> Result<()> {
-        let Some(new) = table.divided_anew() else {
+    pub(super) fn finish_repartitioning(&mut self, table: &mut TableInfo) -> Result<()> {
+        let Some(new) = table.after_repartitioning() else {
             return Ok(());
         };
         self.delete_ranges(ranges_only_in(table, &new))?;
@@ -212,11 +212,11 @@ impl Step<'_> {
     }
 
     /// Rolls back a repartitioning, and schedules the copied rows for deletion.
-    pub(super) fn give_up_division(&mut self, table: &mut TableInfo) -> Result<()> {
-        let Some(new) = table.divided_anew() else {
+    pub(super) fn roll_back_repartitioning(&mut self, table: &mut TableInfo) -> Result<()> {
+        let Some(new) = table.after_repartitioning() else {
             return Ok(());
         };
-        table.new_division = None;
+        table.repartition_target = None;
         self.delete_ranges(ranges_only_in(&new, table))
     }
 }

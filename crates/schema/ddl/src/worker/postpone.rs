@@ -58,7 +58,7 @@ impl Step<'_> {
         // The client is answered now, while the job waits for `ADMIN COMPLETE DDL JOBS`. The job no longer
         // belongs to the client's session, so that session's table locks block it like those of any other
         // session.
-        self.job.told = true;
+        self.job.is_outcome_ready = true;
         self.job.session = None;
         let note = Error::ddl_postponed(self.job.id);
         self.job.warnings.push(JobWarning::of(&note));

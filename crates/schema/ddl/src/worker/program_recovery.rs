@@ -34,7 +34,7 @@ impl Step<'_> {
         let view = self.names.current_view(self.txn).await?;
         for program in view.programs(&schema.name.lower) {
             self.names.drop_program(self.txn, program.id())?;
-            if !self.job.kept_tables.is_empty() {
+            if !self.job.retained_tables.is_empty() {
                 let key = key_of(&prefix(self.job.id), program.id());
                 self.txn.put(key, encode(program)?, Check::None)?;
             }

@@ -60,16 +60,20 @@ impl Worker {
             .filter(|one| !one.is_index)
             .map(|one| one.table)
             .collect();
-        self.give_up_dropped(|dropped| dropped.until_ms <= now_ms || tables.contains(&dropped.table.id))
+        self.purge_dropped(|dropped| dropped.until_ms <= now_ms || tables.contains(&dropped.table.id))
             .await?;
         let view = self.catalog.view();
-        let retains = |table: &TableInfo| !table.kept_indexes.is_empty() || !table.kept_columns.is_empty();
+        let retains =
+            |table: &TableInfo| !table.retained_indexes.is_empty() || !table.kept_columns.is_empty();
         let mut retaining: Vec<_> = view.all_tables().filter(|table| retains(table)).collect();
         retaining.sort_by_key(|table| table.id);
         for table in retaining {
             let released = early.iter().filter(|one| one.is_index && one.table == table.id);
             let until_ms = released.map(|one| one.until_ms).fold(now_ms, u64::max);
-            let is_due = table.kept_indexes.iter().any(|kept| kept.until_ms <= until_ms)
+            let is_due = table
+                .retained_indexes
+                .iter()
+                .any(|kept| kept.until_ms <= until_ms)
                 || table.kept_columns.iter().any(|kept| kept.until_ms <= now_ms);
             if let Some(schema) = view.schema_of(table.id).filter(|_| is_due) {
                 let name = TableName {
@@ -161,7 +165,7 @@ impl Worker {
         }
         let view = self.catalog.view();
         for table in view.all_tables() {
-            for kept in &table.kept_indexes {
+            for kept in &table.retained_indexes {
                 let range = |id| {
                     let (start, end) = index_range(id, kept.index.id);
                     KeyRange::new(start, end)

@@ -234,7 +234,8 @@ impl<'a> Step<'a> {
         }
         check_triggers_stay(&table, old_schema.id != new_schema.id)?;
         table.name = to.table.clone();
-        self.rename_ties(&from.table, &new_schema, &mut table).await?;
+        self.rename_in_foreign_keys(&from.table, &new_schema, &mut table)
+            .await?;
         self.names
             .move_table(self.txn, &old_schema, &new_schema, &table)
             .await?;
@@ -289,7 +290,7 @@ impl<'a> Step<'a> {
                 index.state = state;
             }
         }
-        if let Some(new) = &mut table.new_division {
+        if let Some(new) = &mut table.repartition_target {
             new.state = state;
         }
         self.names.update_table(self.txn, &schema, &table).await?;
@@ -308,7 +309,7 @@ impl<'a> Step<'a> {
     }
 
     pub(super) async fn publish(&mut self) -> Result<()> {
-        if let Some(filled) = self.job.successor.take() {
+        if let Some(filled) = self.job.shadow_table.take() {
             return self.take_place(*filled).await;
         } else if self.job.imports_in_place() {
             return self.publish_in_place().await;
@@ -327,7 +328,7 @@ impl<'a> Step<'a> {
             // table public.
             let before = table.clone();
             table.state = SchemaState::Public;
-            self.update_ties(&schema, &before, &mut table).await?;
+            self.update_foreign_keys(&schema, &before, &mut table).await?;
             self.names.update_table(self.txn, &schema, &table).await?;
             self.done(SchemaState::Public);
             return Ok(());
@@ -413,16 +414,16 @@ impl<'a> Step<'a> {
     /// until the last rollback step.
     pub(super) async fn begin_rollback(&mut self) -> Result<()> {
         if self.job.statement.imports() {
-            return self.give_up_import().await;
+            return self.roll_back_import().await;
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
-            return self.give_up_table(&schema, &table).await;
+            return self.roll_back_create_table(&schema, &table).await;
         }
         let before = table.clone();
         rollback_alter(&mut table, &self.job.subjobs);
-        self.give_up_division(&mut table)?;
-        self.update_ties(&schema, &before, &mut table).await?;
+        self.roll_back_repartitioning(&mut table)?;
+        self.update_foreign_keys(&schema, &before, &mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.state = JobState::RollingBack;
         self.job.stage = JobStage::RollingBack;
@@ -450,9 +451,9 @@ impl<'a> Step<'a> {
     /// Rolls back in a single step from the first schema state, in which no data has been written. The
     /// resulting schema equals the schema before the job, so the job need not wait for any node or
     /// transaction.
-    pub(super) async fn roll_back_at_once(&mut self) -> Result<()> {
+    pub(super) async fn roll_back_immediately(&mut self) -> Result<()> {
         if self.job.statement.imports() {
-            return self.give_up_import().await;
+            return self.roll_back_import().await;
         }
         if self.job.stage == JobStage::Locked {
             // The job has only taken locks and has changed nothing.
@@ -460,15 +461,15 @@ impl<'a> Step<'a> {
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
-            return self.give_up_table(&schema, &table).await;
+            return self.roll_back_create_table(&schema, &table).await;
         }
         let before = table.clone();
         while !matches!(
             rollback_step(&mut table, &self.job.subjobs)?,
             None | Some(SchemaState::None)
         ) {}
-        self.give_up_division(&mut table)?;
-        self.update_ties(&schema, &before, &mut table).await?;
+        self.roll_back_repartitioning(&mut table)?;
+        self.update_foreign_keys(&schema, &before, &mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         self.end_rollback(&table)
     }

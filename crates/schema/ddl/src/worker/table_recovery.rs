@@ -26,7 +26,8 @@ impl Step<'_> {
     /// Schedules a dropped table's data for deletion, or retains the table for recovery if the job has an
     /// undo window.
     pub(super) async fn delete_rows(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
-        let is_used = table.has_rows() && table.state == SchemaState::Public && table.new_division.is_none();
+        let is_used =
+            table.has_rows() && table.state == SchemaState::Public && table.repartition_target.is_none();
         if self.job.undo_seconds == 0 || !is_used {
             return self.delete_tables(table.ids_in_keys());
         }
@@ -41,7 +42,7 @@ impl Step<'_> {
         };
         self.txn
             .put(dropped_key(table.id), encode(&dropped)?, Check::None)?;
-        self.job.kept_tables.push(table.id);
+        self.job.retained_tables.push(table.id);
         Ok(())
     }
 
@@ -98,7 +99,7 @@ impl Step<'_> {
             });
         }
         let by_job = dropped.value.job;
-        if dropped.value.dropped_schema.is_some() && self.kept_tables(Some(by_job)).await?.len() == 1 {
+        if dropped.value.dropped_schema.is_some() && self.retained_tables(Some(by_job)).await?.len() == 1 {
             // Without a retained table, the database and its programs can no longer be recovered.
             self.take_retained_programs(by_job).await?;
         }
@@ -114,7 +115,7 @@ impl Step<'_> {
         if self.names.schema(self.txn, &to).await?.is_some() {
             return Err(DdlError::DatabaseExists { name: to.original });
         }
-        let mut tables = self.kept_tables(job).await?;
+        let mut tables = self.retained_tables(job).await?;
         tables.retain(|row| row.value.dropped_schema.is_some() && row.value.schema.lower == name.lower);
         let last = tables
             .iter()
@@ -188,7 +189,7 @@ impl Step<'_> {
                     self.job.warnings.push(JobWarning::of(&note));
                 }
             }
-            self.update_ties(schema, &before, &mut table).await?;
+            self.update_foreign_keys(schema, &before, &mut table).await?;
             self.names.update_table(self.txn, schema, &table).await?;
         }
         Ok(())
@@ -249,7 +250,7 @@ impl Step<'_> {
 
     /// Returns the dropped tables that the submitting user may recover. If `job` is given, only the tables
     /// that it dropped are returned.
-    async fn kept_tables(&self, job: Option<JobId>) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {
+    async fn retained_tables(&self, job: Option<JobId>) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {
         let now_ms = self.txn.start_ts().millis();
         let mut rows = JobStore::new(self.txn.store().clone()).dropped_tables().await?;
         rows.retain(|row| row.value.until_ms > now_ms && job.is_none_or(|job| job == row.value.job));
@@ -268,7 +269,7 @@ impl Step<'_> {
             };
             name.is_none_or(is_named)
         };
-        let rows = self.kept_tables(job).await?;
+        let rows = self.retained_tables(job).await?;
         let found = rows.into_iter().filter(|row| is_it(&row.value));
         let missing = || {
             let what = name
@@ -282,7 +283,7 @@ impl Step<'_> {
 
 impl Worker {
     /// Stops retaining the dropped tables that `is_due` selects, and schedules their data for deletion.
-    pub(super) async fn give_up_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
+    pub(super) async fn purge_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
         let retained = self.rows.dropped_tables().await?;
         let mut tables_of_job: BTreeMap<JobId, usize> = BTreeMap::new();
         for stored in &retained {

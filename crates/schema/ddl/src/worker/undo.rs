@@ -57,14 +57,14 @@ impl Step<'_> {
     /// afterwards, even if the job rolls back.
     pub(super) fn forget_all_kept(&mut self, table: &mut TableInfo) -> Result<()> {
         let before = table.clone();
-        table.kept_indexes.clear();
+        table.retained_indexes.clear();
         self.delete_forgotten(&before, table)
     }
 
     /// Schedules the deletion of the data of dropped indexes that `before` retains for an undo and `after` no
     /// longer does.
     pub(super) fn delete_forgotten(&mut self, before: &TableInfo, after: &TableInfo) -> Result<()> {
-        let kept = before.kept_indexes.iter().map(|kept| kept.index.id);
+        let kept = before.retained_indexes.iter().map(|kept| kept.index.id);
         let gone: Vec<IndexId> = kept.filter(|id| after.index_by_id(*id).is_none()).collect();
         self.delete_indexes(before, &gone)
     }

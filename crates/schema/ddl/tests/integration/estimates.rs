@@ -20,7 +20,10 @@ async fn compare(node: &Node, case: &str, indexes: Vec<IndexSpec>, settings: Job
     let foreseen = preview.build.expect("a build").cost;
     let outcome = node.run_with(request.statement, request.settings).await.unwrap();
     let job = node.ddl.job_details(outcome.job_id).await.unwrap().unwrap();
-    let (estimated, taken) = (job.estimated.expect("an estimate"), job.taken.expect("figures"));
+    let (estimated, taken) = (
+        job.estimated.expect("an estimate"),
+        job.actual_cost.expect("figures"),
+    );
     let near = |what: &str, expected: u64, came_to: u64, part: u64| {
         let is_near = expected.abs_diff(came_to) * part <= came_to;
         assert!(is_near, "{case}, {what}: {expected} expected, it was {came_to}");

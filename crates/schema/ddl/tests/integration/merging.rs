@@ -239,7 +239,7 @@ async fn runs_are_merged_in_as_many_passes_as_needed_and_deleted_once_consumed()
 
     assert_eq!(fixture.of_step("read-index", |_| ()).len(), 9);
     assert_eq!(
-        job.taken.unwrap().runs,
+        job.actual_cost.unwrap().runs,
         18,
         "the partitions of a subtask share their runs"
     );
@@ -283,7 +283,7 @@ async fn small_partitions_share_subtasks_and_need_no_runs() {
     fixture.settings.shuffles = true;
     fixture.fill(300, 900, 0).await;
     let job = fixture.alter(vec![add(unique("u", &["a", "id"]))]).await.unwrap();
-    assert_eq!((job.row_count, job.taken.unwrap().runs), (900, 0));
+    assert_eq!((job.row_count, job.actual_cost.unwrap().runs), (900, 0));
     let counts = ["read-index", "write&ingest", "verify"].map(|step| fixture.of_step(step, |_| ()).len());
     assert_eq!(counts, [3, 0, 6]);
     assert_eq!(

@@ -52,7 +52,7 @@ async fn dropped_index_is_retained_until_the_undo_window_expires() {
     assert_eq!(node.entries(t, index).await, 50);
     node.check("t").await;
     let deadline = tokio::time::Instant::now() + Duration::from_secs(40);
-    while !node.table("t").kept_indexes.is_empty() {
+    while !node.table("t").retained_indexes.is_empty() {
         assert!(tokio::time::Instant::now() < deadline, "kept for ever");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -77,7 +77,7 @@ async fn failed_column_change_deletes_the_retained_index_it_discarded() {
     // discarded although the change then fails because the values do not fit.
     let narrower = modify(varchar("a", 1));
     assert_eq!(node.alter("t", vec![narrower]).await.unwrap_err().code(), 1406);
-    assert!(node.table("t").kept_indexes.is_empty());
+    assert!(node.table("t").retained_indexes.is_empty());
     node.assert_nothing_left(dir.path()).await;
     assert_eq!(node.entries(t, index).await, 0);
     // The undo still works, by rebuilding the index.
@@ -96,13 +96,18 @@ async fn at_most_four_dropped_indexes_are_retained_per_table() {
     for index in ["k0", "k1", "k2", "k3", "k4"] {
         dropped.push(drop_it(&node, index, 3600).await);
     }
-    let kept: Vec<_> = node.table("t").kept_indexes.iter().map(|kept| kept.job).collect();
+    let kept: Vec<_> = node
+        .table("t")
+        .retained_indexes
+        .iter()
+        .map(|kept| kept.job)
+        .collect();
     assert_eq!(kept, dropped[1..]);
     node.assert_nothing_left(dir.path()).await;
     // The drops can be undone in any order. The oldest index is no longer retained, so it is rebuilt.
     for (job, kept) in [(2, 3), (0, 3), (4, 2), (1, 1), (3, 0)] {
         undo(&node, dropped[job]).await.unwrap();
-        assert_eq!(node.table("t").kept_indexes.len(), kept);
+        assert_eq!(node.table("t").retained_indexes.len(), kept);
         node.check("t").await;
     }
     assert_eq!(node.table("t").indexes.len(), 5);
@@ -140,7 +145,11 @@ async fn undo_waits_for_earlier_jobs_and_sees_their_changes() {
     node.ddl.alter(build, faster).await.unwrap();
     node.wait(again).await.unwrap();
     assert_eq!(node.wait(undo).await.unwrap_err().code(), 1061);
-    assert_eq!(node.table("t").kept_indexes.len(), 1, "and it can be tried again");
+    assert_eq!(
+        node.table("t").retained_indexes.len(),
+        1,
+        "and it can be tried again"
+    );
     node.stop().await;
 }
 

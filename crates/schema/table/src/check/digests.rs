@@ -113,7 +113,7 @@ impl DigestWorkQueue {
             codecs.push(Some(codec).filter(|_| index.is_global()));
         }
         let mut extension = RowExtender::for_indexes(&self.table, &self.ids)?;
-        let go_on = |batch: &KvBatch| self.checking.seen(batch);
+        let on_batch = |batch: &KvBatch| self.checking.seen(batch);
         while let Some((side, range)) = self.next() {
             let table = decode_table_id(&range.start).unwrap_or(self.table.id);
             let part = RangeDigest {
@@ -130,12 +130,14 @@ impl DigestWorkQueue {
                         (Some(codec), Some(of)) => Ok(of.place_of(codec.row_of(key, value)?.table).is_some()),
                         _ => Ok(true),
                     };
-                    there[at].merge(&part.of_entries(is_there, go_on).await?);
+                    there[at].merge(&part.of_entries(is_there, on_batch).await?);
                 }
                 None => {
                     encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
                     // Read whole rows, so that this check is independent of the projection that builds use.
-                    let digests = part.of_rows(None, &mut extension, &mut encoders, go_on).await?;
+                    let digests = part
+                        .of_rows(None, &mut extension, &mut encoders, on_batch)
+                        .await?;
                     due.iter_mut().zip(&digests).for_each(|(d, o)| d.merge(o));
                 }
             }

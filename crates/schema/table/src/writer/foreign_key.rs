@@ -219,7 +219,7 @@ impl TableWriter {
     /// Returns whether a self-referencing foreign key check may depend on another change in the batch, so
     /// that the changes must be applied one at a time. Inserts that reference a complete unique key can stay
     /// batched, because their point lookups see earlier rows in the transaction's write buffer.
-    pub(super) fn ties_follow_order(&self, changes: &[RowChange<'_>]) -> bool {
+    pub(super) fn foreign_keys_need_row_order(&self, changes: &[RowChange<'_>]) -> bool {
         let to_itself = |tie: &&ForeignKeyLink| tie.other.table == self.table.id;
         let mut own = self.ties.iter().filter(to_itself);
         own.any(|tie| {
@@ -229,7 +229,7 @@ impl TableWriter {
 
     /// Takes shared locks on the parents that the batch references and checks that they exist. Also searches
     /// for children of the parent keys that the batch removes.
-    pub(super) async fn look_at_others(
+    pub(super) async fn probe_related_tables(
         &self,
         txn: &mut Transaction,
         encoded: &EncodedRowBatch,
@@ -318,7 +318,7 @@ pub(super) struct ForeignKeyLookups {
 impl RowChangeWriter<'_> {
     /// Returns the outcome for the first foreign key that the row change violates, if any. `first` is the
     /// position of the row's first entry in the encoded batch.
-    pub(super) fn find_broken_tie(
+    pub(super) fn find_foreign_key_violation(
         &self,
         txn: &Transaction,
         others: &ForeignKeyLookups,

@@ -81,7 +81,7 @@ async fn advance_running(review: &mut Review<'_>) -> Result<Verdict> {
     let steps = review.kind().map(|kind| kind.steps().len());
     let is_complete = steps.is_some_and(|steps| task.schedule.next_step >= steps) && review.unfinished() == 0;
     let ends_with_its_node = review.kind().is_some_and(|kind| kind.ends_with_its_node());
-    if ends_with_its_node && task.only_at.is_some() && review.eligible_nodes().next().is_none() {
+    if ends_with_its_node && task.pinned_node.is_some() && review.eligible_nodes().next().is_none() {
         let gone = "the node that holds the task's local files has left the cluster";
         return planning::fail(review, TaskError::new(ErrorClass::Permanent, gone)).await;
     }
@@ -118,7 +118,7 @@ async fn advance_running(review: &mut Review<'_>) -> Result<Verdict> {
 fn export_backlog(review: &Review<'_>) {
     let task = &review.task.value;
     // More nodes do not help a task that only one node can run.
-    if task.only_at.is_none() {
+    if task.pinned_node.is_none() {
         let unfinished = review.unfinished();
         let running = review.running().min(unfinished);
         let backlog = TaskBacklog {

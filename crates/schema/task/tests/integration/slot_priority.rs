@@ -30,7 +30,7 @@ impl TaskKind for GatedKind {
         &["first", "second"]
     }
 
-    fn gives_way(&self) -> bool {
+    fn is_low_priority(&self) -> bool {
         self.name == "meek"
     }
 

@@ -25,7 +25,7 @@ pub(super) async fn checksums(ctx: &mut SessionContext, tables: &[TableName]) ->
     for name in tables {
         let shown = shown_name(ctx, name)?;
         let database = ctx.database_of(name)?.to_owned();
-        let found = match ctx.own_tables.find(&database, &name.name) {
+        let found = match ctx.temp_tables.find(&database, &name.name) {
             Some(own) => Ok(own.clone()),
             None => {
                 // Check the privilege first, so that a user without access cannot learn whether the table

@@ -1,6 +1,6 @@
 //! Translates the clauses of ALTER TABLE into actions, preserving their order.
 
-use ilmenite_alter::schema::{SubJob, begin_alter, goes_through_rows};
+use ilmenite_alter::schema::{SubJob, begin_alter, needs_validation_scan};
 use ilmenite_alter::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result};
@@ -108,7 +108,7 @@ pub(super) fn alter_table(
         let mut table = TableInfo::clone(table);
         let begun = begin_alter(&mut table, 0, &actions, "UTC").map(|(subjobs, _)| subjobs);
         let checks_rows = |s: &SubJob| s.added_index().is_some() || s.added_foreign_key().is_some();
-        if goes_through_rows(&table) || begun.iter().flatten().any(checks_rows) {
+        if needs_validation_scan(&table) || begun.iter().flatten().any(checks_rows) {
             return Err(Error::alter_not_supported_reason(
                 "ALGORITHM=INSTANT",
                 "Need to rebuild the table to change column type",

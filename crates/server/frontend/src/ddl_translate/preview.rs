@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::definitions::{DefinitionChange, definition_changes};
 use super::dependents::broken_objects;
-use super::privileges::check_rights;
+use super::privileges::check_ddl_privileges;
 use super::run::{job_settings, job_statement, online_clause};
 use crate::statement::hypothetical::changed_plans;
 use crate::temporary_tables::preview::preview_own;
@@ -77,7 +77,7 @@ impl PreviewRow {
 /// Returns the EXPLAIN rows for a schema change. Fails with the same error as the change itself if the change
 /// would be rejected.
 pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
-    check_rights(ctx, ddl)?;
+    check_ddl_privileges(ctx, ddl)?;
     let (mut rows, of_others) = Box::pin(preview_own(ctx, ddl)).await?;
     if let Some(ddl) = of_others {
         rows.extend(of_job(ctx, &ddl).await?);

@@ -6,7 +6,7 @@ use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_planner::same_name;
 use ilmenite_session::SessionContext;
 
-use super::programs::check_program_rights;
+use super::programs::check_program_privileges;
 
 /// The privileges that EXCHANGE PARTITION requires on both tables.
 const TO_EXCHANGE: [Privilege; 4] = [
@@ -21,7 +21,7 @@ const TO_EXCHANGE: [Privilege; 4] = [
 /// Changing a temporary table requires no privileges. That exemption applies only where `run_own`, which
 /// executes DDL on temporary tables, resolves the name to the temporary table. Everywhere else the name
 /// refers to the permanent table of the same name.
-pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
+pub(crate) fn check_ddl_privileges(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
     let unless_own = |privilege: Privilege, table: &TableName| match is_own(ctx, table)? {
         true => Ok(()),
         false => on_table(ctx, privilege, table),
@@ -58,7 +58,7 @@ pub(crate) fn check_rights(ctx: &SessionContext, ddl: &Ddl) -> Result<()> {
         } => tables.iter().try_for_each(|t| on_table(ctx, Privilege::Drop, t)),
         Ddl::Sequence(def) if def.alter => on_table(ctx, Privilege::Alter, &def.name),
         Ddl::Sequence(def) => on_table(ctx, Privilege::Create, &def.name),
-        Ddl::Program(program) => check_program_rights(ctx, program),
+        Ddl::Program(program) => check_program_privileges(ctx, program),
         Ddl::Truncate(table) => unless_own(Privilege::Drop, table),
         Ddl::Recover(Recover::OfJob(_)) => ctx.check(Privilege::Super, "", ""),
         // Recovering a dropped table requires the same privileges as renaming it. The table comes back with
@@ -169,7 +169,7 @@ fn beside(table: &TableName, name: &TableName) -> TableName {
 
 fn is_own(ctx: &SessionContext, table: &TableName) -> Result<bool> {
     let database = ctx.database_of(table)?;
-    Ok(ctx.own_tables.find(database, &table.name).is_some())
+    Ok(ctx.temp_tables.find(database, &table.name).is_some())
 }
 
 pub(super) fn on_database(ctx: &SessionContext, privilege: Privilege, database: &str) -> Result<()> {

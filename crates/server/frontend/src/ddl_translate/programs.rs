@@ -22,7 +22,7 @@ use ilmenite_session::SessionContext;
 use super::run::submit_and_wait;
 use crate::accounts::routine_grants::GrantedRoutine;
 
-pub(super) use privileges::check_program_rights;
+pub(super) use privileges::check_program_privileges;
 pub(crate) use routines::routine_kind;
 
 /// Runs a statement whose privileges have been checked.

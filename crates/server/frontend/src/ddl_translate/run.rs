@@ -20,7 +20,7 @@ use ilmenite_vars::Scope;
 use super::collation_note::note_binary_defaults_of_table;
 use super::create::create_table;
 use super::fulltext::apply_settings;
-use super::privileges::check_rights;
+use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
 use super::view::create_view;
@@ -43,7 +43,7 @@ pub(crate) async fn run(
     ddl: &Ddl,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    check_rights(ctx, ddl)?;
+    check_ddl_privileges(ctx, ddl)?;
     if let Some(outcome) = Box::pin(run_own(ctx, ddl)).await? {
         return Ok(outcome);
     }
@@ -72,7 +72,7 @@ pub(crate) async fn run(
     ctx.table_locks.check_ddl(&statement)?;
     let mut request = request(ctx, statement)?;
     request.settings.online_clause = online_clause(ddl);
-    if goes_on_alone(&request.statement)
+    if can_run_async(&request.statement)
         // A session that holds table locks never runs a job asynchronously. The job relies on those locks to
         // exclude writers, so the session must wait instead of writing concurrently.
         && !ctx.table_locks.hold()
@@ -184,7 +184,7 @@ pub(super) fn online_clause(ddl: &Ddl) -> Option<String> {
 }
 
 /// Returns whether `ilmenite_ddl_async` applies to the statement.
-fn goes_on_alone(statement: &DdlStatement) -> bool {
+fn can_run_async(statement: &DdlStatement) -> bool {
     match statement {
         // ADD FOREIGN KEY always runs synchronously, because clients expect the existing rows to have been
         // validated when the statement returns.
@@ -206,7 +206,7 @@ fn in_context<T>(
     work(&TranslateContext {
         database: ctx.database.as_deref(),
         view,
-        own_tables: &ctx.own_tables,
+        temp_tables: &ctx.temp_tables,
         server_collation: Collation::by_name(&server_collation)
             .ok_or_else(|| Error::unknown_collation(&server_collation))?,
         utf8mb4_collation: ctx.vars.utf8mb4_collation,

@@ -11,7 +11,7 @@ fn run(text: &str) -> Result<(DdlStatement, Warnings)> {
     let ctx = TranslateContext {
         database: Some("d"),
         view: &SchemaView::empty(),
-        own_tables: &TemporaryTables::default(),
+        temp_tables: &TemporaryTables::default(),
         server_collation: Collation::UTF8MB4_BIN,
         utf8mb4_collation: Collation::UTF8MB4_BIN,
         connection_collation: Collation::UTF8MB4_BIN,

@@ -34,7 +34,7 @@ use sqlparser::ast::{SetExpr, Statement as Ast};
 use super::load::{
     ImportInputFiles, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import,
 };
-use crate::ddl_translate::{self, check_rights};
+use crate::ddl_translate::{self, check_ddl_privileges};
 use crate::temporary_tables::select::{NewTable, as_insert};
 
 /// The maximum value size assumed when estimating the size of a result, regardless of the column's declared
@@ -78,7 +78,7 @@ pub(crate) async fn change_or_copy(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     if matches!(ddl, Ddl::CreateTable(create) if create.select.is_some()) {
-        check_rights(ctx, ddl)?;
+        check_ddl_privileges(ctx, ddl)?;
         let warnings = ctx.warnings.clone();
         if let Some(new) = as_insert(ctx, ddl).boxed().await?
             && may_copy(ctx, &new.insert, &[])
@@ -125,7 +125,7 @@ async fn try_copy(
 ) -> Result<Option<StatementOutcome>> {
     let done = plan_and_copy(ctx, statement, new, sink).await;
     ctx.txn.statement_done();
-    ctx.statement.progress.read_anew();
+    ctx.statement.progress.restart_reading();
     done
 }
 

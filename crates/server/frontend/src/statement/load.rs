@@ -25,8 +25,8 @@ use ilmenite_plan::LoadPlan;
 use ilmenite_planner::{PlanEnv, PlanMode, plan_load};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
-    PlanView, RunVariables, StatementTables, begin_run, build_options, eval_context, load_runs_programs,
-    load_with_programs, take_over, until_stopped,
+    PlanView, RunVariables, StatementTables, apply_side_effects, begin_run, build_options, eval_context,
+    load_runs_programs, load_with_programs, until_stopped,
 };
 use ilmenite_session::txn::{Access, StatementTxn};
 use ilmenite_stats::write_counters;
@@ -72,7 +72,7 @@ async fn run(
         {
             return Ok(outcome);
         }
-        ctx.statement.progress.read_anew();
+        ctx.statement.progress.restart_reading();
     }
     let tables = tables_of(ctx, statement, true).await?;
     ctx.check_writable()?;
@@ -110,7 +110,7 @@ async fn run(
         }
         end(ctx, work, loaded).await
     };
-    take_over(ctx, &eval, &variables);
+    apply_side_effects(ctx, &eval, &variables);
     let LoadDataSummary { inserted, skipped } = result?;
     if let Some(first) = inserted.first_generated {
         ctx.last_insert_id = first;
@@ -288,7 +288,7 @@ pub(crate) async fn why_no_import(
     // undo, it would lose those indexes.
     let is_replaceable = (is_new(table) || ctx.engine.catalog.view().table_by_id(table.id).is_some())
         && !table.ends_with_transaction
-        && table.kept_indexes.is_empty()
+        && table.retained_indexes.is_empty()
         && (!ctx.vars.foreign_key_checks
             || (table.foreign_keys.own.is_empty() && table.foreign_keys.referred_by.is_empty()));
     let reasons = [
@@ -485,7 +485,7 @@ pub(crate) async fn try_import(
     let first_auto_id = job
         .statement
         .import()
-        .and_then(|import| import.found.first_auto_id);
+        .and_then(|import| import.state.first_auto_id);
     ctx.last_insert_id = first_auto_id.unwrap_or(ctx.last_insert_id);
     Ok(Some(StatementOutcome {
         affected: job.row_count,

@@ -66,11 +66,11 @@ pub(crate) async fn run_own(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Optio
 
 /// Looks up a temporary table and returns its database name and definition.
 pub(crate) fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(String, TableInfo)>> {
-    if ctx.own_tables.tables.is_empty() {
+    if ctx.temp_tables.tables.is_empty() {
         return Ok(None);
     }
     let database = ctx.database_of(table)?.to_owned();
-    let found = ctx.own_tables.find(&database, &table.name);
+    let found = ctx.temp_tables.find(&database, &table.name);
     Ok(found.map(|info| (database, TableInfo::clone(info))))
 }
 
@@ -78,8 +78,8 @@ pub(crate) fn own(ctx: &SessionContext, table: &TableName) -> Result<Option<(Str
 /// `BEING_FILLED` to the database and name in `to`.
 pub(crate) async fn take_place(ctx: &mut SessionContext, database: &str, before: &str, to: (&str, &str)) {
     ctx.drop_own(database, before).await;
-    if let Some(at) = ctx.own_tables.position(database, BEING_FILLED) {
-        let table = &mut ctx.own_tables.tables[at];
+    if let Some(at) = ctx.temp_tables.position(database, BEING_FILLED) {
+        let table = &mut ctx.temp_tables.tables[at];
         (table.database, table.name) = (to.0.to_owned(), to.1.to_owned());
     }
 }
@@ -105,7 +105,7 @@ pub(crate) fn temporary_table(
     create: &CreateTable,
 ) -> Result<Option<(String, TableInfo)>> {
     let database = ctx.database_of(&create.table)?.to_owned();
-    let exists = ctx.own_tables.find(&database, &create.table.name).is_some();
+    let exists = ctx.temp_tables.find(&database, &create.table.name).is_some();
     if is_there(ctx, exists, create)? {
         return Ok(None);
     }
@@ -118,7 +118,7 @@ pub(crate) fn temporary_table(
             let (schema, table) = (&like.schema.original, &like.table.original);
             let view = ctx.engine.catalog.view();
             let found = ctx
-                .own_tables
+                .temp_tables
                 .find(schema, table)
                 .or_else(|| view.table(schema, table));
             let found = found.ok_or_else(|| Error::no_such_table(schema, table))?;
@@ -157,7 +157,7 @@ pub(crate) fn to_drop(
     let mut owned = Vec::new();
     for table in tables {
         let database = ctx.database_of(table)?.to_owned();
-        match ctx.own_tables.find(&database, &table.name) {
+        match ctx.temp_tables.find(&database, &table.name) {
             Some(_) => owned.push((database, table.name.clone())),
             None => others.push(table.clone()),
         }
@@ -265,7 +265,7 @@ pub(crate) fn altered(
                 if ctx.engine.catalog.view().schema(&moved).is_none() {
                     return Err(Error::unknown_database(moved));
                 }
-                let there = ctx.own_tables.find(&moved, &to.table.original);
+                let there = ctx.temp_tables.find(&moved, &to.table.original);
                 if there.is_some_and(|there| there.id != old.id) {
                     return Err(Error::table_exists(&to.table));
                 }
@@ -279,7 +279,7 @@ pub(crate) fn altered(
     // A column whose type changes may get a new id, so map it back to the old id.
     let id_before = |id| {
         let mut copies = subjobs.iter().filter(|subjob| subjob.added_column() == Some(id));
-        copies.find_map(|copy| copy.stands_in_for).unwrap_or(id)
+        copies.find_map(|copy| copy.shadow_of).unwrap_or(id)
     };
     let stored = new.public_columns().filter(|c| c.generated.expression.is_empty());
     let kept = stored.filter_map(|column| {

@@ -40,7 +40,7 @@ pub(crate) async fn to_fill(
     let name = &create.table.name;
     let view = ctx.engine.catalog.view();
     let exists = match create.temporary {
-        true => ctx.own_tables.find(&database, name).is_some(),
+        true => ctx.temp_tables.find(&database, name).is_some(),
         false => view.table(&database, name).is_some(),
     };
     if is_there(ctx, exists, create)? {
@@ -173,7 +173,7 @@ pub(crate) fn table_like(
 /// sessions can see.
 async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     let catalog = ctx.engine.catalog.clone();
-    let filled = ctx.own_tables.find(database, BEING_FILLED);
+    let filled = ctx.temp_tables.find(database, BEING_FILLED);
     let mut table =
         (**filled.ok_or_else(|| Error::bug("the newly filled table is missing from the session"))?).clone();
     let id = table.id;
@@ -199,7 +199,7 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
     ctx.table_locks.check_ddl(&statement)?;
     submit_and_wait(ctx, statement).await?;
     // The table is public, so the session must no longer treat it as private.
-    ctx.own_tables.tables.retain(|table| table.info.id != id);
+    ctx.temp_tables.tables.retain(|table| table.info.id != id);
     Ok(())
 }
 

@@ -308,7 +308,7 @@ async fn restore_is_reverted_if_the_node_with_its_files_is_gone() {
         key: "backup/elsewhere".into(),
         kind: "restore".into(),
         meta: serde_json::json!({"ids": {"old": [], "first": 1}, "global": []}),
-        only_at: Some("elsewhere".into()),
+        pinned_node: Some("elsewhere".into()),
         ..TaskSpec::default()
     };
     let submitted = run_txn(&node.engine.store, CommitOptions::default(), |txn| {
@@ -367,7 +367,7 @@ async fn restore_is_reported_finished_only_after_its_tables_are_published() {
         ok(a, "SHOW RESTORES").await.column("State"),
         ["Running", "Finished"]
     );
-    claimed.give_up(&node.engine.catalog).await;
+    claimed.discard(&node.engine.catalog).await;
     assert_eq!(
         ok(a, "SHOW RESTORES").await.column("State"),
         ["Failed", "Finished"]

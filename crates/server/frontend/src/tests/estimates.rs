@@ -189,7 +189,7 @@ async fn auto_analyze_picks_tables_with_many_modified_rows() {
     ok(s, &format!("INSERT INTO t VALUES {}", values.join(","))).await;
     let stop = CancellationToken::new();
     let next = async || {
-        node.engine.tell_written_rows().await.unwrap();
+        node.engine.flush_written_rows().await.unwrap();
         let table = analyze_next(&node.engine, &stop).await.unwrap();
         table.map(|table| table.name.original.clone())
     };

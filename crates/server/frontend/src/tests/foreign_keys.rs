@@ -12,7 +12,7 @@ use super::{fails, ok, rows};
 use crate::testing::{Node, run, run_with_file};
 
 /// A delay long enough for a statement to finish unless it is blocked.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Runs `first` in an open transaction and asserts that `second` blocks in another session. Then ends the
 /// transaction with `end` and returns the result of `second`.
@@ -22,7 +22,7 @@ async fn waits(node: &Node, begin: &str, first: &str, second: &str, end: &str) -
     ok(&mut a, first).await;
     let (mut b, text) = (node.session(), second.to_owned());
     let waiting = tokio::spawn(async move { run(&mut b, &text).await.map(drop).map_err(|e| e.code) });
-    tokio::time::sleep(by_tier(LOOK / 3, LOOK)).await;
+    tokio::time::sleep(by_tier(POLL_INTERVAL / 3, POLL_INTERVAL)).await;
     assert!(!waiting.is_finished(), "{begin}; {first}: {second} does not wait");
     ok(&mut a, end).await;
     waiting.await.unwrap()
@@ -300,7 +300,7 @@ async fn foreign_key_added_during_concurrent_writes_holds_or_is_rejected() {
         .await
         {
             Ok(_) => {
-                tokio::time::sleep(LOOK / 6).await;
+                tokio::time::sleep(POLL_INTERVAL / 6).await;
                 let orphans =
                     "SELECT COUNT(*) FROM c LEFT JOIN p ON p.id = pid WHERE pid IS NOT NULL AND p.id IS NULL";
                 assert_eq!(rows(s, orphans).await, ["0"]);

@@ -173,7 +173,11 @@ async fn each_file_has_its_own_header_in_all_its_parts() {
     job.files = ilmenite_import::find_files(&job.uri, &Default::default())
         .await
         .unwrap();
-    job.reading.as_object_mut().unwrap().remove("detected").unwrap();
+    job.read_settings
+        .as_object_mut()
+        .unwrap()
+        .remove("detected")
+        .unwrap();
     let (mut preview, cancel) = Default::default();
     node.engine
         .importer

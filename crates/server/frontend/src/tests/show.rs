@@ -27,7 +27,7 @@ fn table(text: &str) -> TableInfo {
     let ctx = TranslateContext {
         database: Some("d"),
         view: &ilmenite_catalog::SchemaView::empty(),
-        own_tables: &Default::default(),
+        temp_tables: &Default::default(),
         server_collation: ilmenite_types::Collation::UTF8MB4_BIN,
         utf8mb4_collation: ilmenite_types::Collation::UTF8MB4_BIN,
         connection_collation: ilmenite_types::Collation::UTF8MB4_BIN,

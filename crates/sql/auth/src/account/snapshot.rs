@@ -85,7 +85,7 @@ impl Accounts {
     }
 
     /// Returns the account's privileges with all of its granted roles active.
-    pub fn most_rights(&self, account: &Account) -> EffectivePrivileges {
+    pub fn privileges_with_all_roles(&self, account: &Account) -> EffectivePrivileges {
         let roles: Vec<AccountKey> = account.roles.iter().map(|granted| granted.role.clone()).collect();
         self.rights(account, &roles)
     }

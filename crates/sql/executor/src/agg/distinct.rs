@@ -12,7 +12,7 @@ use super::Group;
 use crate::deduplication::RowDeduplicator;
 use crate::result::Row;
 use crate::runtime::Runtime;
-use crate::statement::{LONG_BYTES, compute_aside};
+use crate::statement::{LONG_BYTES, compute_blocking};
 
 /// Returns whether the DISTINCT values of an aggregate call can be spilled to disk. That requires the rest of
 /// the aggregate's state, which stays in memory, to be small.
@@ -50,7 +50,7 @@ impl SpilledDistinctValues {
                     continue;
                 }
                 let had = if state.memory_bytes() > LONG_BYTES {
-                    compute_aside(|| state.take_distinct()).await
+                    compute_blocking(|| state.take_distinct()).await
                 } else {
                     state.take_distinct()
                 };

@@ -21,7 +21,7 @@ use ilmenite_types::Datum;
 
 use super::{Documents, SearchKey, SearchResult};
 use crate::runtime::{MemoryGuard, Runtime};
-use crate::statement::{LONG_BYTES, compute_aside};
+use crate::statement::{LONG_BYTES, compute_blocking};
 
 /// The number of rows up to which a search counts the table. A larger table uses the planner's estimate.
 const COUNTED_ROWS: usize = 2_000;
@@ -105,7 +105,7 @@ pub(super) async fn run(scan: &TableScan, key: &SearchKey, rt: &Runtime<'_>) -> 
 /// Runs `work` outside the async runtime if it may take long.
 async fn compute<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     match is_long {
-        true => compute_aside(work).await,
+        true => compute_blocking(work).await,
         false => work(),
     }
 }

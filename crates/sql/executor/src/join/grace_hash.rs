@@ -95,7 +95,7 @@ impl JoinPartitionPair {
             rt.env.statement.turn_at(count).await?;
             let mut trial = RowProbe::new(left, key);
             loop {
-                let goes_on = trial.go_on(&kept, matching, rt, &mut rows).await?;
+                let goes_on = trial.resume(&kept, matching, rt, &mut rows).await?;
                 rows.drain(..).try_for_each(|row| given.put(row, number))?;
                 if !goes_on {
                     break;

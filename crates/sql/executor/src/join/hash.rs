@@ -120,7 +120,7 @@ impl RowProbe {
 
     /// Appends joined rows to `out`. Returns `true` if it stopped because the batch is full, and `false` if
     /// the left row is finished.
-    pub(super) async fn go_on(
+    pub(super) async fn resume(
         &mut self,
         kept: &JoinHashTable,
         matching: &JoinMatcher<'_>,
@@ -247,7 +247,7 @@ impl Executor for HashJoin<'_> {
         }
         while out.len() < BATCH_ROWS {
             if let Some(trial) = &mut self.current {
-                if trial.go_on(kept, &self.matching, rt, out).await? {
+                if trial.resume(kept, &self.matching, rt, out).await? {
                     break;
                 }
                 self.current = None;

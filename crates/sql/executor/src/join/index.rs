@@ -24,10 +24,10 @@ pub(super) struct IndexJoin<'p> {
     /// The tables of the right side. Each is looked up with the rows of the previous table.
     steps: Vec<Step<'p>>,
     matching: JoinMatcher<'p>,
-    /// The left rows that have not been looked up yet. `at_once` is how many of them the next batch takes. It
-    /// starts small if a LIMIT may end the query after a few rows.
+    /// The left rows that have not been looked up yet. `rows_per_batch` is how many of them the next batch
+    /// takes. It starts small if a LIMIT may end the query after a few rows.
     rows: std::vec::IntoIter<Row>,
-    at_once: usize,
+    rows_per_batch: usize,
     /// The left rows of the current batch, which are looked up one at a time. `current` is the row in
     /// progress and whether it has matched.
     taken: std::vec::IntoIter<Row>,
@@ -84,7 +84,7 @@ impl Step<'_> {
         self.inputs = inputs;
     }
 
-    fn give_up(&mut self) {
+    fn discard_inputs(&mut self) {
         self.inputs.clear();
         (self.next_way, self.reading) = (0, None);
     }
@@ -125,7 +125,7 @@ impl<'p> IndexJoin<'p> {
             steps: of_right,
             matching: JoinMatcher::new(join),
             rows: Vec::new().into_iter(),
-            at_once: if join.few_wanted { FIRST_ROWS } else { BATCH_ROWS },
+            rows_per_batch: if join.few_wanted { FIRST_ROWS } else { BATCH_ROWS },
             taken: Vec::new().into_iter(),
             current: None,
             enough: if join.few_wanted { 1 } else { BATCH_ROWS },
@@ -189,7 +189,7 @@ impl<'p> IndexJoin<'p> {
 
     /// Reads one more batch of matches for the current left row. Matches are read incrementally, because all
     /// of them together may exceed the available memory or the query's LIMIT.
-    async fn go_on(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
+    async fn resume(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
         let Some(step) = self.steps.iter().rposition(Step::has_work) else {
             let ended = self.current.take();
             let kind = self.matching.kind;
@@ -213,7 +213,7 @@ impl<'p> IndexJoin<'p> {
             }
             self.current.iter_mut().for_each(|(_, matched)| *matched = true);
             if !self.matching.kind.gives_pairs() {
-                self.steps.iter_mut().for_each(Step::give_up);
+                self.steps.iter_mut().for_each(Step::discard_inputs);
                 break;
             }
             out.push(row);
@@ -228,7 +228,7 @@ impl Executor for IndexJoin<'_> {
         out.clear();
         while out.len() < self.enough {
             if self.current.is_some() {
-                self.go_on(rt, out).await?;
+                self.resume(rt, out).await?;
             } else if let Some(left) = self.taken.next() {
                 self.steps[0].begin(vec![left.clone()]);
                 self.current = Some((left, false));
@@ -242,8 +242,8 @@ impl Executor for IndexJoin<'_> {
                 self.rows = rows.into_iter();
             } else {
                 rt.env.statement.turn().await?;
-                self.taken = Vec::from_iter(self.rows.by_ref().take(self.at_once)).into_iter();
-                self.at_once = (4 * self.at_once).min(BATCH_ROWS);
+                self.taken = Vec::from_iter(self.rows.by_ref().take(self.rows_per_batch)).into_iter();
+                self.rows_per_batch = (4 * self.rows_per_batch).min(BATCH_ROWS);
                 self.join_points(rt, out).await?;
             }
         }

@@ -117,7 +117,7 @@ impl Executor for MergeJoin<'_> {
         out.clear();
         while out.len() < BATCH_ROWS {
             if let (Some(trial), Some((_, kept))) = (&mut self.current, &self.group)
-                && trial.go_on(kept, &self.matching, rt, out).await?
+                && trial.resume(kept, &self.matching, rt, out).await?
             {
                 break;
             }

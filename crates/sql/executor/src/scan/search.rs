@@ -13,7 +13,7 @@ use ilmenite_types::Datum;
 use super::{FIRST_FETCH, MAX_FETCH, TableAccess, TableScanCursor};
 use crate::result::Row;
 use crate::runtime::{Executor, MemoryGuard, Runtime, holds_now};
-use crate::statement::compute_aside;
+use crate::statement::compute_blocking;
 
 /// The number of matches above which they are sorted outside the async runtime.
 const MANY_HITS: usize = 1 << 15;
@@ -78,7 +78,7 @@ impl<'p> SearchExecutor<'p> {
             hits
         };
         self.hits = match found.hits.len() > MANY_HITS {
-            true => compute_aside(sort).await,
+            true => compute_blocking(sort).await,
             false => sort(),
         };
         // The scan's filter reports the warnings of the guards, if it is evaluated on any row.

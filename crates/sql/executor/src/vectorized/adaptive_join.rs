@@ -16,7 +16,7 @@ use ilmenite_types::column::ChunkRowIndex;
 use super::column_pruning::NeededSlots;
 use super::join::{HashStep, JoinOutputSpec, add_keys, gathered, key_table};
 use super::lookup::{LEFTS, LookupStep};
-use super::materialize::{all_of, keep, take_back_warnings, unless_too_large};
+use super::materialize::{all_of, keep, retract_warnings, unless_too_large};
 use super::runtime_filter::RuntimeFilter;
 use super::scan::{TableSource, all};
 use super::stream::{Pipeline, Source, Step};
@@ -59,7 +59,7 @@ pub(super) async fn joined(
     let warned = rt.eval.warnings.mark();
     let kept = all_of(left.clone(), kept_bytes(rt), rt).await;
     let Some((lefts, memory)) = unless_too_large(kept, rt)? else {
-        take_back_warnings(&warned, rt);
+        retract_warnings(&warned, rt);
         return Ok(left.then(lookups(needed)));
     };
     drop(left);
@@ -69,7 +69,7 @@ pub(super) async fn joined(
     let step = match unless_too_large(hashed, rt)?.flatten() {
         Some(step) => Step::Join(Box::new(step)),
         None => {
-            take_back_warnings(&warned, rt);
+            retract_warnings(&warned, rt);
             lookups(needed)
         }
     };

@@ -39,7 +39,7 @@ pub(super) fn runs_in_columns(node: &Node) -> bool {
 }
 
 fn rows_of(node: &Node) -> Option<f64> {
-    if !node.exprs().into_iter().all(Expr::suits_columns) {
+    if !node.exprs().into_iter().all(Expr::is_vectorizable) {
         return None;
     }
     match &node.kind {

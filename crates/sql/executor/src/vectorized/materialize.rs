@@ -29,7 +29,7 @@ pub(super) fn unless_too_large<T>(made: Result<T>, rt: &Runtime<'_>) -> Result<O
 /// Discards the warnings raised since `mark`, because the fallback strategy repeats the abandoned work and
 /// raises them again. Does nothing if the statement has subqueries, whose cached results would not raise
 /// their warnings again.
-pub(super) fn take_back_warnings(mark: &(usize, u64), rt: &Runtime<'_>) {
+pub(super) fn retract_warnings(mark: &(usize, u64), rt: &Runtime<'_>) {
     if rt.subqueries.is_empty() {
         rt.eval.warnings.back_to(mark);
     }

@@ -451,10 +451,10 @@ impl SharedPipelineState {
     ) -> Result<()> {
         let rows = all(batch.rows);
         let mut left = &rows[..];
-        let (mut at_once, mut most) = (lookup.lefts(), usize::MAX);
+        let (mut rows_per_batch, mut most) = (lookup.lefts(), usize::MAX);
         while !left.is_empty() {
             let mut began = Instant::now();
-            let (now, later) = left.split_at(at_once.min(most).min(left.len()));
+            let (now, later) = left.split_at(rows_per_batch.min(most).min(left.len()));
             let lefts = batch.take(now);
             let found = match lookup.find(&lefts, &self.reading, out.statement).await {
                 Ok(found) => found,
@@ -466,7 +466,7 @@ impl SharedPipelineState {
                 }
                 Err(e) => return Err(e),
             };
-            at_once = found.next_lefts(now.len());
+            rows_per_batch = found.next_lefts(now.len());
             let mut probe = lookup.probe(lefts, &found);
             while let Some(joined) = probe.next(&self.reading.eval)? {
                 count(&self.pipeline.steps[at].1, joined.rows, began);

@@ -36,7 +36,7 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
     // has lost its lease, when it cannot issue timestamps.
     let lag_ms = log.lag_ms(Timestamp::from_millis(ilmenite_base::clock::wall_ms()));
     shown.rows.push(vec![
-        Datum::text(&log.place),
+        Datum::text(&log.archive_uri),
         Datum::text(if log.is_sync { "sync" } else { "async" }),
         Datum::text(match (&log.error, log.has_base) {
             (Some(_), _) => "Failing",

@@ -23,7 +23,7 @@ use crate::types::type_text;
 pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowSet> {
     let found = find_table(ctx, name)?;
     if let TableLike::Stored(_, info) = &found
-        && !ctx.own_tables.has(info.id)
+        && !ctx.temp_tables.has(info.id)
         && !ctx.privileges.grants.sees_all_of(found.schema(), found.name())
     {
         let user = &ctx.privileges;
@@ -57,7 +57,7 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
         ("Create Table", "longtext not null"),
     ]));
     let mut text = create_table_text(&info, found.schema(), next, &ctx.vars.time_zone);
-    if ctx.own_tables.has(info.id) {
+    if ctx.temp_tables.has(info.id) {
         text.insert_str("CREATE ".len(), "TEMPORARY ");
     }
     rows.rows.push(vec![Datum::text(found.name()), Datum::text(text)]);
@@ -234,7 +234,7 @@ pub fn create_table_text(table: &TableInfo, schema: &str, next: Option<u64>, zon
     }
     let _ = write!(text, " DEFAULT CHARSET={}", table.charset);
     let collation = Collation::stored(&table.charset, &table.collate);
-    if !is_mysqls_default(collation) || !goes_without_saying(collation) {
+    if !is_mysqls_default(collation) || !is_implied_collation(collation) {
         let _ = write!(text, " COLLATE={}", table.collate);
     }
     if table.auto_id_cache > 0 {
@@ -276,7 +276,7 @@ fn is_mysqls_default(collation: Collation) -> bool {
 
 /// Returns whether the character set alone implies this collation. That is never so for utf8mb4, whose
 /// default differs between versions, so MySQL always prints its collation.
-fn goes_without_saying(collation: Collation) -> bool {
+fn is_implied_collation(collation: Collation) -> bool {
     let charset = collation.charset();
     charset.name != "utf8mb4" && charset.default_collation() == collation
 }

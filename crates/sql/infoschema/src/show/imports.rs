@@ -92,7 +92,7 @@ impl VisibleImport {
     /// Returns the number of rows with duplicate keys that a finished import saved instead of importing, and
     /// the table that holds them.
     fn captured(&self) -> Option<(u64, TableName)> {
-        let rows = self.import.found.captured;
+        let rows = self.import.state.captured;
         let name = self.import.conflicts_name()?;
         (self.status == "finished" && rows > 0).then_some((rows, name))
     }
@@ -237,7 +237,10 @@ pub(crate) async fn job_rows(ctx: &SessionContext) -> Result<Vec<Row>> {
             Datum::Int(row.table_id),
             Datum::text(&*import.user),
             Datum::text(&*import.group_key),
-            json(serde_json::json!({ "file-location": import.source, "format": import.reading["format"] }))?,
+            json(serde_json::json!({
+                "file-location": import.source,
+                "format": import.read_settings["format"],
+            }))?,
             Datum::Int(i64::try_from(import.bytes()).unwrap_or(i64::MAX)),
             Datum::text(seen.status),
             Datum::text(seen.phase()),

@@ -79,7 +79,7 @@ pub(super) async fn rows(ctx: &SessionContext, view: StatisticsView) -> Result<R
         StatisticsView::Locked => LOCKED,
     };
     let engine = &ctx.engine;
-    engine.tell_written_rows().await?;
+    engine.flush_written_rows().await?;
     let written: AHashMap<_, _> = write_counters::of_all(&engine.store).await?.into_iter().collect();
     let mut found = RowSet::new(columns(&[TABLE, more].concat()));
     for (schema, table) in stored_tables(ctx, &VirtualFilter::default()) {

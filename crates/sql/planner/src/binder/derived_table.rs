@@ -282,7 +282,7 @@ impl Binder<'_> {
         self.planned_again += 1;
         let warnings = self.env.eval.warnings.mark();
         self.enter()?;
-        self.change_places(origin);
+        self.swap_name_context(origin);
         self.derived_searches.clone_from(&origin.searches);
         let plan = self.query_for(
             &origin.query,
@@ -292,13 +292,13 @@ impl Binder<'_> {
                 enough: None,
             },
         );
-        self.change_places(origin);
+        self.swap_name_context(origin);
         self.leave();
         self.env.eval.warnings.back_to(&warnings);
         plan
     }
 
-    fn change_places(&mut self, origin: &mut ReplannableQuery) {
+    fn swap_name_context(&mut self, origin: &mut ReplannableQuery) {
         std::mem::swap(&mut self.ctes, &mut origin.ctes);
         std::mem::swap(&mut self.views, &mut origin.views);
         std::mem::swap(&mut *self.env.acting.borrow_mut(), &mut origin.acting);

@@ -92,7 +92,7 @@ impl<'a> SelectivityEstimator<'a> {
         let (mut part, mut others) = (1.0, Vec::new());
         for condition in conditions {
             let Some(bound) = self.bound(condition) else {
-                match self.told_by_parts(condition) {
+                match self.estimate_from_operands(condition) {
                     Some(of_condition) => part *= of_condition,
                     None => others.push(condition),
                 }
@@ -108,7 +108,7 @@ impl<'a> SelectivityEstimator<'a> {
 
     /// Returns the selectivity of an AND, OR or negation, if per-column statistics can estimate all of its
     /// operands.
-    fn told_by_parts(&self, condition: &Expr) -> Option<f64> {
+    fn estimate_from_operands(&self, condition: &Expr) -> Option<f64> {
         let told = |conditions: &[Expr]| {
             let (part, others) = self.told(conditions);
             others.is_empty().then_some(part)

@@ -209,7 +209,7 @@ pub(crate) fn is_same(block: &QueryBlock, source: usize, indexed: &Expr, expr: &
             true
         }
         (Op::Const { value: a, .. }, Op::Const { value: b, .. }) => a == b,
-        _ if expr.goes_by_settings() => false,
+        _ if expr.depends_on_settings() => false,
         (a, b) => {
             let args = indexed.args.iter().zip(&expr.args);
             a == b

@@ -293,7 +293,7 @@ impl PlanContext for MockPlanContext {
         self.has_coprocessor
     }
 
-    fn rights_in_views(&self) -> &dyn PrivilegeChecker {
+    fn privileges_in_views(&self) -> &dyn PrivilegeChecker {
         self
     }
 

@@ -158,7 +158,11 @@ pub(super) fn begin_run_with(
 
 /// Copies the side effects of evaluation back to the session: warnings, user variables and
 /// `LAST_INSERT_ID(n)`. Returns that ID if the statement set one.
-pub fn take_over(ctx: &mut SessionContext, eval: &EvalContext, variables: &RunVariables) -> Option<u64> {
+pub fn apply_side_effects(
+    ctx: &mut SessionContext,
+    eval: &EvalContext,
+    variables: &RunVariables,
+) -> Option<u64> {
     for warning in eval.warnings.list() {
         ctx.warnings.add(warning);
     }

@@ -13,7 +13,7 @@ use ilmenite_types::{Datum, FieldType};
 use sqlparser::ast::{self, Ident, SelectItem, SetExpr, Statement};
 
 use super::collecting_sink::CollectingSink;
-use super::eval_context::{begin_run, eval_context, take_over};
+use super::eval_context::{apply_side_effects, begin_run, eval_context};
 use super::prepared::{PreparedPlan, run_prepared};
 use crate::context::SessionContext;
 
@@ -103,6 +103,6 @@ pub fn with_eval_context<T>(
     let eval = eval_context(ctx, strict, &[]);
     let variables = begin_run(ctx, &eval, &UsedVariables::default(), false, None)?;
     let result = compute(&eval);
-    take_over(ctx, &eval, &variables);
+    apply_side_effects(ctx, &eval, &variables);
     result
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::{LONG_BYTES, compute_aside};
+use ilmenite_executor::{LONG_BYTES, compute_blocking};
 use ilmenite_expr::EvalContext;
 use ilmenite_plan::PlannedStatement;
 use ilmenite_planner::{PlanEnv, PlanMode};
@@ -81,7 +81,7 @@ pub async fn plan(
         plan_of(statement)
     };
     if ctx.statement.text.len() > LONG_BYTES {
-        return compute_aside(plan).await;
+        return compute_blocking(plan).await;
     }
     plan()
 }

@@ -354,9 +354,9 @@ fn same_tables(ctx: &SessionContext, tables: &StatementTables) -> Result<bool> {
     let view = ctx.engine.catalog.view();
     for named in tables.used() {
         if !named.access.in_view
-            && let Some(own) = ctx.own_tables.find(&named.database, &named.name)
+            && let Some(own) = ctx.temp_tables.find(&named.database, &named.name)
         {
-            if Arc::ptr_eq(own, &named.found.info) && ctx.own_tables.is_whole(own.id, &ctx.engine.catalog) {
+            if Arc::ptr_eq(own, &named.found.info) && ctx.temp_tables.is_whole(own.id, &ctx.engine.catalog) {
                 continue;
             }
             return Ok(false);

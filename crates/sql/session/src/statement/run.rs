@@ -13,7 +13,7 @@ use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
 use ilmenite_store::TxnMode;
 use ilmenite_vars::Isolation;
 
-use super::eval_context::{RunVariables, begin_run_with, take_over};
+use super::eval_context::{RunVariables, apply_side_effects, begin_run_with};
 use super::with_programs::{ReadyStatement, check_nested, run_with_programs};
 use crate::context::SessionContext;
 use crate::txn::statement::StatementTxn;
@@ -80,7 +80,7 @@ pub async fn run_planned(
                 until_stopped(&env, sending).await
             };
             drop(work);
-            let set = take_over(ctx, eval, &variables);
+            let set = apply_side_effects(ctx, eval, &variables);
             let sent = result?;
             ctx.txn.confirm_read(read_ts)?;
             Ok(query_outcome(&sent, set))
@@ -141,7 +141,7 @@ async fn run_transactional(
             } else {
                 drop(work);
             }
-            take_over(ctx, eval, variables);
+            apply_side_effects(ctx, eval, variables);
             return Err(ctx.txn.confirmed(error).await);
         }
         if own && (mode == TxnMode::Optimistic || error.code == code::deadlock || !work.start_over()) {
@@ -224,7 +224,7 @@ pub(super) async fn finish(
     done: AttemptResult,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
-    let set = take_over(ctx, eval, variables);
+    let set = apply_side_effects(ctx, eval, variables);
     if let AttemptResult::Insert(inserted) = &done
         && let Some(first) = inserted.first_generated
     {

@@ -173,13 +173,13 @@ impl StatementTables {
                 behind.extend(self.add_one(ctx, &database, &table, access(true)).await?);
             }
         }
-        self.add_tied(ctx, first).await
+        self.add_related_tables(ctx, first).await
     }
 
     /// Pins the definitions of the foreign key parents and children of each written table, starting at
     /// position `first` in the list of resolved tables. Children with cascading actions are pinned for
     /// writing.
-    async fn add_tied(&mut self, ctx: &SessionContext, first: usize) -> Result<()> {
+    async fn add_related_tables(&mut self, ctx: &SessionContext, first: usize) -> Result<()> {
         let mut at = first;
         while let Some(named) = self.tables.get(at) {
             at += 1;
@@ -187,7 +187,7 @@ impl StatementTables {
             if !named.access.writes || keys.is_empty() {
                 continue;
             }
-            check_ties_stand(&ctx.engine.catalog.view(), &named.found.info)?;
+            check_related_tables_not_replaced(&ctx.engine.catalog.view(), &named.found.info)?;
             let follows =
                 |r: &ForeignKeyBackReference| r.on_delete.changes_rows() || r.on_update.changes_rows();
             let parents = keys.own.iter().filter_map(|key| Some((key.parent?.table, false)));
@@ -224,8 +224,8 @@ impl StatementTables {
         if virtual_schema(database).is_some() {
             return Ok(Vec::new());
         }
-        if let Some(info) = ctx.own_tables.find(database, table).filter(|_| !access.in_view) {
-            ctx.own_tables.check_whole(info.id, &ctx.engine.catalog).await?;
+        if let Some(info) = ctx.temp_tables.find(database, table).filter(|_| !access.in_view) {
+            ctx.temp_tables.check_whole(info.id, &ctx.engine.catalog).await?;
             let known = ctx.engine.known_tables.get(&ctx.engine.store, info).await?;
             let found = ResolvedTable {
                 database: database.into(),
@@ -404,7 +404,7 @@ impl PlanView<'_> {
     fn is_own(&self, database: &str, table: &str) -> bool {
         // A name in a virtual schema never refers to a temporary table.
         !self.of_view
-            && self.ctx.own_tables.find(database, table).is_some()
+            && self.ctx.temp_tables.find(database, table).is_some()
             && virtual_schema(database).is_none()
     }
 }
@@ -460,7 +460,7 @@ impl PlanContext for PlanView<'_> {
         self.tables.find(database, table, in_view || self.of_view)
     }
 
-    fn rights_in_views(&self) -> &dyn PrivilegeChecker {
+    fn privileges_in_views(&self) -> &dyn PrivilegeChecker {
         self.rights
     }
 
@@ -512,7 +512,7 @@ impl PlanContext for PlanView<'_> {
 /// Fails with error 1412 if a foreign key parent or child of `pinned`, the table definition that the
 /// transaction uses, has since been replaced by a new table, for example by an import. Constraint checks
 /// would otherwise miss the rows of the new table.
-fn check_ties_stand(view: &SchemaView, pinned: &TableInfo) -> Result<()> {
+fn check_related_tables_not_replaced(view: &SchemaView, pinned: &TableInfo) -> Result<()> {
     fn tied(table: &TableInfo) -> impl Iterator<Item = TableId> {
         let parents = table
             .foreign_keys

@@ -279,7 +279,7 @@ impl StatementTables {
     pub fn temporary(&self, ctx: &SessionContext) -> Option<String> {
         let mut own = self
             .used()
-            .filter(|named| ctx.own_tables.has(named.found.info.id));
+            .filter(|named| ctx.temp_tables.has(named.found.info.id));
         own.next().map(|named| named.name.clone())
     }
 

@@ -18,7 +18,7 @@ use ilmenite_parser::LoadData;
 use ilmenite_plan::{LoadPlan, PlannedStatement, PlannedStatementKind, QueryPlan};
 use ilmenite_vars::SessionVars;
 
-use super::eval_context::{RunVariables, take_over};
+use super::eval_context::{RunVariables, apply_side_effects};
 use super::run::{finish, query_outcome, until_stopped};
 use super::tables::StatementTables;
 use crate::context::SessionContext;
@@ -153,14 +153,14 @@ pub(super) async fn run_with_programs(
         let sent = send_rows(ctx, &unit, plan, &statement, sink).await;
         let sent = unit.settle(ctx, sent).await;
         let sent = unit.end(ctx, sent).await;
-        let set = take_over(ctx, eval, variables);
+        let set = apply_side_effects(ctx, eval, variables);
         return Ok(query_outcome(&sent?, set));
     }
     let done = Box::pin(attempt_until_done(ctx, &mut unit, &statement)).await;
     match unit.end(ctx, done).await {
         Ok(done) => finish(ctx, eval, variables, done, sink).await,
         Err(error) => {
-            take_over(ctx, eval, variables);
+            apply_side_effects(ctx, eval, variables);
             Err(error)
         }
     }
@@ -276,7 +276,7 @@ async fn pin_again(
 ) -> Result<bool> {
     let written = written_tables(planned).len();
     let mut used: Vec<_> = used_tables(planned).enumerate().collect();
-    used.retain(|(_, table)| !ctx.own_tables.has(table.id));
+    used.retain(|(_, table)| !ctx.temp_tables.has(table.id));
     let mut wanted = vec![blocked];
     wanted.extend(used.iter().map(|(at, table)| (table.id, *at < written)));
     let mut pinned = StatementTables::default();
@@ -312,7 +312,7 @@ impl SessionCheckpoint {
             user_vars: ctx.user_vars.clone(),
             vars: ctx.vars.clone(),
             warnings: ctx.warnings.clone(),
-            temporary_tables: ctx.own_tables.tables.iter().map(|table| table.info.id).collect(),
+            temporary_tables: ctx.temp_tables.tables.iter().map(|table| table.info.id).collect(),
         }
     }
 
@@ -322,7 +322,7 @@ impl SessionCheckpoint {
         ctx.vars.clone_from(&self.vars);
         ctx.warnings.clone_from(&self.warnings);
         let mut created = Vec::new();
-        for table in &ctx.own_tables.tables {
+        for table in &ctx.temp_tables.tables {
             if !self.temporary_tables.contains(&table.info.id) {
                 created.push((table.database.clone(), table.name.clone()));
             }

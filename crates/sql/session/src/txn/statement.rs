@@ -78,7 +78,7 @@ impl StatementTxn {
     ) -> Result<()> {
         let is_open = self.read_ts == Timestamp::MAX;
         match &mut self.txn {
-            None if is_open && one_key => self.read_ts = session.store.timestamp_of_one().await?,
+            None if is_open && one_key => self.read_ts = session.store.point_read_timestamp().await?,
             None if is_open => self.read_ts = session.store.timestamp().await?,
             None => {}
             Some(txn) if is_open => {

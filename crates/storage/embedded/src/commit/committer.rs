@@ -52,7 +52,7 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
             keyspace.cache.clear();
         }
         core.subscribers.mark_incomplete();
-        core.oracle.end_flight(None);
+        core.oracle.end_commit_batch(None);
     }
     // The release of a two-phase lock can advance a feed whose queue has not changed.
     core.subscribers.wake(core.options.two_phase);
@@ -142,7 +142,7 @@ impl<'c> GroupCommitBatch<'c> {
         let takes_next = |queued: &&QueuedRequest| matches!(queued.request.at, CommitAt::Next(_));
         let flight = match requests.iter().filter(takes_next).count() {
             0 => None,
-            count => Some(core.oracle.begin_flight(count)?),
+            count => Some(core.oracle.begin_commit_batch(count)?),
         };
         let has_preconditions = |queued: &QueuedRequest| !queued.request.preconditions.is_empty();
         let entries = requests.iter().map(|queued| queued.request.entries());
@@ -290,7 +290,7 @@ impl<'c> GroupCommitBatch<'c> {
             core.queue.put_back(self.put_off);
         }
         if self.accepted.is_empty() {
-            core.oracle.end_flight(None);
+            core.oracle.end_commit_batch(None);
             return;
         }
         let mut batch = self.batch;
@@ -320,7 +320,7 @@ impl<'c> GroupCommitBatch<'c> {
             }
             drop(self.pin);
             core.subscribers.mark_incomplete();
-            core.oracle.end_flight(None);
+            core.oracle.end_commit_batch(None);
             return reject_all(self.accepted.into_iter().map(|a| a.queued).collect(), &e);
         }
         // Mark the writes that large transactions staged earlier as committed, and update the range caches,
@@ -338,7 +338,7 @@ impl<'c> GroupCommitBatch<'c> {
             notify_feeds(core, &self.accepted, has_staged, self.sync);
         }
         core.batches.applied(mark.number, self.sync);
-        core.oracle.end_flight(self.new_bound);
+        core.oracle.end_commit_batch(self.new_bound);
         let versions = self.accepted.iter().flat_map(|a| &a.queued.request.versions);
         let keys = versions.map(|w| &w.key);
         core.transactions.watches.applied(keys, has_staged);

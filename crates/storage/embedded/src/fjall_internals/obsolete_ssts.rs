@@ -14,7 +14,7 @@ use lsm_tree::Table;
 const AT_ONCE_BYTES: u64 = 512 << 20;
 /// The number of closed snapshots after which fjall recomputes its oldest open snapshot. fjall has no API to
 /// trigger this directly.
-const SNAPSHOTS_PER_LOOK: usize = 10_000;
+const SNAPSHOTS_PER_CHECK: usize = 10_000;
 
 /// References to all SSTs, which ensure that fjall never drops the last reference and deletes a file itself.
 #[derive(Default)]
@@ -77,7 +77,7 @@ pub(crate) fn free_written(db: &Database, all: &[Keyspace]) -> fjall::Result<Seq
     if with_old.is_empty() {
         return Ok(0);
     }
-    for _ in 0..SNAPSHOTS_PER_LOOK {
+    for _ in 0..SNAPSHOTS_PER_CHECK {
         drop(db.snapshot());
     }
     let unseen_before = db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();

@@ -20,7 +20,7 @@ use super::journal;
 const LONG_BATCH_BYTES: usize = 32 << 10;
 /// The number of bytes that small batches write between two checks of whether the journal needs more
 /// preallocated blocks.
-const LOOK_BYTES: usize = 32 << 10;
+const CHECK_INTERVAL_BYTES: usize = 32 << 10;
 /// The journal length above which fjall starts a new journal at the next memtable flush. It is slightly less
 /// than the length of the sparse file.
 const FULL_BYTES: u64 = 64_000_000;
@@ -33,7 +33,8 @@ pub(crate) struct Preallocation {
 impl Preallocation {
     /// Records that a batch of `bytes` bytes was synced, and preallocates more journal blocks when needed.
     pub(crate) fn synced(&self, store: &Path, db: &Database, meta: &Keyspace, bytes: usize) {
-        if bytes >= LONG_BATCH_BYTES || self.since_look_bytes.fetch_add(bytes, Ordering::Relaxed) < LOOK_BYTES
+        if bytes >= LONG_BATCH_BYTES
+            || self.since_look_bytes.fetch_add(bytes, Ordering::Relaxed) < CHECK_INTERVAL_BYTES
         {
             return;
         }

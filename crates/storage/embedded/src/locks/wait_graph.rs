@@ -133,7 +133,7 @@ impl WaitGraph {
 
     /// Returns the deadlock cycle that would form if `waiter` waited for `holder`'s lock on `key`, starting
     /// with that wait.
-    pub(super) fn circle(&self, waiter: Timestamp, holder: Timestamp, key: &Bytes) -> Vec<LockWait> {
+    pub(super) fn cycle(&self, waiter: Timestamp, holder: Timestamp, key: &Bytes) -> Vec<LockWait> {
         let waits = self.waits.lock();
         let mut chain = vec![LockWait {
             waiter,

@@ -53,7 +53,7 @@ impl Log {
 impl StoreLog {
     /// Resumes shipping from `at`, the end of the previously shipped log. It must be called before any write.
     /// If the local log cannot continue from that position, a new timeline begins.
-    pub fn go_on(&self, at: LogPosition) {
+    pub fn resume_at(&self, at: LogPosition) {
         let _order = self.log.order.lock();
         let mut state = self.log.state.lock();
         if state.end.has_reached(at) && state.spool.start() <= at.offset {
@@ -61,7 +61,7 @@ impl StoreLog {
         } else {
             drop(state);
             self.log
-                .begin_anew(&"the store was modified without log shipping, or the machine crashed");
+                .start_new_timeline(&"the store was modified without log shipping, or the machine crashed");
         }
     }
 
@@ -103,7 +103,7 @@ impl StoreLog {
                 Err(error) => {
                     let _order = self.log.order.lock();
                     self.log
-                        .begin_anew(&format!("cannot read the log spool files: {error}"));
+                        .start_new_timeline(&format!("cannot read the log spool files: {error}"));
                 }
             }
         }

@@ -176,7 +176,7 @@ async fn cache_is_cleared_before_a_large_transaction_appears_committed() {
         assert_eq!(copies.len(), 1);
         threads.spawn(|| commit.applied(commit_ts));
         threads.spawn(move || {
-            while keyspaces.view().times.others_go_on() {
+            while keyspaces.view().times.has_other_active_writers() {
                 std::thread::yield_now();
             }
             seen_ended.send(()).unwrap();

@@ -93,7 +93,7 @@ impl Cursor {
 
     /// Continues the scan at `end` after a cached range is exhausted, either in the next cached range or in
     /// fjall.
-    pub(super) fn go_on(
+    pub(super) fn resume(
         &mut self,
         keyspaces: &Keyspaces,
         snapshot: &Snapshot,

@@ -23,7 +23,7 @@ use ilmenite_store::{Error, KeyRange, PendingIngestScan, PendingIngests, Result,
 
 /// Activates a pending ingest, whose data stays invisible until a commit publishes it. From then on,
 /// conflicting writers wait for it to end, and `Store::ingest` can add data at its timestamp.
-fn go_on(core: &Core, ts: Timestamp, open: OpenPendingIngest) -> Result<()> {
+fn activate(core: &Core, ts: Timestamp, open: OpenPendingIngest) -> Result<()> {
     core.transactions.locks.try_lock(ts, &end_key(ts))?;
     core.keyspaces.staged.change(|pieces| {
         if let Some(piece) = pieces.get_mut(&ts) {
@@ -43,7 +43,7 @@ pub(crate) fn resume(core: &Core) -> Result<()> {
             writing: Arc::new(()),
             spans: None,
         };
-        go_on(core, *ts, open)?;
+        activate(core, *ts, open)?;
     }
     Ok(())
 }
@@ -123,7 +123,7 @@ impl PendingIngests for Core {
         let writing = Arc::new(());
         rows::add(self, ts, ts, &partitions, &writing).await?;
         let spans = Some(BTreeMap::new());
-        go_on(self, ts, OpenPendingIngest { writing, spans })
+        activate(self, ts, OpenPendingIngest { writing, spans })
     }
 
     fn ranges(&self, ts: Timestamp) -> Vec<KeyRange> {

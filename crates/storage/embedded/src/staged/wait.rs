@@ -59,7 +59,7 @@ pub(crate) async fn lock<'c>(
 /// Returns the first key that has a staged write from another active transaction, and that transaction's
 /// start timestamp.
 fn find_holder(core: &Core, view: &View, keys: &[Bytes]) -> Result<Option<(Vec<u8>, Timestamp)>> {
-    if !view.times.others_go_on() {
+    if !view.times.has_other_active_writers() {
         return Ok(None);
     }
     for key in keys {

@@ -23,7 +23,7 @@ fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicat
         let sent = |parcel: ShuffleBatch| ShuffleBatch::from_bytes(parcel.into_bytes()).unwrap();
         let mut parcels: Vec<ShuffleBatch> = parcels.into_iter().map(sent).collect();
         let memory_bytes: usize = parcels.iter_mut().map(ShuffleBatch::settle).sum();
-        let (mut sorted, duplicates) = sort_parcels(parcels, policy);
+        let (mut sorted, duplicates) = sort_shuffle_batches(parcels, policy);
         assert!(sorted.memory_bytes() <= memory_bytes);
         while sorted.next_batch(&mut batch, 10_000) {
             all.extend(batch.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
@@ -81,7 +81,7 @@ fn keys_with_a_long_common_prefix_and_one_outlier_are_sorted() {
             keys.insert(place, [&value(1)[..at], end].concat());
             let mut parcel = ShuffleBatch::default();
             keys.iter().for_each(|key| parcel.push(key, b""));
-            let (sorted, _) = sort_parcels(vec![parcel], DuplicatePolicy::Allow);
+            let (sorted, _) = sort_shuffle_batches(vec![parcel], DuplicatePolicy::Allow);
             keys.sort();
             assert!(sorted.iter().map(|(key, _)| key).eq(&keys), "{end:?} at {at}");
         }

@@ -152,7 +152,7 @@ impl<S: ChangeSource> ChangeFeed for OrderedFeed<S> {
             if is_due {
                 return Ok(FeedEvent::Resolved(self.sorter.resolved()));
             }
-            self.sorter.make_room().await?;
+            self.sorter.spill_if_full().await?;
             let resolved = self.source.poll(&mut self.sorter, deadline).await?;
             self.sorter.resolve(resolved)?;
             is_due = Instant::now() >= deadline;

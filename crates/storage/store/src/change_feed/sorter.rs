@@ -114,7 +114,7 @@ impl ChangeSorter {
 
     /// Spills the changes in memory if they exceed the limit. A source that adds many changes must call this
     /// between them. Cancelling the call loses nothing.
-    pub async fn make_room(&mut self) -> Result<()> {
+    pub async fn spill_if_full(&mut self) -> Result<()> {
         if self.memory_bytes < self.memory_limit_bytes {
             return Ok(());
         }

@@ -37,7 +37,7 @@ impl ChangeSource for ScriptedSource {
                 true => sorter.add(ts, &key, old.as_deref(), new.as_deref()),
                 false => sorter.add_key(ts, &key),
             }
-            sorter.make_room().await?;
+            sorter.spill_if_full().await?;
         }
         Ok(resolved)
     }

@@ -13,13 +13,13 @@ use crate::read_log::TABLE_PREFIX_BYTES;
 use crate::spill::Write;
 use crate::{Check, Error, KvBatch, Mutation, Result, StagedWrites};
 
-/// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_SHARE` of the process's
-/// memory limit, because spilling temporarily holds several copies of the writes and their keys.
+/// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_MEMORY_DIVISOR` of the
+/// process's memory limit, because spilling temporarily holds several copies of the writes and their keys.
 const STAGE_BYTES: usize = 64 << 20;
-const STAGE_SHARE: u64 = 64;
+const STAGE_MEMORY_DIVISOR: u64 = 64;
 
 pub(super) static STAGE_AT: LazyLock<usize> = LazyLock::new(|| match memory::limit() {
-    Some(limit) => STAGE_BYTES.min((limit / STAGE_SHARE) as usize),
+    Some(limit) => STAGE_BYTES.min((limit / STAGE_MEMORY_DIVISOR) as usize),
     None => STAGE_BYTES,
 });
 /// The step size in which the buffer's memory is charged to its session. A buffer within the first step is
@@ -165,7 +165,7 @@ impl Transaction {
     /// Reserves memory for a buffer of `size` bytes. Fails if that exceeds the transaction size limit or the
     /// available memory.
     #[cold]
-    pub(super) fn make_room(&mut self, size: usize) -> Result<()> {
+    pub(super) fn reserve_buffer(&mut self, size: usize) -> Result<()> {
         let can_stage = || !self.large.in_memory && self.store.stage(self.start_ts).is_some();
         // If the buffer's memory is tracked and the buffer can be emptied, only available memory limits the
         // size.
@@ -281,14 +281,14 @@ impl Transaction {
         self.begin_new_buffer();
         // Mark the transaction as broken until the spill completes, in case it fails or is cancelled.
         self.large.broken = true;
-        self.put_down(earlier).await?;
+        self.persist_writes(earlier).await?;
         if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
             let locked = self.large.locked.get_mut().iter().take(self.large.locked_before);
             let locked: Vec<Bytes> = locked.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
             stage.keep_locks(&locked);
             self.large.before_statement = Some(stage.written());
         }
-        self.put_down(of_statement).await?;
+        self.persist_writes(of_statement).await?;
         self.large.broken = false;
         self.release_buffer_memory();
         Ok(())
@@ -316,7 +316,7 @@ impl Transaction {
         of_statement
     }
 
-    async fn put_down(&mut self, writes: BTreeMap<Bytes, Write>) -> Result<()> {
+    async fn persist_writes(&mut self, writes: BTreeMap<Bytes, Write>) -> Result<()> {
         writes.keys().for_each(|key| self.large.count_write(key));
         let Some(stage) = &mut self.large.stage else {
             return Ok(());

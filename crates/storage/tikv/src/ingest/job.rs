@@ -53,7 +53,7 @@ pub(super) struct IngestJob {
     pub cluster: Arc<Cluster>,
     pub pieces: Vec<PairChunk>,
     pub ts: Timestamp,
-    pub told: Option<StallCallback>,
+    pub stall_callback: Option<StallCallback>,
 }
 
 pub(super) async fn run(
@@ -61,13 +61,13 @@ pub(super) async fn run(
     pieces: Vec<PairChunk>,
     ts: Timestamp,
     mut placed: IngestPlacement,
-    told: Option<StallCallback>,
+    stall_callback: Option<StallCallback>,
 ) -> Result<IngestPlacement> {
     let job = IngestJob {
         cluster,
         pieces,
         ts,
-        told,
+        stall_callback,
     };
     let mut backoff = Backoff::new("ingest", JOB_TIME);
     let mut at = (0, 0);
@@ -119,10 +119,10 @@ impl IngestJob {
             Some(store) => store,
             None => {
                 let Err(failure) = self.ingest(region, from, end, backoff).await else {
-                    self.tell(None);
+                    self.report_stall(None);
                     return Ok(Ok(()));
                 };
-                self.tell(Some(&failure.error(leader, region.id)));
+                self.report_stall(Some(&failure.error(leader, region.id)));
                 // If a follower's store has been unreachable for long enough, write through the Raft log now
                 // instead of in the next attempt. After a long backoff, the next attempt would try the
                 // unreachable store again.
@@ -137,15 +137,15 @@ impl IngestJob {
             region.id
         ));
         tracing::warn!("{away}");
-        self.tell(Some(&away));
+        self.report_stall(Some(&away));
         self.write_to_log(from, end).await.map(Ok)
     }
 
     /// Reports the error that is delaying the ingest to the caller's callback. `None` means that the ingest
     /// is progressing again.
-    fn tell(&self, hindrance: Option<&Error>) {
-        if let Some(told) = &self.told {
-            told(hindrance);
+    fn report_stall(&self, hindrance: Option<&Error>) {
+        if let Some(stall_callback) = &self.stall_callback {
+            stall_callback(hindrance);
         }
     }
 
@@ -370,7 +370,7 @@ impl IngestJob {
                 (None, None) => return Err(failure),
             };
             let last = failure.error(leader, region.id);
-            self.tell(Some(&last));
+            self.report_stall(Some(&last));
             let waited = backoff
                 .wait_at_least(BackoffReason::Busy, least, "server_is_busy", last)
                 .await;

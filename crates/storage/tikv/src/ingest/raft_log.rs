@@ -28,7 +28,7 @@ const PAIRS_BYTES: usize = 256 << 10;
 const KEYS_BYTES: usize = 64 << 10;
 /// The number of Raft log entries written concurrently. Further entries would only queue in the region while
 /// holding locks.
-const ENTRIES_AT_ONCE: usize = 4;
+const ENTRIES_PER_BATCH: usize = 4;
 /// The TTL of an ingest's locks, counted from the current time. TiKV counts a TTL from the transaction's
 /// start timestamp, which is old for an ingest, so the locks would otherwise look expired immediately.
 const LOCKS_LAST: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ impl IngestJob {
             (!pairs.is_empty()).then_some(Ok(pairs))
         });
         stream::iter(entries)
-            .try_for_each_concurrent(ENTRIES_AT_ONCE, |pairs| self.write_entry(pairs))
+            .try_for_each_concurrent(ENTRIES_PER_BATCH, |pairs| self.write_entry(pairs))
             .await
     }
 

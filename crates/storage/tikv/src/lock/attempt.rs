@@ -31,7 +31,7 @@ impl PendingLocks {
         let (engine, txn, keys) = (self.engine.clone(), self.txn.clone(), self.keys.clone());
         let for_update_ts = self.for_update_ts;
         let undone = cluster.background.spawn(async move {
-            engine.give_back(&txn, for_update_ts, keys).await;
+            engine.release_locks(&txn, for_update_ts, keys).await;
         });
         // The task that releases the locks fails only if the runtime is shutting down.
         let _ = undone.await;
@@ -55,7 +55,7 @@ impl PendingLocks {
             tokio::select! {
                 _ = engine.cluster.stop.cancelled() => {}
                 _ = tokio::time::sleep(wait + Duration::from_millis(100)) => {
-                    engine.give_back_unheld(&txn, for_update_ts, &keys).await;
+                    engine.release_unheld(&txn, for_update_ts, &keys).await;
                 }
             }
         }
@@ -75,7 +75,7 @@ impl Drop for PendingLocks {
         let for_update_ts = self.for_update_ts;
         let later = self.later();
         let work = async move {
-            engine.give_back_unheld(&txn, for_update_ts, &keys).await;
+            engine.release_unheld(&txn, for_update_ts, &keys).await;
             later.await;
         };
         self.engine.cluster.background.spawn_on(work, &runtime);

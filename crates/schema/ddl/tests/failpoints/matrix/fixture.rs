@@ -229,7 +229,7 @@ impl MatrixFixture {
             let changed = types.filter(|(column, now)| column.field_type != now.field_type);
             actions.extend(changed.map(|(column, _)| modify(column)));
         }
-        if !table.kept_indexes.is_empty() {
+        if !table.retained_indexes.is_empty() {
             actions.push(AlterAction::ForgetKept {
                 until_ms: u64::MAX,
                 columns_until_ms: u64::MAX,
@@ -420,7 +420,7 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         Kind::Restored => vec![AlterAction::RestoreIndex {
             id: node
                 .table("t")
-                .kept_indexes
+                .retained_indexes
                 .first()
                 .map_or(0, |kept| kept.index.id),
             name: Name::new("i"),

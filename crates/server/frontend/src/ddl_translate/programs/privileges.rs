@@ -12,7 +12,7 @@ use crate::ddl_translate::privileges::{on_database, refuse_virtual};
 
 /// Checks the privileges on the statement's objects. The DEFINER clause and the table of DROP TRIGGER are
 /// checked when the statement is translated.
-pub(crate) fn check_program_rights(ctx: &SessionContext, ddl: &ProgramDdl) -> Result<()> {
+pub(crate) fn check_program_privileges(ctx: &SessionContext, ddl: &ProgramDdl) -> Result<()> {
     let in_database = |privilege, name: &TableName| on_database(ctx, privilege, ctx.database_of(name)?);
     let may_alter = |kind: ProgramKind, name: &TableName| {
         let (database, kind) = (ctx.database_of(name)?, routine_kind(kind));

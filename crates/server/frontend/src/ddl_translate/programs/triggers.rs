@@ -24,7 +24,7 @@ pub(super) fn create(
     if same_name(database, "mysql") {
         return Err(Error::trigger_on_system_table());
     }
-    if ctx.own_tables.find(database, table).is_some() {
+    if ctx.temp_tables.find(database, table).is_some() {
         return Err(Error::trigger_on_view_or_temporary(table));
     }
     // The job reports a missing table, and a view or sequence.

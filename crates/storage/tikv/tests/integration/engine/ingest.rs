@@ -39,7 +39,7 @@ async fn ingest_telling(s: &TikvStore, ts: Timestamp, rows: &[(String, String)])
     let mut ingest = s.ingest(KeyRange::prefix(b"i"), ts).await?;
     let told = Arc::new(Mutex::new(Vec::new()));
     let telling = told.clone();
-    ingest.tell(Arc::new(move |hindrance| {
+    ingest.on_stall(Arc::new(move |hindrance| {
         let text = hindrance.map(ToString::to_string).unwrap_or_default();
         telling.lock().push(text);
     }));
@@ -115,7 +115,7 @@ async fn ingest_survives_failed_calls_and_lost_responses() {
 /// A region must not ingest an SST file that one of its peers did not receive.
 #[tokio::test(flavor = "multi_thread")]
 async fn ingest_uses_the_raft_log_while_a_store_is_down() {
-    // With 1 ms, the backoff between attempts is longer than `store_patience`, the time after which an
+    // With 1 ms, the backoff between attempts is longer than `store_timeout`, the time after which an
     // unresponsive store counts as down.
     for patience_ms in [300, 1] {
         past_a_store_that_is_away(Duration::from_millis(patience_ms)).await;
@@ -127,7 +127,7 @@ async fn past_a_store_that_is_away(patience: Duration) {
     fake.world.lock().split(b"i00100");
     let s = fake
         .connect_with(TikvOptions {
-            store_patience: patience,
+            store_timeout: patience,
             ..small()
         })
         .await;
@@ -165,12 +165,12 @@ async fn past_a_store_that_is_away(patience: Duration) {
     assert_eq!(seen(&s, s.timestamp().await.unwrap()).await, now);
 }
 
-/// Starts three stores and kills one, with a `store_patience` so short that it is treated as down almost
+/// Starts three stores and kills one, with a `store_timeout` so short that it is treated as down almost
 /// immediately.
 async fn without_a_store() -> (FakeCluster, Arc<TikvStore>) {
     let fake = FakeCluster::start(3).await;
     let options = TikvOptions {
-        store_patience: Duration::from_millis(1),
+        store_timeout: Duration::from_millis(1),
         ..options()
     };
     let s = fake.connect_with(options).await;
@@ -433,7 +433,7 @@ async fn ranges_are_deleted_on_every_store() {
 async fn import_errors_in_the_grpc_status_are_classified() {
     let fake = FakeCluster::start(3).await;
     let mut impatient = small();
-    impatient.store_patience = Duration::ZERO;
+    impatient.store_timeout = Duration::ZERO;
     let s = fake.connect_with(impatient).await;
     let ts = s.ingest_timestamp().await.unwrap();
     for passing in ["RequestTooNew(\"epoch\")", "ResourceNotEnough(\"memory\")"] {
