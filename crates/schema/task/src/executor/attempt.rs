@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::handle::{ReportSink, SubtaskHandle};
 use crate::rows::TaskRows;
 use crate::timing::Timing;
-use crate::{Subtask, SubtaskContext, SubtaskReader, Task, TaskError, TaskId, TaskKind, metrics};
+use crate::{Subtask, SubtaskContext, SubtaskReader, Task, TaskError, TaskId, TaskKind, hold_point, metrics};
 
 /// The retry policy for recording a subtask's result. If all attempts fail, the claim becomes an orphan.
 const FINISH: RetryPolicy = RetryPolicy {
@@ -66,7 +66,12 @@ impl Attempt {
                 // Schema changes do not wait for workers, so a worker's schema may be older than the task.
                 let caught_up = catalog.catch_up().await;
                 caught_up.map_err(|error| TaskError::new(ErrorClass::Transient, error.to_string()))?;
-                kind.run(context).await
+                let (step, cancel) = (context.subtask.step, context.cancel.clone());
+                let output = kind.run(context).await?;
+                if let Some(step_name) = kind.steps().get(step) {
+                    hold_point(step_name, &cancel).await?;
+                }
+                Ok::<_, TaskError>(output)
             };
             tokio::select! {
                 biased;
