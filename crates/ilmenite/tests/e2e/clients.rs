@@ -306,7 +306,7 @@ async fn transactions_and_savepoints() {
 
         // In a deadlock, exactly one of the two transactions is aborted.
         for conn in [&mut conn, &mut other] {
-            run(conn, "SET innodb_lock_wait_timeout = 20").await;
+            run(conn, "SET innodb_lock_wait_timeout = 120").await;
             run(conn, "BEGIN").await;
         }
         run(&mut conn, "UPDATE t SET b = 1 WHERE a = 1").await;

@@ -14,7 +14,7 @@ mod workers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::{by_tier, rounds, seed};
+use ilmenite_testkit::{assert_time_limit, by_tier, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
@@ -22,19 +22,17 @@ use rand::{Rng, SeedableRng};
 
 use crate::support::changes::{BUILDS, CHANGES, Change, SYSBENCH_BUILD};
 use crate::support::cluster::{
-    Cluster, RegionChaos, bring_stores_back, elect_without, lease, lease_arg, take_store_away,
+    Cluster, RegionChaos, clear_faults, elect_without, lease, lease_arg, take_store_away,
 };
+use crate::support::hold::{Hold, INGEST};
 use crate::support::load::{TABLE, WriteWorkload, create};
 use crate::support::sysbench::{Sysbench, figure};
-use crate::support::{
-    Server, admin_check, job, rows, run, run_exclusively, stores_are_ours, wait_until, within,
-};
+use crate::support::{Server, admin_check, job, rows, run, stores_are_ours, wait_until, within};
 
 /// Adds an index to an empty table through each of three nodes in turn. Guards against a hang with global
 /// sort when another node is the DDL owner (tidb#49770).
 #[tokio::test(flavor = "multi_thread")]
 async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
-    run_exclusively();
     within(600, "the rounds", async {
         let cluster = Cluster::start(3, &[], &[]).await;
         let mut conns: Vec<Conn> = Vec::new();
@@ -67,7 +65,7 @@ async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
         let (median, worst) = (times[count / 2], times[count - 1]);
         println!("3 nodes: {count} × ADD INDEX on an empty table: median {median:?}, worst {worst:?}");
         let limit = Duration::from_millis(if cfg!(debug_assertions) { 2000 } else { 150 });
-        assert!(median < limit, "median {median:?}, at most {limit:?} expected");
+        assert_time_limit(median, limit, "the median build");
         let jobs = job::jobs(&mut conns[0], 200).await;
         assert!(jobs.iter().all(|job| job.state == "synced"));
         assert!(cluster.objects().is_empty());
@@ -92,39 +90,41 @@ async fn requests(node: &Server) -> BTreeMap<String, i64> {
     sums
 }
 
-/// Returns the number of store requests that the statements need, in total and by method. The node's
-/// background work adds noise, so the minimum over several rounds is used.
-async fn cost(node: &Server, conn: &mut Conn, rounds: usize, texts: &[&str]) -> (i64, BTreeMap<String, i64>) {
-    let mut least: Option<(i64, BTreeMap<String, i64>)> = None;
-    for _ in 0..rounds {
+/// Asserts that `statements` need at most `budget` store requests. The node's background requests are counted
+/// too, so the statements are repeated, each time followed by `undo`, until one round is within the budget.
+async fn assert_request_budget(node: &Server, statements: &[&str], undo: &[&str], budget: i64) {
+    let mut conn = node.connect().await;
+    let deadline = Instant::now() + Duration::from_secs(180);
+    loop {
         let before = requests(node).await;
-        for text in texts {
-            run(conn, text).await;
+        for statement in statements {
+            run(&mut conn, statement).await;
         }
         let mut cost = requests(node).await;
         for (method, count) in before {
             *cost.entry(method).or_default() -= count;
         }
-        cost.retain(|_, count| *count > 0);
-        let sum = cost.values().sum();
-        if least.as_ref().is_none_or(|(known, _)| sum < *known) {
-            least = Some((sum, cost));
+        if cost.values().sum::<i64>() <= budget {
+            return;
+        }
+        assert!(
+            Instant::now() < deadline,
+            "{statements:?} need more than {budget} requests: {cost:?}"
+        );
+        for statement in undo {
+            run(&mut conn, statement).await;
         }
     }
-    least.expect("a round")
 }
 
 /// Limits the number of requests per statement, because round trips dominate the cost of a remote store.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_stays_within_its_store_request_budget() {
-    // The node's background requests count too, and there are more of them if a statement is slowed down.
-    run_exclusively();
     within(600, "the statements", async {
         let cluster = Cluster::start(1, &[], &[]).await;
         let node = &cluster.nodes[0];
         let mut conn = node.connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT)").await;
-        run(&mut conn, "CREATE TABLE e (a INT PRIMARY KEY, b INT)").await;
         let rows: Vec<String> = (1..=10).map(|a| format!("({a}, 0)")).collect();
         run(&mut conn, &format!("INSERT INTO t VALUES {}", rows.join(", "))).await;
         let updates: Vec<String> = (1..=10)
@@ -135,32 +135,28 @@ async fn a_statement_stays_within_its_store_request_budget() {
             .chain(updates.iter().map(String::as_str))
             .chain(["COMMIT"])
             .collect();
-        let add_index = ["ALTER TABLE e ADD INDEX i (b)"];
-        let mut seen = Vec::new();
-        for (what, rounds, texts, most) in [
-            // One request reads the row.
-            ("a point select", 30, &["SELECT b FROM t WHERE a = 3"][..], 1),
-            // One request each gets a timestamp, locks and reads the row, and commits.
-            ("an update of a row", 30, &[&*updates[2]][..], 3),
-            // Ten locking reads, one commit, and a timestamp at the start and at the end.
-            ("ten updates and their commit", 10, &ten[..], 13),
-        ] {
-            let (sum, cost) = cost(node, &mut conn, rounds, texts).await;
-            println!("{what}: {sum} requests: {cost:?}");
-            seen.push((what, sum, most));
-        }
-        let mut least = i64::MAX;
-        for _ in 0..5 {
-            let (sum, cost) = cost(node, &mut conn, 1, &add_index).await;
-            println!("an index on an empty table: {sum} requests: {cost:?}");
-            least = least.min(sum);
-            run(&mut conn, "ALTER TABLE e DROP INDEX i").await;
-        }
-        seen.push(("an index on an empty table", least, 280));
-        for (what, sum, most) in seen {
-            assert!(sum <= most, "{what}: {sum} requests, at most {most} expected");
-        }
+        // One request reads the row.
+        assert_request_budget(node, &["SELECT b FROM t WHERE a = 3"], &[], 1).await;
+        // One request each gets a timestamp, locks and reads the row, and commits.
+        assert_request_budget(node, &[updates[2].as_str()], &[], 3).await;
+        // Ten locking reads, one commit, and a timestamp at the start and at the end.
+        assert_request_budget(node, &ten, &[], 13).await;
     })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: a job polls the store, so it sends more requests on a busy machine"]
+async fn long_tier_add_index_on_an_empty_table_stays_within_its_store_request_budget() {
+    let cluster = Cluster::start(1, &[], &[]).await;
+    let mut conn = cluster.nodes[0].connect().await;
+    run(&mut conn, "CREATE TABLE e (a INT PRIMARY KEY, b INT)").await;
+    let (add, undo) = (["ALTER TABLE e ADD INDEX i (b)"], ["ALTER TABLE e DROP INDEX i"]);
+    within(
+        600,
+        "the builds",
+        assert_request_budget(&cluster.nodes[0], &add, &undo, 280),
+    )
     .await;
 }
 
@@ -249,10 +245,8 @@ async fn failure_rounds(
     sysbench: Option<Sysbench>,
 ) {
     let mut rng = StdRng::seed_from_u64(seed);
-    // A restart of the store could outlast a short lease.
-    let node_arg = (!blows.contains(&ProcessFailure::KillStore)).then(lease_arg);
     let store_args = ["--testing", "--region-bytes", "4194304"];
-    let mut cluster = Cluster::start(3, &store_args, node_arg.as_deref().as_slice()).await;
+    let mut cluster = Cluster::start(3, &store_args, &[]).await;
     let mut conn = cluster.nodes[0].connect().await;
     create(&mut conn, rows_count).await;
     let sql = "SELECT TABLE_ID FROM information_schema.ddl_jobs WHERE TABLE_NAME = 'w' LIMIT 1";
@@ -328,14 +322,14 @@ async fn failure_rounds(
                 Err(e) => panic!("round {round}: {e}"),
             }
         }
-        let jobs = job::wait_for_all(&mut watcher, (lease() + AFTER_LEASE).as_secs()).await;
+        let jobs = job::wait_for_all(&mut watcher, 300).await;
         let took = began.elapsed();
         slowest = slowest.max(took);
         println!("round {round}: {blow:?} of node {victim} (owner {owner}): jobs ended {took:.1?} after it");
         for change in &chosen {
             println!("    {}", change.statement);
         }
-        assert!(took < lease() + AFTER_LEASE, "round {round}: {took:?}");
+        assert_time_limit(took, lease() + AFTER_LEASE, "finishing the jobs");
         load.stop().await;
         for (at, bench) in benches.into_iter().enumerate() {
             let (status, said) = bench.await.expect("sysbench ends");
@@ -424,9 +418,6 @@ async fn jobs_survive_a_store_restart() {
 /// regions with a peer on that store are slower, and the log reports the outage.
 #[tokio::test(flavor = "multi_thread")]
 async fn index_builds_finish_while_a_store_is_down() {
-    if !stores_are_ours() {
-        return;
-    }
     within(600, "the builds", async {
         let stores = ["--testing", "--pretend-stores", "3", "--region-bytes", "4194304"];
         let cluster = Cluster::start(2, &stores, &[]).await;
@@ -455,7 +446,7 @@ async fn index_builds_finish_while_a_store_is_down() {
             }
         }
         elections.abort();
-        bring_stores_back(&cluster.store.address()).await;
+        clear_faults(&cluster.store.address()).await;
         // Look for the outage in the logs, because the job's status shows the message only temporarily and
         // polling could miss it.
         let named = format!("store {away} is unreachable");
@@ -469,8 +460,8 @@ async fn index_builds_finish_while_a_store_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (half an hour): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
-async fn jobs_survive_fifty_process_failures() {
+#[ignore = "soak test (half an hour)"]
+async fn soak_jobs_survive_fifty_process_failures() {
     let seed = seed();
     let blows = [
         ProcessFailure::Kill,
@@ -479,7 +470,7 @@ async fn jobs_survive_fifty_process_failures() {
         ProcessFailure::KillStore,
         ProcessFailure::Freeze,
     ];
-    let sysbench = Sysbench::new("oltp_read_write", 2, 20);
+    let sysbench = Some(Sysbench::new("oltp_read_write", 2, 20));
     within(
         7200,
         "the rounds",
@@ -493,7 +484,7 @@ async fn jobs_survive_fifty_process_failures() {
 #[tokio::test(flavor = "multi_thread")]
 async fn local_sort_restarts_on_another_node_after_a_crash() {
     within(600, "the test", async {
-        let mut cluster = Cluster::start(3, &[], &["--slots", "4", &lease_arg()]).await;
+        let mut cluster = Cluster::start(3, &[], &["--slots", "4"]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "SET GLOBAL tidb_cloud_storage_uri = ''").await;
         run(&mut conn, "SET GLOBAL ilmenite_ddl_memory_budget = 67108864").await;
@@ -505,20 +496,14 @@ async fn local_sort_restarts_on_another_node_after_a_crash() {
         .await;
         admin_check(&mut conn, TABLE).await;
         run(&mut conn, "ALTER TABLE w DROP INDEX i_c").await;
-        // Slow the build down so that the kill happens while it is running.
-        run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = '200KiB'").await;
+        let hold = Hold::at(INGEST, &cluster.nodes);
         let owner = cluster.owner(&mut conn).await;
         let mut alter = cluster.nodes[(owner + 1) % 3].connect().await;
         let alter = tokio::spawn(async move { alter.query_drop("ALTER TABLE w ADD INDEX i_c (c, s)").await });
         let mut conn = cluster.nodes[(owner + 2) % 3].connect().await;
-        let sql = "SELECT DISTINCT NODE FROM information_schema.ddl_subtasks WHERE STATE = 'running'";
-        wait_until(60, "a subtask runs", || async {
-            let mut conn = cluster.nodes[(owner + 2) % 3].connect().await;
-            !rows(&mut conn, sql).await.is_empty()
-        })
-        .await;
+        hold.wait_for_nodes(1).await;
         cluster.nodes[owner].kill();
-        run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = '0'").await;
+        drop(hold);
         alter.await.expect("it ends").expect("the ALTER goes through");
         assert_eq!(job::newest(&mut conn).await.state, "synced");
         admin_check(&mut conn, TABLE).await;
@@ -554,8 +539,8 @@ async fn builds(cluster: &Cluster, count: usize) -> (Vec<Duration>, BTreeSet<Str
 
 /// Checks that a large build is faster on three single-slot nodes than on one.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (some minutes): cargo test --release --test e2e cluster:: -- --ignored --nocapture"]
-async fn index_build_is_faster_on_three_nodes_than_on_one() {
+#[ignore = "soak test (some minutes)"]
+async fn soak_index_build_is_faster_on_three_nodes_than_on_one() {
     within(900, "the builds", async {
         let slot = ["--slots", "1"];
         let mut cluster = Cluster::start(1, &[], &slot).await;

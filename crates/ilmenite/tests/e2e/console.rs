@@ -10,13 +10,16 @@ mod statements;
 mod webhooks;
 
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
+use ilmenite_testkit::assert_time_limit;
 use mysql_async::Conn;
 use tokio::io::AsyncReadExt;
 
+use crate::support::hold::{Hold, INGEST};
 use crate::support::http::{ConsoleClient, TestHttpResponse, form, request, request_from};
 use crate::support::load::create;
-use crate::support::{Server, job, rows, run, value, within};
+use crate::support::{Server, job, required_program, rows, run, value, within};
 
 const PAGES: [&str; 13] = [
     "/",
@@ -34,8 +37,9 @@ const PAGES: [&str; 13] = [
     "/settings",
 ];
 
-/// Starts an index build that is throttled until the test lifts the limit, and returns its job id.
-async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
+/// Starts a throttled index build. Returns its job id, and a guard that keeps all builds from finishing.
+async fn slow_build(server: &Server, conn: &mut Conn) -> (i64, Hold) {
+    let hold = Hold::at(INGEST, [server]);
     let uri = server.objects_uri();
     run(conn, &format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}'")).await;
     create(conn, 20_000).await;
@@ -46,12 +50,12 @@ async fn slow_build(server: &Server, conn: &mut Conn) -> i64 {
         .parse()
         .expect("an id");
     let phase = format!("SELECT COUNT(START_TIME) FROM information_schema.ddl_subtasks WHERE JOB_ID = {id}");
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_secs(120);
     while value(conn, &phase).await == "0" {
-        assert!(std::time::Instant::now() < deadline, "the build did not start");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        assert!(Instant::now() < deadline, "the build did not start");
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    id
+    (id, hold)
 }
 
 fn leads_to_login(answer: &TestHttpResponse) -> bool {
@@ -66,7 +70,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         let mut conn = server.connect().await;
         let root = ConsoleClient::login(server.status_address(), "root", "").await;
         assert!(root.get("/").await.body.contains("There are no jobs yet"));
-        let id = slow_build(&server, &mut conn).await;
+        let (id, hold) = slow_build(&server, &mut conn).await;
 
         let list = root.get("/").await.body;
         assert!(
@@ -88,7 +92,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
 
         let state = format!("SELECT STATE FROM information_schema.ddl_jobs WHERE JOB_ID = {id}");
         assert_eq!(root.post(&path, &[("act", "pause")]).await.status, 303);
-        job::wait_for(&mut conn, id, 60, "paused", |job| job.state == "paused").await;
+        job::wait_for(&mut conn, id, 300, "paused", |job| job.state == "paused").await;
         let again = root.post(&path, &[("act", "pause")]).await;
         assert_eq!(again.status, 422, "{again:?}");
         assert!(
@@ -97,7 +101,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         );
         assert!(root.get(&path).await.body.contains("Resume"));
         assert_eq!(root.post(&path, &[("act", "resume")]).await.status, 303);
-        job::wait_for(&mut conn, id, 60, "running", |job| job.state == "running").await;
+        job::wait_for(&mut conn, id, 300, "running", |job| job.state == "running").await;
         let speed = [("act", "speed"), ("threads", "2"), ("write_speed", "40000")];
         assert_eq!(root.post(&path, &speed).await.status, 303);
         let comments = job::by_id(&mut conn, id).await.comments;
@@ -106,8 +110,9 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
             "{comments}"
         );
         assert_eq!(root.post(&path, &[("act", "cancel")]).await.status, 303);
-        job::wait_for(&mut conn, id, 60, "the job to finish", job::Job::is_over).await;
+        job::wait_for(&mut conn, id, 300, "the job to finish", job::Job::is_over).await;
         assert_ne!(value(&mut conn, &state).await, "synced");
+        drop(hold);
         run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
 
         // Submit a statement in the console and follow the redirect to its job.
@@ -131,7 +136,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         let location = ran.header("location").expect("a redirect to the job").to_owned();
         let new: i64 = location.trim_start_matches("/jobs/").parse().expect("a job");
         assert!(new > before);
-        job::wait_for(&mut conn, new, 60, "the job to finish", |job| {
+        job::wait_for(&mut conn, new, 300, "the job to finish", |job| {
             job.state == "synced"
         })
         .await;
@@ -193,10 +198,12 @@ async fn live_page_streams_updates_until_logout() {
         run(&mut conn, "ALTER TABLE t ADD INDEX i_followed (b)").await;
         // The job must appear before the periodic refresh, which redraws an idle page after ten seconds.
         let shown = read_until(&mut page.socket, &mut seen, "add index");
-        within(8, "showing the job", shown).await;
+        let began = Instant::now();
+        within(60, "showing the job", shown).await;
+        assert_time_limit(began.elapsed(), Duration::from_secs(8), "showing the job");
         assert_eq!(root.post("/logout", &[]).await.status, 303);
         run(&mut conn, "ALTER TABLE t DROP INDEX i_followed").await;
-        let end = within(30, "the stream's end", page.socket.read_to_end(&mut seen)).await;
+        let end = within(60, "the stream's end", page.socket.read_to_end(&mut seen)).await;
         end.expect("the read succeeds");
         let events = String::from_utf8_lossy(&seen);
         assert!(events.contains("content-type: text/event-stream\r\n"), "{events}");
@@ -461,11 +468,10 @@ fn own_address() -> Option<std::net::IpAddr> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs curl and a non-loopback IPv4 address"]
 async fn remote_requests_require_tls_and_authentication() {
-    let Some(own) = own_address() else {
-        println!("skipped: this machine has no address but its own loopback");
-        return;
-    };
+    let own = own_address().expect("this test needs a non-loopback IPv4 address in `hostname -I`");
+    let curl = required_program(&["curl"]);
     within(600, "the test", async {
         const TOKEN: &str = "what-a-scraper-shows";
         let file = tempfile::NamedTempFile::new().expect("a file");
@@ -502,22 +508,11 @@ async fn remote_requests_require_tls_and_authentication() {
             "an unencrypted request without a Host header"
         );
 
-        let Some(curl) = crate::support::installed("curl") else {
-            println!("skipped the rest: curl is not installed");
-            return;
-        };
         let ask = async |path: &str, how: &[&str]| {
             let mut command = std::process::Command::new(&curl);
-            command.args([
-                "--insecure",
-                "--silent",
-                "--max-time",
-                "20",
-                "--write-out",
-                " %{http_code}",
-            ]);
+            command.args(["--insecure", "--silent", "--write-out", " %{http_code}"]);
             command.args(how).arg(format!("https://{to}{path}"));
-            crate::support::output(command, 30).await.1
+            crate::support::output(command, 60).await.1
         };
         assert!(ask("/status", &[]).await.ends_with(" 401"));
         for (path, token, status) in [
@@ -546,8 +541,9 @@ async fn remote_requests_require_tls_and_authentication() {
 }
 
 #[tokio::test]
+#[ignore = "needs bash"]
 async fn bash_completion_completes_flags() {
-    let mut bash = std::process::Command::new("bash");
+    let mut bash = std::process::Command::new(required_program(&["bash"]));
     let script = r#"eval "$("$0" completions bash)"; COMP_WORDS=(ilmenite jobs --wa); COMP_CWORD=2
         _ilmenite ilmenite --wa jobs; echo "${COMPREPLY[@]}""#;
     bash.args(["-c", script, env!("CARGO_BIN_EXE_ilmenite")]);

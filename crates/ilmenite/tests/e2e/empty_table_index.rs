@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::rounds;
+use ilmenite_testkit::{assert_time_limit, rounds};
 use mysql_async::Conn;
 
 use crate::support::s3::S3;
-use crate::support::{Server, job, rows, run, run_exclusively, within};
+use crate::support::{Server, job, rows, run, within};
 
 /// Adds and drops an index repeatedly and returns how long each ADD took.
 async fn add_and_drop(conn: &mut Conn, job_type: &str) -> Vec<Duration> {
@@ -58,14 +58,8 @@ fn assert_quick(what: &str, mut times: Vec<Duration>) {
     } else {
         (Duration::from_millis(50), Duration::from_millis(500))
     };
-    assert!(
-        median < median_limit,
-        "{what}: median {median:?}, at most {median_limit:?} expected"
-    );
-    assert!(
-        worst < worst_limit,
-        "{what}: worst {worst:?}, at most {worst_limit:?} expected"
-    );
+    assert_time_limit(median, median_limit, &format!("{what}: the median build"));
+    assert_time_limit(worst, worst_limit, &format!("{what}: the slowest build"));
 }
 
 // The cases share one test so that they run sequentially and do not distort each other's timings.
@@ -73,7 +67,6 @@ fn assert_quick(what: &str, mut times: Vec<Duration>) {
 /// produces.
 #[tokio::test(flavor = "multi_thread")]
 async fn add_index_on_an_empty_table_finishes_quickly() {
-    run_exclusively();
     within(600, "the starting case", async {
         let server = Server::start().await;
         let mut conn = server.connect().await;

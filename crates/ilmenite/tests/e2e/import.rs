@@ -18,6 +18,8 @@ use crate::support::{
 const FILES: usize = 4;
 /// The number of rows for tests that must observe an import in a particular phase.
 const ROWS: usize = 40_000;
+/// An option with which the ingest of `ROWS` rows takes hours.
+const STALLED: &str = "max_write_speed = 1024";
 
 /// Creates the table `i` and CSV files with `count` rows. Returns the IMPORT INTO statement that loads them.
 async fn prepare(server: &Server, conn: &mut Conn, count: usize) -> String {
@@ -73,7 +75,7 @@ async fn import_resumes_after_sigkill_at_any_moment() {
     let import = prepare(&server, &mut conn, count).await;
     let began = std::time::Instant::now();
     run(&mut conn, &import).await;
-    job::wait_for_all(&mut conn, 120).await;
+    job::wait_for_all(&mut conn, 300).await;
     check_all_there(&mut conn, count).await;
     let typical = began.elapsed();
 
@@ -91,7 +93,7 @@ async fn import_resumes_after_sigkill_at_any_moment() {
             seen == "0" || seen == count.to_string(),
             "round {round}: {seen} rows"
         );
-        let jobs = job::wait_for_all(&mut conn, 120).await;
+        let jobs = job::wait_for_all(&mut conn, 300).await;
         println!("round {round}: killed after {moment:.0?}, {seen} rows then");
         assert_eq!(jobs[0].state, "synced", "round {round}: {:?}", jobs[0]);
         check_all_there(&mut conn, count).await;
@@ -139,7 +141,7 @@ async fn in_place_import_resumes_after_sigkill_without_losing_concurrent_writes(
         if let Some(typical) = typical {
             tokio::time::sleep(Duration::mul_f64(typical, rng.random_range(0.3..1.0))).await;
         } else {
-            job::wait_for_all(&mut conn, 120).await;
+            job::wait_for_all(&mut conn, 300).await;
             typical = Some(began.elapsed());
         }
         server.kill();
@@ -151,7 +153,7 @@ async fn in_place_import_resumes_after_sigkill_without_losing_concurrent_writes(
             seen == "0" || seen == count.to_string(),
             "round {round}: {seen} rows"
         );
-        let jobs = job::wait_for_all(&mut conn, 120).await;
+        let jobs = job::wait_for_all(&mut conn, 300).await;
         println!("round {round}: {seen} rows after the kill, and {lost} of the writer's");
         assert_eq!(jobs[0].state, "synced", "round {round}: {:?}", jobs[0]);
         admin_check(&mut conn, "i").await;
@@ -163,7 +165,7 @@ async fn in_place_import_resumes_after_sigkill_without_losing_concurrent_writes(
 }
 
 async fn wait_for_ingest(server: &Server, id: i64) {
-    wait_until(60, "rows are ingested", async || {
+    wait_until(300, "rows are ingested", async || {
         let mut conn = server.connect().await;
         let phase = rows(&mut conn, &format!("SHOW IMPORT JOB {id}")).await;
         phase[0][5] == "importing"
@@ -177,7 +179,7 @@ async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
     let import = prepare(&server, &mut conn, ROWS).await;
-    let slow = format!("{import}, max_write_speed = 300000");
+    let slow = format!("{import}, {STALLED}");
 
     run(&mut conn, &slow).await;
     let id = job::newest(&mut conn).await.id;
@@ -195,6 +197,7 @@ async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done
     .await;
     assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM i").await, "0");
     assert_eq!(code(&mut conn, "INSERT INTO i (id) VALUES (-1)").await.0, 1205);
+    run(&mut conn, "SET lock_wait_timeout = DEFAULT").await;
     run(&mut conn, &format!("ADMIN RESUME DDL JOBS {id}")).await;
     within(
         60,
@@ -214,9 +217,7 @@ async fn import_into_an_empty_table_hides_its_rows_and_blocks_writers_until_done
     run(&mut conn, &slow).await;
     let id = job::newest(&mut conn).await.id;
     wait_for_ingest(&server, id).await;
-    let mut writer = server.connect().await;
-    let waiting = tokio::spawn(async move { writer.query_drop("INSERT INTO i (id) VALUES (-1)").await });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let (_, waiting) = server.start_statement("INSERT INTO i (id) VALUES (-1)").await;
     run(
         &mut conn,
         &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
@@ -250,7 +251,7 @@ async fn crash_in(server: &mut Server, statement: &str) -> Conn {
     assert!(loading.await.expect("no panic").is_err());
     server.restart().await;
     let mut conn = server.connect().await;
-    job::wait_for_all(&mut conn, 120).await;
+    job::wait_for_all(&mut conn, 300).await;
     conn
 }
 
@@ -315,7 +316,7 @@ async fn distributed_import_survives_an_owner_crash_and_a_store_restart() {
     let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
     let mut conn = cluster.nodes[1 - owner].connect().await;
     let import = prepare(&cluster.nodes[1 - owner], &mut conn, ROWS).await;
-    run(&mut conn, &format!("{import}, max_write_speed = 100000")).await;
+    run(&mut conn, &format!("{import}, {STALLED}")).await;
     let id = job::newest(&mut conn).await.id;
     wait_for_ingest(&cluster.nodes[1 - owner], id).await;
     cluster.nodes[owner].kill();
@@ -326,7 +327,7 @@ async fn distributed_import_survives_an_owner_crash_and_a_store_restart() {
     .await;
     cluster.store.kill();
     cluster.store.restart().await;
-    let jobs = job::wait_for_all(&mut conn, 180).await;
+    let jobs = job::wait_for_all(&mut conn, 300).await;
     assert_eq!(jobs[0].state, "synced", "{:?}", jobs[0]);
     check_all_there(&mut conn, ROWS).await;
 }

@@ -3,7 +3,8 @@
 //! and must no longer block MVCC garbage collection.
 //!
 //! The test keeps a job in each phase by realistic means: open transactions, a write speed limit, or slow
-//! store reads. The commands are issued on a node that is not the DDL owner.
+//! store reads. A hold point keeps the phase from ending if the test is slower than the job. The commands are
+//! issued on a node that is not the DDL owner.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -17,14 +18,14 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 
 const ALTER: &str = "ALTER TABLE w ADD UNIQUE INDEX u_x (u, c, s)";
-/// A build with enough merge subtasks, run one at a time per node, that the test can observe the merge phase.
+/// A build that needs merge subtasks.
 const ALTER_WITH_MERGES: &str = "ALTER TABLE w ADD UNIQUE INDEX u_x (u, c, s), ADD INDEX i_1 (c, s, u),
     ADD INDEX i_2 (s, c, u), ADD INDEX i_3 (c, u, s)";
 const ROWS: i64 = 20_000;
 /// The time allowed between a PAUSE or CANCEL command and the job's last write.
 const STOPS: Duration = Duration::from_secs(if cfg!(debug_assertions) { 15 } else { 5 });
 /// The time allowed for a job to reach the expected phase.
-const REACHES: Duration = Duration::from_secs(60);
+const REACHES: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -40,12 +41,13 @@ enum Phase {
 }
 
 use Phase::*;
-use ilmenite_testkit::by_tier;
+use ilmenite_testkit::{assert_time_limit, by_tier};
 
 use crate::support::cluster::{Cluster, chaos, locks, split_at};
+use crate::support::hold::{Hold, INGEST};
 use crate::support::job::{self, Job};
 use crate::support::load::{TABLE, create};
-use crate::support::{admin_check, rows, run, run_exclusively, value, within};
+use crate::support::{admin_check, rows, run, value, within};
 
 impl Phase {
     const ALL: [Phase; 9] = [
@@ -82,6 +84,7 @@ struct InterruptFixture {
     /// The region that contains the table's rows and none of its index entries.
     region_id: u64,
     transactions: Vec<Conn>,
+    hold: Option<Hold>,
     jobs: Vec<(i64, tokio::task::JoinHandle<mysql_async::Result<()>>)>,
 }
 
@@ -98,10 +101,10 @@ impl InterruptFixture {
         let first = record_key(table_id, HandleRef::Int(i64::MIN));
         let region_id = split_at(&cluster.store.address(), &first).await;
         let owner = cluster.owner(&mut conn).await;
-        // Throttle index writes so that builds make little progress. Set the limit on the node that runs the
+        // Throttle index writes so that builds stall after one batch. Set the limit on the node that runs the
         // ALTER statements.
         let mut conn = cluster.nodes[(owner + 2) % 3].connect().await;
-        run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 50000").await;
+        run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 1").await;
         let conn = cluster.nodes[(owner + 1) % 3].connect().await;
         InterruptFixture {
             cluster,
@@ -109,13 +112,14 @@ impl InterruptFixture {
             owner,
             region_id,
             transactions: Vec::new(),
+            hold: None,
             jobs: Vec::new(),
         }
     }
 
     /// Runs `sql` in a transaction that stays open, on the node that is neither the DDL owner nor the one
     /// that issues commands.
-    async fn hold(&mut self, sql: &str) {
+    async fn open_transaction(&mut self, sql: &str) {
         let mut conn = self.cluster.nodes[(self.owner + 2) % 3].connect().await;
         run(&mut conn, "BEGIN").await;
         run(&mut conn, sql).await;
@@ -144,8 +148,9 @@ impl InterruptFixture {
         done.expect("the store is one for tests");
     }
 
-    /// Clears the injected faults and commits the open transactions, so that the job can proceed.
+    /// Clears the hold and the injected faults, and commits the open transactions, so that the job proceeds.
     async fn release(&mut self) {
+        self.hold = None;
         self.chaos(Action::ClearFaults(ClearFaults::default())).await;
         while !self.transactions.is_empty() {
             self.end_first_transaction().await;
@@ -170,22 +175,28 @@ impl InterruptFixture {
                 return id;
             }
             assert!(Instant::now() < deadline, "{ddl} is not submitted");
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
     /// Submits a job, keeps it in `phase`, and returns its id.
     async fn bring_into(&mut self, phase: Phase) -> i64 {
+        let point = match phase {
+            WriteIngest | RollingBack => Some(INGEST),
+            Reconcile => ReadIndex.step(),
+            _ => phase.step(),
+        };
+        self.hold = point.map(|point| Hold::at(point, &self.cluster.nodes));
         let id = match phase {
             Queueing => {
-                self.hold("UPDATE w SET k = k + 1 WHERE id = 1").await;
+                self.open_transaction("UPDATE w SET k = k + 1 WHERE id = 1").await;
                 let first = self.submit("ALTER TABLE w ADD COLUMN x INT").await;
                 self.wait_for(first, "its blocker", |job, _| job.comments.contains("blocked by"))
                     .await;
                 self.submit(ALTER).await
             }
             DeleteOnly | WriteOnly => {
-                self.hold("UPDATE w SET k = k + 1 WHERE id = 1").await;
+                self.open_transaction("UPDATE w SET k = k + 1 WHERE id = 1").await;
                 let id = self.submit(ALTER).await;
                 self.wait_for(id, "delete only", |job, _| job.schema_state == "delete only")
                     .await;
@@ -195,7 +206,7 @@ impl InterruptFixture {
                     // version.
                     self.wait_for(id, "its blocker", |job, _| job.comments.contains("blocked by"))
                         .await;
-                    self.hold("UPDATE w SET k = k + 1 WHERE id = 2").await;
+                    self.open_transaction("UPDATE w SET k = k + 1 WHERE id = 2").await;
                     self.end_first_transaction().await;
                 }
                 id
@@ -207,7 +218,6 @@ impl InterruptFixture {
             MergeSort => self.submit(ALTER_WITH_MERGES).await,
             WriteIngest => self.submit(ALTER).await,
             Reconcile => {
-                self.slow_reads(100).await;
                 let id = self.submit(ALTER).await;
                 self.lift_the_limit(id).await;
                 self.wait_for(id, "reading", |_, running| running.contains(&"read-index".into()))
@@ -220,15 +230,17 @@ impl InterruptFixture {
                     let update = format!("UPDATE w SET u = 0, c = '', s = '{text}' WHERE id = {row}");
                     run(&mut self.conn, &update).await;
                 }
-                self.hold("UPDATE w SET k = k + 1 WHERE id = 7").await;
-                self.chaos(Action::ClearFaults(ClearFaults::default())).await;
+                self.open_transaction("UPDATE w SET k = k + 1 WHERE id = 7").await;
+                self.hold = None;
                 self.wait_for(id, "its barrier", |job, _| job.comments.contains("blocked by"))
                     .await;
-                self.hold("UPDATE w SET s = 'locked' WHERE id = 9").await;
+                self.open_transaction("UPDATE w SET s = 'locked' WHERE id = 9")
+                    .await;
                 self.end_first_transaction().await;
                 id
             }
             Verify => {
+                let _ingest = Hold::at(INGEST, &self.cluster.nodes);
                 let id = self.submit(ALTER).await;
                 self.wait_for(id, "writing", |_, running| {
                     running.contains(&"write&ingest".into())
@@ -244,7 +256,7 @@ impl InterruptFixture {
                     running.contains(&"write&ingest".into())
                 })
                 .await;
-                self.hold("UPDATE w SET k = k + 1 WHERE id = 1").await;
+                self.open_transaction("UPDATE w SET k = k + 1 WHERE id = 1").await;
                 assert_eq!(self.command("CANCEL", id).await, "successful");
                 id
             }
@@ -295,7 +307,7 @@ impl InterruptFixture {
                 Instant::now() < deadline,
                 "waited for {what}: {job:?}, running {running:?}"
             );
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
@@ -325,7 +337,7 @@ impl InterruptFixture {
         .await;
         let took = began.elapsed();
         let before = self.objects();
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_millis(by_tier(300, 1000))).await;
         assert_eq!(
             self.objects(),
             before,
@@ -358,7 +370,7 @@ impl InterruptFixture {
                 Instant::now() < deadline,
                 "{phase:?}: it does not stop: {job:?}, {running:?}"
             );
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let stopped = began.elapsed();
         let released = Instant::now();
@@ -399,10 +411,7 @@ impl InterruptFixture {
         let began = Instant::now();
         run(&mut self.conn, "UPDATE w SET k = k + 1 WHERE id <= 200").await;
         rows(&mut self.conn, "SELECT id FROM w WHERE id <= 200 FOR UPDATE").await;
-        assert!(
-            began.elapsed() < Duration::from_secs(5),
-            "{phase:?}: rows are locked"
-        );
+        assert_time_limit(began.elapsed(), Duration::from_secs(5), "locking the rows");
         // A node may briefly hold a lock while it cleans up.
         let began = Instant::now();
         loop {
@@ -410,9 +419,10 @@ impl InterruptFixture {
             if left.is_empty() {
                 break;
             }
-            assert!(began.elapsed() < Duration::from_secs(6), "{phase:?}: {left:?}");
+            assert!(began.elapsed() < REACHES, "{phase:?}: {left:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        assert_time_limit(began.elapsed(), Duration::from_secs(6), "releasing the locks");
         let store = TikvStore::connect(&self.cluster.store.url(), TikvOptions::default()).await;
         let store = store.expect("the store answers");
         let holds = store.gc_holds().await.expect("holds");
@@ -435,11 +445,7 @@ struct CancelTimings {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_and_cancel_stop_a_build_within_seconds_in_every_phase() {
-    // The test is too long to stall the fast tier, and `STOPS` allows for a busy machine in a debug build.
-    if by_tier(false, true) {
-        run_exclusively();
-    }
-    within(600, "the phases", async {
+    within(1800, "the phases", async {
         let mut lab = InterruptFixture::new().await;
         let mut table = Vec::new();
         for phase in Phase::ALL {
@@ -473,8 +479,9 @@ async fn pause_and_cancel_stop_a_build_within_seconds_in_every_phase() {
                 began.elapsed(),
             ));
             println!("{}", table.last().expect("just pushed"));
-            let longest = [paused.unwrap_or_default(), cancelled.stopped, cancelled.over];
-            assert!(longest.iter().all(|took| *took < STOPS), "{phase:?}: {longest:?}");
+            for took in [paused.unwrap_or_default(), cancelled.stopped, cancelled.over] {
+                assert_time_limit(took, STOPS, &format!("stopping the job in {phase:?}"));
+            }
         }
     })
     .await;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::assert_time_limit;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
@@ -11,7 +12,7 @@ use crate::support::{Server, admin_check, drain_args, job, rows, run, value, wai
 
 const SLOW: &str = "ALTER TABLE w ADD INDEX i_c (c)";
 
-/// Starts a server with a populated table, and throttles index writes so that builds take a long time.
+/// Starts a server with a populated table, and a write speed limit that stalls builds after one batch.
 async fn slow_builds() -> (Server, Conn) {
     let server = Server::with_small_slots_and(drain_args()).await;
     let mut conn = server.connect().await;
@@ -21,7 +22,7 @@ async fn slow_builds() -> (Server, Conn) {
     )
     .await;
     create(&mut conn, 20_000).await;
-    run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 100000").await;
+    run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 1").await;
     (server, conn)
 }
 
@@ -37,7 +38,7 @@ async fn begin_slow(
 }
 
 async fn running_build(conn: &mut Conn) -> job::Job {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(300);
     loop {
         let live = job::jobs(conn, 0)
             .await
@@ -88,7 +89,7 @@ async fn job_continues_after_its_client_disconnects() {
         .await;
         assert_eq!(job::by_id(&mut conn, job.id).await.state, "running");
         lift_the_limit(&mut conn, job.id).await;
-        job::wait_for(&mut conn, job.id, 60, "the job's end", |j| j.state == "synced").await;
+        job::wait_for(&mut conn, job.id, 300, "the job's end", |j| j.state == "synced").await;
         admin_check(&mut conn, TABLE).await;
         job::assert_no_objects(&server);
     })
@@ -101,10 +102,10 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         let (server, mut conn) = slow_builds().await;
         assert!(command(&mut conn, "CANCEL", 987_654).await.contains("not found"));
 
-        // PAUSE stops the job promptly, and RESUME continues it.
+        // PAUSE stops the job, and RESUME continues it.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         assert_eq!(command(&mut conn, "PAUSE", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 15, "paused", |j| j.state == "paused").await;
+        job::wait_for(&mut conn, job.id, 300, "paused", |j| j.state == "paused").await;
         assert!(command(&mut conn, "PAUSE", job.id).await.starts_with("error: "));
         tokio::time::sleep(Duration::from_millis(500)).await;
         let paused = job::by_id(&mut conn, job.id).await;
@@ -117,7 +118,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         )
         .await;
         assert_eq!(command(&mut conn, "RESUME", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 15, "running again", |j| j.state == "running").await;
+        job::wait_for(&mut conn, job.id, 300, "running again", |j| j.state == "running").await;
         assert!(command(&mut conn, "RESUME", job.id).await.starts_with("error: "));
         lift_the_limit(&mut conn, job.id).await;
         alter
@@ -139,11 +140,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         assert_eq!(command(&mut conn, "CANCEL", job.id).await, "successful");
         let began = Instant::now();
         assert_cancelled(alter.await.expect("no panic"));
-        assert!(
-            began.elapsed() < Duration::from_secs(10),
-            "cancelled after {:?}",
-            began.elapsed()
-        );
+        assert_time_limit(began.elapsed(), Duration::from_secs(10), "cancelling the job");
         assert_gone(&server, &mut conn, job.id).await;
 
         // KILL QUERY also cancels the job.
@@ -157,7 +154,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         // A paused job stays paused across a restart and can still be cancelled.
         let (alter, job) = begin_slow(&server, &mut conn).await;
         assert_eq!(command(&mut conn, "PAUSE", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 15, "paused", |j| j.state == "paused").await;
+        job::wait_for(&mut conn, job.id, 300, "paused", |j| j.state == "paused").await;
         let mut server = server;
         server.kill();
         assert!(alter.await.expect("no panic").is_err());
@@ -166,7 +163,7 @@ async fn jobs_are_cancelled_paused_and_resumed() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         assert_eq!(job::by_id(&mut conn, job.id).await.state, "paused");
         assert_eq!(command(&mut conn, "CANCEL", job.id).await, "successful");
-        job::wait_for(&mut conn, job.id, 60, "its end", job::Job::is_over).await;
+        job::wait_for(&mut conn, job.id, 300, "its end", job::Job::is_over).await;
         assert_gone(&server, &mut conn, job.id).await;
     })
     .await;
@@ -207,7 +204,7 @@ async fn build_resumes_after_sigterm_and_restart() {
         server.restart().await;
         let mut conn = server.connect().await;
         lift_the_limit(&mut conn, job.id).await;
-        job::wait_for(&mut conn, job.id, 60, "its end", |j| j.state == "synced").await;
+        job::wait_for(&mut conn, job.id, 300, "its end", |j| j.state == "synced").await;
         admin_check(&mut conn, TABLE).await;
         job::assert_no_objects(&server);
     })

@@ -9,6 +9,7 @@ use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::support::hold::{Hold, INGEST};
 use crate::support::load::{TABLE, WriteWorkload, create};
 use crate::support::{Server, admin_check, job, rows, run, wait_until, within};
 
@@ -74,8 +75,9 @@ async fn kill_at_random(builds: &[(&str, &'static str)], rounds: u64, count: i64
 
     let (mut unsent, mut resumed, mut finished) = (0, 0, 0);
     let mut round = 0;
-    // Build times vary, so run extra rounds until at least one kill has interrupted a job.
-    while round < rounds || (resumed == 0 && round < 4 * rounds.max(3)) {
+    while round < rounds || resumed == 0 {
+        // If no random kill has interrupted a job, one extra round kills the server while the job is held.
+        let hold = (round >= rounds).then(|| Hold::at(INGEST, [&server]));
         round += 1;
         let which = rng.random_range(0..builds.len());
         let (name, ddl) = builds[which];
@@ -91,9 +93,14 @@ async fn kill_at_random(builds: &[(&str, &'static str)], rounds: u64, count: i64
             );
             result.is_ok()
         });
-        let moment = typical[which].mul_f64(rng.random_range(0.0..0.9));
-        tokio::time::sleep(moment).await;
+        let began = Instant::now();
+        match &hold {
+            Some(hold) => hold.wait_for_nodes(1).await,
+            None => tokio::time::sleep(typical[which].mul_f64(rng.random_range(0.0..0.9))).await,
+        }
+        let moment = began.elapsed();
         server.kill();
+        drop(hold);
         let acknowledged = alter.await.expect("the ALTER did not fail otherwise");
         load.stop().await;
         // Sometimes kill the server again during or just after recovery.
@@ -105,7 +112,7 @@ async fn kill_at_random(builds: &[(&str, &'static str)], rounds: u64, count: i64
         server.restart().await;
 
         conn = server.connect().await;
-        let jobs = job::wait_for_all(&mut conn, 120).await;
+        let jobs = job::wait_for_all(&mut conn, 300).await;
         let outcome = jobs.iter().find(|job| job.id > newest_before);
         let there = indexes(&mut conn).await;
         println!(
@@ -140,7 +147,6 @@ async fn kill_at_random(builds: &[(&str, &'static str)], rounds: u64, count: i64
     println!(
         "{round} kills: {unsent} before the job was there, {resumed} in the middle of it, {finished} after it"
     );
-    assert!(resumed > 0, "no kill hit a job");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,8 +168,8 @@ async fn fulltext_builds_resume_after_sigkill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (minutes): cargo test --release --test e2e kill:: -- --ignored --nocapture"]
-async fn jobs_resume_after_each_of_a_hundred_sigkills() {
+#[ignore = "soak test (minutes)"]
+async fn soak_jobs_resume_after_each_of_a_hundred_sigkills() {
     let seed = seed();
     within(
         3600,
@@ -208,7 +214,7 @@ async fn undo_at_random(rounds: u64, count: i64, seed: u64) {
         load.stop().await;
         server.restart().await;
         conn = server.connect().await;
-        job::wait_for_all(&mut conn, 60).await;
+        job::wait_for_all(&mut conn, 300).await;
         let is_back = indexes(&mut conn).await.iter().any(|index| index == "i_c");
         println!("round {round}: acknowledged: {acknowledged}, back: {is_back}");
         assert!(

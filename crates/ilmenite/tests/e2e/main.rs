@@ -4,7 +4,8 @@
 //! `cargo test --workspace --test e2e kill::`.
 //!
 //! The tests overlap, so any test may run several times slower than it does alone. A time limit that only
-//! guards against a hang must be generous. A test that measures latency calls `support::run_exclusively`.
+//! guards against a hang must be generous. Any other limit uses `assert_time_limit`, which only the long tier
+//! checks. A test that acts on a running job keeps it running with `support::hold`.
 
 mod administration;
 mod backup;

@@ -71,8 +71,8 @@ async fn index_build_stays_within_its_memory_budget() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (ten minutes): cargo test --release --test e2e memory:: -- --ignored --nocapture"]
-async fn builds_on_ten_million_rows_stay_within_their_memory_budget() {
+#[ignore = "soak test (ten minutes)"]
+async fn soak_builds_on_ten_million_rows_stay_within_their_memory_budget() {
     within(
         3600,
         "the builds",
@@ -86,8 +86,8 @@ const OPEN_WITHIN: Duration = Duration::from_secs(5);
 const OPEN_BYTES: u64 = 1 << 30;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (four minutes): cargo test --release --test e2e memory:: -- --ignored --nocapture"]
-async fn thousands_of_tables_open_in_seconds() {
+#[ignore = "soak test (four minutes)"]
+async fn soak_thousands_of_tables_open_in_seconds() {
     within(1200, "the tables", async {
         let mut server = Server::start().await;
         let mut conn = server.connect().await;

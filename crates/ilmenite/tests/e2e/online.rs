@@ -150,8 +150,8 @@ async fn indexes_added_under_load_equal_their_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (minutes): cargo test --release --test e2e online:: -- --ignored --nocapture"]
-async fn indexes_added_to_three_million_rows_under_load_equal_their_table() {
+#[ignore = "soak test (minutes)"]
+async fn soak_indexes_added_to_three_million_rows_under_load_equal_their_table() {
     let seed = seed();
     within(
         3600,

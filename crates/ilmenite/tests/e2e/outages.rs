@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use ilmenite_proto::ilmenitepb::chaos_request::Action;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
-use ilmenite_testkit::seed;
+use ilmenite_testkit::{assert_time_limit, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
@@ -13,10 +13,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::changes::{BUILDS, Change};
 use crate::support::cluster::{
-    Cluster, RegionChaos, bring_stores_back, chaos, elect_without, take_pd_away, take_store_away,
+    Cluster, FAULT_MS, RegionChaos, chaos, clear_faults, elect_without, take_pd_away, take_store_away,
 };
 use crate::support::load::{TABLE, WorkloadTiming, WriteWorkload, create, passes};
-use crate::support::{admin_check, job, rows, run, stores_are_ours, wait_until, within};
+use crate::support::{admin_check, job, rows, run, wait_until, within};
 
 const ROWS: i64 = 3000;
 /// The time allowed for a round's jobs to finish after a store goes down or after PD comes back.
@@ -97,14 +97,15 @@ impl OutageFixture {
                     tokio::time::sleep(Duration::from_secs(60).min(lasts)).await;
                 }
                 drop(elections);
-                bring_stores_back(&address).await;
+                clear_faults(&address).await;
                 self.regions.leave_out(0);
                 ended
             }
             OutageTarget::Pd => {
-                take_pd_away(&address, lasts).await;
+                take_pd_away(&address).await;
                 self.is_told(began + lasts).await;
                 tokio::time::sleep(lasts.saturating_sub(began.elapsed())).await;
+                clear_faults(&address).await;
                 let ended = self.jobs_end(last_job).await;
                 self.nodes_join_again().await;
                 ended
@@ -178,17 +179,13 @@ impl OutageFixture {
     /// Checks that, while PD is down, statements fail promptly with an error that mentions PD.
     async fn is_told(&self, until: Instant) {
         for node in self.cluster.nodes.iter().cycle() {
-            if Instant::now() + TOLD >= until {
-                return;
-            }
             let began = Instant::now();
             let asked = async {
                 let mut conn = Conn::new(node.opts()).await?;
                 conn.query_drop("UPDATE w SET k = k WHERE id = 0").await
             };
-            let told = tokio::time::timeout(TOLD, asked)
-                .await
-                .expect("an answer in time");
+            let told = within(120, "a statement without PD", asked).await;
+            assert_time_limit(began.elapsed(), TOLD, "a statement without PD");
             println!(
                 "{}: without PD, after {:.1?}: {told:?}",
                 self.name,
@@ -196,6 +193,9 @@ impl OutageFixture {
             );
             let error = told.expect_err("there are no timestamps");
             assert!(passes(&error) && error.to_string().contains("PD"), "{error}");
+            if Instant::now() + TOLD >= until {
+                break;
+            }
             tokio::time::sleep(Duration::from_secs(10)).await;
         }
     }
@@ -228,9 +228,6 @@ async fn rounds(name: String, seed: u64, kinds: Vec<OutageTarget>, lasts: Durati
 /// resume when PD returns.
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_resume_after_a_pd_outage() {
-    if !stores_are_ours() {
-        return;
-    }
     let seed = seed();
     let lasts = Duration::from_secs(35);
     let trial = rounds("PD".into(), seed, vec![OutageTarget::Pd], lasts);
@@ -240,9 +237,6 @@ async fn jobs_resume_after_a_pd_outage() {
 /// Checks that an index build backs off from busy stores, and that the job's status shows why it is slow.
 #[tokio::test(flavor = "multi_thread")]
 async fn index_build_reports_busy_stores() {
-    if !stores_are_ours() {
-        return;
-    }
     within(600, "the build", async {
         let cluster = Cluster::start(1, &["--testing"], &[]).await;
         let node = &cluster.nodes[0];
@@ -251,7 +245,7 @@ async fn index_build_reports_busy_stores() {
         let busy = Fault {
             kind: FaultKind::ServerIsBusy.into(),
             method: "MultiIngest".into(),
-            duration_ms: 8000,
+            duration_ms: FAULT_MS,
             ..Fault::default()
         };
         let added = chaos(&cluster.store.address(), Action::AddFault(busy)).await;
@@ -259,12 +253,13 @@ async fn index_build_reports_busy_stores() {
         let before = job::newest(&mut conn).await.id;
         let mut alter = node.connect().await;
         let alter = tokio::spawn(async move { run(&mut alter, BUILDS[1].statement).await });
-        wait_until(60, "the reason is shown", || async {
+        wait_until(300, "the reason is shown", || async {
             let job = job::newest(&mut node.connect().await).await;
             assert!(job.id == before || !job.is_over(), "{job:?}");
             job.comments.contains("server_is_busy")
         })
         .await;
+        clear_faults(&cluster.store.address()).await;
         alter.await.expect("the ALTER goes through");
         admin_check(&mut conn, TABLE).await;
     })
@@ -273,8 +268,8 @@ async fn index_build_reports_busy_stores() {
 
 /// Runs on two clusters concurrently, because the rounds spend most of their time waiting.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (an hour): cargo test --release --test e2e outages:: -- --ignored --nocapture"]
-async fn jobs_survive_twenty_outages_of_five_minutes() {
+#[ignore = "soak test (an hour)"]
+async fn soak_jobs_survive_twenty_outages_of_five_minutes() {
     let seed = seed();
     let trials = [0, 1].map(|cluster| {
         let away = |round| match round % 4 {

@@ -328,7 +328,7 @@ impl TwinTableFixture<'_> {
             let (altered, (), ()) =
                 tokio::join!(alter, write_until(&done, writers, &mut rng), self.blow(kill));
             let mut conn = self.connect().await;
-            let jobs = job::wait_for_all(&mut conn, 180).await;
+            let jobs = job::wait_for_all(&mut conn, 300).await;
             match altered {
                 Ok(()) => return,
                 Err(Error::Io(_) | Error::Driver(_)) => {}

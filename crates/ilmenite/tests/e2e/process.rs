@@ -4,8 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::by_tier;
-use mysql_async::prelude::Queryable;
+use ilmenite_testkit::{assert_time_limit, by_tier};
 
 use crate::support::load::{TABLE, create};
 use crate::support::raw_client::RawMysqlClient;
@@ -64,16 +63,10 @@ async fn exit_codes() {
         assert_eq!(status, Some(1), "{said}");
 
         // Send SIGTERM while one client is idle, one is running a statement and one has an open transaction.
-        let mut busy = server.connect().await;
-        let statement = tokio::spawn(async move { busy.query_drop("SELECT SLEEP(60)").await });
+        let (_, statement) = server.start_statement("SELECT SLEEP(3600)").await;
         let mut open = server.connect().await;
         run(&mut open, "BEGIN").await;
         run(&mut open, "INSERT INTO t VALUES (2, 2)").await;
-        let sleeping = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO = 'SELECT SLEEP(60)'";
-        wait_until(60, "the statement runs", || async {
-            value(&mut server.connect().await, sleeping).await == "1"
-        })
-        .await;
         server.stop().await;
         drop((conn, open));
         drop(statement.await);
@@ -205,6 +198,7 @@ async fn misbehaving_client_affects_only_its_own_connection() {
         drop(raw.read_to_end().await);
 
         // After login, a malformed payload gets an error and the connection stays open.
+        run(&mut witness, "SET GLOBAL connect_timeout = 60").await;
         let mut raw = RawMysqlClient::logged_in(address).await;
         let malformed: [&[u8]; 10] = [
             &[0x03, 0xff, 0xfe, 0x80],
@@ -257,7 +251,11 @@ async fn misbehaving_client_affects_only_its_own_connection() {
         for mut raw in [silent, half] {
             drop(raw.read_to_end().await);
         }
-        assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
+        assert_time_limit(
+            began.elapsed(),
+            Duration::from_secs(15),
+            "enforcing connect_timeout",
+        );
 
         assert_eq!(rows(&mut witness, "SELECT * FROM t").await, [["1"]]);
         let mut another = server.connect().await;

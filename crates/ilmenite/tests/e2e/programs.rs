@@ -1,5 +1,4 @@
-//! Tests third-party programs against the server, if they are installed: the command-line client, the dump
-//! tool and sysbench.
+//! Tests third-party programs against the server: the command-line client, the dump tool and sysbench.
 
 mod dumps;
 
@@ -8,33 +7,29 @@ use std::process::Command;
 use ilmenite_testkit::by_tier;
 
 use crate::support::sysbench::{Sysbench, figure};
-use crate::support::{Server, admin_check, installed, job, output, rows, run, within};
+use crate::support::{Server, admin_check, job, output, required_program, rows, run, within};
 
-/// Returns a command that runs the MariaDB or MySQL client. Prints a note and returns `None` if neither is
-/// installed.
-fn client(server: &Server, test: &str) -> Option<Command> {
-    let Some(program) = installed("mariadb").or_else(|| installed("mysql")) else {
-        println!("{test}: SKIPPED, neither 'mariadb' nor 'mysql' is installed");
-        return None;
-    };
-    let mut command = Command::new(program);
+/// Returns a command that runs the MariaDB or MySQL client.
+fn client(server: &Server) -> Command {
+    let mut command = Command::new(required_program(&["mariadb", "mysql"]));
     let port = server.address().port().to_string();
     // Ignore any option files on this machine.
     command.args(["--no-defaults", "-h", "127.0.0.1", "-P", &port, "-u", "root"]);
-    Some(command)
+    command
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the MariaDB or MySQL client programs"]
 async fn the_command_line_client() {
     within(600, "the test", async {
         let server = Server::start().await;
-        let Some(mut command) = client(&server, "the_command_line_client") else { return };
+        let mut command = client(&server);
         command.args(["-e", "CREATE TABLE c (a INT PRIMARY KEY, b VARCHAR(9)); INSERT INTO c VALUES (1,'x'),(2,NULL); SELECT * FROM c", "test"]);
-        assert_eq!(output(command, 30).await, (Some(0), "a\tb\n1\tx\n2\tNULL\n".into()));
+        assert_eq!(output(command, 60).await, (Some(0), "a\tb\n1\tx\n2\tNULL\n".into()));
         let ask = |args: &'static [&'static str]| {
-            let mut command = client(&server, "").expect("as before");
+            let mut command = client(&server);
             command.args(args);
-            output(command, 30)
+            output(command, 60)
         };
         let (status, said) = ask(&["--table", "test", "-e", "DESC c; SHOW CREATE TABLE c; SHOW TABLES; ADMIN SHOW DDL JOBS 1"]).await;
         assert_eq!(status, Some(0), "{said}");
@@ -56,24 +51,23 @@ async fn the_command_line_client() {
 
         // Repeatedly add an index to an empty table with global sort enabled (tidb#49770).
         run(&mut server.connect().await, &format!("SET GLOBAL tidb_cloud_storage_uri = '{}'", server.objects_uri())).await;
-        let many = "ALTER TABLE c ADD INDEX i (b); ALTER TABLE c DROP INDEX i;".repeat(20);
-        let mut command = client(&server, "").expect("as before");
+        let count: usize = by_tier(3, 20);
+        let many = "ALTER TABLE c ADD INDEX i (b); ALTER TABLE c DROP INDEX i;".repeat(count);
+        let mut command = client(&server);
         command.args(["test", "-e", &format!("DELETE FROM c; {many}")]);
         let (status, said) = output(command, 60).await;
         assert_eq!((status, said.as_str()), (Some(0), ""));
         let mut conn = server.connect().await;
-        let jobs = job::jobs(&mut conn, 40).await;
-        assert!(jobs.len() == 40 && jobs.iter().all(|j| j.state == "synced"), "{jobs:?}");
-        assert_eq!(jobs.iter().filter(|j| j.job_type == "add index /* ingest cloud */").count(), 20);
+        let jobs = job::jobs(&mut conn, 2 * count as u32).await;
+        assert!(jobs.len() == 2 * count && jobs.iter().all(|j| j.state == "synced"), "{jobs:?}");
+        assert_eq!(jobs.iter().filter(|j| j.job_type == "add index /* ingest cloud */").count(), count);
     })
     .await;
 }
 
 /// Runs sysbench's prepare, run and cleanup steps, and asserts that they succeed without errors.
 async fn sysbench_cycle(server: &Server, test: &'static str, threads: u32, seconds: u32) {
-    let Some(sysbench) = Sysbench::new(test, threads, seconds) else {
-        return;
-    };
+    let sysbench = Sysbench::new(test, threads, seconds);
     sysbench.succeed(server.address(), "prepare").await;
     let said = sysbench.succeed(server.address(), "run").await;
     let transactions = figure(&said, "transactions:");
@@ -91,6 +85,7 @@ async fn sysbench_cycle(server: &Server, test: &'static str, threads: u32, secon
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs sysbench"]
 async fn sysbench_read_write() {
     within(600, "the test", async {
         let server = Server::start().await;
@@ -100,8 +95,8 @@ async fn sysbench_read_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak test (two minutes): cargo test --release --test e2e programs:: -- --ignored --nocapture"]
-async fn sysbench_all_with_16_threads() {
+#[ignore = "soak test (two minutes)"]
+async fn soak_sysbench_all_with_16_threads() {
     within(1200, "the test", async {
         let server = Server::start().await;
         for test in [
@@ -119,11 +114,9 @@ async fn sysbench_all_with_16_threads() {
 /// Dumps tables with `--lock-tables`, which is mysqldump's default, and restores the dump. This requires
 /// working LOCK TABLES support.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the MariaDB or MySQL client programs"]
 async fn a_dump_that_locks_tables() {
-    let Some(dump) = installed("mariadb-dump").or_else(|| installed("mysqldump")) else {
-        println!("a_dump_that_locks_tables: SKIPPED, neither 'mariadb-dump' nor 'mysqldump' is installed");
-        return;
-    };
+    let dump = required_program(&["mariadb-dump", "mysqldump"]);
     let server = Server::start().await;
     let mut conn = server.connect().await;
     for table in ["one", "two"] {
@@ -151,9 +144,7 @@ async fn a_dump_that_locks_tables() {
     let (code, text) = output(command, 60).await;
     assert_eq!(code, Some(0), "{text}");
     run(&mut conn, "DROP TABLE one, two").await;
-    let Some(mut client) = client(&server, "a_dump_that_locks_tables") else {
-        return;
-    };
+    let mut client = client(&server);
     let path = server.dir().join("dump.sql");
     std::fs::write(&path, text).expect("the dump is kept");
     client

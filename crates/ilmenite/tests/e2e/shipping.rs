@@ -9,12 +9,15 @@ use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tokio::task::JoinHandle;
 
+use crate::support::hold::Hold;
 use crate::support::s3::S3;
-use crate::support::{Server, admin_check, binary, code, job, output, rows, run, wait_until, within};
+use crate::support::{Server, admin_check, binary, code, job, output, rows, run, value, wait_until, within};
 
 const SLOTS: u64 = 100;
-const LEASE_MS: &str = "4000";
+/// The leader's lease. It must outlast a stall on a busy machine, or the standby takes over too early.
+const LEASE_MS: &str = "10000";
 /// A query that returns the number of the last committed transaction.
 const LAST: &str = "SELECT COUNT(*) FROM history";
 
@@ -70,6 +73,20 @@ async fn write(mut conn: Conn) -> Vec<AcknowledgedCommit> {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     done
+}
+
+/// Runs `write` in a background task, and returns once it has received an acknowledgement.
+async fn start_writer(server: &Server) -> JoinHandle<Vec<AcknowledgedCommit>> {
+    let last = || async {
+        value(&mut server.connect().await, LAST)
+            .await
+            .parse::<u64>()
+            .unwrap()
+    };
+    let before = last().await;
+    let writing = tokio::spawn(write(server.connect().await));
+    wait_until(120, "two commits", || async { last().await >= before + 2 }).await;
+    writing
 }
 
 /// Builds and drops an index repeatedly until the connection is lost. The log then contains ingests and range
@@ -132,17 +149,14 @@ async fn restored_store_contains_the_rows_of_a_paused_and_resumed_import() {
     run(conn, "INSERT INTO t VALUES (-1, '')").await;
     wait_for_checkpoint(&server).await;
     let import = format!("IMPORT INTO t FROM 'file://{}' WITH detached", file.display());
+    let hold = Hold::at("read-index", [&server]);
     let id: i64 = rows(conn, &import).await[0][0].parse().unwrap();
-    let has_read = |job: &job::Job| job.row_count > 0 || job.is_over();
-    job::wait_for(conn, id, 60, "rows are read", has_read).await;
-    // On a fast machine the import may already have finished.
-    drop(conn.query_drop(format!("ADMIN PAUSE DDL JOBS {id}")).await);
-    job::wait_for(conn, id, 60, "it rests", |job| {
-        job.state == "paused" || job.is_over()
-    })
-    .await;
-    drop(conn.query_drop(format!("ADMIN RESUME DDL JOBS {id}")).await);
-    job::wait_for_all(conn, 120).await;
+    hold.wait_for_nodes(1).await;
+    run(conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
+    job::wait_for(conn, id, 300, "paused", |job| job.state == "paused").await;
+    drop(hold);
+    run(conn, &format!("ADMIN RESUME DDL JOBS {id}")).await;
+    job::wait_for_all(conn, 300).await;
     wait_for_checkpoint(&server).await;
 
     let (mut copy, mut command) = (Server::stopped(None, &[]), binary());
@@ -169,16 +183,14 @@ async fn moments(count: u64, seed: u64) {
     let mut history = Vec::new();
     for round in 0..count {
         let changing = tokio::spawn(change_schema(server.connect().await));
-        let writing = tokio::spawn(write(server.connect().await));
+        let writing = start_writer(&server).await;
         tokio::time::sleep(Duration::from_millis(rng.random_range(500..2000))).await;
         server.kill();
         history.extend(writing.await.unwrap());
         changing.await.unwrap();
         server.restart().await;
         wait_for_checkpoint(&server).await;
-        let Some(drawn) = history.get(rng.random_range(0..history.len().max(1))) else {
-            continue;
-        };
+        let drawn = &history[rng.random_range(0..history.len())];
         let until_ms = drawn.answered_ms;
         let until = ((until_ms + 1) << 18) - 1;
         let restored = if round % 2 == 0 {
@@ -213,7 +225,6 @@ async fn moments(count: u64, seed: u64) {
             "{first_not:?}"
         );
     }
-    assert!(!history.is_empty());
     assert!(!server.log().contains("has a gap"), "the log goes on over a kill");
     assert!(!server.log().contains(&"17".repeat(32)));
     let refused = format!("RESTORE DATABASE test TO past FROM '{uri}' UNTIL TIMESTAMP '2001-02-03 04:05:06'");
@@ -247,13 +258,11 @@ async fn take_overs(count: u64, mode: &str, seed: u64) {
     for round in 0..count {
         let mut standby = Server::stopped(None, &args);
         let begin = standby.spawn();
-        let writing = tokio::spawn(write(leader.connect().await));
+        let writing = start_writer(&leader).await;
         let (mut looking, mut reading) = (leader.connect().await, leader.connect().await);
         if round == 0 {
             // A round can end before the next log segment is shipped, and then legitimately loses all its
             // writes. Make sure that at least one write survives every round.
-            let has_written = || async { rows(&mut leader.connect().await, LAST).await != [["0"]] };
-            wait_until(90, "a transaction is there", has_written).await;
             wait_for_checkpoint(&leader).await;
         }
         tokio::time::sleep(Duration::from_millis(rng.random_range(300..2000))).await;
@@ -322,15 +331,17 @@ async fn restored_store_does_not_resume_a_backup_that_was_in_progress() {
     let numbers = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)";
     run(
         &mut conn,
-        &format!("INSERT INTO t {numbers} SELECT i, REPEAT(RANDOM_BYTES(1000), 5) FROM n"),
+        &format!("INSERT INTO t {numbers} SELECT i, RANDOM_BYTES(100) FROM n"),
     )
     .await;
     wait_for_checkpoint(&server).await;
-    let backup = format!("BACKUP TABLE t TO '{place}' RATE_LIMIT = 1 MB/SECOND");
+    let hold = Hold::at("copy", [&server]);
+    let backup = format!("BACKUP TABLE t TO '{place}'");
     let backup = tokio::spawn(async move { run(&mut backing, &backup).await });
-    let is_listed = || async { !rows(&mut server.connect().await, "SHOW BACKUPS").await.is_empty() };
-    wait_until(60, "the backup has begun", is_listed).await;
-    let until = ((wall_ms() + 100) << 18).to_string();
+    hold.wait_for_nodes(1).await;
+    wait_for_checkpoint(&server).await;
+    let until = (checkpoint_ms(&mut conn).await << 18).to_string();
+    drop(hold);
     backup.await.unwrap();
     wait_for_checkpoint(&server).await;
 

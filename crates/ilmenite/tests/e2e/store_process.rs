@@ -7,10 +7,11 @@ use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::support::share_machine;
+use ilmenite_testkit::assert_time_limit;
+
+use crate::support::send_signal;
 
 fn command() -> Command {
-    share_machine();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ilmenite"));
     command.arg("store").stdin(Stdio::null()).stdout(Stdio::null());
     command
@@ -55,21 +56,17 @@ fn start(dir: &Path) -> (Child, BufReader<ChildStderr>, SocketAddr) {
 }
 
 fn terminate(child: &mut Child) -> Option<i32> {
-    let pid = libc::pid_t::try_from(child.id()).expect("a pid");
-    let sent = Command::new("kill")
-        .arg(pid.to_string())
-        .status()
-        .expect("kill runs");
-    assert!(sent.success());
+    send_signal(child.id(), "TERM");
     let began = Instant::now();
     loop {
         if let Some(status) = child.try_wait().expect("waits") {
+            assert_time_limit(began.elapsed(), Duration::from_secs(10), "the shutdown");
             return status.code();
         }
-        if began.elapsed() > Duration::from_secs(10) {
+        if began.elapsed() > Duration::from_secs(120) {
             // Killing the process is best effort, because the test fails anyway.
             let _ = child.kill();
-            panic!("not ended 10 s after SIGTERM");
+            panic!("not ended 120 s after SIGTERM");
         }
         std::thread::sleep(Duration::from_millis(20));
     }

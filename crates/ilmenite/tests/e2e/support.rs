@@ -5,7 +5,7 @@ pub(crate) mod browser;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod compaction;
-mod exclusivity;
+pub(crate) mod hold;
 pub(crate) mod http;
 pub(crate) mod job;
 pub(crate) mod load;
@@ -23,12 +23,11 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::by_tier;
+use ilmenite_testkit::{assert_time_limit, by_tier};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, OptsBuilder, ServerError, Value};
 use tempfile::TempDir;
-
-pub(crate) use exclusivity::{run_exclusively, share_machine};
+use tokio::task::JoinHandle;
 
 /// The timeout for server startup. It is generous enough for a debug build that recovers from a crash on a
 /// busy machine.
@@ -39,7 +38,6 @@ const LOG_LINES: usize = 60;
 /// Returns a command that runs the `ilmenite` binary. If `ILMENITE_STAND_IN` names a wrapper (see
 /// `scripts/real-tikv`), the command runs the wrapper and passes it the binary's path in `ILMENITE`.
 pub(crate) fn binary() -> Command {
-    share_machine();
     let ours = env!("CARGO_BIN_EXE_ilmenite");
     match std::env::var_os(STAND_IN) {
         None => Command::new(ours),
@@ -61,7 +59,6 @@ pub(crate) fn stores_are_ours() -> bool {
 
 /// Awaits `work` and panics if it takes longer than `seconds`, so that no test hangs.
 pub(crate) async fn within<T>(seconds: u64, what: &str, work: impl Future<Output = T>) -> T {
-    share_machine();
     match tokio::time::timeout(Duration::from_secs(seconds), work).await {
         Ok(result) => result,
         Err(_) => panic!("{what} took over {seconds} s"),
@@ -278,6 +275,7 @@ impl Server {
     /// Returns the command that `restart` runs.
     pub(crate) fn command(&self) -> Command {
         let mut command = binary();
+        command.env("ILMENITE_TEST_HOLDS", self.dir());
         if self.is_worker {
             command
                 .args(["worker", "--store"])
@@ -316,12 +314,7 @@ impl Server {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        let pid = self.pid();
-        let status = Command::new("kill")
-            .arg(format!("-{name}"))
-            .arg(pid.to_string())
-            .status();
-        assert!(status.expect("kill runs").success());
+        send_signal(self.pid(), name);
     }
 
     /// Returns the peak resident memory of the process since it started.
@@ -338,6 +331,40 @@ impl Server {
             .parse::<u64>()
             .expect("a number")
             << 10
+    }
+
+    /// Returns the CPU time that the process has used, which hardly depends on the machine's load.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn cpu_time(&self) -> Duration {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("the process runs");
+        let fields = stat
+            .rsplit_once(')')
+            .expect("a command name")
+            .1
+            .split_whitespace();
+        // The fields `utime` and `stime` count ticks of 10 ms.
+        let ticks = fields
+            .skip(11)
+            .take(2)
+            .map(|field| field.parse::<u64>().expect("a number"));
+        Duration::from_millis(10 * ticks.sum::<u64>())
+    }
+
+    /// Runs `sql` on a new connection in a background task. Returns the connection id and the task once the
+    /// server is executing the statement, which must not end before the test ends or unblocks it.
+    pub(crate) async fn start_statement(&self, sql: &'static str) -> (u32, JoinHandle<Result<(), Error>>) {
+        let (mut conn, mut observer) = (self.connect().await, self.connect().await);
+        let id = conn.id();
+        let task = tokio::spawn(async move { conn.query_drop(sql).await });
+        let info = format!("SELECT INFO FROM information_schema.processlist WHERE ID = {id}");
+        within(120, "starting the statement", async {
+            while rows(&mut observer, &info).await != [[sql]] {
+                assert!(!task.is_finished(), "{sql} has already ended");
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .await;
+        (id, task)
     }
 
     /// Waits for the process to exit, without signalling it.
@@ -357,10 +384,12 @@ impl Server {
         }
     }
 
-    /// Sends SIGTERM and asserts that the process exits with code 0 within 10 s.
+    /// Sends SIGTERM and asserts that the process exits with code 0.
     pub(crate) async fn stop(&mut self) {
         self.signal("TERM");
-        let status = self.exit(10).await;
+        let began = Instant::now();
+        let status = self.exit(120).await;
+        assert_time_limit(began.elapsed(), Duration::from_secs(10), "the shutdown");
         assert_eq!(status.code(), Some(0), "exit code after SIGTERM");
     }
 
@@ -466,6 +495,15 @@ impl Drop for Server {
     }
 }
 
+/// Sends a signal, such as `TERM`, with the shell's built-in command, because not every system has a `kill`
+/// program.
+pub(crate) fn send_signal(pid: u32, name: &str) {
+    let status = Command::new("sh")
+        .args(["-c", &format!("kill -{name} {pid}")])
+        .status();
+    assert!(status.expect("a shell runs").success());
+}
+
 /// Parses the MySQL address and the status address from the server's readiness log line.
 fn ready_addresses(log: &str) -> Option<(SocketAddr, SocketAddr)> {
     // Consider only complete lines, because the last one may be partly written.
@@ -502,7 +540,6 @@ pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {
 /// Runs `command` to completion and returns its exit code and its combined stdout and stderr. Panics after
 /// `seconds`.
 pub(crate) async fn output(mut command: Command, seconds: u64) -> (Option<i32>, String) {
-    share_machine();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("output");
     let file = File::create(&path).expect("a file for the output");
@@ -529,12 +566,14 @@ pub(crate) async fn output(mut command: Command, seconds: u64) -> (Option<i32>, 
     }
 }
 
-/// Returns the path of `program` if it is on the `PATH`.
-pub(crate) fn installed(program: &str) -> Option<PathBuf> {
-    let paths = std::env::var_os("PATH")?;
-    std::env::split_paths(&paths)
-        .map(|dir| dir.join(program))
-        .find(|path| path.is_file())
+/// Returns the path of the first of `names` that is on the `PATH`. Panics if there is none.
+pub(crate) fn required_program(names: &[&str]) -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = names
+        .iter()
+        .flat_map(|name| std::env::split_paths(&path).map(move |dir| dir.join(name)))
+        .find(|file| file.is_file());
+    found.unwrap_or_else(|| panic!("this test needs {} in PATH", names.join(" or ")))
 }
 
 // SQL helpers.

@@ -155,10 +155,10 @@ async fn the_plan_of_a_running_statement_is_shown() {
     let explain = format!("EXPLAIN FOR CONNECTION {}", conn.id());
     assert!(rows(&mut admin, &explain).await.is_empty());
     let sleeper = tokio::spawn(async move {
-        conn.exec_drop("SELECT SLEEP(60) FROM t FORCE INDEX (a) WHERE a = ?", (9,))
+        conn.exec_drop("SELECT SLEEP(3600) FROM t FORCE INDEX (a) WHERE a = ?", (9,))
             .await
     });
-    within(30, "the plan", async {
+    within(60, "the plan", async {
         while !format!("{:?}", rows(&mut admin, &explain).await).contains("range:[9,9]") {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -261,7 +261,7 @@ async fn spilled_transaction_commits_during_a_unique_index_build() {
             &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
         )
         .await;
-        let ended = job::wait_for_all(&mut admin, 120).await.remove(0);
+        let ended = job::wait_for_all(&mut admin, 300).await.remove(0);
         let expected = if adds_duplicate { "rollback done" } else { "synced" };
         assert_eq!(ended.state, expected, "{}", ended.comments);
         run(&mut admin, "DELETE FROM t WHERE id = -1").await;

@@ -192,7 +192,7 @@ async fn alter_around(conn: &mut Conn, alter: &str, transactions: &[Vec<String>]
     // Lift the job's speed limit. This fails if the job has already ended, in which case the test would prove
     // nothing.
     run(conn, &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0")).await;
-    let ended = job::wait_for_all(conn, 60).await;
+    let ended = job::wait_for_all(conn, 300).await;
     assert_eq!(ended[0].state, "synced", "{alter}: {}", ended[0].comments);
 }
 

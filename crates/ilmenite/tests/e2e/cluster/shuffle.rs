@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
     within(600, "the builds", async {
-        let mut cluster = Cluster::start(3, &["--region-bytes", "4194304"], &[&lease_arg()]).await;
+        let mut cluster = Cluster::start(3, &["--region-bytes", "4194304"], &[]).await;
         let mut conn = cluster.nodes[0].connect().await;
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY, b INT, c TEXT)").await;
         for from in (0..20_000).step_by(1000) {
@@ -16,7 +16,7 @@ async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
             run(&mut conn, &format!("INSERT INTO t VALUES {}", rows.join(", "))).await;
         }
         let unique = "ALTER TABLE t ADD UNIQUE INDEX u (b)";
-        let deadline = Instant::now() + Duration::from_secs(90);
+        let deadline = Instant::now() + Duration::from_secs(300);
         // Wait until the store has reported its region sizes, from which the planner estimates that the index
         // fits in memory.
         loop {
@@ -39,28 +39,15 @@ async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
         let refused = crate::support::error(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX same (c(9))").await;
         assert_eq!(refused.code, 1062, "{refused}");
 
-        let slowly = "SET GLOBAL tidb_ddl_reorg_max_write_speed = 20000";
-        run(&mut conn, slowly).await;
+        let hold = Hold::at(INGEST, &cluster.nodes);
         run(&mut conn, "SET ilmenite_ddl_async = ON").await;
         let id = rows(&mut conn, "ALTER TABLE t ADD INDEX i (b)")
             .await
             .remove(0)
             .remove(0);
-        let ingesting = "SELECT COUNT(DISTINCT NODE) FROM information_schema.ddl_subtasks \
-                         WHERE STEP = 'write&ingest' AND STATE = 'running'";
-        while rows(&mut conn, ingesting).await != [["3"]] {
-            assert!(
-                !job::newest(&mut conn).await.is_over(),
-                "not all nodes have had a range"
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        hold.wait_for_nodes(3).await;
         cluster.nodes[2].kill();
-        run(
-            &mut conn,
-            &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
-        )
-        .await;
+        drop(hold);
         run(&mut conn, &format!("ADMIN WAIT FOR DDL JOBS {id}")).await;
         assert!(taken(&cluster.nodes[0], &mut conn).await > Some(0));
         run(&mut conn, "ADMIN CHECK TABLE t").await;

@@ -33,7 +33,7 @@ async fn ingesting_nodes(conn: &mut Conn) -> Vec<String> {
 
 /// Waits until one of `workers` ingests index entries, and returns its position.
 async fn wait_for_ingest(conn: &mut Conn, workers: &[Server]) -> usize {
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_secs(300);
     loop {
         let ingesting = ingesting_nodes(conn).await;
         for (at, worker) in workers.iter().enumerate() {
@@ -148,10 +148,8 @@ async fn a_worker_runs_imports_validation_backups_restores_and_exports() {
 /// Only a table of 256 MiB is distributed, so this test belongs to the long tier. In the fast tier, the
 /// `frontend` crate tests the same on a store that exaggerates its sizes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_analyzes_a_large_table() {
-    if by_tier(true, false) {
-        return;
-    }
+#[ignore = "long tier: writes a table of 300 MB"]
+async fn long_tier_a_worker_analyzes_a_large_table() {
     within(600, "the analysis", async {
         let (cluster, mut conn) = cluster_for_workers().await;
         let (conn, worker) = (&mut conn, start_worker(&cluster, &[]).await);

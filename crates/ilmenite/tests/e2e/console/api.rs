@@ -41,13 +41,13 @@ async fn api_supports_the_same_actions_as_the_console() {
     let post =
         async |path: &str, body: Value| call(&server, &format!("POST {path}"), &body.to_string()).await;
     let steer = async |id: i64, act: &str| post(&format!("/jobs/{id}"), json!({ "act": act })).await;
-    let id = slow_build(&server, &mut conn).await;
+    let (id, hold) = slow_build(&server, &mut conn).await;
     wait_until(60, "a sample", || async {
         get(&format!("/jobs/{id}/samples")).await["rows"][0]["rows_per_second"].is_number()
     })
     .await;
     steer(id, "pause").await;
-    job::wait_for(&mut conn, id, 60, "paused", |job| job.state == "paused").await;
+    job::wait_for(&mut conn, id, 300, "paused", |job| job.state == "paused").await;
     let live = get("/jobs?only=live").await["rows"][0].take();
     assert_eq!(
         json!([live["job_id"], live["state"], live["end_time"]]),
@@ -98,12 +98,13 @@ async fn api_supports_the_same_actions_as_the_console() {
 
     post(&format!("/jobs/{id}"), json!({ "act": "speed", "threads": 3 })).await;
     steer(id, "resume").await;
-    job::wait_for(&mut conn, id, 60, "running", |job| {
+    job::wait_for(&mut conn, id, 300, "running", |job| {
         job.state == "running" && job.comments.contains("thread=3")
     })
     .await;
     steer(id, "cancel").await;
-    job::wait_for(&mut conn, id, 60, "the job to finish", job::Job::is_over).await;
+    job::wait_for(&mut conn, id, 300, "the job to finish", job::Job::is_over).await;
+    drop(hold);
 
     run(&mut conn, "CREATE TABLE t (a INT)").await;
     let mut change = json!({ "database": "test", "statement": "ALTER TABLE t ADD INDEX i (a)" });
@@ -113,7 +114,7 @@ async fn api_supports_the_same_actions_as_the_console() {
     );
     change["postpone"] = true.into();
     let id = post("/jobs", change).await["job_id"].as_i64().expect("a job");
-    job::wait_for(&mut conn, id, 60, "built", |job| {
+    job::wait_for(&mut conn, id, 300, "built", |job| {
         job.comments.contains("COMPLETE")
     })
     .await;
@@ -123,7 +124,7 @@ async fn api_supports_the_same_actions_as_the_console() {
     }
     post("/kill", json!({ "act": "connection", "connection": conn.id() })).await;
     assert!(
-        mysql_async::prelude::Queryable::query_drop(&mut conn, "DO SLEEP(5)")
+        mysql_async::prelude::Queryable::query_drop(&mut conn, "DO SLEEP(60)")
             .await
             .is_err()
     );
@@ -516,7 +517,7 @@ async fn standalone_node_lease_never_expires() {
 async fn jobs_subcommand_lists_unfinished_jobs_first() {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
-    let id = slow_build(&server, &mut conn).await;
+    let (id, _hold) = slow_build(&server, &mut conn).await;
     run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
     run(&mut conn, "CREATE TABLE later (a INT)").await;
     let port = server.address().port().to_string();

@@ -1,8 +1,8 @@
 //! Drives the console in Chromium: visits every page and presses every button while three nodes build an
 //! index.
 //!
-//! Each page is inspected at three widths, in light and dark mode. If `ILMENITE_AXE` is the path of the
-//! axe-core script, the pages are checked for accessibility. If `ILMENITE_SCREENSHOTS` is a directory, the
+//! Each page is inspected at three widths, in light and dark mode. `ILMENITE_AXE` must be the path of the
+//! axe-core script, which checks the pages for accessibility. If `ILMENITE_SCREENSHOTS` is a directory, the
 //! manual's screenshots are saved there. `scripts/screenshots` sets both. Set `ILMENITE_ALL_SCREENSHOTS` as
 //! well to save every page in every view.
 
@@ -17,7 +17,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::browser::Browser;
 use crate::support::cluster::Cluster;
-use crate::support::{admin_check, rows, run, run_exclusively, within};
+use crate::support::hold::Hold;
+use crate::support::{admin_check, job, rows, run, within};
 
 /// The browser's time zone. It never equals UTC, so a time that is not converted is detected.
 const TIME_ZONE: &str = "Europe/Berlin";
@@ -62,12 +63,10 @@ async fn inspect(browser: &mut Browser, name: &str) {
                 held && getSelection().setBaseAndExtent(held, 0, held, 1)";
     browser.evaluate(hold).await;
     browser.until("performance.getEntries().reduce((sum, one) => sum + (one.initiatorType != 'other' && one.decodedBodySize || 0), 0) <= 100000").await;
-    let axe = std::env::var("ILMENITE_AXE").ok();
-    if let Some(path) = &axe {
-        browser
-            .evaluate(&std::fs::read_to_string(path).expect("axe-core's script"))
-            .await;
-    }
+    let axe = std::env::var("ILMENITE_AXE").expect("this test needs ILMENITE_AXE; see scripts/axe");
+    browser
+        .evaluate(&std::fs::read_to_string(axe).expect("axe-core's script"))
+        .await;
     for width in [360, 1920, 1280] {
         let screen = json!({ "width": width, "height": 1100, "deviceScaleFactor": 1, "mobile": false });
         browser.call("Emulation.setDeviceMetricsOverride", screen).await;
@@ -81,7 +80,7 @@ async fn inspect(browser: &mut Browser, name: &str) {
             browser.call("Emulation.setEmulatedMedia", media).await;
             // The accessibility checker axe-core is slow, so it runs on only two of the six combinations of
             // screen width and colour scheme.
-            if axe.is_some() && matches!((width, scheme), (360, "dark") | (1280, "light")) {
+            if matches!((width, scheme), (360, "dark") | (1280, "light")) {
                 assert_eq!(
                     browser.evaluate(AXE).await,
                     json!([]),
@@ -271,12 +270,9 @@ async fn add_recommended_index(browser: &mut Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core"]
 async fn a_destructive_change_runs_only_after_it_is_confirmed() {
-    let Some(mut browser) = Browser::start().await else {
-        println!("skipped: chromium is not installed");
-        return;
-    };
-    let browser = &mut browser;
+    let browser = &mut Browser::start().await;
     let server = crate::support::Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, x INT)").await;
@@ -306,15 +302,9 @@ async fn a_destructive_change_runs_only_after_it_is_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core"]
 async fn every_page_works_in_a_browser_without_third_party_requests() {
-    let Some(mut browser) = Browser::start().await else {
-        println!("skipped: chromium is not installed");
-        return;
-    };
-    if std::env::var("ILMENITE_AXE").is_err() {
-        println!("without axe-core: ILMENITE_AXE is not set");
-    }
-    let browser = &mut browser;
+    let browser = &mut Browser::start().await;
     let mut cluster = Cluster::start(3, &[], &["--slots", "1"]).await;
     let mut conn = cluster.nodes[0].connect().await;
     create_orders(&mut conn).await;
@@ -352,9 +342,13 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
         .until("!/remaining|[1-9] running/.test(document.querySelector('main').innerText)")
         .await;
     browser.until("!!document.querySelector('rect.pause')").await;
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    if std::env::var_os("ILMENITE_SCREENSHOTS").is_some() {
+        // A shorter pause would be hard to see in the charts.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
     browser.press("Resume").await;
     state_is(browser, "running").await;
+    let hold = Hold::at("verify", &cluster.nodes);
     set_speed(browser, "100KiB").await;
     browser
         .until("document.querySelectorAll('.node rect').length >= 6")
@@ -363,6 +357,7 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     inspect(browser, "job").await;
     drop(application);
     browser.sees("thread=2").await;
+    drop(hold);
     state_is(browser, "postponed").await;
     browser.press("Make visible").await;
     state_is(browser, "synced").await;
@@ -379,19 +374,6 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     browser.sees("ADMIN UNDO DDL JOBS").await;
     add_recommended_index(browser).await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 2);
-    run_exclusively();
-    paints_in_time(browser, job.as_str().expect("an address")).await;
-    for page in [
-        "/",
-        "/overview",
-        "/change",
-        "/tables?database=test",
-        "/statements",
-        "/nodes",
-        "/settings",
-    ] {
-        paints_in_time(browser, &format!("{base}{page}")).await;
-    }
     browser.press("Log out").await;
     browser.until("location.pathname == '/login'").await;
     assert_eq!(browser.asked.iter().find(|url| !url.starts_with(&base)), None);
@@ -403,4 +385,33 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     browser.press("Log in").await;
     cluster.nodes[0].kill();
     browser.sees("The server is not responding").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: measures latency, and needs Chromium"]
+async fn long_tier_every_page_is_painted_quickly() {
+    let browser = &mut Browser::start().await;
+    let cluster = Cluster::start(3, &[], &["--slots", "1"]).await;
+    let mut conn = cluster.nodes[0].connect().await;
+    create_orders(&mut conn).await;
+    // The build must last for some seconds, so that its page has charts.
+    run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = '100KiB'").await;
+    run(&mut conn, "ALTER TABLE orders ADD INDEX by_reference (reference)").await;
+    let job_page = format!("/jobs/{}", job::newest(&mut conn).await.id);
+    let base = format!("http://{}", cluster.nodes[0].status_address());
+    browser.open(&base).await;
+    browser.fill("user", "root").await;
+    browser.press("Log in").await;
+    for page in [
+        job_page.as_str(),
+        "/",
+        "/overview",
+        "/change",
+        "/tables?database=test",
+        "/statements",
+        "/nodes",
+        "/settings",
+    ] {
+        paints_in_time(browser, &format!("{base}{page}")).await;
+    }
 }

@@ -2,10 +2,11 @@
 
 use ilmenite_testkit::by_tier;
 
+use crate::support::hold::{Hold, INGEST};
 use crate::support::load::create;
 use crate::support::raw_client::RawMysqlClient;
 use crate::support::s3::S3;
-use crate::support::{Server, admin_check, job, rows, run, value};
+use crate::support::{Server, admin_check, job, rows, run, value, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_build_pauses_when_manual_recovery_is_enabled() {
@@ -34,13 +35,13 @@ async fn failing_build_pauses_when_manual_recovery_is_enabled() {
     )
     .await;
     let id = value(&mut conn, build).await.parse().expect("an id");
-    job::wait_for(&mut conn, id, 90, "paused", |job| {
+    job::wait_for(&mut conn, id, 300, "paused", |job| {
         job.state == "paused" && job.comments.contains("storage")
     })
     .await;
     std::fs::create_dir(s3.bucket_dir()).expect("the bucket is recreated");
     run(&mut conn, &format!("ADMIN RESUME DDL JOBS {id}")).await;
-    job::wait_for(&mut conn, id, 90, "the job to finish", |job| {
+    job::wait_for(&mut conn, id, 300, "the job to finish", |job| {
         job.state == "synced"
     })
     .await;
@@ -52,7 +53,7 @@ async fn failing_build_pauses_when_manual_recovery_is_enabled() {
         .await
         .parse()
         .expect("an id");
-    job::wait_for(&mut conn, id, 90, "its rollback", |job| {
+    job::wait_for(&mut conn, id, 300, "its rollback", |job| {
         job.state == "rollback done"
     })
     .await;
@@ -87,6 +88,7 @@ async fn waiting_client_receives_build_progress_reports() {
     let server = Server::start().await;
     let mut conn = server.connect().await;
     create(&mut conn, 20_000).await;
+    let hold = Hold::at(INGEST, [&server]);
     run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 20000").await;
     let mut client = RawMysqlClient::greeted(server.address()).await;
     // CLIENT_PROTOCOL_41, CLIENT_SECURE_CONNECTION, CLIENT_PLUGIN_AUTH, CLIENT_CONNECT_ATTRS,
@@ -98,9 +100,18 @@ async fn waiting_client_receives_build_progress_reports() {
         .await;
     assert_eq!(client.read().await.expect("an answer").1[0], 0);
     assert_eq!(client.query("ALTER TABLE test.w ADD INDEX i (c)").await, u16::MAX);
-    let (_, mut packet) = client.read().await.expect("another report");
     let phases = ["read-index", "merge-sort", "write&ingest"];
-    assert!(phases.map(str::as_bytes).contains(&&packet[10..]), "{packet:?}");
+    // The first reports may have been sent before the backfill began.
+    let mut packet = within(300, "a report of a phase", async {
+        loop {
+            let (_, packet) = client.read().await.expect("another report");
+            assert!(packet.starts_with(&[0xff; 3]), "{packet:?}");
+            if phases.map(str::as_bytes).contains(&&packet[10..]) {
+                return packet;
+            }
+        }
+    })
+    .await;
     let state = value(
         &mut conn,
         "SELECT STATE FROM information_schema.processlist WHERE INFO LIKE 'ALTER%'",
@@ -116,6 +127,7 @@ async fn waiting_client_receives_build_progress_reports() {
         &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0"),
     )
     .await;
+    drop(hold);
     while packet.starts_with(&[0xff; 3]) {
         (_, packet) = client.read().await.expect("more");
     }

@@ -7,12 +7,20 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::slow_build;
 use crate::support::http::ConsoleClient;
-use crate::support::{Server, job, rows, run, value, wait_until};
+use crate::support::{Server, job, rows, run, value, within};
 
 /// Reloads `path` until it contains `part`, and returns the page.
 async fn page_with(client: &ConsoleClient, path: &str, part: &str) -> String {
-    wait_until(60, part, || async { client.get(path).await.body.contains(part) }).await;
-    client.get(path).await.body
+    within(300, part, async {
+        loop {
+            let page = client.get(path).await.body;
+            if page.contains(part) {
+                return page;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await
 }
 
 /// Returns the text between each `start` and the next `end`.
@@ -31,7 +39,7 @@ async fn start_load(server: &Server, conn: &mut Conn) -> AbortOnDropHandle<()> {
         }
     }));
     let measured = "SELECT COUNT(STATEMENT_P99_SECONDS) FROM information_schema.cluster_info";
-    crate::support::within(60, "a latency measurement", async {
+    within(60, "a latency measurement", async {
         while value(conn, measured).await == "0" {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -45,7 +53,7 @@ async fn overview_shows_query_rate_latency_connections_and_running_jobs() {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
     let _load = start_load(&server, &mut conn).await;
-    let id = slow_build(&server, &mut conn).await;
+    let (id, _hold) = slow_build(&server, &mut conn).await;
     value(&mut conn, "ALTER TABLE w ADD COLUMN later INT").await;
     let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let page = root.get("/overview").await.body;
@@ -65,7 +73,7 @@ async fn job_page_has_labelled_charts_and_shows_each_quantity_once() {
     let server = Server::with_small_slots().await;
     let mut conn = server.connect().await;
     let _load = start_load(&server, &mut conn).await;
-    let id = slow_build(&server, &mut conn).await;
+    let (id, _hold) = slow_build(&server, &mut conn).await;
     let root = ConsoleClient::login(server.status_address(), "root", "").await;
     let path = format!("/jobs/{id}");
     let page = page_with(&root, &path, "Baseline before the build: ").await;
@@ -101,10 +109,10 @@ async fn job_page_has_labelled_charts_and_shows_each_quantity_once() {
 
     // The job's page shows a pause while it lasts, and its charts still mark the pause after the job resumes.
     run(&mut conn, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
-    job::wait_for(&mut conn, id, 60, "paused", |job| job.state == "paused").await;
+    job::wait_for(&mut conn, id, 300, "paused", |job| job.state == "paused").await;
     page_with(&root, &path, "Paused for ").await;
     run(&mut conn, &format!("ADMIN RESUME DDL JOBS {id}")).await;
-    job::wait_for(&mut conn, id, 60, "running", |job| job.state == "running").await;
+    job::wait_for(&mut conn, id, 300, "running", |job| job.state == "running").await;
     let page = root.get(&path).await.body;
     assert_eq!(page.matches("<rect class=\"pause\"").count(), 3, "{page}");
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::assert_time_limit;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -60,9 +61,8 @@ async fn viewers_share_page_rendering_but_not_tokens_or_privileges() {
         pages.push(follow(&server, &roots[nth % 2], &path).await);
     }
     let mut hers = follow(&server, &ann, &path).await;
-    // The time limit checks that viewers share a rendering. Rendering the page separately for each of the 200
-    // viewers would take at least fifty seconds.
-    within(45, "all pages", async {
+    let began = Instant::now();
+    within(300, "all pages", async {
         for (nth, page) in pages.iter_mut().enumerate() {
             let mut seen = Vec::new();
             read_until(page, &mut seen, &roots[nth % 2].token).await;
@@ -73,6 +73,8 @@ async fn viewers_share_page_rendering_but_not_tokens_or_privileges() {
         assert!(!String::from_utf8_lossy(&seen).contains("i_seen"));
     })
     .await;
+    // Rendering the page separately for each of the 200 viewers would take at least fifty seconds.
+    assert_time_limit(began.elapsed(), Duration::from_secs(45), "updating all pages");
 }
 
 #[tokio::test(flavor = "multi_thread")]

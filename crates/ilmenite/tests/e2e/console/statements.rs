@@ -262,6 +262,6 @@ async fn explain_ddl_reports_plan_changes_and_redundant_indexes() {
 
     // The session that ran EXPLAIN holds no metadata lock that would block the real DDL.
     let mut other = server.connect().await;
-    run(&mut other, "SET lock_wait_timeout = 5").await;
+    run(&mut other, "SET lock_wait_timeout = 120").await;
     run(&mut other, "CREATE INDEX i_c ON t (c)").await;
 }

@@ -95,7 +95,7 @@ async fn webhook_receives_job_lifecycle_events() {
     let server = Server::with_small_slots().await;
     let (mut conn, mut other) = (server.connect().await, server.connect().await);
     let mut hook = Receiver::of(&server).await;
-    let id = slow_build(&server, &mut conn).await;
+    let (id, hold) = slow_build(&server, &mut conn).await;
     hook.reason("queued").await;
     assert_eq!(
         hook.answer("done", StatusCode::OK).await["job"]["job_type"],
@@ -110,6 +110,7 @@ async fn webhook_receives_job_lifecycle_events() {
     run(&mut conn, &format!("ADMIN CANCEL DDL JOBS {id}")).await;
     assert!(hook.reason("failed").await.contains("ancelled"));
 
+    drop(hold);
     run(&mut conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
     run(&mut conn, "SET ilmenite_ddl_postpone_publish = ON").await;
     // Table locks run as jobs but are not schema changes, so they must not produce events.

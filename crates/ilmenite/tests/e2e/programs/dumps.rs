@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use super::client;
-use crate::support::{Server, installed, output, rows, run, value};
+use crate::support::{Server, output, required_program, rows, run, value};
 
 const DEFINITIONS: &[&str] = &[
     "CREATE TABLE order_lines (id INT PRIMARY KEY, s VARCHAR(20))",
@@ -24,16 +24,11 @@ const STATE: &str = "SELECT CONCAT_WS('|', trigger_name, action_order, action_st
     FROM information_schema.events ORDER BY 1";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the MariaDB or MySQL client programs"]
 async fn a_dump_reproduces_routines_triggers_and_events() {
-    let test = "a_dump_reproduces_routines_triggers_and_events";
-    let Some(dump) = installed("mariadb-dump").or_else(|| installed("mysqldump")) else {
-        println!("{test}: SKIPPED, neither 'mariadb-dump' nor 'mysqldump' is installed");
-        return;
-    };
+    let dump = required_program(&["mariadb-dump", "mysqldump"]);
     let server = Server::start().await;
-    let Some(mut load) = client(&server, test) else {
-        return;
-    };
+    let mut load = client(&server);
     let mut conn = server.connect().await;
     for statement in DEFINITIONS {
         run(&mut conn, statement).await;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use super::{installed, within};
+use super::{required_program, within};
 
 const ARRIVED: &str = "!window.isLeft && document.readyState == 'complete'";
 
@@ -29,9 +29,9 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Starts Chromium. Returns `None` if it is not installed.
-    pub(crate) async fn start() -> Option<Browser> {
-        let program = installed("chromium")?;
+    /// Starts Chromium. Panics if it is not installed.
+    pub(crate) async fn start() -> Browser {
+        let program = required_program(&["chromium"]);
         let dir = tempfile::tempdir().expect("a temporary directory");
         let pipe = |name: &str| {
             let path = dir.path().join(name);
@@ -81,7 +81,7 @@ impl Browser {
         for part in ["Page", "Runtime", "Log", "Network"] {
             browser.call(&format!("{part}.enable"), json!({})).await;
         }
-        Some(browser)
+        browser
     }
 
     pub(crate) async fn call(&mut self, method: &str, params: Value) -> Value {
@@ -100,7 +100,7 @@ impl Browser {
             .write_all(format!("{call}\0").as_bytes())
             .expect("the browser listens");
         loop {
-            let message = within(120, method, self.from.recv()).await;
+            let message = within(300, method, self.from.recv()).await;
             let mut message = message.expect("the browser runs");
             if message["id"] == id {
                 return match message["error"].take() {
@@ -137,7 +137,7 @@ impl Browser {
 
     /// Waits until the JavaScript expression `condition` is true in the page.
     pub(crate) async fn until(&mut self, condition: &str) {
-        let deadline = Instant::now() + Duration::from_secs(90);
+        let deadline = Instant::now() + Duration::from_secs(300);
         while self.evaluate(condition).await != true {
             if Instant::now() > deadline {
                 let text = self

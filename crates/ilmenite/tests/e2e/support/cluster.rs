@@ -28,12 +28,15 @@ use tempfile::TempDir;
 
 use super::{Server, binary, files_below, reserve_port, run};
 
+/// The duration of a fault that the test clears itself. The fault injection API requires a duration.
+pub(crate) const FAULT_MS: u64 = 360_000;
+
 /// Returns the lease of a node that is started with `lease_arg`. The long tier uses the server's default.
 pub(crate) fn lease() -> Duration {
     Duration::from_secs(by_tier(6, 15))
 }
 
-/// Returns the server argument for a test that waits for a node's lease to expire. Other tests keep the
+/// Returns the server argument for a short test that waits for a node's lease to expire. Other tests keep the
 /// default, because a node on a busy machine may fail to renew a short lease.
 pub(crate) fn lease_arg() -> String {
     format!("--node-lease-ms={}", lease().as_millis())
@@ -289,23 +292,22 @@ pub(crate) async fn chaos(address: &str, action: Action) -> Result<ChaosResponse
 
 /// Makes one simulated store unavailable and moves all region leaders off it.
 pub(crate) async fn take_store_away(address: &str, store_id: u64) {
-    // The fault injection API requires a duration, so make the store unavailable for six minutes.
     let away = Fault {
         kind: FaultKind::Unavailable.into(),
         store_id,
-        duration_ms: 360_000,
+        duration_ms: FAULT_MS,
         ..Fault::default()
     };
     chaos(address, Action::AddFault(away)).await.expect("a fault");
     elect_without(address, store_id).await;
 }
 
-/// Makes PD unavailable for `lasts`.
-pub(crate) async fn take_pd_away(address: &str, lasts: Duration) {
+/// Makes PD unavailable until `clear_faults` is called.
+pub(crate) async fn take_pd_away(address: &str) {
     let away = Fault {
         kind: FaultKind::Unavailable.into(),
         of_pd: true,
-        duration_ms: lasts.as_millis() as u64,
+        duration_ms: FAULT_MS,
         ..Fault::default()
     };
     chaos(address, Action::AddFault(away)).await.expect("a fault");
@@ -325,7 +327,7 @@ pub(crate) async fn elect_without(address: &str, store_id: u64) {
 }
 
 /// Clears all injected faults, and asserts that at least one request was affected by them.
-pub(crate) async fn bring_stores_back(address: &str) {
+pub(crate) async fn clear_faults(address: &str) {
     let all = ClearFaults { fault_id: 0 };
     let cleared = chaos(address, Action::ClearFaults(all)).await.expect("cleared");
     assert!(cleared.struck > 0, "nobody noticed that it was away");

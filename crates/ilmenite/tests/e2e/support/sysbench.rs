@@ -1,13 +1,14 @@
-//! Runs sysbench, if it is installed.
+//! Runs sysbench.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::Command;
 
-use super::{installed, output};
+use super::{output, required_program};
 
 #[derive(Clone)]
 pub(crate) struct Sysbench {
-    program: String,
+    program: PathBuf,
     pub test: &'static str,
     pub threads: u32,
     pub seconds: u32,
@@ -16,20 +17,16 @@ pub(crate) struct Sysbench {
 }
 
 impl Sysbench {
-    /// Configures a sysbench test. Prints a note and returns `None` if sysbench is not installed.
-    pub(crate) fn new(test: &'static str, threads: u32, seconds: u32) -> Option<Sysbench> {
-        let Some(program) = installed("sysbench") else {
-            println!("sysbench {test}: SKIPPED, 'sysbench' is not installed");
-            return None;
-        };
-        Some(Sysbench {
-            program: program.display().to_string(),
+    /// Configures a sysbench test. Panics if sysbench is not installed.
+    pub(crate) fn new(test: &'static str, threads: u32, seconds: u32) -> Sysbench {
+        Sysbench {
+            program: required_program(&["sysbench"]),
             test,
             threads,
             seconds,
             tables: 2,
             table_rows: 5000,
-        })
+        }
     }
 
     /// Runs the step `prepare`, `run` or `cleanup`, and returns the exit code and output. sysbench retries
@@ -53,7 +50,7 @@ impl Sysbench {
             ]);
         }
         command.arg(step);
-        output(command, 100 + u64::from(self.seconds)).await
+        output(command, 300 + u64::from(self.seconds)).await
     }
 
     /// Runs a step, asserts that it reports no errors, and returns its output.

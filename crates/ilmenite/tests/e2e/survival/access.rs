@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::assert_time_limit;
 use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -32,7 +33,7 @@ async fn a_connection_can_be_killed_from_any_node() {
         let ended = error(&mut victim, "SELECT BENCHMARK(1000000000000, 1 + 1)").await;
         (victim, ended.code)
     });
-    within(30, "the statement's way to the other node", async {
+    within(60, "the statement's way to the other node", async {
         while !rows(&mut here, &listed)
             .await
             .iter()
@@ -51,7 +52,7 @@ async fn a_connection_can_be_killed_from_any_node() {
     assert_eq!(rows(&mut ann, &listed).await.len(), 0);
 
     run(&mut here, &format!("KILL QUERY {id}")).await;
-    let (mut victim, code) = within(30, "the end of the statement", sleeping)
+    let (mut victim, code) = within(60, "the end of the statement", sleeping)
         .await
         .expect("it ended");
     assert_eq!(code, 1317);
@@ -62,7 +63,7 @@ async fn a_connection_can_be_killed_from_any_node() {
             .await
             .is_err()
     );
-    within(30, "the end of the connection", async {
+    within(60, "the end of the connection", async {
         while !rows(&mut here, &listed).await.is_empty() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -303,7 +304,7 @@ async fn accounts_cannot_be_enumerated_and_failed_logins_are_delayed() {
     run(&mut root, "SELECT 1").await;
     let others = began.elapsed();
     as_user("bob", "x").await.expect("nobody is locked out");
-    assert!(others < Duration::from_secs(3), "{others:?}");
+    assert_time_limit(others, Duration::from_secs(3), "the other accounts' logins");
 }
 
 /// Returns random authentication data: empty, a byte with a special meaning in the protocol, or noise of a

@@ -2,40 +2,54 @@
 
 use std::time::{Duration, Instant};
 
-use mysql_async::prelude::Queryable;
+use ilmenite_testkit::{assert_time_limit, by_tier};
 
-use super::{number, refused};
-use crate::support::{Server, run, run_exclusively, within};
+use super::{number, refused, wait_for_computation};
+use crate::support::{Server, run, within};
+
+/// Returns queries with long lists and operator chains, whose lengths are proportional to `terms`.
+fn long_queries(terms: usize) -> [String; 4] {
+    let ids: Vec<String> = (0..terms).map(|id| id.to_string()).collect();
+    [
+        format!("SELECT COUNT(*) FROM t WHERE id IN ({})", ids.join(",")),
+        format!(
+            "SELECT COUNT(*) FROM t WHERE a = 2{}",
+            " OR a = 0 OR a = 1".repeat(terms / 2)
+        ),
+        format!(
+            "SELECT COUNT(*) FROM t WHERE a < 3{}",
+            " AND a <> 7".repeat(terms)
+        ),
+        format!(
+            "SELECT 2 FROM (SELECT 1{}) x LIMIT 1",
+            " UNION ALL SELECT 1".repeat(terms / 80)
+        ),
+    ]
+}
 
 /// Guards against quadratic parsing time, and against a stack overflow on long operator chains.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_sql_is_parsed_in_linear_time_without_stack_overflow() {
-    run_exclusively();
     let server = Server::start().await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
     run(&mut conn, "INSERT INTO t VALUES (1, 1), (2, 2)").await;
-    let ids: Vec<String> = (0..40_000).map(|id| id.to_string()).collect();
-    let texts = [
-        format!("SELECT COUNT(*) FROM t WHERE id IN ({})", ids.join(",")),
-        format!(
-            "SELECT COUNT(*) FROM t WHERE a = 2{}",
-            " OR a = 0 OR a = 1".repeat(20_000)
-        ),
-        format!(
-            "SELECT COUNT(*) FROM t WHERE a < 3{}",
-            " AND a <> 7".repeat(40_000)
-        ),
-        format!(
-            "SELECT 2 FROM (SELECT 1{}) x LIMIT 1",
-            " UNION ALL SELECT 1".repeat(500)
-        ),
-    ];
-    for text in &texts {
-        let began = Instant::now();
-        let count = within(60, "a long text", number(&mut conn, text)).await;
-        assert_eq!(count, 2, "{}…", &text[..60]);
-        assert!(began.elapsed() < Duration::from_secs(if cfg!(debug_assertions) { 20 } else { 2 }));
+    let mut cpu_time = async |text: &str| {
+        let before = server.cpu_time();
+        let count = within(600, "a long text", number(&mut conn, text)).await;
+        assert_eq!(count, 2, "{text:.60}…");
+        server.cpu_time() - before
+    };
+    for (short, long) in long_queries(4000).iter().zip(&long_queries(40_000)) {
+        let (short_time, long_time) = (cpu_time(short).await, cpu_time(long).await);
+        // Quadratic growth would give a factor of 100. The extra second covers the clock's resolution and the
+        // server's background work.
+        assert!(
+            long_time < short_time * 30 + Duration::from_secs(1),
+            "{long:.60}…: {long_time:?} of CPU time, but {short_time:?} for a tenth of the length"
+        );
+        let limit = Duration::from_secs(if cfg!(debug_assertions) { 20 } else { 2 });
+        assert_time_limit(long_time, limit, &long[..60]);
     }
     let items = vec!["1"; 4000].join(",");
     run(&mut conn, &format!("SELECT {items}")).await;
@@ -48,7 +62,7 @@ async fn long_sql_is_parsed_in_linear_time_without_stack_overflow() {
         format!("SELECT 1{}", " IS NULL".repeat(50_000)),
         format!("SELECT 1{}", " UNION SELECT 1 EXCEPT SELECT 2".repeat(5_000)),
     ] {
-        let code = within(30, "a deep text", refused(&mut conn, &text)).await;
+        let code = within(300, "a deep text", refused(&mut conn, &text)).await;
         assert!([1064, 1235, 1436].contains(&code), "{code}: {}…", &text[..40]);
     }
     for first in ["1", "id"] {
@@ -69,7 +83,7 @@ async fn parsing_terminates_on_malformed_numbers() {
         "SELECT .e1.e2",
         "SELECT 0x..1",
     ] {
-        let code = within(10, text, refused(&mut conn, text)).await;
+        let code = within(60, text, refused(&mut conn, text)).await;
         assert!([1064, 1054].contains(&code), "{text}: {code}");
     }
 }
@@ -79,7 +93,6 @@ async fn parsing_terminates_on_malformed_numbers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cpu_bound_statements_do_not_starve_other_clients() {
     const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 3000 } else { 1000 });
-    run_exclusively();
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (id INT PRIMARY KEY, g INT)").await;
@@ -97,66 +110,44 @@ async fn cpu_bound_statements_do_not_starve_other_clients() {
     for text in endless {
         let mut running = Vec::new();
         for _ in 0..4 {
-            let mut conn = server.connect().await;
-            let id = conn.id();
-            running.push((id, tokio::spawn(async move { conn.query_drop(text).await })));
+            running.push(server.start_statement(text).await);
         }
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        wait_for_computation(&server).await;
         // Logins, short statements and the status port stay responsive.
-        for _ in 0..10 {
+        for _ in 0..by_tier(2, 10) {
             let began = Instant::now();
             let mut conn = server.connect().await;
             run(&mut conn, "SELECT 1").await;
-            assert!(
-                began.elapsed() < IN_TIME,
-                "{text}: a login took {:?}",
-                began.elapsed()
-            );
+            assert_time_limit(began.elapsed(), IN_TIME, &format!("{text}: a login"));
         }
         let began = Instant::now();
         server.get("/status").await;
-        assert!(
-            began.elapsed() < IN_TIME,
-            "{text}: the status took {:?}",
-            began.elapsed()
-        );
+        assert_time_limit(began.elapsed(), IN_TIME, &format!("{text}: the status"));
         // The statement stops at its `max_execution_time`, and when its client disconnects.
         let mut limited = server.connect().await;
         run(&mut limited, "SET max_execution_time = 200").await;
         let began = Instant::now();
-        assert_eq!(refused(&mut limited, text).await, 3024, "{text}");
-        assert!(
-            began.elapsed() < Duration::from_millis(200) + IN_TIME,
-            "{text}: {:?}",
-            began.elapsed()
-        );
-        let leaving = server.connect().await;
-        let gone = leaving.id();
-        let leaving = tokio::spawn(async move {
-            let mut conn = leaving;
-            conn.query_drop(text).await
-        });
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        let code = within(120, "the timeout", refused(&mut limited, text)).await;
+        assert_eq!(code, 3024, "{text}");
+        assert_time_limit(began.elapsed(), Duration::from_millis(200) + IN_TIME, text);
+        let (gone, leaving) = server.start_statement(text).await;
         leaving.abort();
         let began = Instant::now();
         let still = format!("SELECT COUNT(*) FROM information_schema.processlist WHERE id = {gone}");
         while number(&mut root, &still).await > 0 {
             assert!(
-                began.elapsed() < Duration::from_secs(1) + IN_TIME,
-                "{text}: runs for nobody"
+                began.elapsed() < Duration::from_secs(120),
+                "{text}: still runs after its client disconnected"
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+        assert_time_limit(began.elapsed(), Duration::from_secs(1) + IN_TIME, text);
         for (id, task) in running {
             let began = Instant::now();
             run(&mut root, &format!("KILL QUERY {id}")).await;
-            let ended = within(10, "ending after KILL", task).await.expect("no panic");
+            let ended = within(60, "ending after KILL", task).await.expect("no panic");
             assert!(ended.is_err_and(|e| e.to_string().contains("1317")), "{text}");
-            assert!(
-                began.elapsed() < IN_TIME,
-                "{text}: KILL took {:?}",
-                began.elapsed()
-            );
+            assert_time_limit(began.elapsed(), IN_TIME, &format!("{text}: KILL"));
         }
     }
     assert!(

@@ -3,21 +3,21 @@
 
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::{assert_time_limit, by_tier};
 use mysql_async::prelude::Queryable;
 
-use super::{number, refused};
-use crate::support::{Server, rows, run, run_exclusively, within};
+use super::{number, refused, wait_for_computation};
+use crate::support::{Server, rows, run, within};
 
 /// The time allowed for a short statement while other clients overload the server.
 const IN_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 5000 } else { 1000 });
 
 async fn assert_served(server: &Server, meanwhile: &str) {
-    for _ in 0..5 {
+    for _ in 0..by_tier(2, 5) {
         let began = Instant::now();
         let mut conn = server.connect().await;
         run(&mut conn, "SELECT 1").await;
-        let took = began.elapsed();
-        assert!(took < IN_TIME, "{meanwhile}: a login took {took:?}");
+        assert_time_limit(began.elapsed(), IN_TIME, &format!("{meanwhile}: a login"));
     }
 }
 
@@ -90,7 +90,7 @@ async fn sleeping_and_lock_waiting_statements_hold_no_thread() {
     for (id, _) in &waiting {
         run(&mut root, &format!("KILL QUERY {id}")).await;
     }
-    within(30, "ending after KILL", async {
+    within(60, "ending after KILL", async {
         for (_, task) in waiting {
             // Accept both success and failure: an interrupted SLEEP returns a value, whereas an interrupted
             // GET_LOCK fails.
@@ -103,7 +103,6 @@ async fn sleeping_and_lock_waiting_statements_hold_no_thread() {
 /// Guards against string and JSON functions on long values that block logins or ignore KILL.
 #[tokio::test(flavor = "multi_thread")]
 async fn functions_on_long_values_do_not_block_others_and_can_be_killed() {
-    run_exclusively();
     let server = Server::start().await;
     let mut root = server.connect().await;
     // These statements must run in linear time. With a naive algorithm, each would take minutes.
@@ -117,7 +116,9 @@ async fn functions_on_long_values_do_not_block_others_and_can_be_killed() {
         "SELECT JSON_LENGTH(JSON_EXTRACT(CONCAT(REPEAT('[', 90), REPEAT(']', 90)), CONCAT('$', REPEAT('**[0]', 40)))) * 0",
     ];
     for text in quick {
-        let found = within(30, text, number(&mut root, text)).await;
+        let before = server.cpu_time();
+        let found = within(600, text, number(&mut root, text)).await;
+        assert!(server.cpu_time() - before < Duration::from_secs(30), "{text}");
         assert_eq!(found, 0, "{text}");
     }
     assert_eq!(
@@ -136,18 +137,16 @@ async fn functions_on_long_values_do_not_block_others_and_can_be_killed() {
     for text in long {
         let mut running = Vec::new();
         for _ in 0..4 {
-            let mut conn = server.connect().await;
-            let id = conn.id();
-            running.push((id, tokio::spawn(async move { conn.query_drop(text).await })));
+            running.push(server.start_statement(text).await);
         }
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        wait_for_computation(&server).await;
         assert_served(&server, text).await;
         for (id, task) in running {
             let began = Instant::now();
             run(&mut root, &format!("KILL QUERY {id}")).await;
-            let ended = within(30, "ending after KILL", task).await.expect("no panic");
+            let ended = within(60, "ending after KILL", task).await.expect("no panic");
             assert!(ended.is_err_and(|e| e.to_string().contains("1317")), "{text}");
-            assert!(began.elapsed() < IN_TIME, "{text}: {:?}", began.elapsed());
+            assert_time_limit(began.elapsed(), IN_TIME, &format!("{text}: KILL"));
         }
     }
 }
@@ -259,7 +258,7 @@ async fn statements_that_expand_into_huge_trees_are_rejected() {
     ] {
         let text = format!("SELECT {selected} FROM t");
         assert_eq!(
-            within(60, "a refusal", refused(&mut conn, &text)).await,
+            within(300, "a refusal", refused(&mut conn, &text)).await,
             code,
             "{}",
             &text[..60]
@@ -293,5 +292,7 @@ async fn statements_that_expand_into_huge_trees_are_rejected() {
     let pairs =
         "JSON_CONTAINS(CONCAT('[', REPEAT('1,', 60000), '2]'), CONCAT('[', REPEAT('2,', 60000), '2]'))";
     let text = format!("SELECT /*+ MAX_EXECUTION_TIME(200) */ {pairs} FROM t");
-    assert_eq!(within(20, "its end", refused(&mut conn, &text)).await, 3024);
+    let before = server.cpu_time();
+    assert_eq!(within(300, "its end", refused(&mut conn, &text)).await, 3024);
+    assert!(server.cpu_time() - before < Duration::from_secs(20));
 }

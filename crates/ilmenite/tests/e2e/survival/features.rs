@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::StreamExt;
+use ilmenite_testkit::assert_time_limit;
 use mysql_async::{Conn, Error, Params, prelude::Queryable};
 
 use super::{connect_as, number, refused};
@@ -311,8 +312,13 @@ async fn session_limits_are_enforced() {
     run(&mut conn, &format!("INSERT INTO w VALUES {rows_of_w}")).await;
     run(&mut conn, "SET max_join_size = 10000").await;
     // Wait for the new table's row count estimate, which is refreshed twice a second.
-    tokio::time::sleep(Duration::from_secs(1)).await;
     let join = "SELECT COUNT(*) FROM w x, w y";
+    within(120, "the estimate", async {
+        while conn.query_drop(join).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
     assert_eq!(refused(&mut conn, join).await, 1104);
     run(&mut conn, "SELECT * FROM w").await;
     run(&mut conn, "SET sql_big_selects = 1").await;
@@ -340,7 +346,7 @@ async fn session_limits_are_enforced() {
 
     let limited = "SELECT /*+ MAX_EXECUTION_TIME(100) */ BENCHMARK(1000000000000, 1 + 1)";
     assert_eq!(
-        within(30, "a limited statement", refused(&mut conn, limited)).await,
+        within(60, "a limited statement", refused(&mut conn, limited)).await,
         3024
     );
     assert_eq!(
@@ -384,7 +390,7 @@ async fn warning_and_error_counts_are_reported() {
 /// Attempts a login that must fail, and returns its error code.
 async fn login_error(server: &Server, user: &str) -> u16 {
     let opts = server.opts().user(Some(user)).db_name(None::<&str>);
-    match within(30, "a login", Conn::new(opts)).await {
+    match within(60, "a login", Conn::new(opts)).await {
         Err(Error::Server(error)) => error.code,
         Err(error) => panic!("{error}"),
         Ok(_) => panic!("{user} was let in"),
@@ -445,18 +451,18 @@ async fn stalled_clients_are_disconnected_after_their_timeouts() {
     };
     run(&mut root, "SET GLOBAL connect_timeout = 2").await;
     let took = ends(RawMysqlClient::greeted(server.address()).await).await;
-    assert!(took < Duration::from_secs(8), "a login that never came: {took:?}");
+    assert_time_limit(took, Duration::from_secs(8), "enforcing connect_timeout");
     run(&mut root, "SET GLOBAL connect_timeout = DEFAULT").await;
 
     run(&mut root, "SET GLOBAL net_read_timeout = 1").await;
     let mut half_said = RawMysqlClient::logged_in(server.address()).await;
     half_said.send_bytes(&[20, 0, 0, 0, 3, b'S']).await;
     let took = ends(half_said).await;
-    assert!(took < Duration::from_secs(15), "half a packet: {took:?}");
+    assert_time_limit(took, Duration::from_secs(15), "enforcing net_read_timeout");
 
     run(&mut root, "SET GLOBAL wait_timeout = 1").await;
     let took = ends(RawMysqlClient::logged_in(server.address()).await).await;
-    assert!(took < Duration::from_secs(15), "no command: {took:?}");
+    assert_time_limit(took, Duration::from_secs(15), "enforcing wait_timeout");
     run(&mut root, "SET GLOBAL wait_timeout = DEFAULT").await;
 
     // A client that does not read its result is disconnected too.
@@ -465,8 +471,16 @@ async fn stalled_clients_are_disconnected_after_their_timeouts() {
     deaf.send(0, b"\x03SELECT REPEAT('x', 60000000)").await;
     let began = Instant::now();
     while number(&mut root, "SELECT COUNT(*) FROM information_schema.processlist").await > 1 {
-        assert!(began.elapsed() < Duration::from_secs(20), "the deaf client stays");
+        assert!(
+            began.elapsed() < Duration::from_secs(120),
+            "the deaf client stays"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    assert_time_limit(
+        began.elapsed(),
+        Duration::from_secs(20),
+        "enforcing net_write_timeout",
+    );
     drop(deaf);
 }

@@ -133,7 +133,7 @@ async fn all_or_nothing(mut server: Server) {
     .await;
     assert_eq!(rows(&mut conn, "SELECT id, k FROM big").await, [["-1", "old"]]);
     within(
-        20,
+        60,
         "another commit",
         run(&mut conn, "INSERT INTO big VALUES (-2, 'old', '')"),
     )
@@ -422,9 +422,11 @@ async fn load_data_batch_with_cascading_deletes_can_be_retried() {
     }
     a.set_infile_handler(async { Ok(futures::stream::iter([Ok(Bytes::from("\\N\n1\n2\n"))]).boxed()) });
     let commits = async {
-        // Sleep for one second, so that LOAD DATA is waiting for the row lock when the other transaction
-        // commits.
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        let waits = "SELECT COUNT(*) FROM performance_schema.data_lock_waits";
+        wait_until(60, "LOAD DATA waits for the row lock", async || {
+            number(&mut server.connect().await, waits).await > 0
+        })
+        .await;
         run(&mut b, "COMMIT").await;
     };
     tokio::join!(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::by_tier;
+use ilmenite_testkit::{assert_time_limit, by_tier};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 
@@ -186,7 +186,7 @@ async fn memory_hungry_statements_fail_before_the_server_runs_out() {
     stop.store(true, Ordering::Relaxed);
     let slowest = other.await.expect("the other client is served");
     println!("the other client's slowest statement: {slowest:?}");
-    assert!(slowest < Duration::from_secs(60), "{slowest:?}");
+    assert_time_limit(slowest, Duration::from_secs(60), "the other client's statement");
 }
 
 /// Guards against imports that escape the memory budget. Here, 30 KB of CSV expands to 180 MB of index

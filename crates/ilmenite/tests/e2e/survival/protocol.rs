@@ -4,12 +4,13 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::assert_time_limit;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
 use super::{connect_as, number};
 use crate::support::raw_client::RawMysqlClient;
-use crate::support::{Server, rows, run, wait_until};
+use crate::support::{Server, rows, run, wait_until, within};
 
 pub(crate) mod tls {
     use std::sync::Arc;
@@ -121,7 +122,7 @@ pub(crate) fn read_packet(stream: &mut impl Read) -> Vec<u8> {
 
 pub(crate) fn greeted(server: &Server) -> TcpStream {
     let mut tcp = TcpStream::connect(server.address()).expect("the server listens");
-    tcp.set_read_timeout(Some(Duration::from_secs(20)))
+    tcp.set_read_timeout(Some(Duration::from_secs(60)))
         .expect("a timeout");
     tcp.set_nodelay(true).expect("no delay");
     assert_eq!(read_packet(&mut tcp)[0], 10);
@@ -207,6 +208,9 @@ async fn protocol_compression_is_supported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_handshakes_do_not_block_other_logins() {
     let server = Server::start().await;
+    // The stalled handshakes must not time out during the test.
+    let mut root = server.connect().await;
+    run(&mut root, "SET GLOBAL connect_timeout = 3600").await;
     let mut silent = Vec::new();
     for _ in 0..1200 {
         silent.push(
@@ -217,7 +221,7 @@ async fn stalled_handshakes_do_not_block_other_logins() {
     }
     let began = Instant::now();
     let mut conn = server.connect().await;
-    assert!(began.elapsed() < Duration::from_secs(5));
+    assert_time_limit(began.elapsed(), Duration::from_secs(5), "the login");
     // Connections that have not logged in yet must not be dropped, because they could be a burst of
     // legitimate clients. Even the oldest socket has received its greeting and is still open.
     let mut greeting = [0; 256];
@@ -227,7 +231,7 @@ async fn stalled_handshakes_do_not_block_other_logins() {
     assert_eq!(more, Err(std::io::ErrorKind::WouldBlock));
     // An administrator can log in even when `max_connections` is reached.
     run(&mut conn, "CREATE USER plain").await;
-    run(&mut conn, "SET GLOBAL max_connections = 3").await;
+    run(&mut conn, "SET GLOBAL max_connections = 4").await;
     let _taken = (
         connect_as(&server, "plain").await,
         connect_as(&server, "plain").await,
@@ -331,6 +335,19 @@ async fn long_data_is_never_silently_truncated() {
     }
 }
 
+/// Waits until the server has begun to send a long row, without reading any of it.
+async fn wait_for_first_row(raw: &RawMysqlClient) {
+    // The column definitions are much shorter than this.
+    const BYTES: usize = 4096;
+    let has_arrived = || async { raw.socket.peek(&mut [0; BYTES]).await.expect("an open socket") == BYTES };
+    within(
+        120,
+        "the first row",
+        wait_until(120, "the first row", has_arrived),
+    )
+    .await;
+}
+
 /// If a statement is killed while sending a packet, the packet is still sent in full and the connection stays
 /// usable.
 #[tokio::test(flavor = "multi_thread")]
@@ -347,7 +364,7 @@ async fn killing_a_statement_while_it_sends_rows_keeps_the_connection_usable() {
         number(&mut conn, &format!("SELECT COUNT(*) {of_it}")).await == 1
     })
     .await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    wait_for_first_row(&raw).await;
     let id = number(&mut root, &format!("SELECT id {of_it}")).await;
     run(&mut root, &format!("KILL QUERY {id}")).await;
     let mut expected = 1_u8;
@@ -370,6 +387,8 @@ async fn killed_connection_rolls_back_and_releases_its_locks() {
     let server = Server::start().await;
     let mut root = server.connect().await;
     run(&mut root, "CREATE TABLE t (a INT PRIMARY KEY)").await;
+    // Only KILL may end the connection that does not read its rows.
+    run(&mut root, "SET GLOBAL net_write_timeout = 3600").await;
     let unread = "SELECT REPEAT('a', 10000000) FROM information_schema.collations";
     for text in ["DO SLEEP(600)", unread] {
         let mut raw = RawMysqlClient::logged_in(server.address()).await;
@@ -382,10 +401,12 @@ async fn killed_connection_rolls_back_and_releases_its_locks() {
             number(&mut server.connect().await, &format!("SELECT COUNT(*) {of_it}")).await == 1
         })
         .await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        if text == unread {
+            wait_for_first_row(&raw).await;
+        }
         let id = number(&mut root, &format!("SELECT id {of_it}")).await;
         run(&mut root, &format!("KILL {id}")).await;
-        run(&mut root, "SET innodb_lock_wait_timeout = 20").await;
+        run(&mut root, "SET innodb_lock_wait_timeout = 120").await;
         run(&mut root, "BEGIN; INSERT INTO t VALUES (1); ROLLBACK").await;
     }
 }

@@ -227,7 +227,7 @@ async fn full_store_allows_reads_and_deletes() {
 /// Limits the size of the files that the server may write, which simulates a full disk.
 #[cfg(target_os = "linux")]
 fn limit_files(server: &Server, bytes: &str) {
-    let limited = Command::new("prlimit")
+    let limited = Command::new(crate::support::required_program(&["prlimit"]))
         .args(["--pid", &server.pid().to_string()])
         .arg(format!("--fsize={bytes}"))
         .status();
@@ -237,6 +237,7 @@ fn limit_files(server: &Server, bytes: &str) {
 /// Guards against a server that stays unusable after its disk was temporarily full.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs prlimit"]
 async fn reads_continue_and_the_server_recovers_after_a_failed_write() {
     within(600, "the test", async {
         let mut server = Server::start().await;

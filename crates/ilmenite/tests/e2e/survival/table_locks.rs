@@ -9,7 +9,7 @@ use mysql_async::prelude::Queryable;
 use tokio::task::JoinHandle;
 
 use super::{number, refused};
-use crate::support::cluster::{Cluster, lease_arg};
+use crate::support::cluster::Cluster;
 use crate::support::{Server, rows, run, value, wait_until, within};
 
 /// Runs a statement in a background task, which returns the connection and the result.
@@ -126,7 +126,7 @@ async fn schema_changes_obey_lock_wait_timeout() {
             // The timed-out change leaves no trace and blocks no other session.
             assert_eq!(rows(&mut late, "SHOW CREATE TABLE t").await, shown, "{change}");
             within(
-                20,
+                60,
                 "reading what was to be changed",
                 run(&mut late, "SELECT * FROM t, ready"),
             )
@@ -165,16 +165,22 @@ async fn all_refused(conn: &mut Conn, code: u16, texts: &[&str]) {
     }
 }
 
+/// Asserts that each statement waits for a lock until it times out.
+async fn all_time_out(conn: &mut Conn, texts: &[&str]) {
+    run(conn, "SET lock_wait_timeout = 1").await;
+    all_refused(conn, 1205, texts).await;
+    run(conn, "SET lock_wait_timeout = DEFAULT").await;
+}
+
 /// Guards against LOCK TABLES having no effect on other nodes, and against table locks that outlive their
 /// connection or node.
 #[tokio::test(flavor = "multi_thread")]
 async fn locked_tables_are_locked_on_all_nodes() {
     within(600, "the test", async {
-        let mut cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
+        let mut cluster = Cluster::start(2, &[], &[]).await;
         let mut holder = cluster.nodes[0].connect().await;
         let mut other = cluster.nodes[1].connect().await;
         new_tables(&mut holder).await;
-        run(&mut other, "SET lock_wait_timeout = 1").await;
         run(&mut holder, "LOCK TABLES t READ /*!32311 LOCAL */, ready WRITE").await;
         all_refused(
             &mut holder,
@@ -195,12 +201,12 @@ async fn locked_tables_are_locked_on_all_nodes() {
             "DROP TABLE ready",
             "LOCK TABLES t WRITE",
         ];
-        all_refused(&mut other, 1205, &kept_out).await;
+        all_time_out(&mut other, &kept_out).await;
         run(&mut other, "LOCK TABLES t READ").await;
         run(&mut other, "UNLOCK TABLES").await;
         // The holder of a WRITE lock can run DDL on the table and keeps the lock.
         run(&mut holder, "TRUNCATE TABLE ready").await;
-        all_refused(&mut other, 1205, &["INSERT INTO ready VALUES (6, 6)"]).await;
+        all_time_out(&mut other, &["INSERT INTO ready VALUES (6, 6)"]).await;
         run(&mut holder, "BEGIN").await;
         run(&mut other, "INSERT INTO t VALUES (5, 5)").await;
         run(&mut other, "INSERT INTO ready VALUES (6, 6)").await;
@@ -217,7 +223,6 @@ async fn locked_tables_are_locked_on_all_nodes() {
 
         // Locks are released when their connection closes, or when the lease of their dead node expires.
         run(&mut holder, "LOCK TABLES t WRITE").await;
-        run(&mut other, "SET lock_wait_timeout = 60").await;
         drop(holder);
         run(&mut other, "INSERT INTO t VALUES (7, 7)").await;
         run(&mut other, "LOCK TABLES t WRITE").await;
@@ -237,9 +242,6 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
         let mut holder = cluster.nodes[0].connect().await;
         let mut other = cluster.nodes[1].connect().await;
         new_tables(&mut holder).await;
-        for conn in [&mut holder, &mut other] {
-            run(conn, "SET lock_wait_timeout = 1").await;
-        }
         let writes = [
             "INSERT INTO t VALUES (5, 5)",
             "CREATE TABLE u (a INT)",
@@ -249,7 +251,7 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
         // other session.
         run(&mut other, "BEGIN").await;
         run(&mut other, "INSERT INTO t VALUES (4, 4)").await;
-        all_refused(&mut holder, 1205, &["FLUSH TABLES WITH READ LOCK"]).await;
+        all_time_out(&mut holder, &["FLUSH TABLES WITH READ LOCK"]).await;
         run(&mut other, "INSERT INTO ready VALUES (4, 4)").await;
         run(&mut other, "COMMIT").await;
 
@@ -258,11 +260,11 @@ async fn a_global_read_lock_stops_writes_on_all_nodes() {
         run(&mut holder, "FLUSH TABLES WITH READ LOCK").await;
         all_refused(&mut holder, 1223, &writes).await;
         run(&mut other, "SELECT * FROM ready").await;
-        all_refused(&mut other, 1205, &writes).await;
+        all_time_out(&mut other, &writes).await;
         // As in a consistent dump, take a snapshot under the global read lock, and keep reading that snapshot
         // after the lock is released.
         run(&mut holder, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
-        all_refused(&mut other, 1205, &writes[..1]).await;
+        all_time_out(&mut other, &writes[..1]).await;
         run(&mut holder, "UNLOCK TABLES").await;
         run(&mut other, "INSERT INTO t VALUES (5, 5)").await;
         assert_eq!(number(&mut holder, "SELECT COUNT(*) FROM t").await, 2);
@@ -286,10 +288,9 @@ async fn read_only_applies_to_all_nodes_immediately() {
         .await;
         let mut plain = cluster.nodes[1].connect_with(opts.clone()).await;
         let mut other_root = cluster.nodes[1].connect().await;
-        run(&mut root, "SET lock_wait_timeout = 1").await;
         run(&mut plain, "BEGIN").await;
         run(&mut plain, "INSERT INTO t VALUES (2, 2)").await;
-        all_refused(&mut root, 1205, &["SET GLOBAL read_only = ON"]).await;
+        all_time_out(&mut root, &["SET GLOBAL read_only = ON"]).await;
         run(&mut plain, "INSERT INTO t VALUES (3, 3)").await;
         run(&mut plain, "COMMIT").await;
         let writes = [
