@@ -1,7 +1,6 @@
 //! Test helpers that start a node on an embedded store and run statements in its sessions.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,7 +13,7 @@ use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_infoschema::show;
 use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
 use ilmenite_plan::ResultColumn;
-use ilmenite_session::{NodeServices, NodeServicesConfig, SessionContext, statement};
+use ilmenite_session::{NodeServices, NodeServicesConfig, SessionContext, SessionEntry, statement};
 use ilmenite_store::StoreRef;
 use ilmenite_testkit::data_directory;
 use ilmenite_types::Datum;
@@ -24,7 +23,6 @@ use crate::{Session, admin, analyze, backup, import, lock_tables};
 
 pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
-    sessions: AtomicU64,
     _directory: tempfile::TempDir,
 }
 
@@ -59,7 +57,6 @@ impl Node {
         };
         Node {
             engine: crate::open(config).await.unwrap(),
-            sessions: AtomicU64::new(0),
             _directory: directory,
         }
     }
@@ -73,22 +70,24 @@ impl Node {
         self.session_of(Grants::everything())
     }
 
-    /// Returns a whole session around the context that `session` returns. It runs statements as a client's
-    /// session does, with prepared statements, implicit commits and several result sets.
-    pub(crate) fn client(&self) -> Session {
-        let mut client = Session::internal(&self.engine);
-        client.ctx = self.session();
-        client
+    pub(crate) fn session_of(&self, grants: Grants) -> SessionContext {
+        self.session_as("root", grants)
     }
 
-    pub(crate) fn session_of(&self, grants: Grants) -> SessionContext {
+    /// Returns a session of `user` with only `grants`.
+    ///
+    /// The session is registered, because the node periodically releases the table locks of unregistered
+    /// sessions. Dropping the context does not unregister it.
+    pub(crate) fn session_as(&self, user: &str, grants: Grants) -> SessionContext {
         let privileges = UserPrivileges {
+            user: user.into(),
             grants: [grants].into_iter().collect(),
             ..UserPrivileges::internal()
         };
-        let (user, host) = ("root".into(), "localhost".into());
-        let id = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut ctx = SessionContext::new(self.engine.clone(), id, user, host, privileges);
+        let (id, host) = (self.engine.next_connection_id(), "localhost");
+        let mut ctx = SessionContext::new(self.engine.clone(), id, user.into(), host.into(), privileges);
+        let entry = SessionEntry::new(user.into(), host.into(), ctx.memory.clone());
+        self.engine.registry.insert(Arc::new(entry), 0);
         ctx.database = Some("test".into());
         ctx
     }
@@ -151,57 +150,6 @@ impl Captured {
             .into_iter()
             .map(|mut row| row.swap_remove(at))
             .collect()
-    }
-}
-
-/// A result sink that buffers every result set of a statement.
-#[derive(Default)]
-pub(crate) struct ResultSets {
-    pub sets: Vec<Captured>,
-    /// The affected rows of the last OK packet.
-    pub affected: u64,
-}
-
-impl ResultSets {
-    /// Runs one statement in a whole session.
-    pub(crate) async fn of(session: &mut Session, text: &str) -> Result<ResultSets> {
-        let mut results = ResultSets::default();
-        session.execute(text.as_bytes(), false, &mut results).await?;
-        Ok(results)
-    }
-
-    /// Returns the rows of all result sets, formatted as in the MySQL text protocol.
-    pub(crate) fn text(&self) -> Vec<Vec<String>> {
-        self.sets.iter().flat_map(Captured::text).collect()
-    }
-}
-
-#[async_trait]
-impl ResultSink for ResultSets {
-    async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
-        self.sets.push(Captured {
-            columns: columns.to_vec(),
-            ..Captured::default()
-        });
-        Ok(())
-    }
-
-    async fn rows(&mut self, rows: &[Row]) -> Result<()> {
-        self.sets.last_mut().unwrap().rows.extend_from_slice(rows);
-        Ok(())
-    }
-
-    async fn finish(&mut self, info: OkInfo) -> Result<()> {
-        self.affected = info.affected_rows;
-        Ok(())
-    }
-
-    async fn request_file(&mut self, _name: &str) -> Result<()> {
-        Ok(())
-    }
-
-    async fn read_file(&mut self) -> Result<Bytes> {
-        Ok(Bytes::new())
     }
 }
 

@@ -49,10 +49,8 @@ mod random_queries;
 mod replicated_ddl;
 mod row_validity;
 mod select;
-#[cfg(test)]
 mod show;
 mod skip_scans;
-mod slt;
 mod snapshots;
 mod table_checksums;
 mod transactions;

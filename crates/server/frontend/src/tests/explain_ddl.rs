@@ -66,7 +66,8 @@ async fn explain_describes_and_estimates_a_schema_change() {
     ok(b, "BEGIN").await;
     ok(b, "SELECT COUNT(*) FROM t").await;
     let waits = rows(a, "EXPLAIN ALTER TABLE t DROP INDEX i_k").await;
-    assert!(waits[1].starts_with("connection 2|waits for|"), "{waits:?}");
+    let blocker = format!("connection {}|waits for|", b.connection_id);
+    assert!(waits[1].starts_with(&blocker), "{waits:?}");
     ok(b, "COMMIT").await;
     node.stop().await;
 }

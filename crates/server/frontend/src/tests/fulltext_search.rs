@@ -5,7 +5,7 @@ use ilmenite_auth::UserPrivileges;
 use ilmenite_session::SessionContext;
 
 use super::{fails, numbers, ok, plan, rows};
-use crate::testing::{Node, ResultSets, run};
+use crate::testing::{Node, run};
 
 async fn all(ctx: &mut SessionContext, statements: &str) {
     for statement in statements.split(';') {
@@ -146,7 +146,7 @@ async fn search_needs_the_select_privilege_on_its_columns() {
         "CREATE USER clerk",
         "GRANT SELECT (id), UPDATE, DELETE ON test.t TO clerk",
     ] {
-        ResultSets::of(&mut node.client(), statement).await.unwrap();
+        run(&mut node.session(), statement).await.unwrap();
     }
     let (accounts, clerk) = (node.engine.accounts(), &mut node.session());
     let account = accounts.find("clerk", "%").unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::maybe_done;
-use ilmenite_auth::{Grants, PrivilegeSet, UserPrivileges};
+use ilmenite_auth::{Grants, PrivilegeSet};
 use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
@@ -26,20 +26,7 @@ pub(super) fn session_of(node: &Node, user: &str, granted: &[(&str, &[Privilege]
             .or_default()
             .insert((*table).into(), set);
     }
-    let privileges = UserPrivileges {
-        user: user.into(),
-        grants: [grants].into_iter().collect(),
-        ..UserPrivileges::internal()
-    };
-    let mut ctx = SessionContext::new(
-        node.engine.clone(),
-        2,
-        user.into(),
-        "localhost".into(),
-        privileges,
-    );
-    ctx.database = Some("test".into());
-    ctx
+    node.session_as(user, grants)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
