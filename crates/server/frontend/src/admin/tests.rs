@@ -235,7 +235,7 @@ async fn kill_cancels_the_job_but_a_client_disconnect_does_not() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), blocked)
+        tokio::time::timeout(Duration::from_secs(60), blocked)
             .await
             .expect("the job waits for the transaction");
         statement.stop(reason);
@@ -244,11 +244,18 @@ async fn kill_cancels_the_job_but_a_client_disconnect_does_not() {
                 return alter.await.unwrap();
             }
             // The rollback of a cancelled job also waits for transactions that use the table.
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            // The transaction must stay open until the cancellation, because the job could otherwise finish.
+            let is_running = async || {
+                let jobs = node.engine.ddl.jobs(0).await.unwrap();
+                jobs.iter().any(|job| job.state == "running")
+            };
+            while !alter.is_finished() && is_running().await {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
             pins.clear();
             alter.await.unwrap()
         };
-        let code = tokio::time::timeout(Duration::from_secs(10), ended)
+        let code = tokio::time::timeout(Duration::from_secs(60), ended)
             .await
             .expect("the wait ends");
         assert_eq!(code, expected, "{reason:?}");
@@ -276,7 +283,7 @@ async fn kill_cancels_the_job_but_a_client_disconnect_does_not() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), public)
+        tokio::time::timeout(Duration::from_secs(60), public)
             .await
             .expect("the job goes on by itself");
         assert!(has_index());

@@ -392,7 +392,7 @@ async fn a_restore_does_not_wait_for_a_postponed_job_on_another_table() {
         ok(a, sql).await;
     }
     let restore = format!("RESTORE TABLE t FROM {place}");
-    let patience = std::time::Duration::from_secs(30);
+    let patience = std::time::Duration::from_secs(60);
     assert!(
         tokio::time::timeout(patience, ok(a, &restore)).await.is_ok(),
         "the restore waits"

@@ -1,12 +1,11 @@
 //! Tests of the transaction that submits a backup.
 
-use std::time::Duration;
-
 use futures::FutureExt;
 use ilmenite_store::rows::pairs_at;
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, run_txn};
 
-use super::{ok, rows};
+use super::gated_store::{gated_node, hold_at_first_scan};
+use super::ok;
 use crate::testing::{Node, run};
 
 /// If the submission read all earlier jobs, it would take seconds on a busy TiKV, and every concurrent schema
@@ -38,31 +37,23 @@ async fn submission_does_not_read_finished_jobs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_backup_to_a_destination_is_refused_while_the_first_runs() {
-    let node = Node::open().await;
-    let (a, b) = (&mut node.session(), &mut node.session());
+    let (node, gate) = gated_node().await;
+    let s = &mut node.session();
     let directory = tempfile::tempdir().unwrap();
-    ok(
-        a,
-        "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, v LONGBLOB)",
-    )
-    .await;
-    ok(a, "INSERT INTO t (v) VALUES (REPEAT('x', 1000000))").await;
-    for _ in 0..5 {
-        ok(a, "INSERT INTO t (v) SELECT v FROM t").await;
-    }
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
+    ok(s, "INSERT INTO t VALUES (1)").await;
     let backup = format!("BACKUP TABLE t TO 'file://{}'", directory.path().display());
-    let slow = format!("{backup} RATE_LIMIT = 1 MB/SECOND");
     let second = async {
-        while rows(b, "SHOW BACKUPS").await.is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        run(b, &backup).await
+        let message = run(s, &backup)
+            .await
+            .err()
+            .expect("the second backup has run")
+            .message;
+        assert!(
+            message.contains("another backup to this destination"),
+            "{message}"
+        );
     };
-    tokio::select! {
-        _ = run(a, &slow) => panic!("the throttled backup has ended"),
-        refused = second => {
-            let message = refused.err().expect("the second backup has run").message;
-            assert!(message.contains("another backup to this destination"), "{message}");
-        }
-    }
+    hold_at_first_scan(&node, &gate, &backup, second).await;
+    node.stop().await;
 }

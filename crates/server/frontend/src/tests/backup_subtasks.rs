@@ -7,23 +7,15 @@ use std::time::Duration;
 use ilmenite_session::SessionContext;
 use tokio::sync::watch;
 
-use super::gated_store::{GatedSharedStore, ScanGate};
+use super::gated_store::{ScanGate, gated_node};
 use super::imports::uri;
 use super::{ok, rows};
-use crate::testing::{Node, embedded_store};
+use crate::testing::Node;
 
 /// Starts a node with the table `t`, which has four partitions of 400 kB.
 async fn node_with_table() -> (Node, Arc<watch::Sender<ScanGate>>) {
-    let directory = tempfile::tempdir().unwrap();
-    let gate = Arc::new(watch::Sender::new(ScanGate::default()));
-    let store = GatedSharedStore {
-        store: embedded_store(directory.path()),
-        node: 0,
-        gate: gate.clone(),
-    };
-    let node = Node::open_on(Arc::new(store), directory).await;
+    let (node, gate) = gated_node().await;
     let s = &mut node.session();
-    ok(s, "SET GLOBAL tidb_enable_auto_analyze = OFF").await;
     ok(
         s,
         "CREATE TABLE t (id INT PRIMARY KEY, v LONGTEXT) PARTITION BY HASH (id) PARTITIONS 4",

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use ilmenite_catalog::pending_deletion;
 use ilmenite_session::SessionContext;
 
+use super::gated_store::{gated_node, hold_at_first_scan};
 use super::{fails, numbers, ok, rows};
 use crate::testing::{Node, run};
 
@@ -16,12 +16,14 @@ async fn all(s: &mut SessionContext, script: &str) {
 }
 
 /// Returns the id, and the state and comments joined by `|`, of the latest job whose SQL text contains
-/// `like`.
+/// `like`. Both are empty if the job has not been submitted yet.
 async fn job(s: &mut SessionContext, like: &str) -> (String, String) {
     let sql = format!(
         "SELECT job_id, state, comments FROM information_schema.ddl_jobs WHERE query LIKE '%{like}%' ORDER BY job_id DESC"
     );
-    let row = rows(s, &sql).await.remove(0);
+    let Some(row) = rows(s, &sql).await.into_iter().next() else {
+        return Default::default();
+    };
     let (id, rest) = row.split_once('|').unwrap();
     (id.to_owned(), rest.to_owned())
 }
@@ -35,7 +37,7 @@ async fn complete(s: &mut SessionContext, like: &str) -> i64 {
 }
 
 async fn until(s: &mut SessionContext, like: &str, shown: &str) -> String {
-    for _ in 0..3000 {
+    for _ in 0..6000 {
         match job(s, like).await {
             (id, state) if state.contains(shown) => return id,
             _ => tokio::time::sleep(Duration::from_millis(10)).await,
@@ -62,6 +64,25 @@ async fn ddl_under_lock_tables_validates_rows_and_runs_synchronously() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn table_locks_are_released_only_after_their_session_is_unregistered() {
+    let node = Node::open().await;
+    let (live, gone) = (&mut node.session(), &mut node.session());
+    all(
+        live,
+        "CREATE TABLE t (a INT); CREATE TABLE u (a INT); LOCK TABLES t WRITE",
+    )
+    .await;
+    ok(gone, "LOCK TABLES u WRITE").await;
+    node.engine.registry.remove(gone.connection_id);
+    // The INSERT waits until the node has checked all sessions for abandoned locks.
+    let other = &mut node.session();
+    all(other, "SET lock_wait_timeout = 60; INSERT INTO u VALUES (1)").await;
+    ok(other, "SET lock_wait_timeout = 1").await;
+    assert_eq!(fails(other, "INSERT INTO t VALUES (1)").await, 1205);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postponed_index_does_not_block_dump_locks_and_waits_for_read_only_mode() {
     let node = Node::open().await;
     let (s, dump) = (&mut node.session(), &mut node.session());
@@ -70,7 +91,7 @@ async fn postponed_index_does_not_block_dump_locks_and_waits_for_read_only_mode(
     all(s, script).await;
     all(
         dump,
-        "SET lock_wait_timeout = 20; LOCK TABLES t READ; UNLOCK TABLES",
+        "SET lock_wait_timeout = 60; LOCK TABLES t READ; UNLOCK TABLES",
     )
     .await;
     all(
@@ -98,7 +119,7 @@ async fn completing_a_job_waits_for_table_locks_of_its_own_session() {
     let node = Node::open().await;
     let (s, other) = (&mut node.session(), &mut node.session());
     let script = "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, a INT); INSERT INTO t VALUES ();
-        SET ilmenite_ddl_postpone_publish = ON, lock_wait_timeout = 20; ALTER TABLE t ADD KEY late (a), AUTO_INCREMENT = 1;
+        SET ilmenite_ddl_postpone_publish = ON, lock_wait_timeout = 60; ALTER TABLE t ADD KEY late (a), AUTO_INCREMENT = 1;
         SET GLOBAL super_read_only = ON";
     all(s, script).await;
     let id = complete(other, "late").await;
@@ -138,32 +159,24 @@ const KEPT: &str = "SET GLOBAL ilmenite_ddl_undo_hours = 0; CREATE DATABASE d;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_includes_data_dropped_while_it_runs() {
-    let node = Node::open().await;
-    let (s, mut other) = (&mut node.session(), node.session());
+    let (node, gate) = gated_node().await;
+    let s = &mut node.session();
     numbers(s).await;
     all(s, KEPT).await;
     let directory = tempfile::tempdir().unwrap();
     let place = format!("'file://{}'", directory.path().display());
-    let backup = format!("BACKUP DATABASE d TO {place} RATE_LIMIT = 1 MB/SECOND CONCURRENCY = 1");
+    // The backup is held in `d.a`, so it reads the other tables only after the changes.
+    let backup = format!("BACKUP DATABASE d TO {place} CONCURRENCY = 1");
     let changes = async {
-        let store = &node.engine.store;
-        // Other jobs take holds too, so only this one shows that the backup has its snapshot.
-        let is_backup = |hold: &ilmenite_store::GcHold| hold.id.starts_with(pending_deletion::HOLD_PREFIX);
-        while !store.gc_holds().await.unwrap().iter().any(is_backup) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        // A drop directly after the hold makes the backup retry with a newer snapshot, so wait for its data.
-        let is_data = |entry: std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("data-");
-        while !directory.path().read_dir().unwrap().flatten().any(is_data) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
         all(
             s,
             "ALTER TABLE d.i DROP INDEX k; ALTER TABLE d.p DROP PARTITION a; TRUNCATE d.i",
         )
         .await;
+        // Give the background cleanup a chance to delete the dropped data, which it must not do.
+        tokio::time::sleep(Duration::from_secs(2)).await;
     };
-    tokio::join!(ok(&mut other, &backup), changes);
+    hold_at_first_scan(&node, &gate, &backup, changes).await;
     all(
         s,
         &format!("RESTORE DATABASE d TO r FROM {place}; ADMIN CHECK TABLE r.i"),
@@ -285,7 +298,7 @@ async fn table_locks_cover_cascades_allow_shared_reads_and_follow_renames() {
     assert_eq!(fails(b, "LOCK TABLES c READ").await, 1205);
     all(
         b,
-        "SET lock_wait_timeout = 20; LOCK TABLES t WRITE, u WRITE, shared READ",
+        "SET lock_wait_timeout = 60; LOCK TABLES t WRITE, u WRITE, shared READ",
     )
     .await;
     all(

@@ -289,7 +289,7 @@ async fn foreign_key_added_during_concurrent_writes_holds_or_is_rejected() {
         }));
     }
     let mut added = 0;
-    for round in 0..8 {
+    for round in 0..100 {
         if round >= by_tier(2, 8) && added > 0 {
             break;
         }

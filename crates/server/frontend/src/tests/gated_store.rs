@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,10 +12,15 @@ use ilmenite_store::{
 };
 use tokio::sync::watch;
 
+use super::ok;
+use crate::testing::{Node, embedded_store};
+
 /// A gate that lets a test observe and pause the full table scans of all nodes.
 #[derive(Default)]
 pub(super) struct ScanGate {
     pub is_shut: bool,
+    /// Whether all scans after the first bypass the gate.
+    pub holds_only_first_scan: bool,
     pub came: BTreeSet<usize>,
     /// The number of region lookups made by all nodes.
     pub surveyed: usize,
@@ -24,6 +30,49 @@ pub(super) struct ScanGate {
     pub failing_scan: Option<usize>,
     /// Whether regions are reported with their real size, and in pages of normal length.
     pub has_real_regions: bool,
+}
+
+/// Starts a node whose full table scans pass through the returned gate, which is open.
+pub(super) async fn gated_node() -> (Node, Arc<watch::Sender<ScanGate>>) {
+    let directory = ilmenite_testkit::data_directory();
+    let gate = Arc::new(watch::Sender::new(ScanGate::default()));
+    let store = GatedSharedStore {
+        store: embedded_store(directory.path()),
+        node: 0,
+        gate: gate.clone(),
+    };
+    let node = Node::open_on(Arc::new(store), directory).await;
+    ok(&mut node.session(), "SET GLOBAL tidb_enable_auto_analyze = OFF").await;
+    (node, gate)
+}
+
+/// Runs `sql`, and holds its job in the first full table scan until `meanwhile` has completed.
+pub(super) async fn hold_at_first_scan(
+    node: &Node,
+    gate: &watch::Sender<ScanGate>,
+    sql: &str,
+    meanwhile: impl Future<Output = ()>,
+) {
+    gate.send_replace(ScanGate {
+        is_shut: true,
+        holds_only_first_scan: true,
+        has_real_regions: true,
+        ..ScanGate::default()
+    });
+    let held = async {
+        gate.subscribe()
+            .wait_for(|gate| !gate.starts.is_empty())
+            .await
+            .unwrap();
+        meanwhile.await;
+    };
+    let release = async {
+        let outcome = tokio::time::timeout(Duration::from_secs(120), held).await;
+        gate.send_modify(|gate| gate.is_shut = false);
+        outcome.expect("the job starts a scan and does not block the other statements");
+    };
+    let session = &mut node.session();
+    tokio::join!(ok(session, sql), release);
 }
 
 /// One node's wrapper around the shared store. The wrapper sends full table scans through the gate and
@@ -52,16 +101,20 @@ impl Store for GatedSharedStore {
         if !is_of_rows {
             return Ok(scan);
         }
-        let mut fails = false;
+        let (mut fails, mut bypasses) = (false, false);
         self.gate.send_modify(|gate| {
             gate.came.insert(self.node);
             gate.starts.push(range.start);
             fails = gate.failing_scan == Some(gate.starts.len());
+            bypasses = gate.holds_only_first_scan && gate.starts.len() > 1;
         });
         if fails {
             return Err(ilmenite_store::Error::Unavailable(
                 "injected failure of a scan".into(),
             ));
+        }
+        if bypasses {
+            return Ok(scan);
         }
         Ok(Box::new(GatedTableScan(scan, self.gate.subscribe())))
     }

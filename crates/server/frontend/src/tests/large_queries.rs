@@ -112,6 +112,10 @@ async fn running_out_of_memory_at_any_point_does_not_hang_the_query() {
         let (memory, mut refused) = (ctx.statement.memory.clone(), 0);
         let held = memory.used_bytes();
         for moment in 0..moments {
+            if moment == 0 {
+                // The thread could start too late, and at least one run must be refused.
+                memory.set_quota(1);
+            }
             let tracker = memory.clone();
             let ending = std::thread::spawn(move || {
                 std::thread::sleep(took * moment / moments);

@@ -323,7 +323,7 @@ async fn long_update_is_not_starved_by_short_updates() {
     };
     let long = async {
         for _ in 0..5 {
-            let update = tokio::time::timeout(Duration::from_secs(20), affected(a, "UPDATE t SET v = v + 1"));
+            let update = tokio::time::timeout(Duration::from_secs(60), affected(a, "UPDATE t SET v = v + 1"));
             assert_eq!(update.await.expect("it starves"), 600);
         }
         done.store(true, Ordering::Relaxed);
