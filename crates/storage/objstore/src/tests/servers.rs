@@ -1,5 +1,5 @@
-//! Tests against MinIO, Azurite and fake-gcs-server on the loopback interface. Each test runs only if an
-//! environment variable names its program. `scripts/object-stores` installs the programs and runs the tests.
+//! Tests against MinIO, Azurite and fake-gcs-server on the loopback interface. An environment variable
+//! names the program of each test. `scripts/object-stores` installs the programs and runs the tests.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -21,10 +21,9 @@ struct Server {
 impl Server {
     /// Starts the program that `variable` names, and waits until `ready_path` answers. `{port}` in an
     /// argument is replaced by a free port.
-    async fn start(variable: &str, args: &str, env: &[(&str, &str)], ready_path: &str) -> Option<Server> {
+    async fn start(variable: &str, args: &str, env: &[(&str, &str)], ready_path: &str) -> Server {
         let Some(program) = std::env::var_os(variable) else {
-            println!("skipped, because {variable} is not set");
-            return None;
+            panic!("{variable} must name the server's program; scripts/object-stores installs it");
         };
         drop(rustls::crypto::ring::default_provider().install_default());
         let port = std::net::TcpListener::bind("127.0.0.1:0")
@@ -48,7 +47,7 @@ impl Server {
         for _ in 0..1200 {
             let response = client.get(format!("{}{ready_path}", server.url)).send().await;
             if response.is_ok_and(|response| !response.status().is_server_error()) {
-                return Some(server);
+                return server;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -160,6 +159,7 @@ async fn check_operations(uri: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MinIO"]
 async fn minio_supports_every_operation_with_region_discovery_roles_and_object_lock() {
     const SECRET: &str = "with+plus/secret";
     let env = [
@@ -170,9 +170,7 @@ async fn minio_supports_every_operation_with_region_discovery_roles_and_object_l
         ("MINIO_BROWSER", "off"),
     ];
     let args = "server --quiet --address 127.0.0.1:{port} --certs-dir certs data";
-    let Some(server) = Server::start("ILMENITE_MINIO", args, &env, "/minio/health/cluster").await else {
-        return;
-    };
+    let server = Server::start("ILMENITE_MINIO", args, &env, "/minio/health/cluster").await;
     let credential = AwsCredential {
         key_id: "KEYID".into(),
         secret_key: SECRET.into(),
@@ -214,15 +212,13 @@ async fn minio_supports_every_operation_with_region_discovery_roles_and_object_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn azurite_supports_every_operation() {
+#[ignore = "long tier: Azurite is slow to install"]
+async fn long_tier_azurite_supports_every_operation() {
     const KEY: &str = "a2V5+2tleQ==";
     let args = "--blobHost 127.0.0.1 --blobPort {port} --inMemoryPersistence --disableTelemetry \
                 --skipApiVersionCheck --silent";
     let accounts = format!("account:{KEY}");
-    let Some(server) = Server::start("ILMENITE_AZURITE", args, &[("AZURITE_ACCOUNTS", &accounts)], "/").await
-    else {
-        return;
-    };
+    let server = Server::start("ILMENITE_AZURITE", args, &[("AZURITE_ACCOUNTS", &accounts)], "/").await;
     let credential = AzureCredential::AccessKey(AzureAccessKey::try_new(KEY).unwrap());
     let sign = |request: &mut HttpRequest| {
         request
@@ -282,12 +278,11 @@ async fn forward_to_gcs(url: String, request: Request) -> Response {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fake_gcs_server_supports_every_operation() {
+#[ignore = "long tier: fake-gcs-server is compiled from source"]
+async fn long_tier_fake_gcs_server_supports_every_operation() {
     let args = "-scheme http -host 127.0.0.1 -port {port} -public-host 127.0.0.1:{port} -backend memory \
                 -log-level error";
-    let Some(server) = Server::start("ILMENITE_FAKE_GCS", args, &[], "/storage/v1/b").await else {
-        return;
-    };
+    let server = Server::start("ILMENITE_FAKE_GCS", args, &[], "/storage/v1/b").await;
     server
         .send("POST", "/storage/v1/b", r#"{"name":"box"}"#, |_| {})
         .await;
