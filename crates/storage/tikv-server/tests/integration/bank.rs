@@ -25,12 +25,8 @@ const COUNTER: &str = "z-counter";
 /// The lock TTL, which is how long a crashed client's lock blocks other transactions.
 const TTL_MS: u64 = 150;
 
-/// Runs the server in a child process if the environment variables are set. This is not a real test.
-#[tokio::test(flavor = "multi_thread")]
-async fn store_process() {
-    let (Ok(dir), Ok(address)) = (std::env::var(DIR), std::env::var(ADDRESS)) else {
-        return;
-    };
+/// Runs the server of a child process.
+async fn serve_until_killed(dir: String, address: String) {
     let store = Arc::new(ilmenite_embedded::EmbeddedStore::open(dir, options()).expect("opens"));
     let server = ilmenite_tikv_server::Server::start(
         store,
@@ -53,7 +49,8 @@ impl Process {
     fn start(dir: &Path, address: SocketAddr) -> Process {
         let exe = std::env::current_exe().expect("this program");
         let child = Command::new(exe)
-            .args(["--exact", "bank::store_process", "--nocapture"])
+            .arg("bank::every_snapshot_keeps_the_total_under_crashes_and_region_changes")
+            .args(["--exact", "--nocapture"])
             .env(DIR, dir)
             .env(ADDRESS, address.to_string())
             .stdout(Stdio::null())
@@ -597,6 +594,10 @@ impl Bank {
 /// Guards against a scan missing commits that were in progress at its snapshot.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_snapshot_keeps_the_total_under_crashes_and_region_changes() {
+    // This test starts itself again as its child process.
+    if let (Ok(dir), Ok(address)) = (std::env::var(DIR), std::env::var(ADDRESS)) {
+        return serve_until_killed(dir, address).await;
+    }
     let seconds = std::env::var("BANK_SECONDS")
         .ok()
         .and_then(|s| s.parse().ok())
@@ -609,7 +610,7 @@ async fn every_snapshot_keeps_the_total_under_crashes_and_region_changes() {
     drop(free);
     let mut process = Process::start(&dir, address);
     let url = format!("http://{address}");
-    for _ in 0..500 {
+    for _ in 0..3000 {
         if tokio::net::TcpStream::connect(address).await.is_ok() {
             break;
         }

@@ -93,9 +93,15 @@ async fn lock_waits_time_out_and_deadlocks_are_detected() {
         wait_timeout: -1,
         ..lock(two, two, &["a"])
     };
-    let began = Instant::now();
-    assert!(c.lock(no_wait).await.errors[0].locked.is_some());
-    assert!(began.elapsed() < Duration::from_millis(950), "a wait is a second");
+    // A wait lasts a second. A busy machine may delay some attempts, but waiting would delay all of them.
+    for attempt in 1.. {
+        let began = Instant::now();
+        assert!(c.lock(no_wait.clone()).await.errors[0].locked.is_some());
+        if began.elapsed() < Duration::from_millis(950) {
+            break;
+        }
+        assert!(attempt < 20, "the request waits");
+    }
     let short = PessimisticLockRequest {
         wait_timeout: 300,
         ..lock(two, two, &["a"])
@@ -106,7 +112,16 @@ async fn lock_waits_time_out_and_deadlocks_are_detected() {
 
     let waiting = tokio::spawn({
         let c = c.clone();
-        async move { c.lock(lock(two, two, &["a"])).await }
+        async move {
+            // Repeat the request as a client does, because the server ends each wait after a second.
+            for _ in 0..60 {
+                let answer = c.lock(lock(two, two, &["a"])).await;
+                if answer.errors.iter().all(|error| error.locked.is_none()) {
+                    return answer;
+                }
+            }
+            panic!("the lock was not released");
+        }
     });
     let mut kv = c.kv.clone();
     let waits = loop {

@@ -381,7 +381,7 @@ async fn large_regions_are_split() {
     let pairs: Vec<(&str, &str)> = rows.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     let (context, metas) = write_file(&c, 1, s, &pairs).await;
     assert_eq!(ingest(&c, context, metas).await.error, None);
-    for _ in 0..200 {
+    for _ in 0..1200 {
         if c.all_regions().await.len() >= 4 {
             break;
         }
@@ -446,12 +446,17 @@ async fn memtable_rows_do_not_cause_endless_splits() {
             assert!(attempt < 50, "{answer:?}");
         }
     }
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let settled = c.all_regions().await.len();
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let later = c.all_regions().await.len();
-    assert!((4..=64).contains(&settled), "{settled} regions of 8 MB");
-    assert_eq!(settled, later, "nothing was written meanwhile");
+    // Wait until the number of regions stays the same for a second.
+    let mut previous = 0;
+    for seconds in 0.. {
+        let regions = c.all_regions().await.len();
+        assert!(regions <= 64 && seconds < 60, "{regions} regions of 8 MB");
+        if regions >= 4 && regions == previous {
+            break;
+        }
+        previous = regions;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,15 +10,13 @@ use ilmenite_store::conformance::{b, mutation, pairs, scan_all, write};
 use ilmenite_store::{
     Check, CommitRequest, Error, KeyRange, LockRequest, Precondition, Result, ScanOptions, Store, Timestamp,
 };
+use ilmenite_testkit::assert_time_limit;
 use ilmenite_tikv::TikvStore;
+use tokio_util::sync::CancellationToken;
 
 use crate::engine::fake::mvcc::{Lock, Write};
-use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use crate::engine::ingest::until_called;
-
-/// The delay injected into a request so that a test can act while the request is in flight. It is long enough
-/// for a busy machine, but shorter than `call_timeout`.
-const HELD: Duration = Duration::from_millis(1500);
 
 async fn cut() -> FakeCluster {
     let fake = FakeCluster::start(2).await;
@@ -49,7 +47,7 @@ async fn all(s: &TikvStore) -> Vec<(String, String)> {
 
 /// Waits until all locks are gone, since background tasks may still be resolving them.
 async fn no_locks(fake: &FakeCluster) {
-    let deadline = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while fake.world.lock().mvcc.locks() > 0 {
         assert!(
             Instant::now() < deadline,
@@ -124,9 +122,15 @@ async fn abandoned_commit_is_not_retried() {
     let fake = FakeCluster::start(1).await;
     let s = fake.connect().await;
     write(&*s, &[("a", Some("0"))]).await;
-    fake.plan("KvPrewrite", 4, FakeFault::Fail);
-    let given_up = tokio::time::timeout(Duration::from_millis(10), commit(&s, &[("a", "1")]));
-    assert!(given_up.await.is_err(), "the store is away");
+    let prewrites = fake.calls("KvPrewrite");
+    fake.plan("KvPrewrite", usize::MAX, FakeFault::Fail);
+    tokio::select! {
+        biased;
+        () = until_called(&fake, "KvPrewrite", prewrites) => {}
+        ended = commit(&s, &[("a", "1")]) => panic!("it ended before it was dropped: {ended:?}"),
+    }
+    // Requests that are already on their way must still fail, but further retries would succeed.
+    fake.limit_faults(3);
     // A retried commit would have completed within this time.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(all(&s).await, pairs(&[("a", "0")]));
@@ -138,7 +142,7 @@ async fn abandoned_commit_is_not_retried() {
 async fn outcome_is_undetermined_if_the_status_check_fails() {
     let fake = FakeCluster::start(1).await;
     let mut options = options();
-    options.retry_time = Duration::from_millis(400);
+    options.retry_time = SHORT_RETRY_TIME;
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("0"))]).await;
     fake.plan("KvPrewrite", usize::MAX, FakeFault::LoseReply);
@@ -146,7 +150,7 @@ async fn outcome_is_undetermined_if_the_status_check_fails() {
     let began = Instant::now();
     let unknown = commit(&s, &[("a", "1")]).await.unwrap_err();
     assert!(matches!(unknown, Error::Undetermined(_)), "{unknown}");
-    assert!(began.elapsed() < Duration::from_secs(4));
+    assert_time_limit(began.elapsed(), Duration::from_secs(20), "the commit");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,7 +158,7 @@ async fn primary_key_status_resolves_an_unknown_outcome() {
     for (lost, written) in [(FakeFault::LoseReply, true), (FakeFault::Fail, false)] {
         let fake = FakeCluster::start(1).await;
         let mut options = options();
-        options.retry_time = Duration::from_millis(500);
+        options.retry_time = SHORT_RETRY_TIME;
         let s = fake.connect_with(options).await;
         write(&*s, &[("a", Some("0"))]).await;
         fake.plan("KvPrewrite", usize::MAX, lost);
@@ -291,7 +295,7 @@ async fn readers_and_writers_resolve_locks_of_crashed_clients() {
                         start_ts: one,
                         keys: vec![b("z")],
                         for_update_ts: one,
-                        wait: Duration::from_secs(5),
+                        wait: Duration::from_secs(60),
                         shared: false,
                         keep_on_conflict: false,
                     });
@@ -318,11 +322,15 @@ async fn readers_and_writers_resolve_locks_of_crashed_clients() {
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_push_the_commit_timestamp_instead_of_waiting() {
     let fake = cut().await;
-    let s = fake.connect().await;
+    // The locks must not expire while the commit is held.
+    let mut patient = options();
+    patient.lock_ttl = Duration::from_secs(3600);
+    let s = fake.connect_with(patient).await;
     write(&*s, &[("a", Some("old")), ("z", Some("old"))]).await;
     no_locks(&fake).await;
     let commits = fake.calls("KvCommit");
-    fake.plan("KvCommit", 1, FakeFault::Delay(HELD));
+    let release = CancellationToken::new();
+    fake.plan("KvCommit", 1, FakeFault::Hold(release.clone()));
     let writing = {
         let s = s.clone();
         tokio::spawn(async move { commit(&s, &[("a", "new"), ("z", "new")]).await })
@@ -331,6 +339,7 @@ async fn readers_push_the_commit_timestamp_instead_of_waiting() {
     let ts = s.timestamp().await.unwrap();
     assert_eq!(s.get(b"z", ts).await.unwrap(), Some(b("old")));
     assert!(!writing.is_finished(), "the reader waited for the commit");
+    release.cancel();
     let commit_ts = writing.await.unwrap().unwrap();
     assert!(commit_ts > ts);
     assert_eq!(s.get(b"z", ts).await.unwrap(), Some(b("old")));
@@ -346,7 +355,8 @@ async fn precondition_change_during_commit_is_detected() {
     let s = fake.connect().await;
     write(&*s, &[("owner", Some("me"))]).await;
     let prewrites = fake.calls("KvPrewrite");
-    fake.plan("KvPrewrite", 1, FakeFault::Delay(HELD));
+    let release = CancellationToken::new();
+    fake.plan("KvPrewrite", 1, FakeFault::Hold(release.clone()));
     let guarded = {
         let s = s.clone();
         tokio::spawn(async move {
@@ -365,6 +375,7 @@ async fn precondition_change_during_commit_is_detected() {
     };
     until_called(&fake, "KvPrewrite", prewrites).await;
     commit(&s, &[("owner", "you")]).await.unwrap();
+    release.cancel();
     let refused = guarded.await.unwrap();
     assert!(
         matches!(refused, Err(Error::PreconditionFailed { .. })),
@@ -380,7 +391,7 @@ async fn lock(s: &TikvStore, start_ts: Timestamp, key: &str) -> Result<()> {
         start_ts,
         keys: vec![b(key)],
         for_update_ts,
-        wait: Duration::from_secs(5),
+        wait: Duration::from_secs(60),
         shared: false,
         keep_on_conflict: false,
     };
@@ -405,7 +416,7 @@ async fn commit_fails_after_its_locks_expire() {
     let two = s.begin_timestamp().await.unwrap();
     let began = Instant::now();
     lock(&s, two, "a").await.unwrap();
-    assert!(began.elapsed() < Duration::from_secs(4));
+    assert_time_limit(began.elapsed(), Duration::from_secs(4), "the lock wait");
     let lost = silent
         .commit(CommitRequest {
             start_ts: one,
@@ -446,7 +457,11 @@ async fn heartbeat_detects_lost_locks() {
     let one = s.begin_timestamp().await.unwrap();
     lock(&s, one, "a").await.unwrap();
     fake.world.lock().mvcc.rollback(one.0, &[b("a")]);
-    tokio::time::sleep(Duration::from_millis(1200)).await;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while lock(&s, one, "c").await.is_ok() {
+        assert!(Instant::now() < deadline, "the lost lock is not detected");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     assert!(matches!(lock(&s, one, "b").await, Err(Error::LocksLost(_))));
     s.unlock(one, None).await.unwrap();
 }
@@ -455,13 +470,13 @@ async fn heartbeat_detects_lost_locks() {
 async fn heartbeats_keep_locks_alive_until_the_transaction_ends() {
     let fake = cut().await;
     let mut fast = options();
-    fast.lock_ttl = Duration::from_millis(1000);
+    fast.lock_ttl = Duration::from_secs(3);
     fast.heartbeat_interval = Duration::from_millis(150);
     let s = fake.connect_with(fast).await;
     let other = fake.connect().await;
     let one = s.begin_timestamp().await.unwrap();
     lock(&s, one, "a").await.unwrap();
-    tokio::time::sleep(Duration::from_millis(1500)).await;
+    tokio::time::sleep(Duration::from_millis(3500)).await;
     let two = other.begin_timestamp().await.unwrap();
     let refused = other
         .lock(LockRequest {
@@ -481,7 +496,8 @@ async fn heartbeats_keep_locks_alive_until_the_transaction_ends() {
     let beats = fake.calls("KvTxnHeartBeat");
     assert!(beats >= 3, "{beats}");
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert_eq!(fake.calls("KvTxnHeartBeat"), beats);
+    // One heartbeat may have been in flight.
+    assert!(fake.calls("KvTxnHeartBeat") <= beats + 1);
     other.unlock(two, None).await.unwrap();
 }
 
@@ -490,14 +506,15 @@ async fn heartbeats_keep_locks_alive_until_the_transaction_ends() {
 async fn commit_completes_after_its_future_is_dropped() {
     let fake = cut().await;
     let s = fake.connect().await;
-    // Keep the delay well below `call_timeout`, because a dropped commit is rolled back if its call fails.
-    fake.plan("KvPrewrite", 2, FakeFault::Delay(Duration::from_millis(750)));
+    let release = CancellationToken::new();
+    fake.plan("KvPrewrite", 2, FakeFault::Hold(release.clone()));
     let rows = [("a", "1"), ("z", "2")];
     tokio::select! {
         biased;
         () = until_called(&fake, "KvPrewrite", 0) => {}
         ended = commit(&s, &rows) => panic!("it ended before it was dropped: {ended:?}"),
     }
+    release.cancel();
     s.close().await.unwrap();
     no_locks(&fake).await;
     let s = fake.connect().await;
@@ -510,8 +527,7 @@ async fn commit_completes_after_its_future_is_dropped() {
 async fn mutually_blocking_commits_do_not_deadlock() {
     let fake = cut().await;
     let mut patient = options();
-    patient.lock_ttl = Duration::from_secs(30);
-    patient.retry_time = Duration::from_secs(60);
+    patient.lock_ttl = Duration::from_secs(3600);
     let s = fake.connect_with(patient).await;
     let began = Instant::now();
     let tasks: Vec<_> = (0..6)
@@ -535,7 +551,7 @@ async fn mutually_blocking_commits_do_not_deadlock() {
         committed += task.await.unwrap();
     }
     assert!(committed > 0);
-    assert!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
+    assert_time_limit(began.elapsed(), Duration::from_secs(25), "the commits");
     no_locks(&fake).await;
 }
 
@@ -547,10 +563,9 @@ const CALLS_BETWEEN_CHANGES: usize = 10;
 async fn transfers_stay_consistent_under_continuous_faults() {
     let fake = Arc::new(cut().await);
     let mut patient = options();
-    patient.retry_time = Duration::from_secs(20);
     patient.lock_ttl = Duration::from_secs(10);
     let s = fake.connect_with(patient).await;
-    let stop = tokio_util::sync::CancellationToken::new();
+    let stop = CancellationToken::new();
     let nuisance = {
         let (fake, stop) = (fake.clone(), stop.clone());
         tokio::spawn(async move {

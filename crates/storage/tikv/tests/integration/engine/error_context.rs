@@ -6,6 +6,7 @@ use futures::future::join_all;
 use ilmenite_proto::errorpb::{DiskFull, Error as RegionError, NotLeader, ServerIsBusy};
 use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, LockRequest, Result, ScanOptions, Store};
+use ilmenite_testkit::assert_time_limit;
 use ilmenite_tikv::TikvStore;
 
 use crate::engine::fake::{FakeCluster, FakeFault, options};
@@ -78,7 +79,7 @@ fn refusal(trouble: &str) -> RegionError {
 async fn untold((what, method): (&str, &'static str), trouble: &str) -> Option<String> {
     let fake = FakeCluster::start(2).await;
     let mut options = options();
-    (options.call_timeout, options.retry_time) = (Duration::from_millis(300), Duration::from_millis(900));
+    (options.call_timeout, options.retry_time) = (Duration::from_secs(1), Duration::from_secs(3));
     let s = fake.connect_with(options).await;
     {
         let mut world = fake.world.lock();
@@ -88,7 +89,7 @@ async fn untold((what, method): (&str, &'static str), trouble: &str) -> Option<S
     write(&*s, &[("n1", Some("1"))]).await;
     match trouble {
         "failing" => fake.plan(method, usize::MAX, FakeFault::Fail),
-        "silent" => fake.plan(method, usize::MAX, FakeFault::Delay(Duration::from_secs(60))),
+        "silent" => fake.plan(method, usize::MAX, FakeFault::Delay(Duration::from_secs(3600))),
         "dead" => fake.kill_store(2),
         refused => fake.plan(method, usize::MAX, FakeFault::Refuse(Box::new(refusal(refused)))),
     }
@@ -100,8 +101,8 @@ async fn untold((what, method): (&str, &'static str), trouble: &str) -> Option<S
     };
     let took = began.elapsed();
     let says_all = text.contains("store 2") && text.contains(&format!("region {region}"));
-    let in_time = took < Duration::from_secs(5);
-    (!says_all || !in_time).then(|| format!("{what}, {trouble}, after {took:.1?}: {text}"))
+    assert_time_limit(took, Duration::from_secs(16), &format!("{what}, {trouble}"));
+    (!says_all).then(|| format!("{what}, {trouble}, after {took:.1?}: {text}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,17 +4,20 @@ use std::time::{Duration, Instant};
 
 use ilmenite_store::Store;
 use ilmenite_store::conformance::{b, write};
+use ilmenite_testkit::assert_time_limit;
+use tokio_util::sync::CancellationToken;
 
 use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::ingest::until_called;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_to_a_frozen_leader_fails_over_after_an_election() {
     let fake = FakeCluster::start(3).await;
     let mut patient = options();
-    (patient.call_timeout, patient.retry_time) = (Duration::from_secs(60), Duration::from_secs(60));
+    (patient.call_timeout, patient.retry_time) = (Duration::from_secs(3600), Duration::from_secs(3600));
     let s = fake.connect_with(patient).await;
     let ts = write(&*s, &[("a", Some("1"))]).await;
-    fake.plan("KvGet", 1, FakeFault::Delay(Duration::from_secs(60)));
+    fake.plan("KvGet", 1, FakeFault::Delay(Duration::from_secs(3600)));
     let began = Instant::now();
     let elect = async {
         while fake.planned() > 0 {
@@ -24,17 +27,21 @@ async fn request_to_a_frozen_leader_fails_over_after_an_election() {
     };
     let (read, ()) = tokio::join!(s.get(b"a", ts), elect);
     assert_eq!(read.unwrap(), Some(b("1")));
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    assert_time_limit(began.elapsed(), Duration::from_secs(30), "the read");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_to_a_slow_leader_is_not_repeated() {
     let fake = FakeCluster::start(3).await;
-    let mut patient = options();
-    patient.call_timeout = Duration::from_secs(60);
-    let s = fake.connect_with(patient).await;
-    fake.plan("KvPrewrite", 1, FakeFault::Delay(Duration::from_secs(3)));
-    write(&*s, &[("a", Some("1"))]).await;
+    let s = fake.connect().await;
+    let release = CancellationToken::new();
+    fake.plan("KvPrewrite", 1, FakeFault::Hold(release.clone()));
+    let followers_are_asked = async {
+        until_called(&fake, "KvGet", 1).await;
+        // Give the client a chance to repeat the request after the followers' answers.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        release.cancel();
+    };
+    tokio::join!(write(&*s, &[("a", Some("1"))]), followers_are_asked);
     assert_eq!(fake.calls("KvPrewrite"), 1);
-    assert!(fake.calls("KvGet") >= 2, "the followers were not asked");
 }

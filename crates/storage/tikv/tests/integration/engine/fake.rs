@@ -50,6 +50,8 @@ pub(crate) enum FakeFault {
     Status(&'static str),
     /// Executes the request after this delay.
     Delay(Duration),
+    /// Executes the request after the token is cancelled.
+    Hold(CancellationToken),
 }
 
 struct PlannedFault {
@@ -305,6 +307,13 @@ impl FakeCluster {
         self.plan(method, times, FakeFault::Refuse(e));
     }
 
+    /// Lets each pending fault trigger at most `times` more times.
+    pub(crate) fn limit_faults(&self, times: usize) {
+        for planned in &mut self.world.lock().planned {
+            planned.times = planned.times.min(times);
+        }
+    }
+
     /// Clears all pending injected faults.
     pub(crate) fn calm(&self) {
         self.world.lock().planned.clear();
@@ -354,9 +363,9 @@ impl FakeCluster {
 
 pub(crate) fn options() -> TikvOptions {
     TikvOptions {
-        connect_timeout: Duration::from_secs(2),
-        call_timeout: Duration::from_secs(2),
-        retry_time: Duration::from_secs(5),
+        connect_timeout: Duration::from_secs(60),
+        call_timeout: Duration::from_secs(60),
+        retry_time: Duration::from_secs(60),
         lock_ttl: Duration::from_secs(3),
         heartbeat_interval: Duration::from_millis(400),
         // The tests run GC rounds explicitly.
@@ -364,3 +373,7 @@ pub(crate) fn options() -> TikvOptions {
         ..TikvOptions::default()
     }
 }
+
+/// The `retry_time` of a test that exhausts it. It also limits the requests that must succeed, so it allows
+/// for a busy machine.
+pub(crate) const SHORT_RETRY_TIME: Duration = Duration::from_secs(2);

@@ -25,7 +25,7 @@ async fn settle() {
 
 /// Polls until `done` returns true, to wait for the nodes' periodic work.
 async fn until(what: &str, done: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !done() {
         assert!(Instant::now() < deadline, "waited in vain for {what}");
         settle().await;
@@ -151,7 +151,7 @@ async fn transaction_past_the_maximum_age_cannot_commit() {
     let fake = FakeCluster::start(1).await;
     let mut quick = eager();
     quick.gc_interval = Duration::from_millis(50);
-    quick.max_transaction_age = Duration::from_millis(100);
+    quick.max_transaction_age = Duration::from_secs(2);
     let s = fake.connect_with(quick).await;
     let start_ts = s.begin_timestamp().await.unwrap();
     let request = LockRequest {
@@ -163,7 +163,15 @@ async fn transaction_past_the_maximum_age_cannot_commit() {
         keep_on_conflict: false,
     };
     s.lock(request).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    // Each registration aborts the transactions that are too old. The first may have begun during the sleep.
+    for _ in 0..2 {
+        let now = s.timestamp().await.unwrap();
+        until("a registration", || {
+            fake.world.lock().services.values().any(|(ts, _)| *ts > now.0)
+        })
+        .await;
+    }
     let request = CommitRequest {
         start_ts,
         mutations: vec![mutation("a", Some("x"), Check::None)],

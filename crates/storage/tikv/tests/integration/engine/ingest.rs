@@ -13,7 +13,7 @@ use ilmenite_store::{
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use parking_lot::Mutex;
 
-use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 
 fn small() -> TikvOptions {
     let mut small = options();
@@ -379,7 +379,8 @@ async fn writes_block_while_an_ingest_job_is_retried() {
     for (key, is_taken) in [(b"i1", true), (b"i2", false)] {
         let mut job = KvBatch::new();
         job.push(key, &vec![0; small().ingest_job_bytes]);
-        let written = tokio::time::timeout(Duration::from_millis(500), ingest.write(&job)).await;
+        let wait = Duration::from_millis(if is_taken { 60_000 } else { 500 });
+        let written = tokio::time::timeout(wait, ingest.write(&job)).await;
         assert_eq!(written.is_ok(), is_taken);
     }
 }
@@ -434,13 +435,19 @@ async fn import_errors_in_the_grpc_status_are_classified() {
     let fake = FakeCluster::start(3).await;
     let mut impatient = small();
     impatient.store_timeout = Duration::ZERO;
-    let s = fake.connect_with(impatient).await;
+    let s = fake.connect_with(impatient.clone()).await;
     let ts = s.ingest_timestamp().await.unwrap();
     for passing in ["RequestTooNew(\"epoch\")", "ResourceNotEnough(\"memory\")"] {
         fake.plan("Write", 6, FakeFault::Status(passing));
         ingest(&s, ts, &rows(10)).await.unwrap();
     }
     assert_eq!(fake.calls("KvPrewrite"), 0, "a store that answers is not absent");
+    let s = fake
+        .connect_with(TikvOptions {
+            retry_time: SHORT_RETRY_TIME,
+            ..impatient
+        })
+        .await;
     fake.plan("Write", usize::MAX, FakeFault::Status("DiskSpaceNotEnough"));
     let full = ingest(&s, ts, &rows(10)).await.unwrap_err();
     assert!(matches!(full, Error::DiskFull(_)), "{full}");

@@ -1,11 +1,9 @@
 //! Tests requests that reach the store after the client has abandoned them.
 
-use std::time::Duration;
-
 use ilmenite_store::conformance::mutation;
 use ilmenite_store::{Check, CommitRequest, Error, Store};
 
-use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 
 /// No commit may take effect after `unlock` has succeeded, because the node then stops blocking schema
 /// changes. A row committed later would be missing from a new index.
@@ -13,7 +11,7 @@ use crate::engine::fake::{FakeCluster, FakeFault, options};
 async fn undetermined_commit_cannot_take_effect_after_unlock() {
     let fake = FakeCluster::start(1).await;
     let mut options = options();
-    options.retry_time = Duration::from_millis(400);
+    options.retry_time = SHORT_RETRY_TIME;
     let (s, late) = (fake.connect_with(options).await, fake.connect().await);
     let start_ts = s.begin_timestamp().await.unwrap();
     let request = CommitRequest {

@@ -9,7 +9,7 @@ use ilmenite_store::{Error, KeyRange, Store, Timestamp};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 
 use crate::engine::fake::mvcc::Lock;
-use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 
 fn eager() -> TikvOptions {
     TikvOptions {
@@ -88,12 +88,12 @@ async fn former_primary_key_does_not_determine_the_outcome() {
 async fn failing_lock_scan_ends_the_gc_round_in_time() {
     let fake = FakeCluster::start(1).await;
     let impatient = TikvOptions {
-        retry_time: Duration::from_secs(1),
+        retry_time: SHORT_RETRY_TIME,
         ..eager()
     };
     let s = fake.connect_with(impatient).await;
     fake.plan("KvScanLock", usize::MAX, FakeFault::Fail);
-    let round = tokio::time::timeout(Duration::from_secs(20), s.run_gc()).await;
+    let round = tokio::time::timeout(Duration::from_secs(60), s.run_gc()).await;
     assert!(matches!(round, Ok(Err(Error::Unavailable(_)))), "{round:?}");
     assert_eq!(fake.world.lock().safe_point, 0);
 }

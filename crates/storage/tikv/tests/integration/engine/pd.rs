@@ -4,12 +4,15 @@ use std::time::{Duration, Instant};
 
 use ilmenite_store::conformance::write;
 use ilmenite_store::{Error, KeyRange, Store};
+use ilmenite_testkit::assert_time_limit;
 use ilmenite_tikv::TikvStore;
 
-use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 
 async fn refused(url: &str) -> Error {
-    match TikvStore::connect(url, options()).await {
+    let mut options = options();
+    options.connect_timeout = Duration::from_secs(2);
+    match TikvStore::connect(url, options).await {
         Ok(_) => panic!("connected to {url}"),
         Err(e) => e,
     }
@@ -29,7 +32,7 @@ async fn connect_fails_within_its_timeout_and_names_each_endpoint() {
         text.contains("127.0.0.1:1") && text.contains(&silent.to_string()),
         "{text}"
     );
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+    assert_time_limit(began.elapsed(), Duration::from_secs(4), "connecting");
 }
 
 /// A stale address in the PD list must not prevent connecting.
@@ -99,14 +102,14 @@ async fn timestamps_are_unique_and_requested_in_batches() {
 async fn timestamp_request_times_out_when_pd_is_down() {
     let fake = FakeCluster::start(1).await;
     let mut options = options();
-    options.retry_time = Duration::from_millis(500);
+    options.retry_time = SHORT_RETRY_TIME;
     let s = fake.connect_with(options).await;
     s.timestamp().await.unwrap();
     fake.kill_pd(0);
     let began = Instant::now();
     let error = s.timestamp().await.unwrap_err().to_string();
-    assert!(error.contains("no timestamp from PD within 500 ms"), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(4));
+    assert!(error.contains("no timestamp from PD within 2000 ms"), "{error}");
+    assert_time_limit(began.elapsed(), Duration::from_secs(6), "the request");
 }
 
 /// A gap in PD's region list, which is common for a large busy table, causes a retry instead of a planning

@@ -1,7 +1,5 @@
 //! Tests that the state of the primary key decides a commit, also when keys skip the write conflict check.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_store::conformance::{b, mutation, write};
@@ -9,7 +7,7 @@ use ilmenite_store::{Check, CommitRequest, Error, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
 
 use crate::engine::fake::mvcc::Lock;
-use crate::engine::fake::{FakeCluster, FakeFault, options};
+use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use crate::engine::ingest::until_called;
 
 /// Returns a request that writes `a` without a check, and `z` with `check`.
@@ -31,7 +29,7 @@ async fn values(s: &TikvStore) -> Vec<Option<Bytes>> {
 
 async fn impatient_client(fake: &FakeCluster) -> std::sync::Arc<TikvStore> {
     let mut options = options();
-    options.retry_time = Duration::from_millis(500);
+    options.retry_time = SHORT_RETRY_TIME;
     fake.connect_with(options).await
 }
 

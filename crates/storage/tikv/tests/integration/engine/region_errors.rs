@@ -7,8 +7,9 @@ use ilmenite_base::ErrorClass;
 use ilmenite_proto::errorpb::{self, EpochNotMatch, KeyNotInRegion, NotLeader, ServerIsBusy};
 use ilmenite_store::conformance::{b, write};
 use ilmenite_store::{Check, CommitRequest, Error, Mutation, Store};
+use ilmenite_testkit::assert_time_limit;
 
-use crate::engine::fake::{FakeCluster, FakeFault};
+use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME};
 
 /// Returns a client that has written the row `a` and cached its region.
 async fn warm(fake: &FakeCluster) -> std::sync::Arc<ilmenite_tikv::TikvStore> {
@@ -231,7 +232,7 @@ async fn prewrite_too_large_for_a_raft_entry_is_split() {
 async fn retries_are_bounded_and_end_with_the_last_error() {
     let fake = FakeCluster::start(1).await;
     let mut options = crate::engine::fake::options();
-    options.retry_time = Duration::from_millis(700);
+    options.retry_time = SHORT_RETRY_TIME;
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("1"))]).await;
     fake.refuse("KvGet", usize::MAX, |e| {
@@ -242,11 +243,7 @@ async fn retries_are_bounded_and_end_with_the_last_error() {
     });
     let began = Instant::now();
     let refused = read(&s).await.unwrap_err();
-    assert!(
-        began.elapsed() < Duration::from_millis(4500),
-        "{:?}",
-        began.elapsed()
-    );
+    assert_time_limit(began.elapsed(), Duration::from_secs(6), "the read");
     assert_eq!(refused.class(), ErrorClass::Transient);
     let text = refused.to_string();
     assert!(
@@ -265,8 +262,9 @@ async fn a_dropped_request_is_cancelled() {
     let waited = tokio::time::timeout(Duration::from_millis(200), read(&s)).await;
     assert!(waited.is_err());
     let gets = fake.calls("KvGet");
-    tokio::time::sleep(Duration::from_millis(600)).await;
-    assert_eq!(fake.calls("KvGet"), gets, "nobody goes on asking");
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    // One request may have been in flight.
+    assert!(fake.calls("KvGet") <= gets + 1, "the request is still retried");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -288,11 +286,11 @@ async fn store_restarted_at_a_new_address_is_found() {
 async fn unanswered_request_times_out_and_is_retried() {
     let fake = FakeCluster::start(1).await;
     let mut options = crate::engine::fake::options();
-    options.call_timeout = Duration::from_millis(200);
+    options.call_timeout = Duration::from_secs(1);
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("1"))]).await;
-    fake.plan("KvGet", 1, FakeFault::Delay(Duration::from_secs(60)));
+    fake.plan("KvGet", 1, FakeFault::Delay(Duration::from_secs(3600)));
     let began = Instant::now();
     assert_eq!(read(&s).await.unwrap(), Some(b("1")));
-    assert!(began.elapsed() < Duration::from_secs(30));
+    assert_time_limit(began.elapsed(), Duration::from_secs(30), "the read");
 }

@@ -335,7 +335,7 @@ impl PausedCommit {
     }
 }
 
-const SHORT_TTL: Duration = Duration::from_secs(2);
+const SHORT_TTL: Duration = Duration::from_secs(4);
 
 async fn connect_with_short_ttl(served: &RestartableStoreServer) -> Arc<TikvStore> {
     let short = TikvOptions {

@@ -20,7 +20,7 @@ async fn increments_survive_restarts() {
         workers.push(tokio::spawn(async move {
             let key = format!("a{w}");
             let mut expected = 0u64;
-            while !stop.is_cancelled() {
+            while !stop.is_cancelled() || expected <= 10 {
                 let start_ts = store.begin_timestamp().await.unwrap();
                 let now = store.get(key.as_bytes(), start_ts).await.unwrap();
                 let now: u64 = now.map_or(0, |v| String::from_utf8_lossy(&v).parse().unwrap());
@@ -43,7 +43,6 @@ async fn increments_survive_restarts() {
                     Err(e) => panic!("worker {w}: {e}"),
                 }
             }
-            expected
         }));
     }
     for pause_ms in [0, 300, 1500] {
@@ -53,7 +52,10 @@ async fn increments_survive_restarts() {
     tokio::time::sleep(Duration::from_millis(500)).await;
     stop.cancel();
     for worker in workers {
-        assert!(worker.await.unwrap() > 10);
+        tokio::time::timeout(Duration::from_secs(120), worker)
+            .await
+            .expect("the worker commits")
+            .unwrap();
     }
 }
 
@@ -80,10 +82,11 @@ async fn scans_ingests_and_locks_handle_a_server_restart() {
 
     let txn = s.begin_timestamp().await.unwrap();
     write(&*s, &[("l", Some("1"))]).await;
+    let for_update_ts = s.timestamp().await.unwrap();
     let lock = |keys: &[&str]| LockRequest {
         start_ts: txn,
         keys: keys.iter().map(b).collect(),
-        for_update_ts: txn.plus(Duration::from_secs(1)),
+        for_update_ts,
         wait: Duration::from_secs(2),
         shared: false,
         keep_on_conflict: false,

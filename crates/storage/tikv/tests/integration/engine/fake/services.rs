@@ -71,6 +71,7 @@ impl Store {
             Some(FakeFault::Refuse(e)) => return Ok(Response::new(refused(e))),
             Some(FakeFault::Fail) => return Err(Status::unavailable("planned: failed")),
             Some(FakeFault::Delay(d)) => tokio::time::sleep(d).await,
+            Some(FakeFault::Hold(ref release)) => release.cancelled().await,
             _ => {}
         }
         let answer = {

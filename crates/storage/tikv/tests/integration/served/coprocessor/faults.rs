@@ -71,7 +71,7 @@ async fn a_region_that_takes_too_long_is_scanned_and_counted_once() {
         .await
         .unwrap();
     let impatient = TikvOptions {
-        retry_time: Duration::from_millis(100),
+        retry_time: Duration::from_secs(1),
         ..options()
     };
     let store: StoreRef = server.connect_with(impatient).await;
