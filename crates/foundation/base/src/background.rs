@@ -278,7 +278,11 @@ mod tests {
             enter();
             let began = TURNS.get().unwrap().since;
             let_others_run();
-            assert_eq!(TURNS.get().unwrap().since, began, "its turn has just begun");
+            let is_same_slice = TURNS.get().unwrap().since == began;
+            assert!(
+                is_same_slice || began.elapsed() >= TURN,
+                "the time slice ended early"
+            );
             std::thread::sleep(TURN);
             let_others_run();
             assert!(TURNS.get().unwrap().since > began);

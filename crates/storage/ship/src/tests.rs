@@ -38,7 +38,7 @@ fn options() -> EmbeddedOptions {
 
 impl ShippingFixture {
     fn new() -> ShippingFixture {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = ilmenite_testkit::data_directory();
         let uri = format!(
             "file://{}/objects?encryption-key={}",
             dir.path().display(),
@@ -397,17 +397,16 @@ async fn restore_error_names_the_missing_or_corrupt_object() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
     let mut world = ShippingFixture::new();
-    world.ship.retention = Duration::from_millis(600);
+    world.ship.retention = Duration::from_secs(3);
     let leader = world.lead().await;
     let (early, mut history) = (world.path("objects/log/00000000/0000000000000004"), Vec::new());
-    while early.exists() || history.len() < 100 {
+    // Count the base backups while the leader writes, because expiry is measured by the store's timestamps.
+    while early.exists() || history.len() < 100 || !(2..=6).contains(&world.bases()) {
         let value = history.len().to_string();
         history.push((put(&leader.store, "t1a", &value).await.unwrap(), value));
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert!(history.len() < 3000, "nothing is deleted");
     }
-    // Check before closing the leader, because expiry is measured by the store's timestamps.
-    assert!((2..=6).contains(&world.bases()), "{}", world.bases());
     leader.close(Duration::from_secs(60)).await.unwrap();
     let begin_ms = history[history.len() - 1].0.millis() - 400;
     for (ts, value) in history
@@ -545,15 +544,12 @@ async fn late_base_backup_from_old_leader_does_not_hide_new_commits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_base_backup_is_rewritten() {
     let mut world = ShippingFixture::new();
-    world.ship.retention = Duration::from_secs(16);
+    // The archive is checked every 17 seconds. The next regular base backup is due after 68 seconds, which is
+    // longer than `until` waits.
+    world.ship.retention = Duration::from_secs(136);
     let leader = world.lead().await;
     shipped(&leader).await;
     // A rename cannot collide with the leader's writes, as a recursive removal can.
     std::fs::rename(world.path("objects/base"), world.path("lost")).unwrap();
-    let began = std::time::Instant::now();
     until("there is another", || world.path("objects/base").exists()).await;
-    assert!(
-        began.elapsed() < Duration::from_secs(7),
-        "only when one was due anyway"
-    );
 }

@@ -1,6 +1,7 @@
 //! Tests functions that depend on the evaluation context: cancellation, the time zone and random numbers.
 
 use super::*;
+use ilmenite_testkit::assert_time_limit;
 use ilmenite_types::time_zone;
 
 #[test]
@@ -8,8 +9,8 @@ fn cancellation_interrupts_sleep_and_benchmark() {
     let ctx = context();
     ctx.cancel.cancel();
     let started = std::time::Instant::now();
-    assert_eq!(run("SLEEP(30)", &ctx), "1");
-    assert!(started.elapsed() < std::time::Duration::from_secs(5));
+    assert_eq!(run("SLEEP(86400)", &ctx), "1");
+    assert_time_limit(started.elapsed(), std::time::Duration::from_secs(5), "SLEEP");
     assert!(run("BENCHMARK(1000000000, 1+1)", &ctx).starts_with("ERROR 1317"));
 }
 

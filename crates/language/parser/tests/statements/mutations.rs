@@ -3,16 +3,17 @@
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{LazyLock, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ilmenite_parser::{LexMode, parse};
+use ilmenite_testkit::assert_time_limit;
 use proptest::prelude::*;
 
 use crate::golden;
 
 /// The parse timeout. Parsing a few hundred tokens takes well under a millisecond, but the machine may be
 /// busy.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 static CORPUS: LazyLock<Vec<String>> = LazyLock::new(|| ilmenite_golden::inputs(&golden(), "parse"));
 
@@ -103,11 +104,13 @@ impl Worker {
 
     /// Returns whether the text parses. Fails if the parser panics or times out.
     fn read(&self, text: &str, mode: LexMode) -> Result<bool, TestCaseError> {
+        let began = Instant::now();
         let sent = self
             .texts
             .send((text.to_owned(), mode))
             .map_err(|e| e.to_string());
         let read = sent.and_then(|()| self.done.recv_timeout(PATIENCE).map_err(|e| e.to_string()));
+        assert_time_limit(began.elapsed(), Duration::from_secs(5), text);
         read.map_err(|e| TestCaseError::fail(format!("{e}, reading: {text}")))
     }
 }

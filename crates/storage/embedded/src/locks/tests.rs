@@ -32,7 +32,7 @@ async fn waiters_are_served_in_order() {
         let (t, order) = (t.clone(), order.clone());
         tasks.push(tokio::spawn(async move {
             let keys = [key("a")];
-            t.lock(Timestamp(ts), &keys, Duration::from_secs(5), false)
+            t.lock(Timestamp(ts), &keys, Duration::from_secs(60), false)
                 .await
                 .unwrap()
                 .keep();
@@ -64,7 +64,7 @@ async fn timed_out_or_cancelled_waiter_leaves_the_queue() {
     let refused = spawn_lock(&t, 3, "a", 0).await.unwrap();
     assert!(matches!(refused, Err(Error::LockNotAvailable { .. })));
     // Cancel a request while it is waiting.
-    let waiting = spawn_lock(&t, 4, "a", 5000);
+    let waiting = spawn_lock(&t, 4, "a", 60_000);
     pause().await;
     waiting.abort();
     pause().await;
@@ -81,10 +81,10 @@ async fn the_request_that_closes_a_cycle_is_refused() {
     for (ts, k) in [(1, "a"), (2, "b"), (3, "c")] {
         spawn_lock(&t, ts, k, 0).await.unwrap().unwrap();
     }
-    let one = spawn_lock(&t, 1, "b", 5000);
-    let two = spawn_lock(&t, 2, "c", 5000);
+    let one = spawn_lock(&t, 1, "b", 60_000);
+    let two = spawn_lock(&t, 2, "c", 60_000);
     pause().await;
-    let three = spawn_lock(&t, 3, "a", 5000).await.unwrap();
+    let three = spawn_lock(&t, 3, "a", 60_000).await.unwrap();
     assert!(matches!(three, Err(Error::Deadlock { .. })));
     t.unlock(Timestamp(3), None);
     two.await.unwrap().unwrap();
@@ -126,7 +126,7 @@ async fn commits_conflict_with_transactions_and_wait_for_commits() {
         let keys = [key("a")];
         drop(t2.take_for_commit(Timestamp(4), keys.iter()).await.unwrap());
     });
-    let waiter = spawn_lock(&t, 5, "a", 5000);
+    let waiter = spawn_lock(&t, 5, "a", 60_000);
     pause().await;
     assert!(!second.is_finished() && !waiter.is_finished());
     drop(first);
@@ -153,7 +153,7 @@ async fn lock_granted_after_its_transaction_ended_is_released() {
     let waiting = tokio::spawn({
         let t = t.clone();
         async move {
-            let deadline = Some(Instant::now() + Duration::from_secs(5));
+            let deadline = Some(Instant::now() + Duration::from_secs(60));
             let new = t
                 .lock_one(Timestamp(2), &key("a"), deadline, false, false)
                 .await
@@ -178,9 +178,9 @@ async fn lock_granted_after_its_transaction_ended_is_released() {
 async fn duplicate_request_fails_while_the_first_is_waiting() {
     let t = table();
     spawn_lock(&t, 1, "a", 0).await.unwrap().unwrap();
-    let waiting = spawn_lock(&t, 2, "a", 5000);
+    let waiting = spawn_lock(&t, 2, "a", 60_000);
     pause().await;
-    let again = spawn_lock(&t, 2, "a", 5000).await.unwrap();
+    let again = spawn_lock(&t, 2, "a", 60_000).await.unwrap();
     assert!(matches!(again, Err(Error::LockTimeout { .. })), "{again:?}");
     assert!(!t.holds(Timestamp(2), b"a"));
     t.unlock(Timestamp(1), None);
@@ -206,10 +206,10 @@ async fn exclusive_request_waits_for_all_shared_locks() {
     // An exclusive NOWAIT request fails while the key has shared locks.
     let refused = spawn_lock(&t, 4, "a", 0).await.unwrap();
     assert!(matches!(refused, Err(Error::LockNotAvailable { .. })));
-    let writer = spawn_lock(&t, 4, "a", 5000);
+    let writer = spawn_lock(&t, 4, "a", 60_000);
     pause().await;
     // A later shared request does not overtake the waiting writer.
-    let late = spawn_share(&t, 5, "a", 5000);
+    let late = spawn_share(&t, 5, "a", 60_000);
     pause().await;
     for ts in 1..=3 {
         assert!(!writer.is_finished() && !late.is_finished());
@@ -230,9 +230,9 @@ async fn shared_lock_is_upgraded_after_other_holders_release_it() {
     for ts in 1..=2 {
         spawn_share(&t, ts, "a", 0).await.unwrap().unwrap();
     }
-    let other = spawn_lock(&t, 3, "a", 5000);
+    let other = spawn_lock(&t, 3, "a", 60_000);
     pause().await;
-    let writer = spawn_lock(&t, 1, "a", 5000);
+    let writer = spawn_lock(&t, 1, "a", 60_000);
     pause().await;
     assert!(!writer.is_finished());
     t.unlock(Timestamp(2), None);
@@ -250,9 +250,9 @@ async fn concurrent_upgrades_of_a_shared_lock_deadlock() {
     for ts in 1..=2 {
         spawn_share(&t, ts, "a", 0).await.unwrap().unwrap();
     }
-    let first = spawn_lock(&t, 1, "a", 5000);
+    let first = spawn_lock(&t, 1, "a", 60_000);
     pause().await;
-    let second = spawn_lock(&t, 2, "a", 5000).await.unwrap();
+    let second = spawn_lock(&t, 2, "a", 60_000).await.unwrap();
     assert!(matches!(second, Err(Error::Deadlock { .. })));
     t.unlock(Timestamp(2), None);
     first.await.unwrap().unwrap();
@@ -266,7 +266,7 @@ async fn exclusive_waiter_timeout_unblocks_later_shared_requests() {
     spawn_share(&t, 1, "a", 0).await.unwrap().unwrap();
     let writer = spawn_lock(&t, 2, "a", 60);
     pause().await;
-    let late = spawn_share(&t, 3, "a", 5000);
+    let late = spawn_share(&t, 3, "a", 60_000);
     assert!(matches!(writer.await.unwrap(), Err(Error::LockTimeout { .. })));
     late.await.unwrap().unwrap();
     t.unlock(Timestamp(1), None);

@@ -93,7 +93,7 @@ async fn write_until(deadline: Instant, s: Arc<EmbeddedStore>, seed: u64) -> u64
     let key = |i: u64| Bytes::from(format!("pA{:04}", i % ROWS));
     let mut random = seed + 1;
     let mut moved = 0u64;
-    while Instant::now() < deadline {
+    while Instant::now() < deadline || moved == 0 {
         random = random
             .wrapping_mul(6364136223846793005)
             .wrapping_add(1442695040888963407);
@@ -137,7 +137,7 @@ async fn write_until(deadline: Instant, s: Arc<EmbeddedStore>, seed: u64) -> u64
 async fn read_until(deadline: Instant, s: Arc<EmbeddedStore>) -> u64 {
     let mut reads = 0;
     let mut before: Option<(Timestamp, Vec<(String, String)>)> = None;
-    while Instant::now() < deadline {
+    while Instant::now() < deadline || reads < 10 {
         let ts = s.timestamp().await.unwrap();
         let rows = scan_all(&*s, KeyRange::prefix(b"pA"), ts, ScanOptions::default()).await;
         let sum: u64 = rows.iter().map(|(_, v)| v.parse::<u64>().unwrap()).sum();

@@ -17,44 +17,36 @@ use ilmenite_store::conformance::mutation;
 /// The environment variable that passes the data directory to the child process.
 const CHILD: &str = "ILMENITE_STORE_TEST_CHILD";
 
-/// The body of the child process for the next test, which commits until it is killed. It does nothing in a
-/// normal test run.
-#[test]
-fn child_commits_until_killed() {
-    let Ok(path) = std::env::var(CHILD) else {
-        return;
-    };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap();
-    runtime.block_on(async {
-        // The partitions cover a dedicated keyspace, and slots that are promoted in some round.
-        let s = Arc::new(EmbeddedStore::open(path, sharing_options(1, 4 << 10)).unwrap());
-        let round = s.begin_timestamp().await.unwrap();
-        let mut tasks = Vec::new();
-        for writer in 0..4 {
-            let s = s.clone();
-            tasks.push(tokio::spawn(async move {
-                for i in 0u32.. {
-                    let key = format!("{round}/{writer}/{i:06}");
-                    let partition = format!("p{}{key}", ['A', 'B', 'C'][i as usize / 20 % 3]);
-                    let ts = write(&s, &[(&key, Some("v")), (&partition, Some("v"))]).await;
-                    // Each line is a single write to the pipe, and acknowledges one commit to the parent
-                    // process.
-                    println!("ack {ts} {key} {partition}");
-                }
-            }));
-        }
-        for task in tasks {
-            task.await.unwrap();
-        }
-    });
+/// Commits until the process is killed.
+async fn commit_until_killed(path: String) {
+    // The partitions cover a dedicated keyspace, and slots that are promoted in some round.
+    let s = Arc::new(EmbeddedStore::open(path, sharing_options(1, 4 << 10)).unwrap());
+    let round = s.begin_timestamp().await.unwrap();
+    let mut tasks = Vec::new();
+    for writer in 0..4 {
+        let s = s.clone();
+        tasks.push(tokio::spawn(async move {
+            for i in 0u32.. {
+                let key = format!("{round}/{writer}/{i:06}");
+                let partition = format!("p{}{key}", ['A', 'B', 'C'][i as usize / 20 % 3]);
+                let ts = write(&s, &[(&key, Some("v")), (&partition, Some("v"))]).await;
+                // Each line is a single write to the pipe, and acknowledges one commit to the parent
+                // process.
+                println!("ack {ts} {key} {partition}");
+            }
+        }));
+    }
+    for task in tasks {
+        task.await.unwrap();
+    }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_acknowledged_commit_survives_kill_9() {
+    // This test starts itself again as its child process.
+    if let Ok(path) = std::env::var(CHILD) {
+        return commit_until_killed(path).await;
+    }
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     let mut acknowledged = Vec::new();
@@ -62,7 +54,7 @@ async fn every_acknowledged_commit_survives_kill_9() {
     for round in 0..rounds(2, 6) as usize {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
-                "tests::faults::child_commits_until_killed",
+                "tests::faults::every_acknowledged_commit_survives_kill_9",
                 "--exact",
                 "--nocapture",
             ])

@@ -105,7 +105,9 @@ async fn lock_on_a_staged_key_waits_for_the_transaction_to_end() {
     });
     // The large transaction requests a key that the waiting transaction holds, which is a deadlock.
     lock(&s, other, "pA2", Duration::ZERO).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    while s.core.transactions.locks.waits().is_empty() && !waiting.is_finished() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
     assert!(!waiting.is_finished());
     let circle = lock(&s, large, "pA2", Duration::from_secs(60)).await;
     assert!(matches!(circle, Err(Error::Deadlock { .. })), "{circle:?}");
@@ -240,13 +242,8 @@ async fn staging_a_key_modified_after_start_ts_is_a_write_conflict() {
 const CHILD: &str = "ILMENITE_STORE_TEST_STAGED";
 const PIECES: usize = 4;
 
-/// The body of the child process for the next test, which stages and commits transactions until it is killed.
-/// It does nothing in a normal test run.
-#[tokio::test]
-async fn child_stages_until_killed() {
-    let Ok(path) = std::env::var(CHILD) else {
-        return;
-    };
+/// Stages and commits transactions until the process is killed.
+async fn stage_until_killed(path: String) {
     let s = EmbeddedStore::open(path, test_options()).unwrap();
     loop {
         let large = s.begin_timestamp().await.unwrap();
@@ -262,13 +259,17 @@ async fn child_stages_until_killed() {
 
 #[tokio::test]
 async fn large_transactions_stay_atomic_after_kill_9() {
+    // This test starts itself again as its child process.
+    if let Ok(path) = std::env::var(CHILD) {
+        return stage_until_killed(path).await;
+    }
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     let mut acknowledged = Vec::new();
     for round in 0..rounds(3, 6) as usize {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
-                "tests::staged::child_stages_until_killed",
+                "tests::staged::large_transactions_stay_atomic_after_kill_9",
                 "--exact",
                 "--nocapture",
             ])

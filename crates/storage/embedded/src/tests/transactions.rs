@@ -185,7 +185,7 @@ async fn pessimistic_locks_are_held_until_the_transaction_ends() {
     // The second transaction waits until the first commits, and then gets a write conflict because the value
     // has changed.
     let waiting = tokio::spawn(async move {
-        let outcome = two.lock(vec!["a".into()], now, Duration::from_secs(5)).await;
+        let outcome = two.lock(vec!["a".into()], now, Duration::from_secs(60)).await;
         (two, outcome)
     });
     tokio::time::sleep(Duration::from_millis(30)).await;

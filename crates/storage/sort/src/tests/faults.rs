@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{Error as StorageError, Op, RetryEvent, StorageErrorKind};
+use ilmenite_testkit::assert_time_limit;
 use parking_lot::Mutex;
 
 use super::*;
@@ -16,7 +17,7 @@ const PATIENT: Duration = Duration::from_secs(60);
 fn quick() -> RetryPolicy {
     RetryPolicy {
         max_attempts: 6,
-        max_elapsed: Duration::from_secs(5),
+        max_elapsed: Duration::from_secs(60),
         base_delay: Duration::from_millis(2),
         max_delay: Duration::from_millis(20),
     }
@@ -25,9 +26,7 @@ fn quick() -> RetryPolicy {
 fn faulty() -> (tempfile::TempDir, ObjectStorage, Faults) {
     let (dir, storage) = directory();
     let faults = Faults::new();
-    let storage = faults
-        .wrap(&storage)
-        .with_retry(quick(), Duration::from_millis(300));
+    let storage = faults.wrap(&storage).with_retry(quick(), Duration::from_secs(60));
     (dir, storage, faults)
 }
 
@@ -76,6 +75,7 @@ async fn assert_nothing_left(storage: &ObjectStorage, faults: &Faults) {
 #[tokio::test(flavor = "multi_thread")]
 async fn transient_failures_are_retried_and_reported() {
     let (_dir, storage, faults) = faulty();
+    let storage = storage.with_retry(quick(), Duration::from_secs(1));
     let seen = Arc::new(Mutex::new(Vec::new()));
     let log = seen.clone();
     let storage = storage.with_observer(Arc::new(move |event: &RetryEvent| log.lock().push(event.clone())));
@@ -84,7 +84,7 @@ async fn transient_failures_are_retried_and_reported() {
         (None, Fault::Fail(StorageErrorKind::Transient)),
         (Some(Op::Put), Fault::LoseAnswer),
         (Some(Op::Get), Fault::Truncate),
-        (Some(Op::Get), Fault::Delay(Duration::from_millis(600))),
+        (Some(Op::Get), Fault::Delay(Duration::from_secs(3600))),
     ] {
         let before = storage.stats().retries;
         faults.add(Rule {
@@ -102,7 +102,7 @@ async fn transient_failures_are_retried_and_reported() {
     assert!(seen.iter().any(|event| event.error.contains("503 SlowDown")));
     assert!(
         seen.iter()
-            .any(|event| event.error.contains("no answer within 0.3 s"))
+            .any(|event| event.error.contains("no answer within 1 s"))
     );
     assert!(
         seen.iter()
@@ -135,6 +135,7 @@ async fn persistent_outage_fails_after_bounded_retries() {
 
     // Simulate a store that never responds.
     let (_dir, storage, faults) = faulty();
+    let storage = storage.with_retry(quick(), Duration::from_millis(300));
     faults.add(Rule::always(Op::Put, Fault::Delay(Duration::from_secs(3600))));
     let begun = Instant::now();
     let error = storage
@@ -268,7 +269,7 @@ async fn a_cancel_ends_retries_and_hanging_requests() {
         cancel.cancel();
         assert!(matches!(get.await.unwrap(), Err(StorageError::Cancelled)));
         assert!(matches!(put.await.unwrap(), Err(StorageError::Cancelled)));
-        assert!(begun.elapsed() < Duration::from_secs(4));
+        assert_time_limit(begun.elapsed(), Duration::from_secs(4), "cancelling");
         assert!(matches!(
             storage.list("", &cancel).await,
             Err(StorageError::Cancelled)

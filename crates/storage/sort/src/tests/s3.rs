@@ -7,6 +7,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use ilmenite_base::ErrorClass;
 use ilmenite_objstore::{Error as StorageError, Op, StorageErrorKind};
+use ilmenite_testkit::assert_time_limit;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::SimpleAuth;
 use s3s::path::S3Path;
@@ -181,7 +182,7 @@ async fn abandoned_run_leaves_no_unlisted_upload_parts() {
         }
     }
     let begun = Instant::now();
-    while storage.stats().bytes_out == 0 && begun.elapsed() < Duration::from_secs(20) {
+    while storage.stats().bytes_out == 0 && begun.elapsed() < Duration::from_secs(60) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // Simulate a crash by skipping the writer's destructor.
@@ -221,10 +222,7 @@ async fn bad_bucket_or_credentials_report_the_s3_error_message() {
         let storage = ObjectStorage::from_uri(&server.uri(bucket, key_id, secret)).unwrap();
         let begun = Instant::now();
         let error = storage.probe(&token()).await.unwrap_err();
-        assert!(
-            begun.elapsed() < Duration::from_secs(5),
-            "a wrong answer is no reason to retry"
-        );
+        assert_time_limit(begun.elapsed(), Duration::from_secs(5), "the rejected probe");
         let text = format!("{error} {error:?}");
         assert!(text.contains(words), "{text}");
         assert_no_secret(&text);
@@ -271,7 +269,7 @@ async fn refused_connection_is_a_prompt_transient_error() {
     let storage = ObjectStorage::from_uri(&uri).unwrap();
     let begun = Instant::now();
     let error = storage.probe(&token()).await.unwrap_err();
-    assert!(begun.elapsed() < Duration::from_secs(15));
+    assert_time_limit(begun.elapsed(), Duration::from_secs(15), "the probe");
     assert_eq!(error.class(), ErrorClass::Transient, "{error}");
     assert!(
         error.to_string().to_lowercase().contains("connection refused"),

@@ -40,7 +40,7 @@ async fn transfer(store: &StoreRef, mode: TxnMode) -> Result<()> {
         TxnMode::Pessimistic => {
             let now = store.timestamp().await?;
             let keys = vec![from.clone(), to.clone()];
-            txn.lock(keys, now, Duration::from_secs(5)).await?
+            txn.lock(keys, now, Duration::from_secs(60)).await?
         }
     };
     let [a, b]: [Option<Bytes>; 2] = read.try_into().unwrap();

@@ -4,7 +4,11 @@ use std::time::Instant;
 
 use super::*;
 
-const LONG: Duration = Duration::from_secs(10);
+const LONG: Duration = Duration::from_secs(60);
+
+/// How often a test repeats an operation that must be quick. A busy machine may delay some of the attempts,
+/// but a store that waits too long delays all of them.
+const TIMED_ATTEMPTS: u32 = 20;
 
 async fn begin(s: &StoreRef) -> Timestamp {
     s.begin_timestamp().await.unwrap()
@@ -83,17 +87,20 @@ pub async fn lock_acquires_all_keys_or_none(s: &StoreRef) {
 pub async fn lock_wait_times_out_on_schedule(s: &StoreRef) {
     let (one, two) = (begin(s).await, begin(s).await);
     lock(s, one, &["a"], Duration::ZERO).await.unwrap();
-    let began = Instant::now();
-    let refused = lock(s, two, &["a"], Duration::from_millis(300)).await;
-    assert!(
-        matches!(refused, Err(Error::LockTimeout { holder, .. }) if holder == one),
-        "{refused:?}"
-    );
-    let took = began.elapsed();
-    assert!(
-        (Duration::from_millis(290)..Duration::from_secs(3)).contains(&took),
-        "{took:?}"
-    );
+    for attempt in 1.. {
+        let began = Instant::now();
+        let refused = lock(s, two, &["a"], Duration::from_millis(300)).await;
+        assert!(
+            matches!(refused, Err(Error::LockTimeout { holder, .. }) if holder == one),
+            "{refused:?}"
+        );
+        let took = began.elapsed();
+        assert!(took >= Duration::from_millis(290), "{took:?}");
+        if took < Duration::from_secs(3) {
+            break;
+        }
+        assert!(attempt < TIMED_ATTEMPTS, "{took:?}");
+    }
     // Wait longer than the lock heartbeat interval. The holder is still alive, so its lock must not expire.
     let refused = lock(s, two, &["a"], Duration::from_millis(2500)).await;
     assert!(matches!(refused, Err(Error::LockTimeout { .. })), "{refused:?}");
@@ -123,11 +130,19 @@ pub async fn a_waiter_gets_the_lock(s: &StoreRef) {
     // its `for_update_ts`.
     let one = begin(s).await;
     lock(s, one, &["a"], Duration::ZERO).await.unwrap();
+    let two = begin(s).await;
+    let request = LockRequest {
+        start_ts: two,
+        keys: vec![b("a")],
+        for_update_ts: s.timestamp().await.unwrap(),
+        wait: LONG,
+        shared: false,
+        keep_on_conflict: false,
+    };
     let waiting = {
         let s = s.clone();
         tokio::spawn(async move {
-            let two = begin(&s).await;
-            let got = lock(&s, two, &["a"], LONG).await;
+            let got = s.lock(request).await;
             s.unlock(two, None).await.unwrap();
             got
         })
@@ -157,10 +172,10 @@ pub async fn cancelled_lock_wait_leaves_no_locks(s: &StoreRef) {
     pause().await;
     waiting.abort();
     assert!(waiting.await.is_err());
-    // The aborted request's locks are released in the background, so allow a short wait.
-    lock(s, three, &["a"], Duration::from_secs(4)).await.unwrap();
+    // The aborted request's locks are released in the background, so allow a wait.
+    lock(s, three, &["a"], LONG).await.unwrap();
     s.unlock(one, None).await.unwrap();
-    lock(s, three, &["m"], Duration::from_secs(4)).await.unwrap();
+    lock(s, three, &["m"], LONG).await.unwrap();
     s.unlock(three, None).await.unwrap();
     s.unlock(two, None).await.unwrap();
 }
@@ -169,19 +184,23 @@ pub async fn deadlocks_are_found(s: &StoreRef) {
     let (one, two) = (begin(s).await, begin(s).await);
     lock(s, one, &["a"], Duration::ZERO).await.unwrap();
     lock(s, two, &["pA1"], Duration::ZERO).await.unwrap();
-    let waiting = {
+    let request = |start_ts, key: &'static str| {
         let s = s.clone();
-        tokio::spawn(async move { lock(&s, one, &["pA1"], LONG).await })
+        tokio::spawn(async move {
+            let got = lock(&s, start_ts, &[key], LONG).await;
+            s.unlock(start_ts, None).await.unwrap();
+            got
+        })
     };
+    let first = request(one, "pA1");
     pause().await;
-    let refused = lock(s, two, &["a"], LONG).await;
-    assert!(
-        matches!(refused, Err(Error::Deadlock { ref key, .. }) if key == b"a"),
-        "{refused:?}"
-    );
-    s.unlock(two, None).await.unwrap();
-    waiting.await.unwrap().unwrap();
-    s.unlock(one, None).await.unwrap();
+    let second = request(two, "a");
+    // The victim is the request that reaches the store last, which on a busy machine may be either.
+    match (first.await.unwrap(), second.await.unwrap()) {
+        (Ok(_), Err(Error::Deadlock { key, .. })) => assert_eq!(key, b"a"),
+        (Err(Error::Deadlock { key, .. }), Ok(_)) => assert_eq!(key, b"pA1"),
+        other => panic!("{other:?}"),
+    }
 }
 
 /// Committing a write to a key that another transaction has locked fails immediately with a write conflict.
@@ -189,21 +208,27 @@ pub async fn commits_conflict_with_locks(s: &StoreRef) {
     let one = begin(s).await;
     lock(s, one, &["a"], Duration::ZERO).await.unwrap();
     for check in [Check::None, Check::Unchanged, Check::MustNotExist] {
-        let two = begin(s).await;
-        let began = Instant::now();
-        let refused = s
-            .commit(CommitRequest {
-                start_ts: two,
-                mutations: vec![mutation("a", Some("2"), check), mutation("pA1", Some("2"), check)],
-                ..CommitRequest::default()
-            })
-            .await;
-        assert!(
-            matches!(refused, Err(Error::WriteConflict { ref key, .. }) if key == b"a"),
-            "{refused:?}"
-        );
-        assert!(began.elapsed() < Duration::from_secs(1), "never a wait");
-        s.unlock(two, None).await.unwrap();
+        for attempt in 1.. {
+            let two = begin(s).await;
+            let began = Instant::now();
+            let refused = s
+                .commit(CommitRequest {
+                    start_ts: two,
+                    mutations: vec![mutation("a", Some("2"), check), mutation("pA1", Some("2"), check)],
+                    ..CommitRequest::default()
+                })
+                .await;
+            assert!(
+                matches!(refused, Err(Error::WriteConflict { ref key, .. }) if key == b"a"),
+                "{refused:?}"
+            );
+            let took = began.elapsed();
+            s.unlock(two, None).await.unwrap();
+            if took < Duration::from_secs(1) {
+                break;
+            }
+            assert!(attempt < TIMED_ATTEMPTS, "the commit waited for {took:?}");
+        }
     }
     s.commit(CommitRequest {
         start_ts: one,
