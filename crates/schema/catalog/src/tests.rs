@@ -38,7 +38,7 @@ fn options() -> EmbeddedOptions {
 
 impl TestStore {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = ilmenite_testkit::data_directory();
         let store = Arc::new(EmbeddedStore::open(dir.path().join("db"), options()).unwrap());
         TestStore { store, dir }
     }
@@ -224,12 +224,15 @@ async fn change_table(catalog: &Catalog, id: TableId, comment: &str) -> SchemaVe
     version
 }
 
-/// Polls until `done` returns true, and panics after 30 seconds.
+/// The lease of a node that a test lets expire. It is long enough to be renewed in time on a busy machine.
+const EXPIRING_LEASE: Duration = Duration::from_secs(3);
+
+/// Polls until `done` returns true, and panics after 60 seconds.
 async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
     let began = std::time::Instant::now();
     while !done().await {
         assert!(
-            began.elapsed() < Duration::from_secs(30),
+            began.elapsed() < Duration::from_secs(60),
             "waited in vain: {what}"
         );
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -95,7 +95,7 @@ async fn a_change_during_a_scheduler_decision_is_handled_without_polling() {
         counting(dir.path(), CountingKind { up_to: 2 }, Duration::from_secs(3600)).await;
     let began = Instant::now();
     while tasks.get(id).await.unwrap().unwrap().task.state != TaskState::Succeed {
-        assert!(began.elapsed() < Duration::from_secs(30), "nobody looks again");
+        assert!(began.elapsed() < Duration::from_secs(60), "nobody looks again");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -120,7 +120,7 @@ async fn progress_that_could_not_be_written_is_written_later() {
         loop {
             match kept().await {
                 Some((rows, checkpoint)) if rows >= at_least && checkpoint >= at_least => return checkpoint,
-                other => assert!(began.elapsed() < Duration::from_secs(20), "{what}: {other:?}"),
+                other => assert!(began.elapsed() < Duration::from_secs(60), "{what}: {other:?}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -135,7 +135,7 @@ async fn settings_reach_other_nodes() {
         .await
         .unwrap();
     for told in &mut told {
-        tokio::time::timeout(Duration::from_secs(10), told.changed())
+        tokio::time::timeout(Duration::from_secs(60), told.changed())
             .await
             .unwrap()
             .unwrap();

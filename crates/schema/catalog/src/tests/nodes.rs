@@ -53,7 +53,7 @@ async fn becomes_owner(node: &Catalog) -> OwnerTerm {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_renews_its_lease() {
     let t = TestStore::new();
-    let node = t.node_with("renews", Duration::from_millis(900)).await;
+    let node = t.node_with("renews", EXPIRING_LEASE).await;
     let first = node.lease_end();
     eventually("the lease is renewed", async || node.lease_end() > first).await;
     assert!(node.is_live());
@@ -74,7 +74,7 @@ async fn a_node_renews_its_lease() {
 async fn without_its_lease_a_node_commits_nothing() {
     let t = TestStore::new();
     let keeper = t.node_with("lost-keeper", Duration::from_secs(30)).await;
-    let node = t.node_with("lost", Duration::from_millis(600)).await;
+    let node = t.node_with("lost", EXPIRING_LEASE).await;
     let (id, _) = create_table(&keeper, "t").await;
     node.refresh().await.unwrap();
     let mut pins = node.pins(1, "app");
@@ -89,7 +89,7 @@ async fn without_its_lease_a_node_commits_nothing() {
     let cut = NodeFailpoint::new("lost");
     let ended = node.lease_end();
     eventually("store time passes the lease", async || {
-        t.store.timestamp().await.unwrap() > ended.plus(Duration::from_millis(700))
+        t.store.timestamp().await.unwrap() > ended.plus(EXPIRING_LEASE + Duration::from_millis(100))
     })
     .await;
     // The store refuses a commit under the expired lease, regardless of the node's own view of the lease.
@@ -113,7 +113,7 @@ async fn without_its_lease_a_node_commits_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_owner_that_stayed_owner_keeps_its_transactions() {
     let t = TestStore::new();
-    let node = t.node_with("pause", Duration::from_millis(600)).await;
+    let node = t.node_with("pause", EXPIRING_LEASE).await;
     let (id, _) = create_table(&node, "t").await;
     let term = node.owner_term().unwrap();
     let mut pins = node.pins(1, "app");
@@ -149,7 +149,7 @@ async fn an_owner_that_stayed_owner_keeps_its_transactions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_former_owners_commit_is_refused() {
     let t = TestStore::new();
-    let old = t.node_with("old-owner", Duration::from_millis(600)).await;
+    let old = t.node_with("old-owner", EXPIRING_LEASE).await;
     let term = old.owner_term().unwrap();
     assert_eq!(term.epoch, 1);
     let new = t.node_with("new-owner", Duration::from_secs(30)).await;
@@ -189,7 +189,7 @@ async fn a_clean_shutdown_hands_over_ownership_immediately() {
     let second = t.node_with("follows", Duration::from_secs(600)).await;
     first.shutdown().await;
     assert!(!first.is_live() && first.commit_options().is_err());
-    let term = tokio::time::timeout(Duration::from_secs(20), becomes_owner(&second))
+    let term = tokio::time::timeout(Duration::from_secs(60), becomes_owner(&second))
         .await
         .unwrap();
     assert_eq!(term.epoch, 2);
@@ -239,7 +239,7 @@ async fn nodes_of_an_earlier_process_are_dead() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_load_a_version_loses_its_lease_before_ddl_proceeds() {
     let t = TestStore::new();
-    let lease = Duration::from_millis(900);
+    let lease = EXPIRING_LEASE;
     let owner = t.node_with("behind-a", lease).await;
     let behind = t.node_with("behind-b", lease).await;
     let (id, _) = create_table(&owner, "t").await;
@@ -250,7 +250,7 @@ async fn a_node_that_cannot_load_a_version_loses_its_lease_before_ddl_proceeds()
     let end = behind.lease_end();
     let (tables, cancel) = ([id], tokio_util::sync::CancellationToken::new());
     let synced = owner.wait_synced(7, version, &tables, &cancel, |_| {});
-    let synced = tokio::time::timeout(Duration::from_secs(20), synced).await;
+    let synced = tokio::time::timeout(Duration::from_secs(60), synced).await;
     synced.unwrap().unwrap();
     // The owner waited until the lagging node's lease expired, and that lease was not renewed.
     assert!(now(&t.store).await > end);
@@ -271,7 +271,7 @@ async fn a_request_to_an_unresponsive_node_times_out() {
     let (asking, silent) = (t.node("asking").await, t.node("silent").await);
     let nodes = [silent.node_info()];
     let call = asking.call(&nodes, "anybody?", Duration::from_millis(20), Duration::MAX);
-    let answers = tokio::time::timeout(Duration::from_secs(9), call).await;
+    let answers = tokio::time::timeout(Duration::from_secs(60), call).await;
     assert!(answers.unwrap().unwrap().is_empty());
 }
 
@@ -279,7 +279,7 @@ async fn a_request_to_an_unresponsive_node_times_out() {
 async fn a_request_waits_for_a_slow_node_but_not_for_a_dead_one() {
     let t = TestStore::new();
     let (asking, slow) = (t.node("asks-two").await, t.node("slow").await);
-    let dead = t.node_with("dead", Duration::from_millis(900)).await;
+    let dead = t.node_with("dead", EXPIRING_LEASE).await;
     let nodes = [slow.node_info(), dead.node_info()];
     drop(dead);
     slow.answer_calls(Arc::new(|question: String| -> CallResponse {

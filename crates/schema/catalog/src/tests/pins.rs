@@ -1,5 +1,7 @@
 use std::time::Instant;
 
+use ilmenite_testkit::assert_time_limit;
+
 use super::*;
 
 fn pins(node: &Catalog, connection: u64, statement: &str) -> TransactionPins {
@@ -148,5 +150,5 @@ async fn pinning_is_cheap() {
     // The time limit only catches gross regressions, because the test may run unoptimized and concurrently
     // with other tests.
     let bound = if cfg!(debug_assertions) { 20_000 } else { 1_000 };
-    assert!(best < Duration::from_nanos(bound), "{best:?}");
+    assert_time_limit(best, Duration::from_nanos(bound), "a transaction with one pin");
 }

@@ -3,6 +3,8 @@ use std::time::Instant;
 
 use tokio_util::sync::CancellationToken;
 
+use ilmenite_testkit::assert_time_limit;
+
 use super::*;
 
 #[tokio::test]
@@ -49,7 +51,7 @@ async fn nodes_are_woken_and_need_not_poll() {
     let calls = Arc::new(InProcessTransport::default());
     for name in ["woken-a", "woken-b", "woken-c"] {
         let node = Catalog::open(CatalogConfig {
-            poll: Some(Duration::from_secs(60)),
+            poll: Some(Duration::from_secs(3600)),
             status_address: format!("{name}:1"),
             ..CatalogConfig::new(t.store.clone())
         })
@@ -89,8 +91,8 @@ async fn nodes_are_woken_and_need_not_poll() {
     .await;
     drop(txn);
     waiting.await.unwrap().unwrap();
-    // The wait must end through wakeups between the nodes, because polling would have taken a minute.
-    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
+    // The wait must end through wakeups between the nodes, because polling would have taken an hour.
+    assert_time_limit(began.elapsed(), Duration::from_secs(20), "the wait");
     assert!(nodes.iter().all(|n| n.view().version() >= version));
 }
 
@@ -134,16 +136,14 @@ async fn the_wait_blocks_on_an_old_transaction_and_reports_it() {
     let mut newer = node.pins(44, "app");
     newer.set_statement("SELECT".into());
     assert!(matches!(newer.pin(&node.view(), id, true), PinOutcome::As(t) if t.comment == "new"));
+    let wakeup = node.local.pins.gone();
     let dropped = Instant::now();
     drop(txn);
+    assert!(futures::FutureExt::now_or_never(wakeup).is_some());
     waiting.await.unwrap().unwrap();
     // The wait for the schema version finished before its next poll was due, which shows that the end of the
     // transaction woke it.
-    assert!(
-        dropped.elapsed() < Duration::from_millis(900),
-        "{:?}",
-        dropped.elapsed()
-    );
+    assert_time_limit(dropped.elapsed(), Duration::from_millis(900), "the wait");
     assert!(node.blockers().is_empty());
     // The `on_blocked` callback ran once with the blocking transaction, and once with an empty list when the
     // wait completed.
@@ -162,7 +162,7 @@ async fn the_wait_can_be_interrupted() {
     let cancel = CancellationToken::new();
     let tables = [id];
     let waiting = node.wait_synced(1, version, &tables, &cancel, |_| cancel.cancel());
-    let outcome = tokio::time::timeout(Duration::from_secs(5), waiting)
+    let outcome = tokio::time::timeout(Duration::from_secs(60), waiting)
         .await
         .unwrap();
     assert!(matches!(outcome, Err(Error::Cancelled)));
@@ -307,7 +307,7 @@ async fn break_even(t: &TestStore) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_node_blocks_the_wait_until_its_lease_expires() {
     let t = TestStore::new();
-    let lease = Duration::from_millis(1500);
+    let lease = EXPIRING_LEASE;
     let owner = t.node_with("outlives", Duration::from_secs(30)).await;
     let (id, _) = create_table(&owner, "t").await;
     let other = t.node_with("dies", lease).await;

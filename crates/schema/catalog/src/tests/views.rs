@@ -1,6 +1,8 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use ilmenite_testkit::assert_time_limit;
+
 use super::*;
 
 /// Makes one random schema change, as a DDL job would.
@@ -222,5 +224,5 @@ async fn two_thousand_tables_load_within_a_second() {
         assert_eq!(view.table_count(), 2000);
     }
     println!("2000 tables in {best:?}");
-    assert!(best < Duration::from_secs(1), "{best:?}");
+    assert_time_limit(best, Duration::from_secs(1), "loading 2,000 tables");
 }

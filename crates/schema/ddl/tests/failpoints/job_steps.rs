@@ -16,7 +16,10 @@ use crate::common::*;
 async fn persistently_failing_step_is_reported_and_fails_the_job() {
     let _turn = TURN.lock().await;
     let dir = data_directory();
-    let node = Node::open(dir.path()).await;
+    // The retries must last long enough for the test to see one.
+    let mut options = Options::default();
+    (options.retry.base_delay, options.retry.max_delay) = (Duration::from_secs(1), Duration::from_secs(1));
+    let node = Node::open_with(dir.path(), options).await;
     node.create(plain("t")).await;
     node.insert("t", &[row(1, Some(1), "x"), row(2, Some(2), "y")])
         .await;
@@ -24,7 +27,7 @@ async fn persistently_failing_step_is_reported_and_fails_the_job() {
     let id = node
         .submit(alter("t", vec![add(key("k", &["a"]))]), JobSettings::default())
         .await;
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
     let retry = loop {
         if let Some(retry) = node.ddl.job(id).await.unwrap().unwrap().retry {
             break retry;
@@ -55,13 +58,14 @@ async fn resume_during_snapshot_release_continues_without_a_restart() {
     let _turn = TURN.lock().await;
     let dir = data_directory();
     let options = Options {
-        pause_hold: Duration::from_millis(1500),
+        pause_hold: Duration::from_secs(5),
         ..Default::default()
     };
     let node = Node::open_with(dir.path(), options).await;
     node.create(plain("t")).await;
-    node.insert("t", &(0..2000).map(|i| row(i, Some(i), "x")).collect::<Vec<_>>())
-        .await;
+    // The build needs several batches to stall, because the speed limit admits the first one.
+    let rows: Vec<_> = (0..20_000).map(|i| row(i, Some(i), "x")).collect();
+    node.insert("t", &rows).await;
     let slow = JobSettings {
         max_write_speed_bytes: 1024,
         ..Default::default()
@@ -106,8 +110,9 @@ async fn admin_command_succeeds_if_its_commit_of_unknown_outcome_was_applied() {
     let dir = data_directory();
     let node = Node::open(dir.path()).await;
     node.create(plain("t")).await;
-    node.insert("t", &(0..2000).map(|i| row(i, Some(i), "x")).collect::<Vec<_>>())
-        .await;
+    // The build needs several batches to stall, because the speed limit admits the first one.
+    let rows: Vec<_> = (0..20_000).map(|i| row(i, Some(i), "x")).collect();
+    node.insert("t", &rows).await;
     let slow = JobSettings {
         max_write_speed_bytes: 1,
         ..Default::default()

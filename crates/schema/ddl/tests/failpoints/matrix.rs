@@ -54,6 +54,10 @@ const ELSEWHERE: [&str; 5] = [
 /// a cancel succeeding together with the job that it cancels.
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
 async fn random_sample_of_the_failpoint_matrix_passes() {
+    // `run::kill` starts this test again as its child process.
+    if let Ok(cell) = std::env::var(run::CHILD) {
+        return run::run_child(&cell).await;
+    }
     let _turn = TURN.lock().await;
     let mut rng = StdRng::seed_from_u64(seed());
     let named: Option<Vec<Cell>> = std::env::var("ILMENITE_TEST_CELLS").ok().map(|names| {
@@ -85,11 +89,11 @@ macro_rules! whole {
 }
 
 whole! {
-    whole_matrix_over_an_empty_table: Size::Empty,
+    soak_whole_matrix_over_an_empty_table: Size::Empty,
         "soak test (minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
-    whole_matrix_over_a_small_table: Size::Small,
+    soak_whole_matrix_over_a_small_table: Size::Small,
         "soak test (ten minutes): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
-    whole_matrix_over_a_large_table: Size::Large,
+    soak_whole_matrix_over_a_large_table: Size::Large,
         "soak test (half an hour): cargo test --release -p ilmenite-ddl whole_matrix -- --ignored --nocapture";
 }
 
@@ -111,12 +115,6 @@ async fn whole_matrix(size: Size) {
         .collect();
     println!("passed by no undisturbed run: {never:?}");
     matrix.run(cells(&counts, 1, &mut rng)).await;
-}
-
-/// The entry point of the child process that `run::kill` starts. It does nothing in a normal test run.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_process_that_is_to_die() {
-    run::die().await;
 }
 
 /// Every failpoint in this crate and in the crates that it builds on must be in the matrix or be explicitly

@@ -10,6 +10,14 @@ use ilmenite_base::pacing::ALL;
 use crate::TURN;
 use crate::common::*;
 
+/// Returns the distinct percentages that were shown while the build read rows.
+fn reading(shown: &[(&str, f64)]) -> Vec<f64> {
+    let of_phase = shown.iter().filter(|(phase, _)| *phase == "read-index");
+    let mut percentages: Vec<f64> = of_phase.map(|(_, percent)| *percent).collect();
+    percentages.dedup();
+    percentages
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn throttled_build_reports_monotonic_progress() {
     let _turn = TURN.lock().await;
@@ -31,7 +39,8 @@ async fn throttled_build_reports_monotonic_progress() {
             let last = shown.last().map_or(0.0, |(_, percent)| *percent);
             assert!(progress.percent >= last, "{last} was shown, then {progress:?}");
             shown.push((progress.phase, progress.percent));
-            if shown.len() > 1 && progress.phase != "read-index" {
+            // Stop throttling as soon as possible, because it also multiplies the delays of a busy machine.
+            if reading(&shown).len() > 2 || (shown.len() > 1 && progress.phase != "read-index") {
                 background::hold_to(ALL);
             }
         }
@@ -43,12 +52,7 @@ async fn throttled_build_reports_monotonic_progress() {
     }
     background::hold_to(ALL);
     node.wait(id).await.unwrap();
-    let mut reading: Vec<f64> = shown
-        .iter()
-        .filter(|(phase, _)| *phase == "read-index")
-        .map(|(_, p)| *p)
-        .collect();
-    reading.dedup();
+    let reading = reading(&shown);
     assert!(
         reading.len() > 2,
         "it stood still while rows were read: {reading:?}"

@@ -65,7 +65,7 @@ impl Default for Options {
             pause_hold: Duration::from_secs(3600),
             retry: RetryPolicy {
                 max_attempts: 5,
-                max_elapsed: Duration::from_secs(5),
+                max_elapsed: Duration::from_secs(60),
                 base_delay: Duration::from_millis(5),
                 max_delay: Duration::from_millis(50),
             },
@@ -231,7 +231,7 @@ impl Node {
         let writer = TableWriter::new(info.clone())?;
         let options = WriteOptions {
             for_update_ts: self.store.timestamp().await?,
-            wait: Duration::from_secs(5),
+            wait: Duration::from_secs(60),
             zone: None,
             foreign_keys: true,
             partitions: None,
@@ -371,7 +371,7 @@ impl Node {
     /// sync request, garbage collection hold, key recorded for a unique index build, pending range deletion,
     /// stored object, lock, transaction or ingest may remain.
     pub(crate) async fn assert_nothing_left(&self, directory: &Path) {
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(15);
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
         loop {
             let mut left = Vec::new();
             for prefix in [

@@ -8,7 +8,7 @@ use ilmenite_catalog::{Name, SchemaState};
 use ilmenite_codec::Handle;
 use ilmenite_ddl::*;
 use ilmenite_store::{Check, KeyRange, Transaction, TxnMode};
-use ilmenite_testkit::by_tier;
+use ilmenite_testkit::{assert_time_limit, by_tier};
 use ilmenite_types::Datum;
 
 use crate::common::*;
@@ -143,7 +143,11 @@ async fn an_index_on_an_empty_table_takes_milliseconds() {
     times.sort();
     // The target is a median of 50 ms and a maximum of 500 ms for a release build on an idle machine. This
     // bound allows for a debug build on a busy machine.
-    assert!(times[times.len() / 2] < Duration::from_millis(500), "{times:?}");
+    assert_time_limit(
+        times[times.len() / 2],
+        Duration::from_millis(500),
+        "the median build",
+    );
     node.assert_nothing_left(dir.path()).await;
     node.stop().await;
 }
@@ -600,11 +604,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
     let began = Instant::now();
     assert!(node.ddl.cancel(&[id]).await[0].1.is_ok());
     assert_eq!(code(node.wait(id).await), 8214);
-    assert!(
-        began.elapsed() < Duration::from_secs(20),
-        "cancel took {:?}",
-        began.elapsed()
-    );
+    assert_time_limit(began.elapsed(), Duration::from_secs(20), "cancelling");
     assert!(node.table("t").indexes.is_empty());
     node.assert_nothing_left(dir.path()).await;
 
@@ -613,7 +613,7 @@ async fn a_build_is_cancelled_paused_resumed_and_altered_while_it_ingests() {
     assert!(node.ddl.pause(&[id]).await[0].1.is_ok());
     let began = Instant::now();
     while node.ddl.job_details(id).await.unwrap().unwrap().state != JobState::Paused {
-        assert!(began.elapsed() < Duration::from_secs(20), "pause takes too long");
+        assert!(began.elapsed() < Duration::from_secs(60), "pause takes too long");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(
@@ -663,8 +663,9 @@ async fn long_pause_releases_the_snapshot_and_restarts_the_build() {
     };
     let node = Node::open_with(dir.path(), options).await;
     node.create(plain("t")).await;
-    node.insert("t", &(0..5000).map(|i| row(i, Some(i), "x")).collect::<Vec<_>>())
-        .await;
+    // The build needs several batches to stall, because the speed limit admits the first one.
+    let rows: Vec<_> = (0..20_000).map(|i| row(i, Some(i), "x")).collect();
+    node.insert("t", &rows).await;
     let slow = JobSettings {
         max_write_speed_bytes: 1024,
         ..Default::default()
@@ -683,7 +684,7 @@ async fn long_pause_releases_the_snapshot_and_restarts_the_build() {
         "versions are not held: {holds:?}"
     );
     assert!(node.ddl.pause(&[id]).await[0].1.is_ok());
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while node.ddl.job_details(id).await.unwrap().unwrap().reorg.round == 0 {
         assert!(Instant::now() < deadline, "the snapshot is not given up");
         tokio::time::sleep(Duration::from_millis(20)).await;

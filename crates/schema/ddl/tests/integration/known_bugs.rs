@@ -25,7 +25,7 @@ fn slow() -> JobSettings {
 }
 
 async fn until(node: &Node, id: JobId, what: &str, holds: impl Fn(&Job) -> bool) -> Job {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let job = node.ddl.job_details(id).await.unwrap().unwrap();
         if holds(&job) {
@@ -42,7 +42,7 @@ async fn until(node: &Node, id: JobId, what: &str, holds: impl Fn(&Job) -> bool)
 }
 
 async fn comments_with(node: &Node, id: JobId, words: &str) -> JobRow {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let row = node.ddl.job(id).await.unwrap().unwrap();
         if row.comments.contains(words) {

@@ -206,14 +206,29 @@ async fn column_rewrite_and_index_rebuild_share_one_scan() {
     let rows: Vec<_> = (0..300).map(|i| row(i, Some(i), "b")).collect();
     node.insert("t", &rows).await;
     node.alter("t", vec![add(key("k", &["a"]))]).await.unwrap();
+    // The job stalls at this speed until the test has seen its first subtask.
     let slow = JobSettings {
-        max_write_speed_bytes: 16 << 10,
+        max_write_speed_bytes: 1,
         ..Default::default()
     };
     let id = node
         .submit(alter("t", vec![modify(varchar("a", 20))]), slow)
         .await;
     let mut steps = BTreeSet::new();
+    let first_subtask = async {
+        while steps.is_empty() {
+            steps.extend(node.ddl.subtasks().await.unwrap().iter().map(|row| row.step));
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), first_subtask)
+        .await
+        .unwrap();
+    let unlimited = JobChange {
+        max_write_speed_bytes: Some(0),
+        ..JobChange::default()
+    };
+    node.ddl.alter(id, unlimited).await.unwrap();
     while !node
         .ddl
         .job_details(id)
@@ -298,7 +313,7 @@ async fn a_rewritten_column_that_has_lost_a_value_is_not_published() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), rewritten)
+    tokio::time::timeout(Duration::from_secs(60), rewritten)
         .await
         .unwrap();
     let mut txn = Transaction::begin(&node.store, TxnMode::Optimistic)

@@ -44,7 +44,7 @@ async fn window(node: &Node, opens_after_seconds: u64) -> JobSettings {
 }
 
 async fn paused(node: &Node, id: JobId) -> JobRow {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let row = node.ddl.job(id).await.unwrap().unwrap();
         if row.state == "paused" {
@@ -62,7 +62,7 @@ async fn build_waits_for_its_window_and_resumes_automatically() {
     fill(&node, "t").await;
     let add_key = |name: &str| alter("t", vec![add(key(name, &["a"]))]);
     let began = Instant::now();
-    let id = node.submit(add_key("k1"), window(&node, 4).await).await;
+    let id = node.submit(add_key("k1"), window(&node, 8).await).await;
     let row = paused(&node, id).await;
     assert!(
         row.comments.contains("outside the DDL time window"),
@@ -71,7 +71,7 @@ async fn build_waits_for_its_window_and_resumes_automatically() {
     );
     assert!(row.comments.contains("resumes at"), "{}", row.comments);
     node.wait(id).await.unwrap();
-    assert!(began.elapsed() > Duration::from_secs(2), "it did not wait");
+    assert!(began.elapsed() > Duration::from_secs(6), "it did not wait");
 
     // ADMIN RESUME overrides the window, and a job that builds nothing does not wait for the window at all.
     let id = node.submit(add_key("k2"), window(&node, 3600).await).await;

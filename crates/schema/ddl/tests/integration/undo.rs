@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ilmenite_alter::{JobChange, JobId, JobOutcome, JobSettings, Result};
+use ilmenite_alter::{JobId, JobOutcome, JobSettings, Result};
 use tempfile::TempDir;
 
 use crate::common::*;
@@ -120,12 +120,14 @@ async fn undo_waits_for_earlier_jobs_and_sees_their_changes() {
     let node = Node::open(dir.path()).await;
     table(&node, &["k"]).await;
     let dropped = drop_it(&node, "k", 3600).await;
-    let slow = JobSettings {
-        max_write_speed_bytes: 512,
-        ..Default::default()
-    };
+    // An open transaction holds the first job in its first step.
+    let mut pins = node.catalog.pins(1, "app");
+    pins.pin(&node.catalog.view(), node.table("t").id, true);
     let build = node
-        .submit(alter("t", vec![add(key("other", &["b"]))]), slow)
+        .submit(
+            alter("t", vec![add(key("other", &["b"]))]),
+            JobSettings::default(),
+        )
         .await;
     let again = node
         .submit(alter("t", vec![add(key("k", &["b"]))]), undoable(0))
@@ -138,11 +140,7 @@ async fn undo_waits_for_earlier_jobs_and_sees_their_changes() {
         waits.comments.contains(&format!("waits for job {build}")),
         "{waits:?}"
     );
-    let faster = JobChange {
-        max_write_speed_bytes: Some(0),
-        ..Default::default()
-    };
-    node.ddl.alter(build, faster).await.unwrap();
+    pins.clear();
     node.wait(again).await.unwrap();
     assert_eq!(node.wait(undo).await.unwrap_err().code(), 1061);
     assert_eq!(

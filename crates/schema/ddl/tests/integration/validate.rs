@@ -44,7 +44,7 @@ async fn write_nulls(node: Arc<Node>, writer: i64, stop: Arc<AtomicBool>, began:
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn column_becomes_not_null_despite_concurrent_null_writes() {
     let mut refused = 0;
-    for _ in 0..4 {
+    for _ in 0..by_tier(40, 4) {
         // The fast tier stops after the first round in which a NULL was rejected.
         if by_tier(refused > 0, false) {
             break;

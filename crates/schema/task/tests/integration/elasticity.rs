@@ -111,7 +111,7 @@ async fn shutdown_hands_subtasks_back_with_their_checkpoints_and_without_a_retry
             .is_some_and(|subtask| subtask.checkpoint.is_some())
     };
     until("both run", has_started).await;
-    first.tasks.shutdown(Duration::from_millis(400)).await;
+    first.tasks.shutdown(Duration::from_secs(4)).await;
     // The subtask that hangs has been dropped, unless this machine is too slow for that time limit.
     first.tasks.shutdown(Duration::from_secs(10)).await;
     let _second = cluster.start(&staying, "work", 2).await;

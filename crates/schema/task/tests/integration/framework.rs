@@ -301,25 +301,26 @@ async fn transient_errors_are_retried_within_bounds_and_shown() {
     assert_eq!(world.end(id).await.state, TaskState::Succeed);
     assert_eq!(world.subtasks(id).await[0].attempt, 4);
 
-    let world = self::world(TestTaskKind::new(|_| {
+    // The second attempt fails only after the retry has been shown.
+    let shown = CancellationToken::new();
+    let gate = shown.clone();
+    let world = self::world(TestTaskKind::new(move |context| {
+        while context.subtask.attempt > 1 && !gate.is_cancelled() && !context.cancel.is_cancelled() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
         Err(TaskError::new(ErrorClass::Transient, "503 for ever"))
     }))
     .await;
     let id = world.submit("503 for ever", json!([1, 0])).await;
-    let never = CancellationToken::new();
-    let mut shown = 0;
-    let watch = world.tasks.watch(id, &never, |status| {
-        shown = shown.max(status.retry.as_ref().map_or(0, |r| r.attempts));
-    });
-    let task = tokio::time::timeout(Duration::from_secs(20), watch)
-        .await
-        .expect("bounded")
-        .unwrap();
+    world.until(id, |s| s.iter().any(|s| s.attempt == 2)).await;
+    let retry = world.tasks.get(id).await.unwrap().unwrap().retry;
+    shown.cancel();
+    let task = world.end(id).await;
     assert_eq!(
         (task.state, task.error.unwrap().message.as_str()),
         (TaskState::Reverted, "503 for ever")
     );
-    assert!(shown >= 1, "the retry was never to be seen");
+    assert!(retry.expect("the retry is shown").attempts >= 1);
 }
 
 /// Non-transient errors, panics and unrequested cancellations revert the task without retries, and keep the

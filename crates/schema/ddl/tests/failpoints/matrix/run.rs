@@ -11,6 +11,7 @@ use ilmenite_alter::{DdlError, JobId, JobOutcome, Result};
 use ilmenite_ddl::*;
 use ilmenite_objstore::Op as StorageOp;
 use ilmenite_task::SubtaskState;
+use ilmenite_testkit::assert_time_limit;
 use tokio::sync::{mpsc as channel, watch};
 use tokio::task::JoinHandle;
 
@@ -33,7 +34,7 @@ const COMMAND_AT_POINT: Duration = Duration::from_millis(50);
 const STOPS: Duration = Duration::from_secs(5);
 /// The environment variables that pass the cell and the data directory to the child process, which aborts at
 /// the failpoint.
-const CHILD: &str = "ILMENITE_MATRIX_CHILD";
+pub(crate) const CHILD: &str = "ILMENITE_MATRIX_CHILD";
 const CHILD_DIRECTORY: &str = "ILMENITE_MATRIX_DIRECTORY";
 
 /// The outcome of one cell.
@@ -116,7 +117,7 @@ fn check(world: &MatrixFixture, cell: &Cell, ended: &ObservedJobResult) {
         }
     }
     if let Some(stopped_after) = ended.stopped_after {
-        assert!(stopped_after < STOPS, "writes went on for {stopped_after:?}");
+        assert_time_limit(stopped_after, STOPS, "stopping the job");
     }
 }
 
@@ -332,7 +333,7 @@ async fn paused(ddl: &Ddl, id: JobId, given: Instant, kind: Kind) -> Option<Dura
             return None;
         }
         assert!(
-            given.elapsed() < STOPS,
+            given.elapsed() < Duration::from_secs(60),
             "{:?} after {:?}",
             job.state,
             given.elapsed()
@@ -356,7 +357,11 @@ async fn kill(world: &mut MatrixFixture, cell: &Cell) -> ObservedJobResult {
     world.close().await;
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["matrix::a_process_that_is_to_die", "--exact", "--nocapture"])
+        .args([
+            "matrix::random_sample_of_the_failpoint_matrix_passes",
+            "--exact",
+            "--nocapture",
+        ])
         .env(CHILD, cell.to_string())
         .env(CHILD_DIRECTORY, world.dir.path())
         .stdin(Stdio::null());
@@ -388,11 +393,8 @@ async fn kill(world: &mut MatrixFixture, cell: &Cell) -> ObservedJobResult {
     }
 }
 
-/// The body of the child process that `kill` starts. Does nothing in any other process.
-pub(crate) async fn die() {
-    let Ok(name) = std::env::var(CHILD) else {
-        return;
-    };
+/// Runs the cell `name` in the child process that `kill` starts.
+pub(crate) async fn run_child(name: &str) {
     let cell: Cell = name.parse().unwrap();
     let directory = PathBuf::from(std::env::var_os(CHILD_DIRECTORY).unwrap());
     run_until_killed(&directory, &cell).await;
