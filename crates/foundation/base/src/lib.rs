@@ -7,6 +7,7 @@
 //! - [`off_the_runtime`], [`lanes`]: running CPU-heavy work without delaying other async tasks.
 //! - [`memory`]: memory accounting, per-client quotas and the process limit.
 //! - [`cpu`], [`disk`], `open_file_limit`: CPU utilization, free disk space and the open file limit.
+//! - [`JsonCodec`]: the JSON encoding of stored types.
 //! - [`metrics`]: Prometheus metric constructors.
 //! - [`redact`]: removes secrets from object storage URIs.
 
@@ -16,6 +17,7 @@ pub mod clock;
 pub mod cpu;
 pub mod disk;
 mod error_class;
+pub mod json;
 pub mod lanes;
 pub mod memory;
 pub mod metrics;
@@ -29,6 +31,7 @@ mod simulated;
 
 pub use blocking::off_the_runtime;
 pub use error_class::ErrorClass;
+pub use json::JsonCodec;
 pub use notifier::{Notifier, Subscription};
 pub use retry::{RetryPolicy, RetryState};
 pub use simulated::{SimulatedEnvironment, simulate};
