@@ -190,7 +190,7 @@ impl TwoPhase {
                         return Err(TxnError::Deadlock {
                             lock_ts: waiting_for,
                             key: (*key).clone(),
-                            circle: self.lock_table().circle(start_ts, waiting_for, key),
+                            circle: self.lock_table().cycle(start_ts, waiting_for, key),
                         });
                     }
                     Err(Error::LockTimeout { holder, .. }) => {
