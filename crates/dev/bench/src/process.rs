@@ -45,10 +45,10 @@ pub(crate) fn free_port() -> Result<u16, String> {
     Ok(address.port())
 }
 
-/// Searches `PATH` and then `places` for a program.
-pub(crate) fn installed(name: &str, places: &[PathBuf]) -> Option<PathBuf> {
+/// Searches `PATH` for a program.
+pub(crate) fn installed(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let dirs = std::env::split_paths(&path).chain(places.iter().cloned());
+    let dirs = std::env::split_paths(&path);
     dirs.map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 

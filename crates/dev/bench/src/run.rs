@@ -201,7 +201,7 @@ impl Bench<'_> {
     }
 
     fn oltp_options(&self) -> Result<OltpOptions, String> {
-        let sysbench = process::installed("sysbench", &[]);
+        let sysbench = process::installed("sysbench");
         Ok(OltpOptions {
             sysbench: sysbench.ok_or("sysbench is not installed (Debian package sysbench)")?,
             rows: self.args.oltp_rows,

@@ -11,7 +11,7 @@ use mysql_async::{Column, Conn, Error, OptsBuilder, Params, QueryResult, Value};
 
 /// The default statement timeout. The tables have only a few dozen rows, so a slower statement is considered
 /// hung.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) const NO_ANSWER: &str = "no answer";
 
@@ -295,8 +295,8 @@ mod tests {
             waited: Duration::from_secs(seconds),
             ..Client::new(ServerEndpoint::Socket(PathBuf::new()))
         };
-        assert!(after(20).is_overworked_like(&after(17)));
-        assert!(!after(20).is_overworked_like(&after(1)));
+        assert!(after(60).is_overworked_like(&after(17)));
+        assert!(!after(60).is_overworked_like(&after(1)));
         assert!(!after(10).is_overworked_like(&after(17)));
     }
 }

@@ -19,7 +19,7 @@
 //! - [`type_pairs`] compares every function on every pair of types with MySQL or MariaDB.
 //! - [`reduce`] minimizes a failing case.
 //! - [`server`] starts the servers, [`client`] sends statements to them, and [`time_zones`] loads time zone
-//!   data into the reference servers.
+//!   data into the reference servers. Other crates start MySQL and MariaDB through [`Mysqld`].
 //!
 //! The techniques come from SQLancer's oracles (ternary logic partitioning, non-optimizing reference engine
 //! construction, differential query plans and differential query execution) and from random query generators.
@@ -52,5 +52,5 @@ pub use history::{HistorySettings, histories};
 pub use programs::{ProgramSettings, programs};
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};
-pub use server::StoreKind;
+pub use server::{Mysqld, StoreKind};
 pub use type_pairs::pairs;

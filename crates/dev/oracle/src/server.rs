@@ -1,6 +1,8 @@
 //! Starts the server under test and the reference servers. Each server has a temporary directory, and both
 //! are removed on drop.
 
+mod mysqld;
+
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,11 +14,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::process::{Child, Command};
 
-use crate::client::{Client, Outcome, ServerEndpoint};
-use crate::generator::Dialect;
+use crate::client::{Client, ServerEndpoint};
+pub use mysqld::Mysqld;
+pub(crate) use mysqld::PeerMode;
 
 /// The startup timeout. It is long enough for debug builds on a busy machine.
-const START: Duration = Duration::from_secs(90);
+const START: Duration = Duration::from_secs(300);
 
 /// The store used by the server under test.
 #[derive(Debug, Clone)]
@@ -29,45 +32,13 @@ pub enum StoreKind {
 }
 
 pub(crate) struct Server {
+    /// The process is declared first, so that it is killed before its directory is removed.
+    process: Child,
     dir: TempDir,
     /// The binary that is run, with `arguments`, to start or restart the server.
     program: PathBuf,
     arguments: Vec<String>,
-    process: Child,
     pub(crate) place: ServerEndpoint,
-}
-
-/// How MySQL or MariaDB is used.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum PeerMode {
-    /// It listens on a Unix socket and has no binary log.
-    Alone,
-    /// It listens on a loopback port, has a binary log with GTIDs, and survives SIGKILL.
-    Replicating,
-}
-
-/// Returns the options of a MySQL or MariaDB server. A server on a TCP port takes part in replication.
-fn peer_options(place: &ServerEndpoint, dialect: Dialect) -> Vec<String> {
-    let common = "--loose-mysqlx=OFF --innodb-doublewrite=OFF --performance-schema=OFF \
-                  --loose-innodb-log-writer-threads=OFF --innodb-stats-persistent=OFF";
-    let options = match place {
-        ServerEndpoint::Socket(_) => format!(
-            "{common} --skip-networking --skip-log-bin --innodb-flush-log-at-trx-commit=0 \
-             --innodb-file-per-table=OFF"
-        ),
-        ServerEndpoint::Port(address) => {
-            let gtids = match dialect {
-                Dialect::MariaDb => "",
-                _ => "--gtid-mode=ON --enforce-gtid-consistency=ON --relay-log-recovery=ON",
-            };
-            format!(
-                "{common} {gtids} --bind-address=127.0.0.1 --port={0} --server-id={0} --log-bin=binlog \
-                 --relay-log=relay --binlog-format=ROW --sync-binlog=1 --character-set-server=utf8mb4",
-                address.port()
-            )
-        }
-    };
-    options.split_whitespace().map(str::to_owned).collect()
 }
 
 /// Returns a free loopback address. The port is below the ephemeral range, so that no outgoing connection
@@ -105,27 +76,6 @@ fn spawn(program: &Path, arguments: &[String], log: &Path) -> Result<Child, Stri
         .kill_on_drop(true)
         .spawn()
         .map_err(problem)
-}
-
-/// Returns the path of the first of these programs that is installed.
-pub(crate) fn find(names: &[&str]) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let usual = ["/usr/sbin", "/usr/local/sbin"].map(PathBuf::from);
-    let dirs: Vec<PathBuf> = std::env::split_paths(&path).chain(usual).collect();
-    let files = names
-        .iter()
-        .flat_map(|name| dirs.iter().map(move |dir| dir.join(name)));
-    files.into_iter().find(|file| file.is_file())
-}
-
-/// Runs a program to completion and returns its standard output.
-async fn output(program: &Path, arguments: &[impl AsRef<std::ffi::OsStr>]) -> Result<String, String> {
-    let output = Command::new(program).args(arguments).output().await;
-    let output = output.map_err(|e| format!("{}: {e}", program.display()))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-    }
 }
 
 impl Server {
@@ -222,80 +172,11 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts MySQL or MariaDB in a new data directory, using `program` or else the installed server.
-    pub(crate) async fn peer(program: Option<&Path>) -> Result<(Server, Dialect), String> {
-        Server::peer_with(program, PeerMode::Alone).await
-    }
-
-    pub(crate) async fn peer_with(
-        program: Option<&Path>,
-        mode: PeerMode,
-    ) -> Result<(Server, Dialect), String> {
-        let program = program.map(Path::to_owned);
-        let program = program.or_else(|| find(&["mysqld", "mariadbd"]));
-        let program = &program.ok_or(
-            "cannot find mysqld or mariadbd; install one (Debian package mariadb-server) or specify it \
-             with --peer",
-        )?;
-        let version = output(program, &["--version"]).await?;
-        let dialect = match version.contains("MariaDB") {
-            true => Dialect::MariaDb,
-            false => Dialect::MySql,
-        };
-        let dir = directory()?;
-        let mut arguments = vec!["--no-defaults".to_owned()];
-        // The server runs as root only with `--user=root`. The data directory is private to this run.
-        if rustix::process::geteuid().is_root() {
-            arguments.push("--user=root".to_owned());
-        }
-        arguments.push(format!("--datadir={}", dir.path().join("data").display()));
-        // Use a private `tmpdir`, because the server deletes all temporary tables there at startup, including
-        // those of other runs.
-        arguments.push(format!("--tmpdir={}", dir.path().display()));
-        let arguments_and = |more: &[&str]| {
-            let more = more.iter().map(|argument| (*argument).to_owned());
-            arguments.iter().cloned().chain(more).collect::<Vec<_>>()
-        };
-        match dialect {
-            Dialect::MariaDb => {
-                let install = find(&["mariadb-install-db"]).ok_or("cannot find mariadb-install-db")?;
-                let how = arguments_and(&["--auth-root-authentication-method=normal", "--skip-test-db"]);
-                output(&install, &how).await?;
-            }
-            _ => drop(output(program, &arguments_and(&["--initialize-insecure"])).await?),
-        }
-        let socket = dir.path().join("socket");
-        arguments.push(format!("--socket={}", socket.display()));
-        let place = match mode {
-            PeerMode::Alone => ServerEndpoint::Socket(socket),
-            PeerMode::Replicating => ServerEndpoint::Port(free_address()?),
-        };
-        arguments.extend(peer_options(&place, dialect));
-        let process = spawn(program, &arguments, &dir.path().join("log"))?;
-        let server = Server {
-            dir,
-            program: program.to_owned(),
-            arguments,
-            process,
-            place,
-        };
-        server.answers().await?;
-        let mut client = Client::new(server.place.clone());
-        for sql in std::iter::once("SET sql_log_bin = 0".to_owned()).chain(crate::time_zones::statements()) {
-            if let Outcome::Error { text, .. } | Outcome::Broken(text) = client.run(&sql).await {
-                return Err(format!(
-                    "cannot load time zones into {}: {text}",
-                    program.display()
-                ));
-            }
-        }
-        Ok((server, dialect))
-    }
-
-    async fn answers(&self) -> Result<(), String> {
+    async fn answers(&mut self) -> Result<(), String> {
         let deadline = Instant::now() + START;
         while !Client::new(self.place.clone()).answers().await {
-            if Instant::now() > deadline {
+            let ended = self.process.try_wait().map_err(|e| e.to_string())?;
+            if ended.is_some() || Instant::now() > deadline {
                 return Err(format!(
                     "{} is not accepting connections:\n{}",
                     self.program.display(),

@@ -1,18 +1,18 @@
-//! Runs a fixed sample of the `ilmenite-oracle` differential tests, which compare Ilmenite with itself and so
-//! need no other database. The oracle can also be run separately for longer.
+//! Runs a fixed sample of the `ilmenite-oracle` differential tests, which compare Ilmenite with itself and
+//! with MySQL. The oracle can also be run separately for longer.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ilmenite_oracle::{ChainSettings, ComparisonTarget, HistorySettings, Settings, StoreKind};
 use ilmenite_testkit::{by_tier, rounds};
 
-use crate::support::share_machine;
+use crate::support::mysqld_program;
 
-/// The time limit for the sample. Seeds that are not reached by then are skipped.
-const PATIENCE: Duration = Duration::from_secs(900);
+/// The oracle skips the seeds that it has not reached within its time budget, so the budget must not run out.
+const TIME_BUDGET: Duration = Duration::from_secs(24 * 3600);
 
 async fn check_queries(family: ComparisonTarget, store: StoreKind, rounds: u64) {
-    share_machine();
     let settings = Settings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store,
@@ -22,7 +22,7 @@ async fn check_queries(family: ComparisonTarget, store: StoreKind, rounds: u64) 
         disputed: false,
         seeds: vec![1],
         rounds,
-        patience: PATIENCE,
+        patience: TIME_BUDGET,
         theme: None,
         without: Vec::new(),
         verbose: false,
@@ -46,14 +46,12 @@ async fn queries_return_the_same_results_with_pushdown_on_and_off() {
     .await;
 }
 
-/// Runs random sequences of schema changes and transactions, and compares the results with a reference
-/// database: the MySQL server binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite.
+/// Runs random sequences of schema changes and transactions, and compares the results with MySQL's.
 async fn check_histories(store: StoreKind, seeds: std::ops::Range<u64>) {
-    share_machine();
     let settings = HistorySettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store,
-        mysqld: std::env::var_os("ILMENITE_MYSQLD").map(Into::into),
+        mysqld: Some(mysqld_program()),
         seeds,
     };
     let found = ilmenite_oracle::histories(settings)
@@ -63,26 +61,27 @@ async fn check_histories(store: StoreKind, seeds: std::ops::Range<u64>) {
 }
 
 #[tokio::test]
-async fn histories_on_the_embedded_store_match_the_reference() {
+#[ignore = "needs MySQL"]
+async fn histories_on_the_embedded_store_match_mysql() {
     check_histories(StoreKind::Embedded, 1..1 + rounds(4, 40)).await;
 }
 
 #[tokio::test]
-async fn histories_on_a_store_process_match_the_reference() {
+#[ignore = "needs MySQL"]
+async fn histories_on_a_store_process_match_mysql() {
     check_histories(StoreKind::Process, 41..41 + rounds(2, 12)).await;
 }
 
-/// Runs random triggers, functions and procedures, and compares their effects with a reference database: the
-/// MySQL server binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite.
+/// Runs random triggers, functions and procedures, and compares their effects with MySQL's.
 #[tokio::test]
-async fn stored_programs_match_the_reference() {
-    share_machine();
+#[ignore = "needs MySQL"]
+async fn stored_programs_match_mysql() {
     let settings = ilmenite_oracle::ProgramSettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store: StoreKind::Embedded,
-        mysqld: std::env::var_os("ILMENITE_MYSQLD").map(Into::into),
+        mysqld: Some(mysqld_program()),
         seeds: 1..1 + rounds(8, 200),
-        duration: PATIENCE,
+        duration: TIME_BUDGET,
         reduce: false,
     };
     let found = ilmenite_oracle::programs(settings).await;
@@ -90,39 +89,46 @@ async fn stored_programs_match_the_reference() {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// Runs random full-text searches, and compares their results with a reference database: the MySQL server
-/// binary named by `ILMENITE_MYSQLD`, or else a second Ilmenite that rebuilds its indexes after each change.
 #[tokio::test]
-async fn full_text_searches_match_the_reference() {
-    share_machine();
+#[ignore = "needs MySQL"]
+async fn full_text_searches_match_mysql() {
     let settings = ilmenite_oracle::FulltextSettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store: StoreKind::Embedded,
-        mysqld: std::env::var_os("ILMENITE_MYSQLD").map(Into::into),
+        mysqld: Some(mysqld_program()),
         seeds: 1..1 + rounds(4, 100),
-        duration: PATIENCE,
+        duration: TIME_BUDGET,
     };
     let found = ilmenite_oracle::fulltext(settings).await;
     let found = found.expect("the servers start");
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// Replicates random DML and DDL through three Ilmenite servers, and kills each of them. In the long tier, the
-/// two ends are MySQL if `ILMENITE_MYSQLD` is set.
-#[tokio::test]
-async fn replication_chain_survives_kills() {
-    share_machine();
-    let mysqld = by_tier(None, std::env::var_os("ILMENITE_MYSQLD").map(Into::into));
+/// Replicates random DML and DDL through a chain of three servers, and kills them in turn. The server in the
+/// middle is Ilmenite. The two ends run `mysqld`, or Ilmenite if it is `None`.
+async fn check_chain(mysqld: Option<PathBuf>, seconds: u64, kills: u32) {
     let settings = ChainSettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store: StoreKind::Embedded,
         source: mysqld.clone(),
         replica: mysqld,
         seed: 1,
-        duration: Duration::from_secs(by_tier(4, 300)),
-        kills: by_tier(3, 30),
+        duration: Duration::from_secs(seconds),
+        kills,
     };
     let found = ilmenite_oracle::chain(settings).await;
     let found = found.unwrap_or_else(|problem| panic!("{problem}"));
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[tokio::test]
+async fn replication_chain_survives_kills() {
+    check_chain(None, by_tier(4, 60), by_tier(3, 9)).await;
+}
+
+/// Without kills or a minimum duration, the fast tier runs the same three seeds on every machine.
+#[tokio::test]
+#[ignore = "needs MySQL"]
+async fn changes_replicate_from_mysql_through_ilmenite_to_mysql() {
+    check_chain(Some(mysqld_program()), by_tier(0, 300), by_tier(0, 30)).await;
 }

@@ -576,6 +576,12 @@ pub(crate) fn required_program(names: &[&str]) -> PathBuf {
     found.unwrap_or_else(|| panic!("this test needs {} in PATH", names.join(" or ")))
 }
 
+/// Returns the MySQL server program that `ILMENITE_MYSQLD` names. Panics if the variable is not set.
+pub(crate) fn mysqld_program() -> PathBuf {
+    let program = std::env::var_os("ILMENITE_MYSQLD").map(PathBuf::from);
+    program.expect("this test needs MySQL: set ILMENITE_MYSQLD to the path that scripts/mysqld prints")
+}
+
 // SQL helpers.
 
 /// Runs a statement that must succeed.

@@ -1,16 +1,16 @@
 //! Tests `ilmenite take-over`, `migrate`, `import` and `export` against a real MariaDB server.
 
 use std::fmt::Display;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
+use ilmenite_oracle::Mysqld;
 use ilmenite_testkit::by_tier;
 use tpchgen::generators::{
     CustomerGenerator, LineItemGenerator, NationGenerator, OrderGenerator, PartGenerator, PartSuppGenerator,
     RegionGenerator, SupplierGenerator,
 };
 
-use crate::support::{Server, admin_check, binary, installed, output, reserve_port, rows, run, wait_until};
+use crate::support::{Server, admin_check, binary, output, rows, run, wait_until};
 
 const TPCH: &str = include_str!("../../../dev/bench/tpch/schema.sql");
 
@@ -41,48 +41,16 @@ INSERT INTO zoo VALUES
 "#;
 
 struct MariaDb {
-    process: Child,
-    port: String,
-    dir: tempfile::TempDir,
+    server: Mysqld,
 }
 
 impl MariaDb {
-    /// Starts a server with a row-based log if `logs` is set. Returns `None` if MariaDB is not installed.
-    async fn start(logs: bool) -> Option<MariaDb> {
-        let of_debian = Path::new("/usr/sbin/mariadbd");
-        let program = installed("mariadbd").or_else(|| of_debian.exists().then(|| of_debian.into()))?;
-        let dir = tempfile::tempdir().unwrap();
-        let at = |option: &str, name: &str| format!("--{option}={}", dir.path().join(name).display());
-        let user = rustix::process::geteuid().is_root().then_some("--user=root");
-        let mut install = Command::new("mariadb-install-db");
-        install.args([
-            "--no-defaults",
-            &at("datadir", "data"),
-            "--auth-root-authentication-method=normal",
-        ]);
-        install.args(user);
-        succeeds(install).await;
-        let port = reserve_port().to_string();
-        let mut server = Command::new(program);
-        server.args([
-            "--no-defaults",
-            &at("datadir", "data"),
-            &at("socket", "socket"),
-            "--bind-address=127.0.0.1",
-        ]);
-        if logs {
-            server.args(["--log-bin=binlog", "--relay-log=relay", "--binlog-format=ROW"]);
+    async fn start(options: &[&str]) -> MariaDb {
+        let program = Mysqld::find_mariadb().unwrap();
+        let server = Mysqld::start(&program, &std::env::temp_dir(), options).await;
+        MariaDb {
+            server: server.unwrap(),
         }
-        let process = server
-            .args(["--port", &port])
-            .args(user)
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let started = MariaDb { process, port, dir };
-        let answers = || async { output(started.client("mariadb", &["-e", "DO 0"]), 60).await.0 == Some(0) };
-        wait_until(120, "MariaDB answers", answers).await;
-        Some(started)
     }
 
     fn client(&self, program: &str, args: &[&str]) -> Command {
@@ -93,7 +61,7 @@ impl MariaDb {
             "-h127.0.0.1",
             "-uroot",
             "-P",
-            &self.port,
+            &self.server.port().to_string(),
         ]);
         command.args(args);
         command
@@ -119,7 +87,7 @@ impl MariaDb {
             ("orders", lines(OrderGenerator::new(0.01, 1, parts).iter())),
             ("lineitem", line_items),
         ] {
-            let file = self.dir.path().join(table);
+            let file = self.server.dir().join(table);
             std::fs::write(&file, text).unwrap();
             script += &format!(
                 "LOAD DATA INFILE '{}' INTO TABLE {table} FIELDS TERMINATED BY '|' LINES TERMINATED BY '|\\n';",
@@ -131,12 +99,6 @@ impl MariaDb {
     }
 }
 
-impl Drop for MariaDb {
-    fn drop(&mut self) {
-        drop(self.process.kill().and_then(|()| self.process.wait()));
-    }
-}
-
 async fn succeeds(command: Command) -> String {
     let (status, said) = output(command, 300).await;
     assert_eq!(status, Some(0), "{said}");
@@ -144,10 +106,9 @@ async fn succeeds(command: Command) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MariaDB"]
 async fn data_round_trips_from_and_back_to_mariadb() {
-    let Some(theirs) = MariaDb::start(false).await else {
-        return println!("skipped: mariadbd is not installed");
-    };
+    let theirs = MariaDb::start(&[]).await;
     let server = Server::start().await;
     let (port, conn) = (server.address().port().to_string(), &mut server.connect().await);
     let ours = |args: &[&str]| {
@@ -156,7 +117,7 @@ async fn data_round_trips_from_and_back_to_mariadb() {
         command
     };
     succeeds(theirs.client("mariadb", &["-e", SCHEMA])).await;
-    let from = format!("mysql://root@127.0.0.1:{}", theirs.port);
+    let from = format!("mysql://root@127.0.0.1:{}", theirs.server.port());
     let said = succeeds(ours(&["take-over", "--from", &from, "films"])).await;
     assert_eq!(said.matches(": equal").count(), 5, "{said}");
     assert_eq!(rows(conn, "SELECT most FROM films.best").await, [["1667"]]);
@@ -177,7 +138,7 @@ async fn data_round_trips_from_and_back_to_mariadb() {
 
     // Import files written by `mariadb-dump`.
     for table in ["staff", "zoo"] {
-        let file = theirs.dir.path().join("dump.sql").display().to_string();
+        let file = theirs.server.dir().join("dump.sql").display().to_string();
         succeeds(theirs.client("mariadb-dump", &["-r", &file, "films", table])).await;
         run(conn, &format!("CREATE TABLE {table} LIKE films.{table}")).await;
         succeeds(ours(&["import", &format!("test.{table}"), &file])).await;
@@ -199,7 +160,7 @@ async fn data_round_trips_from_and_back_to_mariadb() {
         )
     };
     let before = succeeds(contents()).await;
-    let dir = theirs.dir.path().join("export");
+    let dir = theirs.server.dir().join("export");
     succeeds(ours(&[
         "export",
         &format!("file://{}", dir.display()),
@@ -261,12 +222,11 @@ async fn account_that_cannot_see_every_object_is_refused_before_anything_is_copi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MariaDB"]
 async fn migration_from_mariadb_waits_for_writers_and_can_fall_back() {
-    let Some(theirs) = MariaDb::start(true).await else {
-        return println!("skipped: mariadbd is not installed");
-    };
+    let theirs = MariaDb::start(&["--log-bin=binlog", "--relay-log=relay", "--binlog-format=ROW"]).await;
     let server = Server::with_args(&["--log-bin"]).await;
-    let from = format!("mysql://root@127.0.0.1:{}", theirs.port);
+    let from = format!("mysql://root@127.0.0.1:{}", theirs.server.port());
     let migrate = |args: &[&str]| {
         let mut command = binary();
         command.arg("migrate").args(args);

@@ -2,19 +2,16 @@
 //! `mariadb-server` package.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use async_trait::async_trait;
-use rustix::process::Signal;
-use tokio::process::Command;
+use ilmenite_oracle::Mysqld;
 
 use super::mysql::{self, Address};
-use super::{BuildMeasurement, DATABASE, Peer, Resources, START, TABLE, install, make_dir, timed};
-use crate::process::{self, Server, say};
+use super::{BuildMeasurement, DATABASE, Peer, Resources, TABLE, install, timed};
+use crate::process::{self, say};
 use crate::workload::Index;
 use crate::{data, machine};
 
-const INIT: Duration = Duration::from_secs(120);
 const ONLINE: &str = ", ALGORITHM=INPLACE, LOCK=NONE";
 /// The largest values that the servers accept.
 const MAX_MARIADB_SORT_BYTES: u64 = 64 << 20;
@@ -58,7 +55,6 @@ impl Flavor {
                 // MariaDB has none of these by default. They cost CPU time that the clients share.
                 "innodb_log_writer_threads=OFF".into(),
                 "performance_schema=OFF".into(),
-                "mysqlx=OFF".into(),
             ]),
             // MariaDB builds an index on one thread, with three buffers of this size.
             Flavor::MariaDb => settings.extend([
@@ -72,31 +68,18 @@ impl Flavor {
         settings
     }
 
-    /// Returns the server program and the program that creates a data directory, or the reason why they are
-    /// not available.
-    async fn programs(self) -> Result<(PathBuf, PathBuf), String> {
+    /// Returns the server program, or the reason why it is not available.
+    async fn program(self) -> Result<PathBuf, String> {
         match self {
-            Flavor::MySql => install("mysqld").await.map(|program| (program.clone(), program)),
-            Flavor::MariaDb => {
-                let find = |name| process::installed(name, &["/usr/sbin".into(), "/usr/bin".into()]);
-                let programs = find("mariadbd").zip(find("mariadb-install-db"));
-                programs.ok_or_else(|| "it is not installed (Debian package mariadb-server)".into())
-            }
-        }
-    }
-
-    /// Returns the options that create a data directory in which `root` has no password.
-    fn init_options(self) -> &'static [&'static str] {
-        match self {
-            Flavor::MySql => &["--initialize-insecure"],
-            Flavor::MariaDb => &["--auth-root-authentication-method=normal", "--skip-test-db"],
+            Flavor::MySql => install("mysqld").await,
+            Flavor::MariaDb => Mysqld::find_mariadb(),
         }
     }
 }
 
 pub(crate) struct InnoDb {
     flavor: Flavor,
-    server: Server,
+    server: Mysqld,
     address: Address,
     program: PathBuf,
     settings: Vec<String>,
@@ -112,39 +95,18 @@ impl InnoDb {
         extra: &[String],
     ) -> Result<Option<InnoDb>, String> {
         let name = flavor.name();
-        let (program, init) = match flavor.programs().await {
-            Ok(programs) => programs,
+        let program = match flavor.program().await {
+            Ok(program) => program,
             Err(reason) => {
                 say(&format!("{name}: skipped because {reason}"));
                 return Ok(None);
             }
         };
-        let dir = make_dir(base, name, None)?;
-        // The servers run as root only with `--user=root`. The data directory is private to this benchmark.
-        let root = rustix::process::geteuid().is_root();
-        let user: &[&str] = if root { &["--user=root"] } else { &[] };
-        let data_dir = format!("--datadir={}", dir.join("data").display());
-        let mut command = Command::new(init);
-        command.arg("--no-defaults").args(user).arg(&data_dir);
-        command.args(flavor.init_options());
-        process::run(name, command, INIT).await?;
-
-        let address = Address {
-            port: process::free_port()?,
-        };
         let settings = [&flavor.settings(resources), extra].concat();
-        let mut command = Command::new(&program);
-        command
-            .arg("--no-defaults")
-            .args(user)
-            .args([&data_dir, "--bind-address=127.0.0.1"])
-            .arg(format!("--port={}", address.port))
-            .arg(format!("--socket={}", dir.join("socket").display()))
-            // Sort files must be on the same file system as those of the other systems.
-            .arg(format!("--tmpdir={}", dir.display()))
-            .args(settings.iter().map(|setting| format!("--{setting}")));
-        let mut server = Server::spawn(name, command, dir.join("log"))?;
-        server.ready(START, || address.answers()).await?;
+        let options: Vec<String> = settings.iter().map(|setting| format!("--{setting}")).collect();
+        let options: Vec<&str> = options.iter().map(String::as_str).collect();
+        let server = Mysqld::start(&program, base, &options).await?;
+        let address = Address { port: server.port() };
         address.run(None, &format!("CREATE DATABASE {DATABASE}")).await?;
         Ok(Some(InnoDb {
             flavor,
@@ -221,7 +183,7 @@ impl Peer for InnoDb {
     }
 
     async fn stop(self: Box<Self>) -> Result<(), String> {
-        self.server.stop(Signal::TERM).await
+        self.server.stop().await
     }
 }
 

@@ -389,22 +389,14 @@ async fn transaction_larger_than_the_write_buffer_is_applied_atomically() {
     .await;
     run(&mut pair.replica, "START REPLICA").await;
     let states = ["0".to_owned(), count.to_string()];
-    loop {
-        let counts = rows(
-            &mut pair.replica,
-            "SELECT COUNT(u), COUNT(IF(u < 0, 1, NULL)) FROM t",
-        )
-        .await;
+    let is_applied = || async {
+        let replica = &mut pair.replica_server.connect().await;
+        assert_eq!(replica_status(replica).await["Last_SQL_Error"], "");
+        let counts = rows(replica, "SELECT COUNT(u), COUNT(IF(u < 0, 1, NULL)) FROM t").await;
         assert!(counts[0].iter().all(|count| states.contains(count)), "{counts:?}");
-        if counts[0][1] == states[1] {
-            break;
-        }
-        assert_eq!(
-            super::support::replica_status(&mut pair.replica).await["Last_SQL_Error"],
-            ""
-        );
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+        counts[0][1] == states[1]
+    };
+    wait_until(600, "both updates are applied", is_applied).await;
     pair.assert_same("t").await;
 
     run_all(

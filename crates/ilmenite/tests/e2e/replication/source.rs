@@ -1,15 +1,17 @@
 //! Tests the production of the binary log: which rows it has, and how it survives restarts and failover.
 
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use ilmenite_oracle::Mysqld;
 use ilmenite_testkit::{by_tier, rounds};
+use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, OptsBuilder};
 
 use super::support::{assert_same_rows, catch_up, follow, replica_status, start_source, stop_reason};
 use crate::support::cluster::{Cluster, lease};
-use crate::support::{Server, binary, output, reserve_port, rows, run, value, wait_until, within};
+use crate::support::{
+    Server, binary, mysqld_program, output, reserve_port, rows, run, value, wait_until, within,
+};
 
 /// Transactions whose net changes are hard to replay. They use the tables in `TABLES`.
 const WORKLOAD: &[&str] = &[
@@ -168,37 +170,15 @@ async fn replica_ends_up_equal_after_moved_keys_cascades_and_rewrites() {
     check_workload(&mut replica.connect().await).await;
 }
 
-/// A MySQL process, which is killed on drop.
-struct Mysqld(Child);
-
-impl Drop for Mysqld {
-    fn drop(&mut self) {
-        drop((self.0.kill(), self.0.wait()));
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn mysql_ends_up_equal_after_moved_keys_cascades_and_rewrites() {
-    let Some(program) = by_tier(None, std::env::var_os("ILMENITE_MYSQLD")) else {
-        return;
-    };
-    let dir = tempfile::tempdir().unwrap();
-    let socket = dir.path().join("socket").display().to_string();
-    let mysqld = |options: &[&str]| {
-        let mut command = Command::new(&program);
-        command.args(["--no-defaults", "--user=root", "--innodb-redo-log-capacity=32M"]);
-        command.arg("--datadir").arg(dir.path().join("data"));
-        command.arg("--tmpdir").arg(dir.path()).args(options);
-        command
-    };
-    let (status, printed) = output(mysqld(&["--initialize-insecure"]), 600).await;
-    assert_eq!(status, Some(0), "{printed}");
-    let mut command = mysqld(&["--skip-networking", "--mysqlx=OFF", "--socket", &socket]);
-    command.args(["--gtid-mode=ON", "--enforce-gtid-consistency=ON"]);
-    let _process = Mysqld(command.stderr(Stdio::null()).spawn().unwrap());
-    let connect = || Conn::new(OptsBuilder::default().socket(Some(&socket)).user(Some("root")));
-    wait_until(300, "MySQL starts", || async { connect().await.is_ok() }).await;
-    let replica = &mut connect().await.unwrap();
+    let options = ["--gtid-mode=ON", "--enforce-gtid-consistency=ON"];
+    let mysql = Mysqld::start(&mysqld_program(), &std::env::temp_dir(), &options)
+        .await
+        .unwrap();
+    let url = format!("mysql://root@127.0.0.1:{}?prefer_socket=false", mysql.port());
+    let replica = &mut Conn::from_url(url).await.unwrap();
     run(replica, "CREATE DATABASE test; USE test").await;
     check_workload(replica).await;
 }
@@ -226,13 +206,11 @@ async fn log_survives_kills_expires_and_never_hides_a_period_without_the_flag() 
     assert_same_rows(&mut conn, replica, "busy").await;
 
     run(&mut conn, "SET GLOBAL binlog_expire_logs_seconds = 1").await;
-    // A rotation triggers the expiry, which otherwise runs every ten seconds.
-    tokio::time::sleep(Duration::from_millis(1100)).await;
-    run(&mut conn, "FLUSH BINARY LOGS").await;
     let has_expired = || async {
-        !value(&mut source.connect().await, "SELECT @@gtid_purged")
-            .await
-            .is_empty()
+        let conn = &mut source.connect().await;
+        // A rotation triggers the expiry, which otherwise runs every ten seconds.
+        run(conn, "FLUSH BINARY LOGS").await;
+        !value(conn, "SELECT @@gtid_purged").await.is_empty()
     };
     wait_until(60, "the first file expires", has_expired).await;
     assert!(source.metric("ilmenite_binlog_lag_seconds").await < 60.0);
