@@ -1,0 +1,5 @@
+//! Tests the table definitions that schema changes produce, without a store or a job.
+
+mod fixture;
+mod refusals;
+mod states;
