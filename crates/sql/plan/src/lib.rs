@@ -26,7 +26,8 @@
 //!
 //! # Tests
 //!
-//! Plans come only from the planner, so its golden EXPLAIN scripts also test this crate.
+//! This crate's tests compare key ranges and partition pruning with a model. Whole plans come only from the
+//! planner, so its golden EXPLAIN scripts test the rest.
 
 mod bound_conversion;
 mod column_bound;
