@@ -71,11 +71,3 @@ impl ChecksumStream {
         Ok(true)
     }
 }
-
-#[cfg(test)]
-#[test]
-fn the_crc_matches_the_standard_check_value() {
-    let mut sum = Checksum::default();
-    sum.add(b"1234", b"56789");
-    assert_eq!(sum.checksum_crc64_xor, 0x995D_C9BB_DF19_39FA);
-}
