@@ -1,6 +1,7 @@
 //! Checks that every name in `released_names.txt` is still part of the public interface.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use super::cli::help;
 use super::page::repository;
@@ -8,11 +9,16 @@ use super::system_tables::system_tables;
 use super::{functions, ilmenite};
 use crate::support::{Server, files_below, http, rows};
 
+static NAMES: LazyLock<String> = LazyLock::new(|| {
+    let path = repository().join("crates/ilmenite/tests/e2e/manual/released_names.txt");
+    std::fs::read_to_string(path).expect("the list of released names")
+});
+
 /// Returns the names of one kind from `released_names.txt`, each with the item that it belongs to, such as a
 /// flag with its subcommand.
 fn released(kind: &str) -> Vec<(&'static str, &'static str)> {
     let mut found = Vec::new();
-    for line in include_str!("released_names.txt").lines() {
+    for line in NAMES.lines() {
         let Some((key, names)) = line.split_once(": ") else {
             continue;
         };
@@ -34,14 +40,25 @@ fn assert_all_exist(kind: &str, exists: impl Fn(&str, &str) -> bool) {
     );
 }
 
+/// Returns the words of a subcommand such as `migrate status`, followed by `rest`.
+fn arguments<'a>(subcommand: &'a str, rest: &[&'a str]) -> Vec<&'a str> {
+    subcommand
+        .split_whitespace()
+        .chain(rest.iter().copied())
+        .collect()
+}
+
 #[tokio::test]
 async fn subcommands_and_flags_are_still_accepted() {
-    for (_, subcommand) in released("subcommands") {
-        help(&[subcommand, "--help"]).await;
+    for (parent, subcommand) in released("subcommands") {
+        // Check the usage line, because `migrate` would take an unknown action for the name of a database.
+        let usage = format!("Usage: ilmenite {}", arguments(parent, &[subcommand]).join(" "));
+        let text = help(&arguments(parent, &[subcommand, "--help"])).await;
+        assert!(text.contains(&usage), "{usage}: {text}");
     }
     let is_known = async |subcommand: &str, flag: &str| {
         // The subcommand never runs, because either the flag's value is rejected or `--help` prints the help.
-        let (_, text) = ilmenite(&[subcommand, &format!("{flag}=1"), "--help"]).await;
+        let (_, text) = ilmenite(&arguments(subcommand, &[&format!("{flag}=1"), "--help"])).await;
         !text.contains("unexpected argument")
     };
     assert!(!is_known("server", "--no-such-flag").await);
@@ -52,7 +69,7 @@ async fn subcommands_and_flags_are_still_accepted() {
         );
     }
     for (subcommand, variable) in released("environment") {
-        let text = help(&[subcommand, "--help"]).await;
+        let text = help(&arguments(subcommand, &["--help"])).await;
         let mut words = text.split([' ', '=', ']']);
         assert!(
             words.any(|word| word == variable),
@@ -142,7 +159,15 @@ fn registered_metrics() -> BTreeSet<String> {
             continue;
         }
         let source = std::fs::read_to_string(&path).expect("a source file");
-        for constructor in ["counter(", "counters(", "gauge(", "histogram(", "histograms("] {
+        for constructor in [
+            "counter(",
+            "counters(",
+            "gauge(",
+            "gauges(",
+            "Opts::new(",
+            "histogram(",
+            "histograms(",
+        ] {
             let calls = source.split(constructor).skip(1);
             let first_arguments =
                 calls.filter_map(|call| call.trim_start().strip_prefix('"')?.split_once('"'));
