@@ -11,5 +11,5 @@ mod serve;
 mod serve_client;
 mod source;
 mod spatial;
-mod support;
+pub(crate) mod support;
 mod verify;

@@ -8,6 +8,8 @@ mod history;
 mod paused_builds;
 #[cfg(target_os = "linux")]
 mod released;
+#[cfg(target_os = "linux")]
+mod replication;
 
 use std::path::Path;
 

@@ -20,7 +20,7 @@ pub(super) async fn start_source(args: &[&str]) -> Server {
 }
 
 /// Makes the server behind `replica` follow the server at `port` by GTID.
-pub(super) async fn follow(replica: &mut Conn, port: u16) {
+pub(crate) async fn follow(replica: &mut Conn, port: u16) {
     let change = format!(
         "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = {port}, \
          SOURCE_USER = 'root', SOURCE_AUTO_POSITION = 1, SOURCE_CONNECT_RETRY = 1"
@@ -44,7 +44,7 @@ pub(super) async fn replica_status(replica: &mut Conn) -> HashMap<String, String
 }
 
 /// Waits until the replica has applied everything that the source has committed. Panics if the replica stops.
-pub(super) async fn catch_up(source: &mut Conn, replica: &mut Conn) {
+pub(crate) async fn catch_up(source: &mut Conn, replica: &mut Conn) {
     let wanted = value(source, "SELECT @@GLOBAL.gtid_executed").await;
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -79,7 +79,7 @@ pub(super) async fn stop_reason(replica: &mut Conn) -> String {
 }
 
 /// Asserts that `table` has the same rows on both servers, in any order.
-pub(super) async fn assert_same_rows(source: &mut Conn, replica: &mut Conn, table: &str) {
+pub(crate) async fn assert_same_rows(source: &mut Conn, replica: &mut Conn, table: &str) {
     let all = format!("SELECT * FROM {table}");
     let (mut expected, mut found) = (rows(source, &all).await, rows(replica, &all).await);
     expected.sort();

@@ -17,6 +17,14 @@ const INDEXED: [&str; 5] = [
 ];
 const IMPORTED: [&str; 2] = ["import_in_merge", "import_with_duplicates"];
 
+/// Asserts that a finished build has continued the task that the old version started.
+pub(super) fn assert_not_restarted(server: &Server, job: &job::Job) {
+    let id = job.id;
+    // The key of a build's task ends in the number of times that the build has started again.
+    let has_round = |round: u32| server.log().contains(&format!("ddl/backfill/{id}/{round}"));
+    assert!(has_round(0) && !has_round(1), "the job started again: {job:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_paused_in_each_step_continue_from_their_runs() {
     let mut server = Server::stopped(None, &[]);
@@ -44,9 +52,7 @@ async fn jobs_paused_in_each_step_continue_from_their_runs() {
         if IMPORTED.contains(&job.table.as_str()) {
             continue;
         }
-        // The key of a build's task ends in the number of times that the build has started again.
-        let has_round = |round: u32| server.log().contains(&format!("ddl/backfill/{id}/{round}"));
-        assert!(has_round(0) && !has_round(1), "the job started again: {job:?}");
+        assert_not_restarted(&server, &job);
     }
     job::assert_no_objects(&server);
 

@@ -1,7 +1,7 @@
 //! Tests opening a data directory, a backup and a shipped log that `scripts/released-data` wrote with
-//! revision 522e1820.
+//! each released revision.
 //!
-//! The jobs in this fixture have time limits that pass as it gets older, so no test may assume that a job is
+//! The jobs in a fixture have time limits that pass as it gets older, so no test may assume that a job is
 //! still paused or still has its snapshot.
 
 use std::time::{Duration, Instant};
@@ -12,7 +12,8 @@ use mysql_async::{Conn, OptsBuilder};
 use super::{number, texts, unpack};
 use crate::support::{Server, admin_check, binary, code, job, output, rows, run, value};
 
-const ARCHIVE: &str = "released-522e1820.tar.zst";
+const OF_522E1820: &str = "released-522e1820.tar.zst";
+pub(super) const OF_4ED2B29B: &str = "released-4ed2b29b.tar.zst";
 /// The value of `--ship-to` with which the fixture was written.
 const LOG: &str = "file:///proc/self/cwd/log";
 
@@ -36,16 +37,16 @@ const ALTERED: [(&str, &str); 12] = [
 const IMPORTED: [(&str, usize); 2] = [("import_empty", 0), ("import_in_place", 10)];
 
 /// Returns a stopped server whose directory holds the unpacked fixture.
-fn fixture(args: &[&str]) -> Server {
+pub(super) fn fixture(archive: &str, args: &[&str]) -> Server {
     let mut server = Server::stopped(None, args);
     server.set_zone("UTC");
-    unpack(ARCHIVE, server.dir());
+    unpack(archive, server.dir());
     server
 }
 
 /// Returns a stopped server that has the fixture's backup and log, but no data directory.
-fn fixture_without_data() -> Server {
-    let server = fixture(&[]);
+fn fixture_without_data(archive: &str) -> Server {
+    let server = fixture(archive, &[]);
     std::fs::remove_dir_all(server.data_dir()).expect("the data directory is removed");
     server
 }
@@ -66,7 +67,7 @@ fn expected(server: &Server, name: &str) -> String {
 }
 
 /// Runs the queries in `expected/NAME`, and compares their results with those of the released version.
-async fn assert_recorded_results(server: &Server, conn: &mut Conn, name: &str) {
+pub(super) async fn assert_recorded_results(server: &Server, conn: &mut Conn, name: &str) {
     let text = format!("\n{}", expected(server, name).trim_end_matches('\n'));
     let cases: Vec<&str> = text.split("\n> ").skip(1).collect();
     assert!(!cases.is_empty(), "expected/{name} has no queries");
@@ -171,7 +172,7 @@ async fn finish_alters(conn: &mut Conn) {
 }
 
 /// Resumes the unfinished job on `table`, and returns it when it has ended.
-async fn resume(conn: &mut Conn, table: &str) -> job::Job {
+pub(super) async fn resume(conn: &mut Conn, table: &str) -> job::Job {
     let all = job::jobs(conn, 0).await;
     let found = all.iter().find(|job| job.table == table && !job.is_over());
     let id = found
@@ -256,9 +257,8 @@ async fn restore_store(server: &Server) {
     assert_eq!(status, Some(0), "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn data_directory_opens_and_its_jobs_finish() {
-    let mut server = fixture(&["--ship-to", LOG, "--ship", "sync"]);
+async fn data_directory_opens_and_its_jobs_finish(archive: &str) {
+    let mut server = fixture(archive, &["--ship-to", LOG, "--ship", "sync"]);
     let mut conn = start(&mut server).await;
     assert_recorded_results(&server, &mut conn, "statistics").await;
     check_settings(&server, &mut conn).await;
@@ -284,9 +284,8 @@ async fn data_directory_opens_and_its_jobs_finish() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn interrupted_backup_finishes_and_restores() {
-    let mut server = fixture(&[]);
+async fn interrupted_backup_finishes_and_restores(archive: &str) {
+    let mut server = fixture(archive, &[]);
     let mut conn = start(&mut server).await;
     let deadline = Instant::now() + Duration::from_secs(120);
     loop {
@@ -312,9 +311,8 @@ async fn interrupted_backup_finishes_and_restores() {
     admin_check(&mut conn, "restored").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn drops_can_be_undone_until_they_expire() {
-    let mut server = fixture(&[]);
+async fn drops_can_be_undone_until_they_expire(archive: &str) {
+    let mut server = fixture(archive, &[]);
     let mut conn = start(&mut server).await;
     // Take the earliest `drop index` job, because a second job of that type removes the index's data when the
     // undo window ends.
@@ -356,9 +354,8 @@ async fn drops_can_be_undone_until_they_expire() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn incremental_backup_restores() {
-    let mut server = fixture_without_data();
+async fn incremental_backup_restores(archive: &str) {
+    let mut server = fixture_without_data(archive);
     let mut conn = start(&mut server).await;
     let backup = uri(&server, "backup");
     run(
@@ -370,9 +367,8 @@ async fn incremental_backup_restores() {
     check_shop(&server, &mut conn).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn shipped_log_restores_a_table_to_a_point_in_time() {
-    let mut server = fixture_without_data();
+async fn shipped_log_restores_a_table_to_a_point_in_time(archive: &str) {
+    let mut server = fixture_without_data(archive);
     let mut conn = start(&mut server).await;
     let (log, time) = (uri(&server, "log"), expected(&server, "between-marks"));
     let time = time.trim().trim_end_matches('Z').replace('T', " ");
@@ -384,9 +380,8 @@ async fn shipped_log_restores_a_table_to_a_point_in_time() {
     assert_eq!(texts(&mut conn, "SELECT name FROM marks").await, ["before"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn shipped_log_restores_the_store_and_its_jobs_finish() {
-    let mut server = fixture_without_data();
+async fn shipped_log_restores_the_store_and_its_jobs_finish(archive: &str) {
+    let mut server = fixture_without_data(archive);
     restore_store(&server).await;
     let mut conn = start(&mut server).await;
     assert_eq!(
@@ -408,4 +403,30 @@ async fn shipped_log_restores_the_store_and_its_jobs_finish() {
         assert_eq!(contents(&mut conn, table).await.len(), rows_before, "{table}");
         admin_check(&mut conn, table).await;
     }
+}
+
+/// Declares one test for each of the functions and each released revision.
+macro_rules! test_each_release {
+    ($($check:ident,)*) => {$(
+        mod $check {
+            #[tokio::test(flavor = "multi_thread")]
+            async fn from_522e1820() {
+                super::$check(super::OF_522E1820).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn from_4ed2b29b() {
+                super::$check(super::OF_4ED2B29B).await;
+            }
+        }
+    )*};
+}
+
+test_each_release! {
+    data_directory_opens_and_its_jobs_finish,
+    interrupted_backup_finishes_and_restores,
+    drops_can_be_undone_until_they_expire,
+    incremental_backup_restores,
+    shipped_log_restores_a_table_to_a_point_in_time,
+    shipped_log_restores_the_store_and_its_jobs_finish,
 }

@@ -1,0 +1,181 @@
+//! Tests that the binary log, the paused FULLTEXT build, the event and the unfinished migrations of revision
+//! 4ed2b29b continue. `scripts/released-data` wrote the fixture.
+
+use std::sync::Arc;
+
+use ilmenite_codec::key::partition_prefix_len;
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
+use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
+
+use super::paused_builds::assert_not_restarted;
+use super::released::{OF_4ED2B29B, assert_recorded_results, fixture, resume, start};
+use super::{number, texts, unpack};
+use crate::replication::support::{assert_same_rows, catch_up, follow};
+use crate::support::{Server, admin_check, binary, code, job, output, rows, run, wait_until};
+
+/// The tables of the database `library` that both the main data directory and the migration's source have.
+const TABLES: [&str; 4] = ["books", "branches", "audit", "ticks"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binary_log_is_served_and_continues_with_the_paused_fulltext_build() {
+    let mut server = fixture(OF_4ED2B29B, &["--log-bin"]);
+    let (mut conn, replica) = tokio::join!(start(&mut server), Server::start());
+    let (conn, on_replica) = (&mut conn, &mut replica.connect().await);
+    assert_recorded_results(&server, conn, "binary-log").await;
+
+    run(conn, "USE library").await;
+    run(
+        conn,
+        "UPDATE articles SET body = 'revised afterwards' WHERE id = 3",
+    )
+    .await;
+    let job = resume(conn, "articles").await;
+    assert_eq!(job.state, "synced", "{job:?}");
+    assert_not_restarted(&server, &job);
+    admin_check(conn, "articles").await;
+
+    assert_eq!(number(conn, "SELECT COUNT(*) FROM ticks").await, 0);
+    run(conn, "SET GLOBAL event_scheduler = ON").await;
+    wait_until(120, "the stored event runs", || async {
+        number(&mut server.connect().await, "SELECT COUNT(*) FROM library.ticks").await == 1
+    })
+    .await;
+    run(conn, "SET GLOBAL event_scheduler = OFF").await;
+
+    // The replica starts empty, so it needs the events of both versions.
+    run(
+        on_replica,
+        "CHANGE REPLICATION FILTER REPLICATE_DO_DB = (library)",
+    )
+    .await;
+    follow(on_replica, server.address().port()).await;
+    catch_up(conn, on_replica).await;
+    run(on_replica, "USE library").await;
+    for table in TABLES.into_iter().chain(["articles"]) {
+        assert_same_rows(conn, on_replica, table).await;
+    }
+    // The replica builds a non-unique index in the background.
+    job::wait_for_all(on_replica, 120).await;
+    for (words, found) in [
+        ("revised", &["1", "3", "200"][..]),
+        (
+            "article1 article2 article3 article4 article199 article200",
+            &["4", "199"],
+        ),
+    ] {
+        let search = format!("SELECT id FROM articles WHERE MATCH (body) AGAINST ('{words}') ORDER BY id");
+        assert_eq!(texts(conn, &search).await, found, "{words}");
+        assert_eq!(texts(on_replica, &search).await, found, "{words} on the replica");
+    }
+}
+
+/// Replaces the source's port in the two rows from which a stopped target connects. No statement can move a
+/// migration to another address, and the recorded port may be in use on this machine.
+async fn set_source_port(target: &Server, port: u16) {
+    const URL: &[u8] = b"i/migration/url/00000000000000000001";
+    const CHANNEL: &[u8] = b"i/replica/channel";
+    let options = EmbeddedOptions {
+        partition: partition_prefix_len,
+        ..EmbeddedOptions::default()
+    };
+    let store: StoreRef = Arc::new(EmbeddedStore::open(target.data_dir(), options).expect("the store opens"));
+    let changed = run_txn(&store, CommitOptions::default(), |txn| {
+        Box::pin(async move {
+            let url = txn.get(URL).await?.expect("the source's URL");
+            let url = String::from_utf8_lossy(&url);
+            let (without_port, _) = url.rsplit_once(':').expect("a port");
+            txn.put(URL, format!("{without_port}:{port}"), Check::Unchanged)?;
+            let channel = txn.get(CHANNEL).await?.expect("the replica's configuration");
+            let mut channel: serde_json::Value = serde_json::from_slice(&channel).expect("JSON");
+            *channel.pointer_mut("/options/port").expect("a port") = port.into();
+            txn.put(CHANNEL, channel.to_string(), Check::Unchanged)
+        })
+    });
+    changed.await.expect("the rows are written");
+    store.close().await.expect("the store closes");
+}
+
+/// Starts the migration's source, and the target that was stopped in `state`.
+async fn start_migration(state: &str) -> (Server, Server) {
+    let unpacked = tempfile::tempdir().expect("a temporary directory");
+    unpack(OF_4ED2B29B, unpacked.path());
+    let [mut source, mut target] = ["source", state].map(|name| {
+        let mut server = Server::stopped(None, &["--log-bin"]);
+        server.set_zone("UTC");
+        let recorded = unpacked.path().join("migration").join(name);
+        std::fs::rename(recorded, server.data_dir()).expect("the fixture has the directory");
+        server
+    });
+    source.restart().await;
+    set_source_port(&target, source.address().port()).await;
+    target.restart().await;
+    (source, target)
+}
+
+/// Runs an action of `ilmenite migrate` that must succeed, and returns its output.
+async fn migrate(target: &Server, args: &[&str]) -> String {
+    let mut command = binary();
+    command.arg("migrate").args(args);
+    command.args(["--port", &target.address().port().to_string()]);
+    let (status, text) = output(command, 300).await;
+    assert_eq!(status, Some(0), "{args:?}: {text}");
+    text
+}
+
+async fn migration_state(target: &Server) -> String {
+    rows(&mut target.connect().await, "ADMIN SHOW MIGRATIONS").await[0][1].clone()
+}
+
+async fn finish_migration(state: &str) {
+    let (source, target) = start_migration(state).await;
+    let (old, new) = (&mut source.connect().await, &mut target.connect().await);
+    run(old, "USE library").await;
+    run(new, "USE library").await;
+    let add_book = |id: u32| format!("INSERT INTO books (id, title) VALUES ({id}, 'Added later')");
+    assert_eq!(code(new, &add_book(6)).await.0, 1290);
+    run(old, &add_book(6)).await;
+    wait_until(120, "the migration follows its source", || async {
+        migration_state(&target).await == "following"
+    })
+    .await;
+    catch_up(old, new).await;
+    let verified = migrate(&target, &["verify"]).await;
+    assert_eq!(
+        verified.matches(": equal").count(),
+        TABLES.len() + 1,
+        "{verified}"
+    );
+
+    migrate(&target, &["cut-over", "--yes", "--timeout", "120"]).await;
+    assert_eq!(code(old, &add_book(7)).await.0, 1290);
+    run(new, &add_book(7)).await;
+    wait_until(120, "the former source receives the write", || async {
+        number(&mut source.connect().await, "SELECT MAX(id) FROM library.books").await == 7
+    })
+    .await;
+    for table in TABLES.into_iter().chain(["volumes"]) {
+        assert_same_rows(old, new, table).await;
+        admin_check(new, table).await;
+    }
+    // The trigger has run once for each book, and the indexes that the copy deferred exist.
+    assert_eq!(number(new, "SELECT COUNT(*) FROM audit").await, 7);
+    let search = "SELECT id FROM books WHERE MATCH (title, summary) AGAINST ('added') ORDER BY id";
+    assert_eq!(texts(new, search).await, ["4", "5", "6", "7"]);
+    assert_eq!(
+        code(new, "INSERT INTO volumes VALUES (201, -1, '')").await.0,
+        1062
+    );
+
+    migrate(&target, &["cancel"]).await;
+    assert_eq!(migration_state(&target).await, "finished");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_that_was_copying_verifies_and_cuts_over() {
+    finish_migration("copying").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_that_was_following_verifies_and_cuts_over() {
+    finish_migration("following").await;
+}
