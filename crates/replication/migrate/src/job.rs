@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use ilmenite_base::ErrorClass;
+use ilmenite_base::{ErrorClass, json_codec};
 use ilmenite_error::Error;
 use ilmenite_replica::Position;
 use ilmenite_store::Timestamp;
@@ -147,6 +147,8 @@ pub(crate) struct MigrationJob {
     pub verifications: u64,
     pub switch: Switch,
 }
+
+json_codec!(MigrationJob);
 
 impl MigrationJob {
     /// Returns whether the replication channel belongs to this job.

@@ -1,6 +1,7 @@
 //! The stored state of one table, view, account or other object of a migration job.
 
 use ilmenite_alter::JobId;
+use ilmenite_base::json_codec;
 use ilmenite_catalog::TableId;
 use ilmenite_replica::Position;
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,8 @@ pub(crate) struct MigrationObject {
     pub verification: u64,
     pub cursor: Option<VerifyCursor>,
 }
+
+json_codec!(MigrationObject);
 
 impl MigrationObject {
     pub(crate) fn new(name: ObjectName, kind: &str) -> MigrationObject {

@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ilmenite_base::{ErrorClass, clock, rng};
+use ilmenite_base::{ErrorClass, JsonCodec, clock, json_codec, rng};
 use ilmenite_binlog::{GtidSet, ServerUuid};
 use ilmenite_error::{Error, Result};
 use ilmenite_store::rows::{self, RowError};
 use ilmenite_store::{Check, CommitOptions, Precondition, StoreRef, Timestamp, Transaction, TxnMode};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::filter::Filter;
@@ -101,6 +100,8 @@ pub struct ChannelConfig {
     pub(crate) receiver_revision: u64,
 }
 
+json_codec!(ChannelConfig);
+
 impl ChannelConfig {
     pub(crate) fn has_source(&self) -> bool {
         !self.options.host.is_empty()
@@ -124,6 +125,8 @@ pub(crate) struct Progress {
     /// Whether the next transaction is to be skipped.
     pub skips_next: bool,
 }
+
+json_codec!(Progress);
 
 /// Both rows at one timestamp, with their stored bytes. A missing row has its default value.
 #[derive(Clone)]
@@ -191,7 +194,7 @@ fn unchanged(key: &'static [u8], value: &Option<Bytes>) -> Precondition {
 }
 
 /// Reads a row, and also returns its stored bytes. A missing row has the default value.
-pub(crate) async fn read_row<T: DeserializeOwned + Default>(
+pub(crate) async fn read_row<T: JsonCodec + Default>(
     store: &StoreRef,
     key: &'static [u8],
     ts: Timestamp,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ilmenite_base::json_codec;
 use ilmenite_catalog::OwnerTerm;
 use ilmenite_error::Result;
 use ilmenite_session::NodeServices;
@@ -65,6 +66,8 @@ struct Report {
     received: Checkpoint,
     spool_end: Option<SpoolMark>,
 }
+
+json_codec!(Report);
 
 /// Stores the report and updates the metrics whenever `activity` signals a change. It runs until it is
 /// dropped, and does nothing while the replica is idle.

@@ -11,6 +11,7 @@
 //! | `x` | Last commit timestamp in the value | `IndexEntry` values in commit order |
 
 use bytes::{Buf, BufMut, Bytes};
+use ilmenite_base::json_codec;
 use ilmenite_binlog::{EventWriter, GtidSet, MAGIC, ServerUuid};
 use ilmenite_codec::key::record_prefix;
 use ilmenite_error::Result;
@@ -64,6 +65,8 @@ pub(crate) struct LogState {
     pub error: Option<String>,
 }
 
+json_codec!(LogState);
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FileRecord {
     pub number: u32,
@@ -75,6 +78,8 @@ pub(crate) struct FileRecord {
     /// The time at which the file was closed, or `Timestamp::MAX` for the active file.
     pub until: Timestamp,
 }
+
+json_codec!(FileRecord);
 
 impl FileRecord {
     /// Starts a file, and appends its first events to `out`.

@@ -1,5 +1,6 @@
 //! Defines how a subtask of an index build or other backfill reports its failure to the DDL job.
 
+use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_task::TaskError;
 use serde::{Deserialize, Serialize};
 
@@ -27,12 +28,14 @@ pub struct BuildFailure {
     pub conflicts: Vec<Conflict>,
 }
 
+json_codec!(BuildFailure);
+
 impl From<BuildFailure> for TaskError {
     fn from(failure: BuildFailure) -> Self {
         TaskError {
             class: failure.error.class(),
             message: failure.error.to_string(),
-            detail: serde_json::to_value(&failure).ok(),
+            detail: failure.to_json_value().ok(),
         }
     }
 }

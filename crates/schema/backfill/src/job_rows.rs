@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{JobId, Result};
+use ilmenite_base::json_codec;
 use ilmenite_store::{StoreRef, rows};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 pub const JOB_PREFIX: &[u8] = b"i/ddl/job/";
 const STORAGE_PREFIX: &[u8] = b"i/ddl/storage/";
@@ -41,7 +42,7 @@ async fn text(store: &StoreRef, key: &[u8]) -> Result<Option<String>> {
 }
 
 /// The fields of a job's `ReorgMeta` that can change while its subtasks run.
-#[derive(Default, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct AdjustableSettings {
     pub batch_size: u32,
@@ -49,11 +50,13 @@ pub(crate) struct AdjustableSettings {
 }
 
 /// The part of a job's row that subtasks read.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct JobSettingsRow {
     #[serde(default)]
     reorg_meta: AdjustableSettings,
 }
+
+json_codec!(JobSettingsRow);
 
 /// Returns the settings of a job, or `None` if it is no longer active.
 pub(crate) async fn settings(store: &StoreRef, id: JobId) -> Result<Option<AdjustableSettings>> {

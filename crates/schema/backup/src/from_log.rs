@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use futures::FutureExt;
 use ilmenite_base::off_the_runtime;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
@@ -39,7 +38,7 @@ pub async fn back_up_log(
         ..Default::default()
     };
     let path = directory.join("store");
-    let restoring = cancel.run_until_cancelled(ilmenite_ship::restore(log, &path, &options, until).boxed());
+    let restoring = cancel.run_until_cancelled(ilmenite_ship::restore(log, &path, &options, until));
     let reached = restoring.await.ok_or(Error::Cancelled)??;
     let store: StoreRef = Arc::new(off_the_runtime(|| EmbeddedStore::open(path, options))?);
     let copied = cancel

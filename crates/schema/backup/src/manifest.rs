@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_catalog::{
     DatabaseProgram, EventSchedule, EventStatus, MetaReader, SchemaId, SchemaInfo, Settings, TableInfo,
     last_executions_at,
@@ -266,25 +267,27 @@ impl Manifest {
 
     /// Reads the newest manifest or, with `at`, the newest one whose snapshot is not later than `at`. Fails
     /// with `Missing`, `Unknown`, `Damaged` or `Newer`.
-    pub async fn read(
-        storage: &ObjectStorage,
+    pub fn read<'a>(
+        storage: &'a ObjectStorage,
         at: Option<Timestamp>,
-        cancel: &CancellationToken,
-    ) -> Result<Manifest> {
-        let (paths, at) = (
-            Manifest::paths(storage, cancel).await?,
-            at.unwrap_or(Timestamp::MAX),
-        );
-        let path = paths.iter().rfind(|path| is_no_later(path, at));
-        let manifest =
-            Manifest::read_object(storage, path.or(paths.first()).ok_or(Error::Missing)?, cancel).await?;
-        match manifest.snapshot <= at {
-            true => Ok(manifest),
-            false => Err(Error::Unknown(format!(
-                "backup at or before timestamp {at}; the oldest backup is at {}",
-                manifest.snapshot
-            ))),
-        }
+        cancel: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<Manifest>> {
+        Box::pin(async move {
+            let (paths, at) = (
+                Manifest::paths(storage, cancel).await?,
+                at.unwrap_or(Timestamp::MAX),
+            );
+            let path = paths.iter().rfind(|path| is_no_later(path, at));
+            let manifest =
+                Manifest::read_object(storage, path.or(paths.first()).ok_or(Error::Missing)?, cancel).await?;
+            match manifest.snapshot <= at {
+                true => Ok(manifest),
+                false => Err(Error::Unknown(format!(
+                    "backup at or before timestamp {at}; the oldest backup is at {}",
+                    manifest.snapshot
+                ))),
+            }
+        })
     }
 
     /// Deletes all but the newest `keep` backups, including the runs that only the deleted backups use. A

@@ -1,6 +1,7 @@
 //! Records whether the cluster keeps a binary log. The record is part of the schema, so every node knows it
 //! without a request, and a schema change is ordered against the start and the end of the log.
 
+use ilmenite_base::json_codec;
 use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -16,3 +17,5 @@ pub struct BinaryLogInfo {
     /// The log contains the commits after this timestamp. A log that is reset or restarted gets a later one.
     pub since: Timestamp,
 }
+
+json_codec!(BinaryLogInfo);

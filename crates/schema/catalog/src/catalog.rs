@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_base::{ErrorClass, Notifier, RetryPolicy, rng};
 use ilmenite_store::{StoreRef, rows};
 use parking_lot::Mutex;
@@ -163,69 +164,71 @@ impl Catalog {
     ///
     /// A worker only joins and loads the schemas. It fails with `NotBootstrapped` or `NotUpgraded` unless a
     /// SQL node of the same version has opened the store before.
-    pub async fn open(config: CatalogConfig) -> Result<Arc<Self>> {
-        let store = config.store.clone();
-        let number = match config.role {
-            NodeRole::Sql => {
-                bootstrap(&store).await?;
-                let running = running_nodes(&store, store.timestamp().await?).await?;
-                format::upgrade(&store, format::UPGRADES, &running).await?;
-                node_number(&store).await?
+    pub fn open(config: CatalogConfig) -> BoxFuture<'static, Result<Arc<Self>>> {
+        Box::pin(async move {
+            let store = config.store.clone();
+            let number = match config.role {
+                NodeRole::Sql => {
+                    bootstrap(&store).await?;
+                    let running = running_nodes(&store, store.timestamp().await?).await?;
+                    format::upgrade(&store, format::UPGRADES, &running).await?;
+                    node_number(&store).await?
+                }
+                // A worker needs no number because it has no connections. Hundreds of workers can therefore start
+                // concurrently without conflicting on the counter.
+                NodeRole::Worker => check_store_for_worker(&store).await.map(|()| 0)?,
+            };
+            let start_ms = store.timestamp().await?.millis();
+            let node_id = uuid::Builder::from_random_bytes(rng::bytes())
+                .into_uuid()
+                .to_string();
+            let catalog = Arc::new(Catalog {
+                number,
+                start_ms,
+                addresses: Mutex::new(Addresses {
+                    mysql: config.address.clone(),
+                    status: config.status_address.clone(),
+                }),
+                service_scope: Mutex::new(config.service_scope.clone()),
+                task_scope: Mutex::default(),
+                is_starting: watch::Sender::new(false),
+                pace: Mutex::default(),
+                health: Mutex::default(),
+                local: Arc::new(LocalNodeState::new(node_id, config.clock.clone(), config.alone)),
+                owner: Ownership::new(),
+                auto_ids: AutoIdTable::default(),
+                blockers: Mutex::default(),
+                asked: Mutex::default(),
+                is_lease_loss_reported: AtomicBool::new(false),
+                renew_now: Arc::default(),
+                campaign_now: Arc::default(),
+                waking: WakeupState::default(),
+                follow_now: Arc::default(),
+                changed: watch::Sender::new(0),
+                settings: Mutex::default(),
+                settings_changed: watch::Sender::new(0),
+                turn: tokio::sync::Mutex::default(),
+                is_behind: AtomicBool::new(false),
+                reread_at: Mutex::new(Instant::now()),
+                cleanup_at: Mutex::new(Instant::now()),
+                stop: CancellationToken::new(),
+                tasks: Mutex::default(),
+                store,
+                config,
+            });
+            let mut attempts = JOIN.begin();
+            while let Err(e) = catalog.join().await {
+                if e.class() != ErrorClass::Transient || !attempts.again().await {
+                    return Err(e);
+                }
+                tracing::warn!(error = %e, "failed to join the cluster; retrying");
             }
-            // A worker needs no number because it has no connections. Hundreds of workers can therefore start
-            // concurrently without conflicting on the counter.
-            NodeRole::Worker => check_store_for_worker(&store).await.map(|()| 0)?,
-        };
-        let start_ms = store.timestamp().await?.millis();
-        let node_id = uuid::Builder::from_random_bytes(rng::bytes())
-            .into_uuid()
-            .to_string();
-        let catalog = Arc::new(Catalog {
-            number,
-            start_ms,
-            addresses: Mutex::new(Addresses {
-                mysql: config.address.clone(),
-                status: config.status_address.clone(),
-            }),
-            service_scope: Mutex::new(config.service_scope.clone()),
-            task_scope: Mutex::default(),
-            is_starting: watch::Sender::new(false),
-            pace: Mutex::default(),
-            health: Mutex::default(),
-            local: Arc::new(LocalNodeState::new(node_id, config.clock.clone(), config.alone)),
-            owner: Ownership::new(),
-            auto_ids: AutoIdTable::default(),
-            blockers: Mutex::default(),
-            asked: Mutex::default(),
-            is_lease_loss_reported: AtomicBool::new(false),
-            renew_now: Arc::default(),
-            campaign_now: Arc::default(),
-            waking: WakeupState::default(),
-            follow_now: Arc::default(),
-            changed: watch::Sender::new(0),
-            settings: Mutex::default(),
-            settings_changed: watch::Sender::new(0),
-            turn: tokio::sync::Mutex::default(),
-            is_behind: AtomicBool::new(false),
-            reread_at: Mutex::new(Instant::now()),
-            cleanup_at: Mutex::new(Instant::now()),
-            stop: CancellationToken::new(),
-            tasks: Mutex::default(),
-            store,
-            config,
-        });
-        let mut attempts = JOIN.begin();
-        while let Err(e) = catalog.join().await {
-            if e.class() != ErrorClass::Transient || !attempts.again().await {
-                return Err(e);
+            if let Err(e) = catalog.campaign().await {
+                tracing::warn!(error = %e, "DDL owner election failed; retrying");
             }
-            tracing::warn!(error = %e, "failed to join the cluster; retrying");
-        }
-        if let Err(e) = catalog.campaign().await {
-            tracing::warn!(error = %e, "DDL owner election failed; retrying");
-        }
-        catalog.start();
-        Ok(catalog)
+            catalog.start();
+            Ok(catalog)
+        })
     }
 
     fn start(self: &Arc<Self>) {
@@ -396,28 +399,30 @@ impl Catalog {
     /// Resigns as DDL owner, leaves the cluster and stops the background tasks. All transactions should have
     /// ended first, because otherwise other nodes must wait for this node's lease to expire. The call is
     /// idempotent and times out after two seconds.
-    pub async fn shutdown(&self) {
-        let work = async {
-            self.stop_background_tasks().await;
-            if !self.is_live() {
-                return Ok::<_, Error>(());
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let work = async {
+                self.stop_background_tasks().await;
+                if !self.is_live() {
+                    return Ok::<_, Error>(());
+                }
+                self.resign().await?;
+                self.leave().await?;
+                self.wake_others(Topic::Nodes);
+                Ok(())
+            };
+            match tokio::time::timeout(SHUTDOWN_TIME, work).await {
+                Ok(Ok(())) => {}
+                Ok(Err(e)) => {
+                    tracing::warn!(error = %e, "failed to leave the cluster; other nodes will wait for this node's lease to expire")
+                }
+                Err(_) => tracing::warn!(
+                    "timed out leaving the cluster; other nodes will wait for this node's lease to expire"
+                ),
             }
-            self.resign().await?;
-            self.leave().await?;
-            self.wake_others(Topic::Nodes);
-            Ok(())
-        };
-        match tokio::time::timeout(SHUTDOWN_TIME, work).await {
-            Ok(Ok(())) => {}
-            Ok(Err(e)) => {
-                tracing::warn!(error = %e, "failed to leave the cluster; other nodes will wait for this node's lease to expire")
-            }
-            Err(_) => tracing::warn!(
-                "timed out leaving the cluster; other nodes will wait for this node's lease to expire"
-            ),
-        }
-        self.local.lease.lost();
-        self.owner.set(None);
+            self.local.lease.lost();
+            self.owner.set(None);
+        })
     }
 
     pub fn store(&self) -> &StoreRef {
@@ -527,11 +532,13 @@ impl Catalog {
     }
 
     /// Does the same as `refresh`, and returns the resulting schema snapshot.
-    pub(crate) async fn refreshed(&self) -> Result<Arc<SchemaView>> {
-        let _turn = self.turn.lock().await;
-        let loaded = self.load_newest().await;
-        self.is_behind.store(loaded.is_err(), Ordering::Relaxed);
-        loaded
+    pub(crate) fn refreshed(&self) -> BoxFuture<'_, Result<Arc<SchemaView>>> {
+        Box::pin(async move {
+            let _turn = self.turn.lock().await;
+            let loaded = self.load_newest().await;
+            self.is_behind.store(loaded.is_err(), Ordering::Relaxed);
+            loaded
+        })
     }
 
     /// Returns whether a table definition was unreadable and it is time to retry loading it.

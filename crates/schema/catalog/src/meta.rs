@@ -16,10 +16,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fail::fail_point;
+use futures::future::BoxFuture;
+use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_codec::key::meta::{hash_field, hash_key, hash_prefix, string_key};
 use ilmenite_store::rows::{decode, encode};
 use ilmenite_store::{Check, KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp, Transaction};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 use crate::model::null_as_empty;
@@ -92,12 +94,22 @@ pub struct SchemaDiff {
     pub programs: Vec<ProgramId>,
 }
 
+json_codec!(SchemaDiff);
+
+/// The stored list of all table locks.
+#[derive(Serialize, Deserialize)]
+struct TableLocks(Vec<TableLock>);
+
+json_codec!(TableLocks);
+
 /// The stored row of a routine or event.
 #[derive(Serialize, Deserialize)]
 struct ProgramRow {
     schema_id: SchemaId,
     program: DatabaseProgram,
 }
+
+json_codec!(ProgramRow);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AffectedTable {
@@ -253,14 +265,14 @@ impl<'a> MetaReader<'a> {
         })
     }
 
-    async fn row<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>> {
+    async fn row<T: JsonCodec>(&self, key: &[u8]) -> Result<Option<T>> {
         match self.get(key).await? {
             Some(raw) => Ok(Some(decode(key, &raw)?)),
             None => Ok(None),
         }
     }
 
-    async fn hash<T: DeserializeOwned>(&self, name: &[u8], field_prefix: &[u8]) -> Result<Vec<T>> {
+    async fn hash<T: JsonCodec>(&self, name: &[u8], field_prefix: &[u8]) -> Result<Vec<T>> {
         self.fields(name, field_prefix, |key, raw| Ok(decode(key, raw)?))
             .await
     }
@@ -305,16 +317,19 @@ impl<'a> MetaReader<'a> {
 
     /// Returns the tables of a database, including placeholders for unparsable definitions. See
     /// `TableInfo::is_unreadable`.
-    pub async fn tables(&self, schema: SchemaId) -> Result<Vec<TableInfo>> {
-        let hash = schema_field(schema);
-        self.fields(&hash, b"Table:", |key, raw| {
-            let field = hash_field(&hash, key)?;
-            let id = std::str::from_utf8(&field).ok();
-            let id = id.and_then(|field| field.strip_prefix("Table:")?.parse().ok());
-            let id = id.ok_or_else(|| Error::Damaged(format!("invalid table key {}", key.escape_ascii())))?;
-            Ok(read_table(id, key, raw))
+    pub fn tables(&self, schema: SchemaId) -> BoxFuture<'_, Result<Vec<TableInfo>>> {
+        Box::pin(async move {
+            let hash = schema_field(schema);
+            self.fields(&hash, b"Table:", |key, raw| {
+                let field = hash_field(&hash, key)?;
+                let id = std::str::from_utf8(&field).ok();
+                let id = id.and_then(|field| field.strip_prefix("Table:")?.parse().ok());
+                let id =
+                    id.ok_or_else(|| Error::Damaged(format!("invalid table key {}", key.escape_ascii())))?;
+                Ok(read_table(id, key, raw))
+            })
+            .await
         })
-        .await
     }
 
     /// Returns a table's definition, or a placeholder if the definition is unparsable. See
@@ -354,13 +369,15 @@ impl<'a> MetaReader<'a> {
     }
 
     /// Returns all table locks, keyed by table id.
-    pub async fn locks(&self) -> Result<BTreeMap<TableId, TableLock>> {
-        let text = self.locks_text().await?;
-        if text.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-        let locks: Vec<TableLock> = decode(&locks_key(0), &text)?;
-        Ok(locks.into_iter().map(|lock| (lock.table_id, lock)).collect())
+    pub fn locks(&self) -> BoxFuture<'_, Result<BTreeMap<TableId, TableLock>>> {
+        Box::pin(async move {
+            let text = self.locks_text().await?;
+            if text.is_empty() {
+                return Ok(BTreeMap::new());
+            }
+            let TableLocks(locks) = decode(&locks_key(0), &text)?;
+            Ok(locks.into_iter().map(|lock| (lock.table_id, lock)).collect())
+        })
     }
 
     async fn locks_text(&self) -> Result<Vec<u8>> {
@@ -423,21 +440,25 @@ impl<'a> Meta<'a> {
 
     /// Increments the schema version and stores `diff` for it, with `diff.version` filled in. Returns the new
     /// version.
-    pub async fn bump_schema_version(&mut self, mut diff: SchemaDiff) -> Result<SchemaVersion> {
-        fail_point!("catalog::version::before", |kind| Err(Error::Store(
-            ilmenite_store::Error::injected(
-                kind,
-                ilmenite_store::Error::Unavailable("injected before the schema version is written".into())
-            )
-        )));
-        let version = self.read().schema_version().await? + 1;
-        diff.version = version;
-        self.put(string_key(SCHEMA_VERSION), version.to_string().into_bytes())?;
-        self.put(diff_key(version), encode(&diff)?)?;
-        if version > DIFFS_KEPT {
-            self.delete(diff_key(version - DIFFS_KEPT))?;
-        }
-        Ok(version)
+    pub fn bump_schema_version(&mut self, mut diff: SchemaDiff) -> BoxFuture<'_, Result<SchemaVersion>> {
+        Box::pin(async move {
+            fail_point!("catalog::version::before", |kind| Err(Error::Store(
+                ilmenite_store::Error::injected(
+                    kind,
+                    ilmenite_store::Error::Unavailable(
+                        "injected before the schema version is written".into()
+                    )
+                )
+            )));
+            let version = self.read().schema_version().await? + 1;
+            diff.version = version;
+            self.put(string_key(SCHEMA_VERSION), version.to_string().into_bytes())?;
+            self.put(diff_key(version), encode(&diff)?)?;
+            if version > DIFFS_KEPT {
+                self.delete(diff_key(version - DIFFS_KEPT))?;
+            }
+            Ok(version)
+        })
     }
 
     pub fn put_schema(&mut self, schema: &SchemaInfo) -> Result<()> {
@@ -479,10 +500,9 @@ impl<'a> Meta<'a> {
     /// Replaces all table locks with `locks`, which is keyed by table id.
     pub async fn set_locks(&mut self, locks: &BTreeMap<TableId, TableLock>) -> Result<()> {
         let before = self.read().locks_text().await?.len();
-        let locks: Vec<&TableLock> = locks.values().collect();
         let text = match locks.is_empty() {
             true => Bytes::new(),
-            false => encode(&locks)?,
+            false => encode(&TableLocks(locks.values().cloned().collect()))?,
         };
         for (part, piece) in text.chunks(LOCKS_PIECE_BYTES).enumerate() {
             self.put(locks_key(part), text.slice_ref(piece))?;

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{
@@ -284,13 +285,15 @@ impl Catalog {
     }
 
     /// Returns the nodes whose lease has not expired, ordered by id.
-    pub async fn live_nodes(&self) -> Result<Vec<NodeInfo>> {
-        let ts = self.store.timestamp().await?;
-        let mut nodes = nodes_at(&self.store, ts).await?;
-        // For this node, the in-memory lease is more current than the stored row.
-        let is_self = |node: &NodeInfo| node.id == self.local.node_id && self.lease_end() >= ts;
-        nodes.retain(|node| node.is_live_at(ts) || is_self(node));
-        Ok(nodes)
+    pub fn live_nodes(&self) -> BoxFuture<'_, Result<Vec<NodeInfo>>> {
+        Box::pin(async move {
+            let ts = self.store.timestamp().await?;
+            let mut nodes = nodes_at(&self.store, ts).await?;
+            // For this node, the in-memory lease is more current than the stored row.
+            let is_self = |node: &NodeInfo| node.id == self.local.node_id && self.lease_end() >= ts;
+            nodes.retain(|node| node.is_live_at(ts) || is_self(node));
+            Ok(nodes)
+        })
     }
 
     /// Returns this node's registry row with its current values.

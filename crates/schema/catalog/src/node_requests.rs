@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_base::{json_codec, rng};
 use ilmenite_store::ScanOptions;
 use ilmenite_store::rows::{self, ConditionalWrite, StoredMetadataRow, encode};
@@ -66,58 +67,60 @@ impl Catalog {
     ///
     /// A crashed node counts as live until its lease expires. The wait for a node that is late in renewing
     /// its lease is therefore limited to `if_overdue`.
-    pub async fn call(
-        &self,
-        nodes: &[NodeInfo],
-        question: &str,
+    pub fn call<'a>(
+        &'a self,
+        nodes: &'a [NodeInfo],
+        question: &'a str,
         patience: Duration,
         if_overdue: Duration,
-    ) -> Result<BTreeMap<String, String>> {
-        let call = rng::hex_id();
-        let key = |node: &NodeInfo| (node.id.clone(), keys::call(&node.id, &call));
-        let asked: BTreeMap<_, _> = nodes.iter().map(key).collect();
-        let row = CallRow {
-            asked_ms: self.store.timestamp().await?.millis(),
-            question: question.into(),
-            answer: None,
-        };
-        let mut change = ConditionalWrite::default();
-        for key in asked.values() {
-            change.put(key.clone(), encode(&row)?);
-        }
-        // Ignore the commit's outcome, because a write without preconditions cannot conflict.
-        let _ = self.commit_relaxed(change).await?;
-        self.wake_others(Topic::Calls);
+    ) -> BoxFuture<'a, Result<BTreeMap<String, String>>> {
+        Box::pin(async move {
+            let call = rng::hex_id();
+            let key = |node: &NodeInfo| (node.id.clone(), keys::call(&node.id, &call));
+            let asked: BTreeMap<_, _> = nodes.iter().map(key).collect();
+            let row = CallRow {
+                asked_ms: self.store.timestamp().await?.millis(),
+                question: question.into(),
+                answer: None,
+            };
+            let mut change = ConditionalWrite::default();
+            for key in asked.values() {
+                change.put(key.clone(), encode(&row)?);
+            }
+            // Ignore the commit's outcome, because a write without preconditions cannot conflict.
+            let _ = self.commit_relaxed(change).await?;
+            self.wake_others(Topic::Calls);
 
-        let mut open = asked.clone();
-        let mut answers = BTreeMap::new();
-        let began = Instant::now();
-        let mut pause = POLL_INTERVAL;
-        while !open.is_empty() && began.elapsed() < patience {
-            tokio::time::sleep(pause).await;
-            // Sleep for a quarter of the time elapsed so far, so that polling adds at most 25 % to the
-            // response time.
-            pause = (began.elapsed() / 4).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL);
-            let ts = self.store.timestamp().await?;
-            for (node, key) in open.clone() {
-                let row: Option<StoredMetadataRow<CallRow>> = rows::read_at(&self.store, key, ts).await?;
-                if let Some(answer) = row.and_then(|row| row.value.answer) {
-                    open.remove(&node);
-                    answers.insert(node, answer);
+            let mut open = asked.clone();
+            let mut answers = BTreeMap::new();
+            let began = Instant::now();
+            let mut pause = POLL_INTERVAL;
+            while !open.is_empty() && began.elapsed() < patience {
+                tokio::time::sleep(pause).await;
+                // Sleep for a quarter of the time elapsed so far, so that polling adds at most 25 % to the
+                // response time.
+                pause = (began.elapsed() / 4).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL);
+                let ts = self.store.timestamp().await?;
+                for (node, key) in open.clone() {
+                    let row: Option<StoredMetadataRow<CallRow>> = rows::read_at(&self.store, key, ts).await?;
+                    if let Some(answer) = row.and_then(|row| row.value.answer) {
+                        open.remove(&node);
+                        answers.insert(node, answer);
+                    }
+                }
+                if !open.is_empty() && began.elapsed() >= if_overdue {
+                    // Stop waiting for nodes that are late in renewing their lease. A healthy node renews after a
+                    // third of its lease, so a node with less than half left is late.
+                    let ahead = ts.plus(self.config.lease / 2);
+                    let known = nodes_at(&self.store, ts).await?;
+                    open.retain(|id, _| known.iter().any(|node| node.id == *id && node.is_live_at(ahead)));
                 }
             }
-            if !open.is_empty() && began.elapsed() >= if_overdue {
-                // Stop waiting for nodes that are late in renewing their lease. A healthy node renews after a
-                // third of its lease, so a node with less than half left is late.
-                let ahead = ts.plus(self.config.lease / 2);
-                let known = nodes_at(&self.store, ts).await?;
-                open.retain(|id, _| known.iter().any(|node| node.id == *id && node.is_live_at(ahead)));
-            }
-        }
-        let mut change = ConditionalWrite::default();
-        asked.into_values().for_each(|key| change.delete(key));
-        let _ = self.commit_relaxed(change).await?;
-        Ok(answers)
+            let mut change = ConditionalWrite::default();
+            asked.into_values().for_each(|key| change.delete(key));
+            let _ = self.commit_relaxed(change).await?;
+            Ok(answers)
+        })
     }
 
     async fn empty_mailbox(&self, answerer: &CallHandler) -> Result<()> {

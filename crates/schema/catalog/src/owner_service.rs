@@ -1,7 +1,8 @@
 //! Runs a background service while this node is the DDL owner.
 //!
 //! `Catalog::while_owner` decides when a service works, retries and stops. It does not provide fencing: a
-//! node can lose its term before it notices, so a service must still guard its writes with `OwnerTerm::guard`.
+//! node can lose its term before it notices, so a service must still guard its writes with
+//! `OwnerTerm::guard`.
 
 use std::future::{pending, ready};
 use std::time::Duration;

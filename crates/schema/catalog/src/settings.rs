@@ -2,6 +2,7 @@
 //! (`i/user/<name>@<host>`). The values are opaque to this module.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_store::rows::pairs_at;
 use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef, Timestamp, Transaction, run_txn};
 use serde::{Deserialize, Serialize};
@@ -24,17 +25,20 @@ impl Settings {
     pub const ALL: [Settings; 3] = [Settings::Variables, Settings::Users, Settings::Bindings];
 
     /// Returns all values in this namespace as of `ts`, ordered by name.
-    pub async fn read_at(self, store: &StoreRef, ts: Timestamp) -> Result<Vec<(String, Bytes)>> {
-        let range = KeyRange::prefix(self.prefix());
-        let rows = pairs_at(store, range, ts, ScanOptions::default()).await?;
-        rows.into_iter()
-            .map(|(key, value)| {
-                let name = key.get(self.prefix().len()..).unwrap_or_default();
-                let name = String::from_utf8(name.to_vec())
-                    .map_err(|_| Error::Damaged(format!("invalid settings key {}", key.escape_ascii())))?;
-                Ok((name, value))
-            })
-            .collect()
+    pub fn read_at(self, store: &StoreRef, ts: Timestamp) -> BoxFuture<'_, Result<Vec<(String, Bytes)>>> {
+        Box::pin(async move {
+            let range = KeyRange::prefix(self.prefix());
+            let rows = pairs_at(store, range, ts, ScanOptions::default()).await?;
+            rows.into_iter()
+                .map(|(key, value)| {
+                    let name = key.get(self.prefix().len()..).unwrap_or_default();
+                    let name = String::from_utf8(name.to_vec()).map_err(|_| {
+                        Error::Damaged(format!("invalid settings key {}", key.escape_ascii()))
+                    })?;
+                    Ok((name, value))
+                })
+                .collect()
+        })
     }
 
     fn prefix(self) -> &'static [u8] {
@@ -89,36 +93,38 @@ impl Catalog {
 
     /// Does the same as `put_settings`, but only if no setting has changed since `mark`. Returns whether the
     /// values were written. Use this for read-modify-write updates.
-    pub async fn put_settings_since(
-        &self,
-        mark: Option<&SettingsMark>,
+    pub fn put_settings_since<'a>(
+        &'a self,
+        mark: Option<&'a SettingsMark>,
         of: Settings,
         values: Vec<(String, Option<Bytes>)>,
-    ) -> Result<bool> {
-        let done = run_txn(self.store(), self.commit_options()?, |txn| {
-            let (mark, values) = (mark.cloned(), values.clone());
-            Box::pin(async move {
-                if let Some(SettingsMark(seen)) = mark
-                    && txn.get(keys::SETTINGS).await? != seen
-                {
-                    return Ok(false);
-                }
-                for (name, value) in values {
-                    match value {
-                        Some(value) => txn.put(of.key(&name), value, Check::None)?,
-                        None => txn.delete(of.key(&name), Check::None)?,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let done = run_txn(self.store(), self.commit_options()?, |txn| {
+                let (mark, values) = (mark.cloned(), values.clone());
+                Box::pin(async move {
+                    if let Some(SettingsMark(seen)) = mark
+                        && txn.get(keys::SETTINGS).await? != seen
+                    {
+                        return Ok(false);
                     }
-                }
-                Catalog::touch_settings(txn)?;
-                Ok::<_, Error>(true)
+                    for (name, value) in values {
+                        match value {
+                            Some(value) => txn.put(of.key(&name), value, Check::None)?,
+                            None => txn.delete(of.key(&name), Check::None)?,
+                        }
+                    }
+                    Catalog::touch_settings(txn)?;
+                    Ok::<_, Error>(true)
+                })
             })
+            .await?;
+            match done {
+                true => self.announce_settings().await?,
+                false => self.poll_settings().await?,
+            }
+            Ok(done)
         })
-        .await?;
-        match done {
-            true => self.announce_settings().await?,
-            false => self.poll_settings().await?,
-        }
-        Ok(done)
     }
 
     /// Makes `txn` change the settings version, so that every node reloads its settings after the commit.

@@ -3,6 +3,7 @@
 //! cleaned up.
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use ilmenite_codec::key::table_range;
 use ilmenite_store::rows::{decode, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange, KvBatch, ScanOptions, Transaction, run_txn};
@@ -14,12 +15,18 @@ use crate::{Catalog, SessionId, TableId, TableInfo, TemporaryTableRecord, keys};
 impl Catalog {
     /// Allocates `count` consecutive ids for a session's temporary tables and their partitions, and returns
     /// the first. The ownership records are written here, before any rows exist.
-    pub async fn new_private_tables(&self, session: &SessionId, count: usize) -> Result<TableId> {
-        let session = session.clone();
-        run_txn(&self.store, self.commit_options()?, move |txn| {
-            note(txn, session.clone(), count as i64).boxed()
+    pub fn new_private_tables<'a>(
+        &'a self,
+        session: &'a SessionId,
+        count: usize,
+    ) -> BoxFuture<'a, Result<TableId>> {
+        Box::pin(async move {
+            let session = session.clone();
+            run_txn(&self.store, self.commit_options()?, move |txn| {
+                note(txn, session.clone(), count as i64).boxed()
+            })
+            .await
         })
-        .await
     }
 
     /// Returns whether `table` is still a session temporary table.
@@ -53,18 +60,20 @@ impl Catalog {
 
     /// Deletes a temporary table's rows and ownership record, unless the table has been converted into a
     /// regular table. The table must no longer be in use.
-    pub async fn delete_private_table(&self, table: TableId) -> Result<()> {
-        self.forget_private_counters(table);
-        let options = CommitOptions::default;
-        if !run_txn(&self.store, options(), move |txn| condemn(txn, table).boxed()).await? {
-            return Ok(());
-        }
-        let (start, end) = table_range(table);
-        self.store.delete_range(KeyRange::new(start, end)).await?;
-        run_txn(&self.store, options(), move |txn| {
-            async move { Ok::<_, Error>(txn.delete(keys::private(table), Check::None)?) }.boxed()
+    pub fn delete_private_table(&self, table: TableId) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.forget_private_counters(table);
+            let options = CommitOptions::default;
+            if !run_txn(&self.store, options(), move |txn| condemn(txn, table).boxed()).await? {
+                return Ok(());
+            }
+            let (start, end) = table_range(table);
+            self.store.delete_range(KeyRange::new(start, end)).await?;
+            run_txn(&self.store, options(), move |txn| {
+                async move { Ok::<_, Error>(txn.delete(keys::private(table), Check::None)?) }.boxed()
+            })
+            .await
         })
-        .await
     }
 
     /// Returns the ownership records of all temporary tables on all nodes.

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use ilmenite_store::{StoreRef, Timestamp};
 use rpds::{RedBlackTreeMapSync as PersistentMap, RedBlackTreeSetSync as PersistentSet};
 
@@ -381,12 +382,18 @@ impl SchemaView {
     }
 
     /// Returns the snapshot as of `ts`, which must not be older than this one. Shares the unchanged objects.
-    pub async fn advanced_to(&self, store: &StoreRef, ts: Timestamp) -> Result<SchemaView> {
-        let version = MetaReader::at(store, ts).schema_version().await?;
-        match self.advance(store, ts, version).await? {
-            Some(advanced) => Ok(advanced.view),
-            None => SchemaView::load(store, ts).await,
-        }
+    pub fn advanced_to<'a>(
+        &'a self,
+        store: &'a StoreRef,
+        ts: Timestamp,
+    ) -> BoxFuture<'a, Result<SchemaView>> {
+        Box::pin(async move {
+            let version = MetaReader::at(store, ts).schema_version().await?;
+            match self.advance(store, ts, version).await? {
+                Some(advanced) => Ok(advanced.view),
+                None => SchemaView::load(store, ts).await,
+            }
+        })
     }
 
     /// Advances this snapshot to `version`, the current version at `ts`, by reloading the objects that

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_alter::{JobId, JobRequest, Result};
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, ConditionalWrite, StoredMetadataRow, decode, encode};
 use ilmenite_store::{Check, KeyRange, Precondition, ScanOptions, Transaction};
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,8 @@ pub struct JobReceipt {
     /// skipped objects.
     pub background: Vec<SkippedObject>,
 }
+
+json_codec!(JobReceipt);
 
 impl JobReceipt {
     /// Returns whether the statement needs another job, because this one failed and nothing records that.

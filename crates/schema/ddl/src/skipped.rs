@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_alter::Result;
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{KeyRange, ScanOptions};
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub struct SkippedObject {
     /// The position of the statement in the source's log, or empty.
     pub position: String,
 }
+
+json_codec!(SkippedObject);
 
 impl SkippedObject {
     /// Returns the object's key. A later record of the same object replaces the earlier one.

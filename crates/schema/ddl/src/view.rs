@@ -2,6 +2,7 @@
 
 mod comments;
 
+use futures::future::BoxFuture;
 use ilmenite_alter::{JobId, Result};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
@@ -105,53 +106,59 @@ pub struct SubtaskRow {
 impl Ddl {
     /// Returns all active jobs, newest first, followed by the newest `history_limit` finished jobs. Sub-jobs
     /// follow their parent.
-    pub async fn jobs(&self, history_limit: usize) -> Result<Vec<JobRow>> {
-        // Blockers must be read before jobs. See `rows_of` for the reason.
-        let blockers = self.blockers().await?;
-        let live = self.worker.rows.jobs().await?;
-        let view = self.worker.catalog.view();
-        let mut rows = Vec::new();
-        for stored in live.iter().rev() {
-            let job = &stored.value;
-            let blocked_by = blocking_jobs(job, live.iter().map(|s| &s.value), &view);
-            self.push_rows(job, &blockers, blocked_by, &mut rows).await?;
-        }
-        for job in self.worker.rows.newest_history(history_limit).await? {
-            self.push_rows(&job, &blockers, Vec::new(), &mut rows).await?;
-        }
-        Ok(rows)
+    pub fn jobs(&self, history_limit: usize) -> BoxFuture<'_, Result<Vec<JobRow>>> {
+        Box::pin(async move {
+            // Blockers must be read before jobs. See `rows_of` for the reason.
+            let blockers = self.blockers().await?;
+            let live = self.worker.rows.jobs().await?;
+            let view = self.worker.catalog.view();
+            let mut rows = Vec::new();
+            for stored in live.iter().rev() {
+                let job = &stored.value;
+                let blocked_by = blocking_jobs(job, live.iter().map(|s| &s.value), &view);
+                self.push_rows(job, &blockers, blocked_by, &mut rows).await?;
+            }
+            for job in self.worker.rows.newest_history(history_limit).await? {
+                self.push_rows(&job, &blockers, Vec::new(), &mut rows).await?;
+            }
+            Ok(rows)
+        })
     }
 
     /// Returns the row of an active or finished job, without its sub-jobs.
-    pub async fn job(&self, id: JobId) -> Result<Option<JobRow>> {
-        Ok(self.rows_of(id).await?.into_iter().next())
+    pub fn job(&self, id: JobId) -> BoxFuture<'_, Result<Option<JobRow>>> {
+        Box::pin(async move { Ok(self.rows_of(id).await?.into_iter().next()) })
     }
 
     /// Returns a job's row followed by the rows of its sub-jobs. The result is empty if the job does not
     /// exist.
-    pub async fn rows_of(&self, id: JobId) -> Result<Vec<JobRow>> {
-        // Blockers are read first, because a job starts waiting only after it has written its step. In the
-        // opposite order, a job could be shown as both queueing and waiting for a transaction.
-        let blockers = self.blockers().await?;
-        let Some(job) = self.job_details(id).await? else {
-            return Ok(Vec::new());
-        };
-        let live = match job.state {
-            JobState::Queueing => self.worker.rows.jobs().await?,
-            _ => Vec::new(),
-        };
-        let blocked_by = blocking_jobs(&job, live.iter().map(|s| &s.value), &self.worker.catalog.view());
-        let mut rows = Vec::new();
-        self.push_rows(&job, &blockers, blocked_by, &mut rows).await?;
-        Ok(rows)
+    pub fn rows_of(&self, id: JobId) -> BoxFuture<'_, Result<Vec<JobRow>>> {
+        Box::pin(async move {
+            // Blockers are read first, because a job starts waiting only after it has written its step. In the
+            // opposite order, a job could be shown as both queueing and waiting for a transaction.
+            let blockers = self.blockers().await?;
+            let Some(job) = self.job_details(id).await? else {
+                return Ok(Vec::new());
+            };
+            let live = match job.state {
+                JobState::Queueing => self.worker.rows.jobs().await?,
+                _ => Vec::new(),
+            };
+            let blocked_by = blocking_jobs(&job, live.iter().map(|s| &s.value), &self.worker.catalog.view());
+            let mut rows = Vec::new();
+            self.push_rows(&job, &blockers, blocked_by, &mut rows).await?;
+            Ok(rows)
+        })
     }
 
     /// Returns a job's complete stored record, which contains no credentials.
-    pub async fn job_details(&self, id: JobId) -> Result<Option<Job>> {
-        match self.worker.rows.job(id).await? {
-            Some(stored) => Ok(Some(stored.value)),
-            None => self.worker.rows.history(id).await,
-        }
+    pub fn job_details(&self, id: JobId) -> BoxFuture<'_, Result<Option<Job>>> {
+        Box::pin(async move {
+            match self.worker.rows.job(id).await? {
+                Some(stored) => Ok(Some(stored.value)),
+                None => self.worker.rows.history(id).await,
+            }
+        })
     }
 
     /// Returns the SQL text of the given jobs, for ADMIN SHOW DDL JOB QUERIES.
@@ -164,41 +171,43 @@ impl Ddl {
     }
 
     /// Returns the number of jobs that are not in the history yet.
-    pub async fn running(&self) -> Result<usize> {
-        Ok(self.worker.rows.jobs().await?.len())
+    pub fn running(&self) -> BoxFuture<'_, Result<usize>> {
+        Box::pin(async move { Ok(self.worker.rows.jobs().await?.len()) })
     }
 
     /// Returns the transactions and lock holders that block jobs. The DDL owner knows the blocking
     /// transactions from memory. Any other node finds them in the reports that all nodes write for the owner.
     /// Table locks are read from the schema.
-    pub async fn blockers(&self) -> Result<Vec<BlockerRow>> {
-        let mut rows = Vec::new();
-        if self.worker.catalog.owner_term().is_none() {
-            let reported = self.worker.catalog.reported_blockers().await?;
-            rows.extend(
-                reported
-                    .into_iter()
-                    .map(|(job_id, blocker)| BlockerRow { job_id, blocker }),
-            );
-        }
-        for (&job_id, live) in self.worker.live.lock().iter() {
-            let status = live.status.lock();
-            rows.extend(status.blockers.iter().map(|b| BlockerRow {
-                job_id,
-                blocker: b.clone(),
-            }));
-        }
-        let view = self.worker.catalog.view();
-        if view.locks().next().is_some() {
-            for stored in self.worker.rows.jobs().await? {
-                let job_id = stored.value.id;
-                let lockers = stored.value.lockers(&view).into_iter();
-                rows.extend(lockers.map(|blocker| BlockerRow { job_id, blocker }));
+    pub fn blockers(&self) -> BoxFuture<'_, Result<Vec<BlockerRow>>> {
+        Box::pin(async move {
+            let mut rows = Vec::new();
+            if self.worker.catalog.owner_term().is_none() {
+                let reported = self.worker.catalog.reported_blockers().await?;
+                rows.extend(
+                    reported
+                        .into_iter()
+                        .map(|(job_id, blocker)| BlockerRow { job_id, blocker }),
+                );
             }
-        }
-        rows.iter_mut().for_each(|row| row.blocker.update_age());
-        rows.sort_by_key(|row| row.job_id);
-        Ok(rows)
+            for (&job_id, live) in self.worker.live.lock().iter() {
+                let status = live.status.lock();
+                rows.extend(status.blockers.iter().map(|b| BlockerRow {
+                    job_id,
+                    blocker: b.clone(),
+                }));
+            }
+            let view = self.worker.catalog.view();
+            if view.locks().next().is_some() {
+                for stored in self.worker.rows.jobs().await? {
+                    let job_id = stored.value.id;
+                    let lockers = stored.value.lockers(&view).into_iter();
+                    rows.extend(lockers.map(|blocker| BlockerRow { job_id, blocker }));
+                }
+            }
+            rows.iter_mut().for_each(|row| row.blocker.update_age());
+            rows.sort_by_key(|row| row.job_id);
+            Ok(rows)
+        })
     }
 
     /// Returns the duplicate values that made unique index builds fail, for active jobs and the newest
@@ -224,26 +233,28 @@ impl Ddl {
 
     /// Returns the subtasks of all active builds: the first `LISTED_SUBTASKS` of each step, and all others
     /// that are running, waiting for a retry or failed.
-    pub async fn subtasks(&self) -> Result<Vec<SubtaskRow>> {
-        let mut rows = Vec::new();
-        for stored in self.worker.rows.jobs().await? {
-            let job = stored.value;
-            if !job.is_reorg() {
-                continue;
-            }
-            for status in self.tasks_of(&job).await? {
-                for subtask in self.worker.tasks.subtasks(&status.task, LISTED_SUBTASKS).await? {
-                    let step = status.steps.get(subtask.step).map_or("", |s| s.name);
-                    rows.push(SubtaskRow {
-                        job_id: job.id,
-                        task_key: status.task.key.clone(),
-                        step,
-                        subtask,
-                    });
+    pub fn subtasks(&self) -> BoxFuture<'_, Result<Vec<SubtaskRow>>> {
+        Box::pin(async move {
+            let mut rows = Vec::new();
+            for stored in self.worker.rows.jobs().await? {
+                let job = stored.value;
+                if !job.is_reorg() {
+                    continue;
+                }
+                for status in self.tasks_of(&job).await? {
+                    for subtask in self.worker.tasks.subtasks(&status.task, LISTED_SUBTASKS).await? {
+                        let step = status.steps.get(subtask.step).map_or("", |s| s.name);
+                        rows.push(SubtaskRow {
+                            job_id: job.id,
+                            task_key: status.task.key.clone(),
+                            step,
+                            subtask,
+                        });
+                    }
                 }
             }
-        }
-        Ok(rows)
+            Ok(rows)
+        })
     }
 
     async fn tasks_of(&self, job: &Job) -> Result<Vec<TaskStatus>> {

@@ -2,6 +2,7 @@
 //! under the key `i/rows/<table id>`, with the id in big-endian order.
 
 use bytes::Bytes;
+use ilmenite_base::json_codec;
 use ilmenite_catalog::TableId;
 use ilmenite_store::rows::{self, decode, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange, Result, ScanOptions, StoreRef, Transaction, run_txn};
@@ -25,6 +26,8 @@ pub struct WriteCounters {
     #[serde(default)]
     pub locked: bool,
 }
+
+json_codec!(WriteCounters);
 
 /// A table's counters at the time when it was last analyzed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

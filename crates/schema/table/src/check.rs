@@ -9,6 +9,7 @@ mod values;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::future::BoxFuture;
 use ilmenite_catalog::{IndexId, SchemaState, TableInfo};
 use ilmenite_codec::key::{index_range, record_range};
 use ilmenite_coprocessor::{Checksum, ChecksumStream};
@@ -86,25 +87,27 @@ pub struct IndexMismatch {
 /// Verifies that each row is in the correct partition, and compares the rows in both directions with every
 /// public index and every index retained for undo. Then validates the rows' values. The first problem is
 /// returned as `Inconsistent` (error 8223).
-pub async fn check_table_at(
-    store: &StoreRef,
-    table: &TableInfo,
+pub fn check_table_at<'a>(
+    store: &'a StoreRef,
+    table: &'a TableInfo,
     ts: Timestamp,
-    cancel: &CancellationToken,
-) -> Result<()> {
-    for one in table.partition.iter().flat_map(|of| &of.definitions) {
-        if has_misplaced_row(store, table, (one.id, one.id), ts, || cancel.is_cancelled()).await? {
-            return Err(Error::Inconsistent {
-                table: table.name.original.clone(),
-                index: String::new(),
-                detail: format!("partition {} has a row that belongs elsewhere", one.name),
-            });
+    cancel: &'a CancellationToken,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        for one in table.partition.iter().flat_map(|of| &of.definitions) {
+            if has_misplaced_row(store, table, (one.id, one.id), ts, || cancel.is_cancelled()).await? {
+                return Err(Error::Inconsistent {
+                    table: table.name.original.clone(),
+                    index: String::new(),
+                    detail: format!("partition {} has a row that belongs elsewhere", one.name),
+                });
+            }
         }
-    }
-    let mut ids = public_indexes(table);
-    ids.extend(table.retained_indexes.iter().map(|kept| kept.index.id));
-    check_at(store, table, ids, ts, cancel).await?;
-    values::check_values_at(store, table, ts, cancel).await
+        let mut ids = public_indexes(table);
+        ids.extend(table.retained_indexes.iter().map(|kept| kept.index.id));
+        check_at(store, table, ids, ts, cancel).await?;
+        values::check_values_at(store, table, ts, cancel).await
+    })
 }
 
 fn public_indexes(table: &TableInfo) -> Vec<IndexId> {
@@ -114,14 +117,14 @@ fn public_indexes(table: &TableInfo) -> Vec<IndexId> {
 }
 
 /// Checks one index at snapshot `ts`: every row must have its entry, and every entry its row.
-pub async fn check_index_at(
-    store: &StoreRef,
-    table: &TableInfo,
+pub fn check_index_at<'a>(
+    store: &'a StoreRef,
+    table: &'a TableInfo,
     index_id: IndexId,
     ts: Timestamp,
-    cancel: &CancellationToken,
-) -> Result<()> {
-    check_at(store, table, vec![index_id], ts, cancel).await
+    cancel: &'a CancellationToken,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move { check_at(store, table, vec![index_id], ts, cancel).await })
 }
 
 async fn check_at(
@@ -152,70 +155,74 @@ async fn check_at(
 ///
 /// First compares digests, which takes one parallel sequential scan of the table and of each index. Only if
 /// an index's digests differ are rows and entries looked up individually, to identify the mismatches.
-pub async fn compare_table_at(
-    store: &StoreRef,
-    table: &TableInfo,
+pub fn compare_table_at<'a>(
+    store: &'a StoreRef,
+    table: &'a TableInfo,
     ids: Option<Vec<IndexId>>,
     ts: Timestamp,
-    checking: &Arc<TableCheckContext>,
-) -> Result<Vec<IndexReport>> {
-    let ids = ids.unwrap_or_else(|| public_indexes(table));
-    let mut stored = Vec::new();
-    for id in ids {
-        let index = table.index_by_id(id).ok_or_else(|| Error::KeyMissing {
-            key: id.to_string(),
-            table: table.name.original.clone(),
-        })?;
-        // A clustered primary key has no index entries to check, because it is the row key.
-        if !table.is_clustered(index) {
-            stored.push(index);
-        }
-    }
-    let ids: Vec<IndexId> = stored.iter().map(|index| index.id).collect();
-    let (due, there) = digests::compare(store, table, ids, ts, checking).await?;
-    let mut reports = Vec::with_capacity(stored.len());
-    for (at, index) in stored.into_iter().enumerate() {
-        let differences = match due[at] == there[at] {
-            true => Vec::new(),
-            false => {
-                let search = MismatchSearch::new(store, table, index, ts, checking)?;
-                search.run(due[at], there[at]).await?
+    checking: &'a Arc<TableCheckContext>,
+) -> BoxFuture<'a, Result<Vec<IndexReport>>> {
+    Box::pin(async move {
+        let ids = ids.unwrap_or_else(|| public_indexes(table));
+        let mut stored = Vec::new();
+        for id in ids {
+            let index = table.index_by_id(id).ok_or_else(|| Error::KeyMissing {
+                key: id.to_string(),
+                table: table.name.original.clone(),
+            })?;
+            // A clustered primary key has no index entries to check, because it is the row key.
+            if !table.is_clustered(index) {
+                stored.push(index);
             }
-        };
-        reports.push(IndexReport {
-            index: index.name.original.clone(),
-            due: due[at].entries,
-            there: there[at].entries,
-            differences,
-        });
-    }
-    Ok(reports)
+        }
+        let ids: Vec<IndexId> = stored.iter().map(|index| index.id).collect();
+        let (due, there) = digests::compare(store, table, ids, ts, checking).await?;
+        let mut reports = Vec::with_capacity(stored.len());
+        for (at, index) in stored.into_iter().enumerate() {
+            let differences = match due[at] == there[at] {
+                true => Vec::new(),
+                false => {
+                    let search = MismatchSearch::new(store, table, index, ts, checking)?;
+                    search.run(due[at], there[at]).await?
+                }
+            };
+            reports.push(IndexReport {
+                index: index.name.original.clone(),
+                due: due[at].entries,
+                there: there[at].entries,
+                differences,
+            });
+        }
+        Ok(reports)
+    })
 }
 
 /// Computes TiDB's ADMIN CHECKSUM TABLE: the XOR of the CRC-64 (ECMA) of the key and value of every row and
 /// index entry.
-pub async fn checksum_table_at(
-    store: &StoreRef,
-    table: &TableInfo,
+pub fn checksum_table_at<'a>(
+    store: &'a StoreRef,
+    table: &'a TableInfo,
     ts: Timestamp,
-    cancel: &CancellationToken,
-) -> Result<Checksum> {
-    let mut ranges: Vec<_> = table.physical_ids().map(record_range).collect();
-    for index in table
-        .maintained_indexes()
-        .filter(|i| i.state == SchemaState::Public)
-    {
-        let tables = table.ids_of_index(index).into_iter();
-        ranges.extend(tables.map(|id| index_range(id, index.id)));
-    }
-    ranges.sort_unstable();
-    let ranges = ranges.into_iter().map(|(start, end)| KeyRange::new(start, end));
-    let mut stream = ChecksumStream::new(store, ranges.collect(), ts);
-    let mut sum = Checksum::default();
-    loop {
-        let step = cancel.run_until_cancelled(stream.add_next(&mut sum)).await;
-        if !step.ok_or(ilmenite_store::Error::Cancelled)?? {
-            return Ok(sum);
+    cancel: &'a CancellationToken,
+) -> BoxFuture<'a, Result<Checksum>> {
+    Box::pin(async move {
+        let mut ranges: Vec<_> = table.physical_ids().map(record_range).collect();
+        for index in table
+            .maintained_indexes()
+            .filter(|i| i.state == SchemaState::Public)
+        {
+            let tables = table.ids_of_index(index).into_iter();
+            ranges.extend(tables.map(|id| index_range(id, index.id)));
         }
-    }
+        ranges.sort_unstable();
+        let ranges = ranges.into_iter().map(|(start, end)| KeyRange::new(start, end));
+        let mut stream = ChecksumStream::new(store, ranges.collect(), ts);
+        let mut sum = Checksum::default();
+        loop {
+            let step = cancel.run_until_cancelled(stream.add_next(&mut sum)).await;
+            if !step.ok_or(ilmenite_store::Error::Cancelled)?? {
+                return Ok(sum);
+            }
+        }
+    })
 }

@@ -4,6 +4,7 @@
 //! A claim or a result changes the subtask's row and the ledger in one transaction. The ledgers together are
 //! therefore an exact index of the running and failed subtasks, and nodes never write the same counter.
 
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::StoredMetadataRow;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,8 @@ pub(crate) struct Ledger {
     /// Positions before which this node found the queues empty.
     pub queue_starts: QueuePositions,
 }
+
+json_codec!(Ledger);
 
 pub(crate) type StoredLedger = StoredMetadataRow<Ledger>;
 

@@ -5,9 +5,8 @@ use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use ilmenite_base::ErrorClass;
+use ilmenite_base::{ErrorClass, JsonCodec};
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
@@ -44,13 +43,13 @@ impl TaskMeta {
     }
 
     /// Returns the parameters as a `T`. The result is cached until the task is deleted.
-    pub fn parsed<T: DeserializeOwned + Send + Sync + 'static>(&self) -> Result<Arc<T>, TaskError> {
+    pub fn parsed<T: JsonCodec + Send + Sync + 'static>(&self) -> Result<Arc<T>, TaskError> {
         // The lock is held while parsing, so that subtasks that start together share one result.
         let mut parsed = self.0.parsed.lock();
         if let Some(found) = parsed.iter().find_map(|any| any.clone().downcast::<T>().ok()) {
             return Ok(found);
         }
-        let value: Arc<T> = serde_json::from_slice(&self.0.json).map(Arc::new).map_err(|e| {
+        let value: Arc<T> = T::from_json(&self.0.json).map(Arc::new).map_err(|e| {
             TaskError::new(ErrorClass::Bug, format!("cannot decode the task's metadata: {e}"))
         })?;
         parsed.push(value.clone());
@@ -69,7 +68,7 @@ impl std::ops::Deref for TaskMeta {
 
     /// Returns the parameters, or `null` if their row is damaged. `parsed` reports the damage.
     fn deref(&self) -> &Value {
-        let parse = || serde_json::from_slice(&self.0.json).unwrap_or_default();
+        let parse = || Value::from_json(&self.0.json).unwrap_or_default();
         self.0.value.get_or_init(parse)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
@@ -32,38 +33,40 @@ impl SubtaskReader {
     /// Returns the first subtasks of `ordinals` in order, with their outputs. The page has at most
     /// `PAGE_SUBTASKS` subtasks and a few MiB. It is empty only if no subtask is left. Fails with `NotFound`
     /// if the task has been deleted.
-    pub async fn page(&self, step: usize, ordinals: Range<u32>) -> Result<Vec<Subtask>> {
-        let mut ordinals = ordinals.start..ordinals.end.min(self.totals.step(step).planned);
-        if ordinals.is_empty() {
-            return Ok(Vec::new());
-        }
-        let ts = self.rows.store.timestamp().await?;
-        let range = keys::of_subtasks(keys::SUBTASK, self.id, step, &ordinals);
-        let rows = self.rows.page::<Subtask>(range, ts).await?;
-        if rows.first().is_none_or(|row| row.value.ordinal != ordinals.start) {
-            return Err(Error::NotFound(self.id));
-        }
-        ordinals.end = ordinals.start + rows.len() as u32;
-        let range = keys::of_subtasks(keys::OUTPUT, self.id, step, &ordinals);
-        let mut outputs = self.rows.page::<Value>(range, ts).await?.into_iter().peekable();
-        let mut subtasks = Vec::with_capacity(rows.len());
-        for mut subtask in rows.into_iter().map(|row| row.value) {
-            let key = keys::of_subtask(keys::OUTPUT, self.id, (step, subtask.ordinal));
-            if let Some(output) = outputs.next_if(|output| output.key == key) {
-                subtask.output = Some(output.value);
-            } else if subtask.state == SubtaskState::Succeed && subtask.output.is_none() {
-                // The page of outputs was full before the page of subtasks.
-                if !subtasks.is_empty() {
-                    break;
-                }
-                return Err(Error::Damaged(format!(
-                    "subtask {}/{step}/{} has succeeded but has no output",
-                    self.id, subtask.ordinal
-                )));
+    pub fn page(&self, step: usize, ordinals: Range<u32>) -> BoxFuture<'_, Result<Vec<Subtask>>> {
+        Box::pin(async move {
+            let mut ordinals = ordinals.start..ordinals.end.min(self.totals.step(step).planned);
+            if ordinals.is_empty() {
+                return Ok(Vec::new());
             }
-            subtasks.push(subtask);
-        }
-        Ok(subtasks)
+            let ts = self.rows.store.timestamp().await?;
+            let range = keys::of_subtasks(keys::SUBTASK, self.id, step, &ordinals);
+            let rows = self.rows.page::<Subtask>(range, ts).await?;
+            if rows.first().is_none_or(|row| row.value.ordinal != ordinals.start) {
+                return Err(Error::NotFound(self.id));
+            }
+            ordinals.end = ordinals.start + rows.len() as u32;
+            let range = keys::of_subtasks(keys::OUTPUT, self.id, step, &ordinals);
+            let mut outputs = self.rows.page::<Value>(range, ts).await?.into_iter().peekable();
+            let mut subtasks = Vec::with_capacity(rows.len());
+            for mut subtask in rows.into_iter().map(|row| row.value) {
+                let key = keys::of_subtask(keys::OUTPUT, self.id, (step, subtask.ordinal));
+                if let Some(output) = outputs.next_if(|output| output.key == key) {
+                    subtask.output = Some(output.value);
+                } else if subtask.state == SubtaskState::Succeed && subtask.output.is_none() {
+                    // The page of outputs was full before the page of subtasks.
+                    if !subtasks.is_empty() {
+                        break;
+                    }
+                    return Err(Error::Damaged(format!(
+                        "subtask {}/{step}/{} has succeeded but has no output",
+                        self.id, subtask.ordinal
+                    )));
+                }
+                subtasks.push(subtask);
+            }
+            Ok(subtasks)
+        })
     }
 
     /// Returns all subtasks of `step` in order, with their outputs. Only one page is in memory at a time.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fail::fail_point;
+use ilmenite_base::JsonCodec;
 use ilmenite_catalog::{Catalog, NodeInfo, Topic};
 use ilmenite_store::rows::{
     self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow, encode,
@@ -13,7 +14,6 @@ use ilmenite_store::{
     CommitOptions, Durability, KeyRange, KvBatch, Precondition, ScanOptions, StoreRef, Timestamp,
 };
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 
 use crate::error::{Error, Result};
 use crate::ledger::StoredLedger;
@@ -156,7 +156,7 @@ impl TaskRows {
     }
 
     /// Returns the first rows of `range`: at most `PAGE_SUBTASKS`, and about `PAGE_BYTES`.
-    pub(crate) async fn page<T: DeserializeOwned>(
+    pub(crate) async fn page<T: JsonCodec>(
         &self,
         range: KeyRange,
         ts: Timestamp,

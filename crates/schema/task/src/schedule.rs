@@ -4,6 +4,7 @@
 //! No entry ever appears before one that a reader has seen. A reader can therefore continue at the first
 //! entry of its previous scan, and passes each MVCC delete marker only once.
 
+use ilmenite_base::json_codec;
 use serde::{Deserialize, Serialize};
 
 use crate::totals::TaskTotals;
@@ -63,6 +64,8 @@ pub(crate) struct QueueEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicate_of: Option<u32>,
 }
+
+json_codec!(QueueEntry);
 
 /// Identifies one attempt of a subtask within a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_base::{RetryPolicy, Subscription};
 use ilmenite_catalog::{Catalog, OwnerTerm, Topic};
 use ilmenite_store::rows::{ConditionalWrite, encode};
@@ -172,31 +173,37 @@ impl Tasks {
     }
 
     /// Returns the task and its progress. It reads one row per participating node, and no subtasks.
-    pub async fn get(&self, id: TaskId) -> Result<Option<TaskStatus>> {
-        let Some(snapshot) = TaskSnapshot::read(&self.rows, id).await? else {
-            return Ok(None);
-        };
-        let kind = self.kinds.get(snapshot.task.kind.as_str());
-        let names = kind.map_or(&[][..], |kind| kind.steps());
-        snapshot.status(&self.rows, names).await.map(Some)
+    pub fn get(&self, id: TaskId) -> BoxFuture<'_, Result<Option<TaskStatus>>> {
+        Box::pin(async move {
+            let Some(snapshot) = TaskSnapshot::read(&self.rows, id).await? else {
+                return Ok(None);
+            };
+            let kind = self.kinds.get(snapshot.task.kind.as_str());
+            let names = kind.map_or(&[][..], |kind| kind.steps());
+            snapshot.status(&self.rows, names).await.map(Some)
+        })
     }
 
-    pub async fn get_by_key(&self, key: &str) -> Result<Option<TaskStatus>> {
-        match self.rows.task_id(key).await? {
-            Some(id) => self.get(id).await,
-            None => Ok(None),
-        }
+    pub fn get_by_key<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Option<TaskStatus>>> {
+        Box::pin(async move {
+            match self.rows.task_id(key).await? {
+                Some(id) => self.get(id).await,
+                None => Ok(None),
+            }
+        })
     }
 
     /// Returns all stored tasks.
-    pub async fn list(&self) -> Result<Vec<Task>> {
-        let mut tasks = Vec::new();
-        for mut task in self.rows.tasks().await?.into_iter().map(|row| row.value) {
-            if self.rows.load_meta(&mut task).await? {
-                tasks.push(task);
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<Task>>> {
+        Box::pin(async move {
+            let mut tasks = Vec::new();
+            for mut task in self.rows.tasks().await?.into_iter().map(|row| row.value) {
+                if self.rows.load_meta(&mut task).await? {
+                    tasks.push(task);
+                }
             }
-        }
-        Ok(tasks)
+            Ok(tasks)
+        })
     }
 
     /// Returns subtasks for display, without their parameters and outputs: the first `limit` of each step,

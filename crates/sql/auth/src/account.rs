@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ilmenite_base::rng;
+use ilmenite_base::{JsonCodec, json_codec, rng};
 use ilmenite_catalog::{Catalog, Settings, SettingsMark};
 use ilmenite_error::{Error, Result};
 use ilmenite_types::Json;
@@ -198,6 +198,8 @@ pub struct Account {
     pub default_roles: Vec<AccountKey>,
 }
 
+json_codec!(Account);
+
 impl Account {
     pub fn new(user: String, host: String, credential: Credential) -> Account {
         Account {
@@ -272,7 +274,7 @@ impl Account {
         let rows = catalog.settings(Settings::Users).await?;
         let accounts: Result<Vec<(String, Account)>> = rows
             .into_iter()
-            .map(|(name, raw)| match serde_json::from_slice(&raw) {
+            .map(|(name, raw)| match Account::from_json(&raw) {
                 Ok(account) => Ok((name, account)),
                 Err(e) => Err(Error::bug(format!(
                     "the stored record of account {name} is corrupt: {e}"
@@ -310,17 +312,13 @@ impl Account {
         for (user, host, account) in changes {
             if let Some(old) = Account::key_of_old(&user, &host)
                 && let Some(raw) = stored.get(&old)
-                && serde_json::from_slice(raw).is_ok_and(|a: Account| a.user == user && a.host == host)
+                && Account::from_json(raw).is_ok_and(|a| a.user == user && a.host == host)
             {
                 rows.push((old, None));
             }
             let raw = match account {
                 None => None,
-                Some(account) => Some(
-                    serde_json::to_vec(&account)
-                        .map_err(|e| Error::bug(e.to_string()))?
-                        .into(),
-                ),
+                Some(account) => Some(account.to_json().map_err(|e| Error::bug(e.to_string()))?.into()),
             };
             rows.push((Account::row_name(&user, &host), raw));
         }

@@ -58,6 +58,8 @@ struct AnalyzeRequest {
     shared: OnceLock<Arc<TableInfo>>,
 }
 
+ilmenite_base::json_codec!(AnalyzeRequest);
+
 impl AnalyzeRequest {
     fn shared_table(&self) -> Arc<TableInfo> {
         self.shared.get_or_init(|| Arc::new(self.table.clone())).clone()

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_base::{ErrorClass, clock};
@@ -175,16 +176,18 @@ pub async fn keep_gathered(
 }
 
 /// Collects statistics with a distributed task. Returns `None` if this node should scan the table alone.
-pub async fn gather_on_all_nodes(
-    engine: &NodeServices,
-    gathering: &StatisticsCollector,
-    survey: &TableSurvey,
-    seen: &(dyn Fn(u64) + Send + Sync),
-) -> Result<Option<TableStatistics>> {
-    if engine.catalog.is_alone() || !engine.globals.flag("tidb_enable_dist_task") {
-        return Ok(None);
-    }
-    Box::pin(engine.analyses.gather(gathering, survey, seen)).await
+pub fn gather_on_all_nodes<'a>(
+    engine: &'a NodeServices,
+    gathering: &'a StatisticsCollector,
+    survey: &'a TableSurvey,
+    seen: &'a (dyn Fn(u64) + Send + Sync),
+) -> BoxFuture<'a, Result<Option<TableStatistics>>> {
+    Box::pin(async move {
+        if engine.catalog.is_alone() || !engine.globals.flag("tidb_enable_dist_task") {
+            return Ok(None);
+        }
+        Box::pin(engine.analyses.gather(gathering, survey, seen)).await
+    })
 }
 
 /// Collects a table's statistics on all nodes if possible, and otherwise on `threads` low-priority threads of

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_catalog::{Catalog, Settings};
 use ilmenite_error::Result;
 use ilmenite_parser::{Hints, LexMode, Statement, parse_single};
@@ -21,6 +22,8 @@ pub struct Binding {
     pub hints: Option<Hints>,
 }
 
+json_codec!(Binding);
+
 /// Returns the key under which a binding is stored.
 pub fn name(database: &str, digest: u64) -> String {
     format!("{digest:016x}/{}", database.to_lowercase())
@@ -33,7 +36,7 @@ impl Bindings {
     pub(crate) async fn load(catalog: &Catalog) -> Result<Bindings> {
         let mut all = BTreeMap::new();
         for (name, row) in catalog.settings(Settings::Bindings).await? {
-            let Ok(mut binding) = serde_json::from_slice::<Binding>(&row) else {
+            let Ok(mut binding) = Binding::from_json(&row) else {
                 tracing::warn!(name, "cannot parse a stored plan binding; the binding is ignored");
                 continue;
             };

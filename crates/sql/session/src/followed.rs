@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ilmenite_base::json_codec;
 use ilmenite_catalog::{Catalog, IndexId, SettingsMark, TableId, TableInfo};
 use ilmenite_ddl::{Ddl, FollowedTables};
 use ilmenite_error::{Error, Result};
@@ -43,6 +44,8 @@ pub struct ReplicaDuplicate {
     pub position: String,
     pub unix_millis: u64,
 }
+
+json_codec!(ReplicaDuplicate);
 
 impl ReplicaDuplicate {
     /// Returns the key of an index's report. An index has at most one, because the first duplicate ends it.

@@ -297,53 +297,57 @@ impl NodeServices {
     }
 
     /// Loads the global variables, accounts and plan bindings from the store and applies them.
-    pub async fn load_settings(&self) -> Result<()> {
-        let as_of = self.store.timestamp().await?;
-        let mark = self.catalog.settings_mark().await?;
-        let stored = stored_variables(&self.catalog).await?;
-        let accounts = Account::load_all(&self.catalog).await?;
-        let bindings = Bindings::load(&self.catalog).await?;
-        self.followed.reload(&mark).await?;
-        {
-            let mut known = self.known.lock();
-            if known.as_of > as_of {
-                // Another load of the settings started later and has already finished, so discard the stale
-                // data of this load.
-                return Ok(());
+    pub fn load_settings(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let as_of = self.store.timestamp().await?;
+            let mark = self.catalog.settings_mark().await?;
+            let stored = stored_variables(&self.catalog).await?;
+            let accounts = Account::load_all(&self.catalog).await?;
+            let bindings = Bindings::load(&self.catalog).await?;
+            self.followed.reload(&mark).await?;
+            {
+                let mut known = self.known.lock();
+                if known.as_of > as_of {
+                    // Another load of the settings started later and has already finished, so discard the stale
+                    // data of this load.
+                    return Ok(());
+                }
+                self.globals
+                    .load_stored(stored.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+                if **self.bindings.load() != bindings {
+                    self.bindings.store(Arc::new(bindings));
+                    self.bindings_generation.fetch_add(1, Ordering::Release);
+                }
+                let accounts = with_mandatory_roles(&self.globals, accounts);
+                if *known.accounts != accounts {
+                    known.accounts = Arc::new(accounts);
+                    self.accounts_generation.fetch_add(1, Ordering::Release);
+                }
+                (known.mark, known.as_of) = (mark, as_of);
+                self.apply_settings();
             }
-            self.globals
-                .load_stored(stored.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-            if **self.bindings.load() != bindings {
-                self.bindings.store(Arc::new(bindings));
-                self.bindings_generation.fetch_add(1, Ordering::Release);
-            }
-            let accounts = with_mandatory_roles(&self.globals, accounts);
-            if *known.accounts != accounts {
-                known.accounts = Arc::new(accounts);
-                self.accounts_generation.fetch_add(1, Ordering::Release);
-            }
-            (known.mark, known.as_of) = (mark, as_of);
-            self.apply_settings();
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Adds this node's counts of modified rows to the per-table totals in the store.
-    pub async fn flush_written_rows(&self) -> Result<()> {
-        let view = self.catalog.view();
-        let partitioned = view.all_tables().filter(|table| table.partition.is_some());
-        let partitions = partitioned.flat_map(|table| table.physical_ids().map(|id| (id, table.id)));
-        let partitions: AHashMap<TableId, TableId> = partitions.collect();
-        let table_of = |id: TableId| match view.table_by_id(id) {
-            Some(_) => Some(id),
-            None => partitions.get(&id).copied(),
-        };
-        let options = CommitOptions {
-            // Losing a few seconds of counts in a crash is acceptable.
-            durability: Durability::Relaxed,
-            ..self.catalog.commit_options()?
-        };
-        self.written_rows.flush(&self.store, options, table_of).await
+    pub fn flush_written_rows(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let view = self.catalog.view();
+            let partitioned = view.all_tables().filter(|table| table.partition.is_some());
+            let partitions = partitioned.flat_map(|table| table.physical_ids().map(|id| (id, table.id)));
+            let partitions: AHashMap<TableId, TableId> = partitions.collect();
+            let table_of = |id: TableId| match view.table_by_id(id) {
+                Some(_) => Some(id),
+                None => partitions.get(&id).copied(),
+            };
+            let options = CommitOptions {
+                // Losing a few seconds of counts in a crash is acceptable.
+                durability: Durability::Relaxed,
+                ..self.catalog.commit_options()?
+            };
+            self.written_rows.flush(&self.store, options, table_of).await
+        })
     }
 
     /// Passes global variables on to the components that do not read them directly: the index build memory

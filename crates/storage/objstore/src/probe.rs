@@ -1,6 +1,7 @@
 //! Checks that an object store supports every operation that an index build needs, before the store is used.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_base::{RetryPolicy, rng};
 use tokio_util::sync::CancellationToken;
 
@@ -12,24 +13,26 @@ use crate::storage::ObjectStorage;
 impl ObjectStorage {
     /// Writes, range-reads, lists and deletes a uniquely named test object. Returns the first failure, with
     /// the object store's error message.
-    pub async fn probe(&self, cancel: &CancellationToken) -> Result<()> {
-        let probing = self.with_retry(INTERACTIVE, INTERACTIVE_TIMEOUT);
-        let directory = format!("probe-{}", rng::hex_id());
-        let path = format!("{directory}/object");
-        let result = probing.try_all(&directory, &path, cancel).await;
-        if result.is_err() {
-            // Clean up with one attempt and ignore failures, because the original error is the one to report.
-            let one_try = RetryPolicy {
-                max_attempts: 1,
-                ..INTERACTIVE
-            };
-            let cleaning = self.with_retry(one_try, INTERACTIVE_TIMEOUT);
-            // Delete the test object by name before deleting its prefix, because listing may be the operation
-            // that fails.
-            drop(cleaning.delete(&[path], cancel).await);
-            drop(cleaning.delete_prefix(&directory, cancel).await);
-        }
-        result
+    pub fn probe<'a>(&'a self, cancel: &'a CancellationToken) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let probing = self.with_retry(INTERACTIVE, INTERACTIVE_TIMEOUT);
+            let directory = format!("probe-{}", rng::hex_id());
+            let path = format!("{directory}/object");
+            let result = probing.try_all(&directory, &path, cancel).await;
+            if result.is_err() {
+                // Clean up with one attempt and ignore failures, because the original error is the one to report.
+                let one_try = RetryPolicy {
+                    max_attempts: 1,
+                    ..INTERACTIVE
+                };
+                let cleaning = self.with_retry(one_try, INTERACTIVE_TIMEOUT);
+                // Delete the test object by name before deleting its prefix, because listing may be the operation
+                // that fails.
+                drop(cleaning.delete(&[path], cancel).await);
+                drop(cleaning.delete_prefix(&directory, cancel).await);
+            }
+            result
+        })
     }
 
     async fn try_all(&self, directory: &str, path: &str, cancel: &CancellationToken) -> Result<()> {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_base::RetryPolicy;
 use tokio_util::sync::CancellationToken;
 
@@ -221,39 +222,53 @@ impl ObjectStorage {
         }
     }
 
-    pub async fn put(&self, path: &str, data: Bytes, cancel: &CancellationToken) -> Result<()> {
-        let full = self.full(path);
-        let bytes = data.len() as u64;
-        self.run(Op::Put, path, cancel, || self.backend.put(&full, data.clone()))
-            .await?;
-        self.counters.sent(bytes);
-        Ok(())
+    pub fn put<'a>(
+        &'a self,
+        path: &'a str,
+        data: Bytes,
+        cancel: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let full = self.full(path);
+            let bytes = data.len() as u64;
+            self.run(Op::Put, path, cancel, || self.backend.put(&full, data.clone()))
+                .await?;
+            self.counters.sent(bytes);
+            Ok(())
+        })
     }
 
     /// Writes the object only if the path does not exist. Returns whether the stored object now equals
     /// `data`. Of two calls with different data for one path, at most one returns `true`.
-    pub async fn create(&self, path: &str, data: Bytes, cancel: &CancellationToken) -> Result<bool> {
-        let full = self.full(path);
-        let request = || async {
-            if self.backend.create(&full, data.clone()).await? {
-                return Ok(true);
-            }
-            // The existing object may be from an earlier attempt whose response was lost, so compare it. If
-            // it is not found, the conflict was with a concurrent write that failed, so retry.
-            match self.backend.get_tail(&full, data.len() as u64).await {
-                Ok((there, total)) => {
-                    whole(&there, total.min(data.len() as u64))?;
-                    Ok(total == data.len() as u64 && there == data)
+    pub fn create<'a>(
+        &'a self,
+        path: &'a str,
+        data: Bytes,
+        cancel: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let full = self.full(path);
+            let request = || async {
+                if self.backend.create(&full, data.clone()).await? {
+                    return Ok(true);
                 }
-                Err(error) if error.kind == StorageErrorKind::NotFound => {
-                    Err(BackendError::new(StorageErrorKind::Transient, error.detail))
+                // The existing object may be from an earlier attempt whose response was lost, so compare it. If
+                // it is not found, the conflict was with a concurrent write that failed, so retry.
+                match self.backend.get_tail(&full, data.len() as u64).await {
+                    Ok((there, total)) => {
+                        whole(&there, total.min(data.len() as u64))?;
+                        Ok(total == data.len() as u64 && there == data)
+                    }
+                    Err(error) if error.kind == StorageErrorKind::NotFound => {
+                        Err(BackendError::new(StorageErrorKind::Transient, error.detail))
+                    }
+                    Err(error) => Err(error),
                 }
-                Err(error) => Err(error),
-            }
-        };
-        let created = self.run(Op::Put, path, cancel, request).await?;
-        self.counters.sent(data.len() as u64);
-        Ok(created)
+            };
+            let created = self.run(Op::Put, path, cancel, request).await?;
+            self.counters.sent(data.len() as u64);
+            Ok(created)
+        })
     }
 
     /// Reads exactly the bytes of `range`. A response that is short or that `check` rejects is retried, and
@@ -308,37 +323,55 @@ impl ObjectStorage {
 
     /// Lists all objects under `prefix`, which is matched as whole path segments. Unfinished uploads in a
     /// local directory are included.
-    pub async fn list(&self, prefix: &str, cancel: &CancellationToken) -> Result<Vec<ObjectEntry>> {
-        let full = self.full(prefix);
-        let mut entries = self
-            .run(Op::List, prefix, cancel, || self.backend.list(&full))
-            .await?;
-        if !self.location.prefix.is_empty() {
-            for entry in &mut entries {
-                if let Some(rest) = entry.path.strip_prefix(&self.location.prefix) {
-                    entry.path = rest.trim_start_matches('/').to_string();
+    pub fn list<'a>(
+        &'a self,
+        prefix: &'a str,
+        cancel: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<Vec<ObjectEntry>>> {
+        Box::pin(async move {
+            let full = self.full(prefix);
+            let mut entries = self
+                .run(Op::List, prefix, cancel, || self.backend.list(&full))
+                .await?;
+            if !self.location.prefix.is_empty() {
+                for entry in &mut entries {
+                    if let Some(rest) = entry.path.strip_prefix(&self.location.prefix) {
+                        entry.path = rest.trim_start_matches('/').to_string();
+                    }
                 }
             }
-        }
-        Ok(entries)
+            Ok(entries)
+        })
     }
 
     /// Lists the non-empty directories directly under `prefix`, for example to find data that no task owns.
-    pub async fn list_directories(&self, prefix: &str, cancel: &CancellationToken) -> Result<Vec<String>> {
-        let full = self.full(prefix);
-        self.run(Op::List, prefix, cancel, || self.backend.list_directories(&full))
-            .await
+    pub fn list_directories<'a>(
+        &'a self,
+        prefix: &'a str,
+        cancel: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let full = self.full(prefix);
+            self.run(Op::List, prefix, cancel, || self.backend.list_directories(&full))
+                .await
+        })
     }
 
     /// Deletes objects. Missing objects are ignored.
-    pub async fn delete(&self, paths: &[String], cancel: &CancellationToken) -> Result<()> {
-        for chunk in paths.chunks(MAX_DELETES) {
-            let full: Vec<String> = chunk.iter().map(|path| self.full(path)).collect();
-            let label = chunk.first().map_or("", String::as_str);
-            self.run(Op::Delete, label, cancel, || self.backend.delete(&full))
-                .await?;
-        }
-        Ok(())
+    pub fn delete<'a>(
+        &'a self,
+        paths: &'a [String],
+        cancel: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            for chunk in paths.chunks(MAX_DELETES) {
+                let full: Vec<String> = chunk.iter().map(|path| self.full(path)).collect();
+                let label = chunk.first().map_or("", String::as_str);
+                self.run(Op::Delete, label, cancel, || self.backend.delete(&full))
+                    .await?;
+            }
+            Ok(())
+        })
     }
 
     /// Deletes everything under `prefix`, and lists it again to verify that nothing remains. Returns the

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use ilmenite_embedded::{EmbeddedOptions, LogPosition, Replica};
 use ilmenite_objstore::ObjectStorage;
@@ -162,55 +163,57 @@ impl Follower {
 ///
 /// Returns the timestamp up to which all commits were restored. After an error, the directory is unusable and
 /// cannot be opened as a store.
-pub async fn restore(
-    storage: &ObjectStorage,
-    path: &Path,
-    options: &EmbeddedOptions,
+pub fn restore<'a>(
+    storage: &'a ObjectStorage,
+    path: &'a Path,
+    options: &'a EmbeddedOptions,
     until: Option<Timestamp>,
-) -> Result<Timestamp> {
-    let archive = Archive::new(storage);
-    let place = archive.place().to_owned();
-    let (bases, last) = archive.extent().await?;
-    let (Some(oldest), Some(last)) = (bases.first(), last) else {
-        return Err(Error::Refused(format!(
-            "there is no log archive with a base backup at {place}"
-        )));
-    };
-    let wanted = until.unwrap_or(Timestamp::MAX);
-    let out_of_reach = |what: &str, ts: Timestamp| {
-        Error::Refused(format!(
-            "the log at {place} {what} {} (timestamp {ts})",
-            time_text(ts)
-        ))
-    };
-    let base = bases.iter().rfind(|base| base.ts <= wanted);
-    let base = base.ok_or_else(|| out_of_reach("begins at", oldest.ts))?;
-    if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(Error::Refused(format!("{} is not empty", path.display())));
-    }
-    let mut follower = Follower::open(archive, path, options).await?;
-    let applied = async {
-        follower.load(base).await?;
-        match follower.apply_segments(wanted, SEGMENTS_AHEAD).await? {
-            ApplyOutcome::Reached => Ok(follower.until),
-            ApplyOutcome::OfLog if follower.next <= last.number => Err(Error::Hole(format!(
-                "'{}' is missing",
-                segment_path(follower.next)
-            ))),
-            ApplyOutcome::OfLog if last.to.timeline != base.position.timeline => Err(out_of_reach(
-                "has a gap at the requested time; the last restorable time before the gap is",
-                follower.until,
-            )),
-            ApplyOutcome::OfLog if until.is_none() => Ok(follower.until),
-            ApplyOutcome::OfLog => Err(out_of_reach("ends at", follower.until)),
+) -> BoxFuture<'a, Result<Timestamp>> {
+    Box::pin(async move {
+        let archive = Archive::new(storage);
+        let place = archive.place().to_owned();
+        let (bases, last) = archive.extent().await?;
+        let (Some(oldest), Some(last)) = (bases.first(), last) else {
+            return Err(Error::Refused(format!(
+                "there is no log archive with a base backup at {place}"
+            )));
+        };
+        let wanted = until.unwrap_or(Timestamp::MAX);
+        let out_of_reach = |what: &str, ts: Timestamp| {
+            Error::Refused(format!(
+                "the log at {place} {what} {} (timestamp {ts})",
+                time_text(ts)
+            ))
+        };
+        let base = bases.iter().rfind(|base| base.ts <= wanted);
+        let base = base.ok_or_else(|| out_of_reach("begins at", oldest.ts))?;
+        if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(Error::Refused(format!("{} is not empty", path.display())));
         }
-    };
-    let applied = pinned(storage, base.ts, applied).await;
-    if applied.is_err() {
-        follower.with(|replica| Ok(replica.clear()?)).await?;
-    }
-    follower.close().await?;
-    applied
+        let mut follower = Follower::open(archive, path, options).await?;
+        let applied = async {
+            follower.load(base).await?;
+            match follower.apply_segments(wanted, SEGMENTS_AHEAD).await? {
+                ApplyOutcome::Reached => Ok(follower.until),
+                ApplyOutcome::OfLog if follower.next <= last.number => Err(Error::Hole(format!(
+                    "'{}' is missing",
+                    segment_path(follower.next)
+                ))),
+                ApplyOutcome::OfLog if last.to.timeline != base.position.timeline => Err(out_of_reach(
+                    "has a gap at the requested time; the last restorable time before the gap is",
+                    follower.until,
+                )),
+                ApplyOutcome::OfLog if until.is_none() => Ok(follower.until),
+                ApplyOutcome::OfLog => Err(out_of_reach("ends at", follower.until)),
+            }
+        };
+        let applied = pinned(storage, base.ts, applied).await;
+        if applied.is_err() {
+            follower.with(|replica| Ok(replica.clear()?)).await?;
+        }
+        follower.close().await?;
+        applied
+    })
 }
 
 fn time_text(ts: Timestamp) -> String {

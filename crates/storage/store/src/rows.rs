@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
+use ilmenite_base::JsonCodec;
 use parking_lot::Mutex;
-use serde::{Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
 use crate::{
@@ -44,26 +45,27 @@ impl<T> StoredMetadataRow<T> {
     }
 }
 
-impl<T: DeserializeOwned> StoredMetadataRow<T> {
+impl<T: JsonCodec> StoredMetadataRow<T> {
     fn parse(key: Bytes, raw: Bytes) -> Result<Self, RowError> {
         let value = decode(&key, &raw)?;
         Ok(StoredMetadataRow { key, raw, value })
     }
 }
 
-pub fn encode<T: Serialize>(value: &T) -> Result<Bytes> {
-    serde_json::to_vec(value)
+pub fn encode<T: JsonCodec>(value: &T) -> Result<Bytes> {
+    value
+        .to_json()
         .map(Bytes::from)
         .map_err(|e| Error::Bug(format!("cannot encode a metadata row: {e}")))
 }
 
 /// Parses a row's JSON value. `key` is used in the error message.
-pub fn decode<T: DeserializeOwned>(key: &[u8], raw: &[u8]) -> Result<T, RowError> {
-    serde_json::from_slice(raw).map_err(|e| RowError::Damaged(format!("row {}: {e}", key.escape_ascii())))
+pub fn decode<T: JsonCodec>(key: &[u8], raw: &[u8]) -> Result<T, RowError> {
+    T::from_json(raw).map_err(|e| RowError::Damaged(format!("row {}: {e}", key.escape_ascii())))
 }
 
 /// Reads the latest version of a row.
-pub async fn read<T: DeserializeOwned>(
+pub async fn read<T: JsonCodec>(
     store: &StoreRef,
     key: Bytes,
 ) -> Result<Option<StoredMetadataRow<T>>, RowError> {
@@ -71,7 +73,7 @@ pub async fn read<T: DeserializeOwned>(
     parse(key, raw)
 }
 
-pub async fn read_at<T: DeserializeOwned>(
+pub async fn read_at<T: JsonCodec>(
     store: &StoreRef,
     key: Bytes,
     ts: Timestamp,
@@ -80,15 +82,12 @@ pub async fn read_at<T: DeserializeOwned>(
     parse(key, raw)
 }
 
-fn parse<T: DeserializeOwned>(
-    key: Bytes,
-    raw: Option<Bytes>,
-) -> Result<Option<StoredMetadataRow<T>>, RowError> {
+fn parse<T: JsonCodec>(key: Bytes, raw: Option<Bytes>) -> Result<Option<StoredMetadataRow<T>>, RowError> {
     raw.map(|raw| StoredMetadataRow::parse(key, raw)).transpose()
 }
 
 /// Reads the latest versions of the rows in a range.
-pub async fn scan<T: DeserializeOwned>(
+pub async fn scan<T: JsonCodec>(
     store: &StoreRef,
     range: KeyRange,
     options: ScanOptions,
@@ -97,7 +96,7 @@ pub async fn scan<T: DeserializeOwned>(
     scan_at(store, range, ts, options).await
 }
 
-pub async fn scan_at<T: DeserializeOwned>(
+pub async fn scan_at<T: JsonCodec>(
     store: &StoreRef,
     range: KeyRange,
     ts: Timestamp,
@@ -140,10 +139,7 @@ impl MetadataRowQueue {
     }
 
     /// Returns all rows that are currently in the queue.
-    pub async fn rows<T: DeserializeOwned>(
-        &self,
-        store: &StoreRef,
-    ) -> Result<Vec<StoredMetadataRow<T>>, RowError> {
+    pub async fn rows<T: JsonCodec>(&self, store: &StoreRef) -> Result<Vec<StoredMetadataRow<T>>, RowError> {
         // Read the cursor before taking the snapshot. A concurrent scan could otherwise advance the cursor
         // past rows that it saw deleted but that still exist in this older snapshot.
         let QueueScanCursor { earlier, rest } = self.known.lock().clone();
@@ -172,22 +168,24 @@ impl MetadataRowQueue {
 
 /// Returns the raw keys and values of a range at `ts`. Use it only for small ranges, because all pairs are
 /// loaded into memory.
-pub async fn pairs_at(
+pub fn pairs_at(
     store: &StoreRef,
     range: KeyRange,
     ts: Timestamp,
     options: ScanOptions,
-) -> Result<Vec<(Bytes, Bytes)>> {
-    let mut scan = store.scan(range, ts, options)?;
-    let mut batch = KvBatch::new();
-    let mut pairs = Vec::new();
-    while scan.next_batch(&mut batch).await? {
-        let copied = batch
-            .iter()
-            .map(|(k, v)| (Bytes::copy_from_slice(k), Bytes::copy_from_slice(v)));
-        pairs.extend(copied);
-    }
-    Ok(pairs)
+) -> BoxFuture<'_, Result<Vec<(Bytes, Bytes)>>> {
+    Box::pin(async move {
+        let mut scan = store.scan(range, ts, options)?;
+        let mut batch = KvBatch::new();
+        let mut pairs = Vec::new();
+        while scan.next_batch(&mut batch).await? {
+            let copied = batch
+                .iter()
+                .map(|(k, v)| (Bytes::copy_from_slice(k), Bytes::copy_from_slice(v)));
+            pairs.extend(copied);
+        }
+        Ok(pairs)
+    })
 }
 
 /// The outcome of a conditional change, apart from store errors.
@@ -223,7 +221,7 @@ impl ConditionalWrite {
 
     /// Replaces the row with `new`, provided that it is unchanged since it was read. Returns the new encoded
     /// value.
-    pub fn replace<T: Serialize>(&mut self, old: &StoredMetadataRow<T>, new: &T) -> Result<Bytes> {
+    pub fn replace<T: JsonCodec>(&mut self, old: &StoredMetadataRow<T>, new: &T) -> Result<Bytes> {
         let raw = encode(new)?;
         self.expect(old);
         self.put(old.key.clone(), raw.clone());
@@ -267,25 +265,31 @@ impl ConditionalWrite {
     ///
     /// This uses a `Transaction`, so that it is rolled back even if the caller's future is dropped. An open
     /// transaction would block garbage collection.
-    pub async fn commit(self, store: &StoreRef, options: CommitOptions) -> Result<ConditionalWriteOutcome> {
-        let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
-        txn.set_of_one_statement();
-        for Mutation { key, value, check } in self.mutations {
-            match value {
-                Some(value) => txn.put(key, value, check)?,
-                None => txn.delete(key, check)?,
+    pub fn commit(
+        self,
+        store: &StoreRef,
+        options: CommitOptions,
+    ) -> BoxFuture<'_, Result<ConditionalWriteOutcome>> {
+        Box::pin(async move {
+            let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
+            txn.set_of_one_statement();
+            for Mutation { key, value, check } in self.mutations {
+                match value {
+                    Some(value) => txn.put(key, value, check)?,
+                    None => txn.delete(key, check)?,
+                }
             }
-        }
-        for condition in self.preconditions {
-            txn.require(condition.key, condition.value);
-        }
-        match txn.commit(options).await {
-            Ok(_) => Ok(ConditionalWriteOutcome::Written),
-            Err(Error::PreconditionFailed { key }) if self.guard.as_deref() == Some(&key[..]) => {
-                Ok(ConditionalWriteOutcome::Fenced)
+            for condition in self.preconditions {
+                txn.require(condition.key, condition.value);
             }
-            Err(Error::PreconditionFailed { .. }) => Ok(ConditionalWriteOutcome::Changed),
-            Err(e) => Err(e),
-        }
+            match txn.commit(options).await {
+                Ok(_) => Ok(ConditionalWriteOutcome::Written),
+                Err(Error::PreconditionFailed { key }) if self.guard.as_deref() == Some(&key[..]) => {
+                    Ok(ConditionalWriteOutcome::Fenced)
+                }
+                Err(Error::PreconditionFailed { .. }) => Ok(ConditionalWriteOutcome::Changed),
+                Err(e) => Err(e),
+            }
+        })
     }
 }

@@ -498,7 +498,11 @@ impl Transaction {
     }
 
     /// Commits atomically (see `Store::commit`). On any error the transaction is rolled back.
-    pub async fn commit(mut self, options: CommitOptions) -> Result<Timestamp> {
+    pub fn commit(self, options: CommitOptions) -> BoxFuture<'static, Result<Timestamp>> {
+        Box::pin(self.commit_writes(options))
+    }
+
+    async fn commit_writes(mut self, options: CommitOptions) -> Result<Timestamp> {
         self.before_commit().await?;
         let reads = self.take_reads_to_validate()?;
         let is_spilled = self.commits_from_spill();

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use ilmenite_base::json_codec;
 use serde::{Deserialize, Serialize};
 
 use super::{Definer, EventInfo, Name, RoutineInfo, RoutineKind};
@@ -90,6 +91,8 @@ pub enum DatabaseProgram {
     Routine(Arc<RoutineInfo>),
     Event(Arc<EventInfo>),
 }
+
+json_codec!(DatabaseProgram);
 
 /// The serialized form of a [`DatabaseProgram`].
 #[derive(Serialize, Deserialize)]

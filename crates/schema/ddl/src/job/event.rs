@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{JobId, Result};
+use ilmenite_base::json_codec;
 use ilmenite_store::rows::encode;
 use ilmenite_store::{Check, Timestamp, Transaction};
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,8 @@ pub struct JobEvent {
     /// A human-readable reason for the event.
     pub reason: Option<String>,
 }
+
+json_codec!(JobEvent);
 
 impl JobEvent {
     pub(crate) fn key(&self) -> Bytes {

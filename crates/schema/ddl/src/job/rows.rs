@@ -24,13 +24,13 @@ use bytes::Bytes;
 use ilmenite_alter::{JobId, Result};
 use ilmenite_backfill::job_rows::{self, JOB_PREFIX, key_of};
 pub(crate) use ilmenite_backfill::job_rows::{job_key, source_key, storage_key};
+use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
 use ilmenite_store::rows::{
     self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
 };
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef};
 use ilmenite_task::TaskId;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Job;
@@ -57,6 +57,8 @@ pub struct DeleteRange {
     pub range: KeyRange,
 }
 
+json_codec!(DeleteRange);
+
 /// A table that has been removed from the schema, but whose data is retained for recovery.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DroppedTable {
@@ -76,6 +78,8 @@ pub(crate) struct DroppedTable {
     /// The time at which the data is deleted, in Unix milliseconds on the store's clock.
     pub until_ms: u64,
 }
+
+json_codec!(DroppedTable);
 
 pub(crate) fn dropped_key(table: TableId) -> Bytes {
     key_of(DROPPED_PREFIX, table)
@@ -104,6 +108,8 @@ pub(crate) struct ObjectSweep {
     /// The time of the next pass, in Unix milliseconds on the store's clock.
     pub next_look_ms: u64,
 }
+
+json_codec!(ObjectSweep);
 
 impl ObjectSweep {
     /// The delay before each cleanup pass, in seconds. The second pass runs a minute after the task ends, and
@@ -202,7 +208,7 @@ impl JobStore {
         self.all(SWEEP_PREFIX).await
     }
 
-    async fn all<T: DeserializeOwned>(&self, prefix: &[u8]) -> Result<Vec<StoredMetadataRow<T>>> {
+    async fn all<T: JsonCodec>(&self, prefix: &[u8]) -> Result<Vec<StoredMetadataRow<T>>> {
         Ok(rows::scan(&self.store, KeyRange::prefix(prefix), ScanOptions::default()).await?)
     }
 

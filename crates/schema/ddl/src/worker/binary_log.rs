@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, JobId, Result};
+use ilmenite_base::json_codec;
 use ilmenite_catalog::{CheckInfo, ColumnInfo, Meta, SchemaId, SchemaVersion, TableInfo};
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, StoreRef, Timestamp};
@@ -27,6 +28,8 @@ struct PublishedChange {
     version: SchemaVersion,
     job: JobId,
 }
+
+json_codec!(PublishedChange);
 
 /// Returns the job whose change became visible with `version`, which committed at `commit_ts`. Returns `None`
 /// for a version that only prepares, cleans up or rolls back a change. The binary log must have been on.

@@ -350,7 +350,7 @@ impl Participation {
                 totals.record_success(subtask.progress, subtask.attempt > 1, Some(now_ms));
                 change.put(
                     keys::of_subtask(keys::OUTPUT, self.task_id, id.subtask()),
-                    encode(output)?,
+                    encode(*output)?,
                 );
                 subtask.state = SubtaskState::Succeed;
                 subtask.node = Some(self.rows.catalog.node_id().to_owned());

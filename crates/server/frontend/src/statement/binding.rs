@@ -1,5 +1,6 @@
 //! The statements that create, drop and show plan bindings.
 
+use ilmenite_base::JsonCodec;
 use ilmenite_catalog::Settings;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
@@ -54,11 +55,7 @@ pub(crate) async fn binding(
             hinted: text.clone(),
             hints: None,
         };
-        row = Some(
-            serde_json::to_vec(&binding)
-                .map_err(|e| Error::bug(e.to_string()))?
-                .into(),
-        );
+        row = Some(binding.to_json().map_err(|e| Error::bug(e.to_string()))?.into());
     }
     let affected = u64::from(is_known || row.is_some());
     ctx.engine

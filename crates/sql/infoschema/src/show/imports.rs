@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, ImportInto as Import, JobId, TableName};
 use ilmenite_ddl::{Job, JobRow};
 use ilmenite_error::{Error, Result};
@@ -123,64 +124,66 @@ impl VisibleImport {
 
 /// Builds the result of SHOW IMPORT JOBS, which is also the result of IMPORT INTO. Progress and ETA refer to
 /// the whole job and not to the current step.
-pub async fn import_jobs(ctx: &SessionContext, id: Option<JobId>) -> Result<RowSet> {
-    let mut rows = RowSet::new(vec![
-        int_column("Job_ID"),
-        text_column("Group_Key", 256),
-        text_column("Data_Source", 1024),
-        text_column("Target_Table", 130),
-        int_column("Table_ID"),
-        text_column("Phase", 64),
-        text_column("Status", 64),
-        text_column("Source_File_Size", 64),
-        int_column("Imported_Rows"),
-        text_column("Result_Message", 1024),
-        datetime_column("Create_Time"),
-        datetime_column("Start_Time"),
-        datetime_column("End_Time"),
-        text_column("Created_By", 300),
-        text_column("Cur_Step", 64),
-        text_column("Progress_Pct", 8),
-        text_column("ETA", 16),
-    ]);
-    let seen = match id {
-        Some(id) => find_import_job(ctx, id)
-            .await
-            .map(|(row, job)| Vec::from_iter(VisibleImport::of(ctx, row, &job)))?,
-        None => VisibleImport::all(ctx).await?,
-    };
-    let zone = &ctx.vars.time_zone;
-    for seen in &seen {
-        let (row, import) = (&seen.row, &seen.import);
-        let progress = row.progress.as_ref().filter(|_| row.end_time.is_none());
-        let left = progress
-            .and_then(|progress| progress.eta_seconds)
-            .map(|seconds| seconds as u64);
-        rows.rows.push(vec![
-            Datum::Int(row.job_id),
-            Datum::text(&*import.group_key),
-            Datum::text(&*import.source),
-            Datum::text(format!("`{}`.`{}`", row.db_name, row.table_name)),
-            Datum::Int(row.table_id),
-            Datum::text(seen.phase()),
-            Datum::text(seen.status),
-            Datum::text(size(import.bytes())),
-            seen.rows(),
-            Datum::text(seen.message()),
-            datetime(row.create_time, zone)?,
-            maybe_datetime(row.start_time, zone)?,
-            maybe_datetime(row.end_time, zone)?,
-            Datum::text(&*import.user),
-            progress.map_or(Datum::Null, |progress| Datum::text(progress.phase)),
-            progress.map_or(Datum::Null, |progress| {
-                Datum::text(format!("{:.0}", progress.percent.floor()))
-            }),
-            left.map_or(Datum::Null, |s| {
-                Datum::text(format!("{:02}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60))
-            }),
+pub fn import_jobs(ctx: &SessionContext, id: Option<JobId>) -> BoxFuture<'_, Result<RowSet>> {
+    Box::pin(async move {
+        let mut rows = RowSet::new(vec![
+            int_column("Job_ID"),
+            text_column("Group_Key", 256),
+            text_column("Data_Source", 1024),
+            text_column("Target_Table", 130),
+            int_column("Table_ID"),
+            text_column("Phase", 64),
+            text_column("Status", 64),
+            text_column("Source_File_Size", 64),
+            int_column("Imported_Rows"),
+            text_column("Result_Message", 1024),
+            datetime_column("Create_Time"),
+            datetime_column("Start_Time"),
+            datetime_column("End_Time"),
+            text_column("Created_By", 300),
+            text_column("Cur_Step", 64),
+            text_column("Progress_Pct", 8),
+            text_column("ETA", 16),
         ]);
-    }
-    Ok(rows)
+        let seen = match id {
+            Some(id) => find_import_job(ctx, id)
+                .await
+                .map(|(row, job)| Vec::from_iter(VisibleImport::of(ctx, row, &job)))?,
+            None => VisibleImport::all(ctx).await?,
+        };
+        let zone = &ctx.vars.time_zone;
+        for seen in &seen {
+            let (row, import) = (&seen.row, &seen.import);
+            let progress = row.progress.as_ref().filter(|_| row.end_time.is_none());
+            let left = progress
+                .and_then(|progress| progress.eta_seconds)
+                .map(|seconds| seconds as u64);
+            rows.rows.push(vec![
+                Datum::Int(row.job_id),
+                Datum::text(&*import.group_key),
+                Datum::text(&*import.source),
+                Datum::text(format!("`{}`.`{}`", row.db_name, row.table_name)),
+                Datum::Int(row.table_id),
+                Datum::text(seen.phase()),
+                Datum::text(seen.status),
+                Datum::text(size(import.bytes())),
+                seen.rows(),
+                Datum::text(seen.message()),
+                datetime(row.create_time, zone)?,
+                maybe_datetime(row.start_time, zone)?,
+                maybe_datetime(row.end_time, zone)?,
+                Datum::text(&*import.user),
+                progress.map_or(Datum::Null, |progress| Datum::text(progress.phase)),
+                progress.map_or(Datum::Null, |progress| {
+                    Datum::text(format!("{:.0}", progress.percent.floor()))
+                }),
+                left.map_or(Datum::Null, |s| {
+                    Datum::text(format!("{:02}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60))
+                }),
+            ]);
+        }
+        Ok(rows)
+    })
 }
 
 /// Executes SHOW IMPORT GROUPS, restricted to one group if `key` is given.

@@ -268,7 +268,7 @@ async fn queue_scan_starts_after_the_deleted_head_rows() {
     let s = store(&dir);
     let queue = rows::MetadataRowQueue::new(b"q/");
     let there = async || {
-        let rows = queue.rows::<u8>(&s).await.unwrap();
+        let rows = queue.rows::<u64>(&s).await.unwrap();
         rows.iter().map(|row| row.value).collect::<Vec<_>>()
     };
     put(&s, &[("p/9", "9"), ("q/2", "2"), ("q/3", "3"), ("r/0", "0")]).await;

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use ilmenite_base::off_the_runtime;
 
 use super::{Transaction, TxnMode};
@@ -238,34 +238,35 @@ impl Transaction {
     /// changed the result of a guard. It must be called before writes leave the buffer.
     pub(super) async fn check_guards(&self) -> Result<()> {
         match self.reads.guards {
-            // The future is boxed so that it does not enlarge the future of every commit.
-            Some(_) => Box::pin(self.check_overwritten_rows()).await,
+            Some(_) => self.check_overwritten_rows().await,
             None => Ok(()),
         }
     }
 
-    async fn check_overwritten_rows(&self) -> Result<()> {
-        let written = self.rows_written_after_guards();
-        if written.is_empty() {
-            return Ok(());
-        }
-        let (store, enough) = (&*self.store, MAX_TRACED_KEYS + 1);
-        let now = store.timestamp().await?;
-        let overwritten = changed_keys(store, &written, now, enough).await?;
-        if overwritten.is_empty() {
-            return Ok(());
-        }
-        let changed = changed_keys(store, &self.guard_reads(), now, enough).await?;
-        let Some(key) = changed.first().map(|(key, _)| key.to_vec()) else {
-            return Ok(());
-        };
-        if overwritten.len().max(changed.len()) <= MAX_TRACED_KEYS {
-            let writers = self.writers(&overwritten).await?;
-            if writers.is_disjoint(&self.writers(&changed).await?) {
+    fn check_overwritten_rows(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let written = self.rows_written_after_guards();
+            if written.is_empty() {
                 return Ok(());
             }
-        }
-        Err(Error::SerializationFailure { key })
+            let (store, enough) = (&*self.store, MAX_TRACED_KEYS + 1);
+            let now = store.timestamp().await?;
+            let overwritten = changed_keys(store, &written, now, enough).await?;
+            if overwritten.is_empty() {
+                return Ok(());
+            }
+            let changed = changed_keys(store, &self.guard_reads(), now, enough).await?;
+            let Some(key) = changed.first().map(|(key, _)| key.to_vec()) else {
+                return Ok(());
+            };
+            if overwritten.len().max(changed.len()) <= MAX_TRACED_KEYS {
+                let writers = self.writers(&overwritten).await?;
+                if writers.is_disjoint(&self.writers(&changed).await?) {
+                    return Ok(());
+                }
+            }
+            Err(Error::SerializationFailure { key })
+        })
     }
 
     /// Returns the buffered rows that another transaction may have changed since the first guard, as reads at

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use super::Transaction;
 use super::staging::STAGE_AT;
@@ -74,34 +75,35 @@ impl Transaction {
     /// Spills the buffer to the node's disk if it is large. Unlike `stage_large`, this keeps all savepoints.
     pub async fn spill_large(&mut self) -> Result<()> {
         match self.is_buffer_full() {
-            // The future is boxed so that it does not enlarge the future of every statement.
-            true => Box::pin(self.spill_buffer()).await,
+            true => self.spill_buffer().await,
             false => Ok(()),
         }
     }
 
-    async fn spill_buffer(&mut self) -> Result<()> {
-        let Some(dir) = self.spill.dir.clone() else {
-            return Ok(());
-        };
-        self.check_guards().await?;
-        self.spill_locks().await?;
-        let oldest_savepoint = self.oldest_savepoint.unwrap_or(u64::MAX);
-        let runs = self
-            .spill
-            .runs
-            .with(&dir, self.buffered_versions(), oldest_savepoint);
-        self.spill.runs = runs.await?;
-        for key in std::mem::take(&mut self.writes).into_keys() {
-            self.large.count_write(&key);
-            if let Some(snapshot) = &mut self.snapshot {
-                snapshot.note_spilled(&key);
+    fn spill_buffer(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let Some(dir) = self.spill.dir.clone() else {
+                return Ok(());
+            };
+            self.check_guards().await?;
+            self.spill_locks().await?;
+            let oldest_savepoint = self.oldest_savepoint.unwrap_or(u64::MAX);
+            let runs = self
+                .spill
+                .runs
+                .with(&dir, self.buffered_versions(), oldest_savepoint);
+            self.spill.runs = runs.await?;
+            for key in std::mem::take(&mut self.writes).into_keys() {
+                self.large.count_write(&key);
+                if let Some(snapshot) = &mut self.snapshot {
+                    snapshot.note_spilled(&key);
+                }
             }
-        }
-        self.epoch += 1;
-        self.begin_new_buffer();
-        self.release_buffer_memory();
-        Ok(())
+            self.epoch += 1;
+            self.begin_new_buffer();
+            self.release_buffer_memory();
+            Ok(())
+        })
     }
 
     /// Returns the buffered writes, and the earlier versions that a rollback could restore.

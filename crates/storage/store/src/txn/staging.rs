@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_base::memory::{self, MemoryReservation, MemoryTracker};
 use parking_lot::Mutex;
 
@@ -259,39 +260,41 @@ impl Transaction {
         self.room_bytes = self.limit_bytes.min(ROOM_BYTES);
     }
 
-    async fn stage_all(&mut self) -> Result<()> {
-        self.check_whole()?;
-        if self.large.stage.is_none() {
-            self.large.stage = self.store.stage(self.start_ts);
-        }
-        if self.large.stage.is_none() {
-            return Ok(());
-        }
-        self.check_guards().await?;
-        // Staged writes are read from the store, so cached values of their keys become stale.
-        self.locked_row = None;
-        self.clear_prefetched();
-        let of_statement = match self.large.before_statement {
-            None if !self.large.of_one_statement => self.split_off_statement(),
-            _ => std::mem::take(&mut self.writes),
-        };
-        // The writes left in the buffer belong to earlier statements. There are none if the current statement
-        // has already spilled.
-        let earlier = std::mem::take(&mut self.writes);
-        self.begin_new_buffer();
-        // Mark the transaction as broken until the spill completes, in case it fails or is cancelled.
-        self.large.broken = true;
-        self.persist_writes(earlier).await?;
-        if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
-            let locked = self.large.locked.get_mut().iter().take(self.large.locked_before);
-            let locked: Vec<Bytes> = locked.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
-            stage.keep_locks(&locked);
-            self.large.before_statement = Some(stage.written());
-        }
-        self.persist_writes(of_statement).await?;
-        self.large.broken = false;
-        self.release_buffer_memory();
-        Ok(())
+    fn stage_all(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.check_whole()?;
+            if self.large.stage.is_none() {
+                self.large.stage = self.store.stage(self.start_ts);
+            }
+            if self.large.stage.is_none() {
+                return Ok(());
+            }
+            self.check_guards().await?;
+            // Staged writes are read from the store, so cached values of their keys become stale.
+            self.locked_row = None;
+            self.clear_prefetched();
+            let of_statement = match self.large.before_statement {
+                None if !self.large.of_one_statement => self.split_off_statement(),
+                _ => std::mem::take(&mut self.writes),
+            };
+            // The writes left in the buffer belong to earlier statements. There are none if the current statement
+            // has already spilled.
+            let earlier = std::mem::take(&mut self.writes);
+            self.begin_new_buffer();
+            // Mark the transaction as broken until the spill completes, in case it fails or is cancelled.
+            self.large.broken = true;
+            self.persist_writes(earlier).await?;
+            if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
+                let locked = self.large.locked.get_mut().iter().take(self.large.locked_before);
+                let locked: Vec<Bytes> = locked.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+                stage.keep_locks(&locked);
+                self.large.before_statement = Some(stage.written());
+            }
+            self.persist_writes(of_statement).await?;
+            self.large.broken = false;
+            self.release_buffer_memory();
+            Ok(())
+        })
     }
 
     /// Removes the current statement's writes from the buffer, using the undo log, and returns them.
