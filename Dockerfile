@@ -3,7 +3,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked && strip target/release/ilmenite
+RUN cargo build --profile dist --locked && strip target/dist/ilmenite
 
 FROM debian:bookworm-slim
 # The server needs the CA certificates for object storage, and the health check needs curl.
@@ -13,7 +13,7 @@ RUN apt-get update \
     && groupadd --gid 10001 ilmenite \
     && useradd --uid 10001 --gid ilmenite --home-dir /var/lib/ilmenite --shell /usr/sbin/nologin ilmenite \
     && install -d -o ilmenite -g ilmenite -m 0750 /var/lib/ilmenite
-COPY --from=build /src/target/release/ilmenite /usr/bin/ilmenite
+COPY --from=build /src/target/dist/ilmenite /usr/bin/ilmenite
 
 ENV ILMENITE_HOST=0.0.0.0 \
     ILMENITE_STORE=/var/lib/ilmenite/data \

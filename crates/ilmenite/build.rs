@@ -24,6 +24,8 @@ fn main() {
         .define("MI_BUILD_RELEASE", None)
         .define("NDEBUG", None)
         .flag_if_supported("-ftls-model=initial-exec")
+        // The allocator is hot in every profile, although this crate is not.
+        .opt_level(3)
         .warnings(false)
         .link_lib_modifier("+whole-archive")
         .compile("mimalloc_small_pages");

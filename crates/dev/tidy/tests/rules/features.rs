@@ -37,9 +37,21 @@ fn testing_one_crate_enables_the_same_features_as_testing_the_workspace() {
     );
 }
 
+/// `dist` inherits the package overrides of `release`, so an override must not lower the optimization level.
 #[test]
-fn optimized_profiles_treat_all_packages_alike() {
+fn dist_profile_optimizes_every_package_for_speed() {
     let manifest = read(&root().join("Cargo.toml"));
-    assert!(manifest.contains("[profile.release]"));
-    assert!(!manifest.contains("[profile.release.package") && !manifest.contains("[profile.dist.package"));
+    let (_, overrides_and_dist) = manifest
+        .split_once("[profile.release.package]")
+        .expect("the overrides");
+    let (_, dist) = overrides_and_dist
+        .split_once("[profile.dist]")
+        .expect("the dist profile");
+    assert!(dist.contains("\nopt-level = 3\n"));
+    for line in overrides_and_dist
+        .lines()
+        .filter(|line| line.contains("opt-level"))
+    {
+        assert!(line.ends_with("opt-level = 3"), "{line}");
+    }
 }
