@@ -3,6 +3,7 @@
 mod dependencies;
 mod documents;
 mod features;
+mod ignored_tests;
 mod layers;
 mod monitoring;
 mod serialized_names;
