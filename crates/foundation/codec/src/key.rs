@@ -217,6 +217,7 @@ pub enum TableKey<'a> {
 }
 
 /// Parses the key of a row or index entry.
+#[inline]
 pub fn decode_table_key(key: &[u8]) -> Result<TableKey<'_>> {
     let corrupt = || Error::Corrupt {
         what: "key",
@@ -243,6 +244,7 @@ pub fn decode_table_id(key: &[u8]) -> Option<i64> {
 }
 
 /// Returns the handle in a row's key.
+#[inline]
 pub fn decode_record_handle(key: &[u8]) -> Result<HandleRef<'_>> {
     match decode_table_key(key)? {
         TableKey::Record { handle, .. } => Ok(handle),

@@ -2,8 +2,8 @@
 //!
 //! Every crate has this one as a dev-dependency. Its manifest explains the features.
 //!
-//! Both tiers run the same tests. The *fast tier* is the default, and repeats each scenario as few times as
-//! still exercises it. The *long tier* runs full rounds. `scripts/test-long` selects it.
+//! The *fast tier* is the default, and repeats each scenario as few times as still exercises it. The *long
+//! tier* runs full rounds and checks time limits. `scripts/test-long` selects it.
 
 use std::{
     env::{self, VarError},

@@ -267,6 +267,7 @@ impl Collation {
 
     /// Returns the first eight significant bytes as an abbreviated sort key, or `None` if the collation does
     /// not order by bytes. A smaller number implies a smaller string.
+    #[inline]
     pub fn leading(self, text: &[u8]) -> Option<u64> {
         let (CollationOrder::Bytes | CollationOrder::Unknown) = self.0.order else {
             return None;

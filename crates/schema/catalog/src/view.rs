@@ -131,6 +131,7 @@ impl SchemaView {
     }
 
     /// Returns the table with this id, in any schema state.
+    #[inline]
     pub fn table_by_id(&self, id: TableId) -> Option<&TableRef> {
         self.tables.get(&id).map(|(_, table)| table)
     }

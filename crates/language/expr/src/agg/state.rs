@@ -267,6 +267,7 @@ impl AggregateState {
     }
 
     /// Returns the approximate heap memory used, in bytes.
+    #[inline]
     pub fn memory_bytes(&self) -> usize {
         let plain = match &self.plain {
             Accumulator::Concat { bytes, .. }

@@ -15,6 +15,7 @@ use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::{OptimizerSwitches, PlanMode};
 use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_types::{Collation, Datum, TimeKind};
+use jiff::tz::TimeZone;
 use sqlparser::ast::Statement;
 
 use super::eval_context::eval_context;
@@ -72,6 +73,14 @@ impl ParamType {
     }
 }
 
+/// Compares two time zones by name if they have one, because `==` searches a table of aliases for each zone.
+fn is_same_zone(left: &TimeZone, right: &TimeZone) -> bool {
+    match (left.iana_name(), right.iana_name()) {
+        (None, None) => left == right,
+        (left, right) => left == right,
+    }
+}
+
 /// The session settings that a cached plan depends on.
 struct Settings {
     database: Option<String>,
@@ -79,7 +88,7 @@ struct Settings {
     bindings: u64,
     div_precision_increment: u8,
     switches: OptimizerSwitches,
-    time_zone: jiff::tz::TimeZone,
+    time_zone: TimeZone,
     collation: Collation,
     utf8mb4_collation: Collation,
     param_collations: Vec<(usize, Collation)>,
@@ -113,7 +122,7 @@ impl Settings {
         self.database == ctx.database
             && self.sql_mode == ctx.vars.sql_mode.0
             && self.switches == ctx.vars.switches
-            && self.time_zone == ctx.vars.time_zone
+            && is_same_zone(&self.time_zone, &ctx.vars.time_zone)
             && self.bindings == ctx.engine.bindings_generation.load(Ordering::Acquire)
             && self.div_precision_increment == ctx.vars.div_precision_increment
             && self.collation == ctx.vars.collation_connection
