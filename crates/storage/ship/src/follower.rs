@@ -203,7 +203,8 @@ pub fn restore<'a>(
                     "has a gap at the requested time; the last restorable time before the gap is",
                     follower.until,
                 )),
-                ApplyOutcome::OfLog if until.is_none() => Ok(follower.until),
+                // A base backup can be newer than the last segment.
+                ApplyOutcome::OfLog if until.is_none() || base.ts == wanted => Ok(follower.until),
                 ApplyOutcome::OfLog => Err(out_of_reach("ends at", follower.until)),
             }
         };

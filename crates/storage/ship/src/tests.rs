@@ -423,6 +423,22 @@ async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
     assert!(!archive.append(2, "late".into(), false).await.unwrap());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn time_of_a_base_backup_is_restorable_without_a_later_segment() {
+    let mut world = ShippingFixture::new();
+    world.ship.retention = Duration::from_secs(1);
+    let leader = world.lead().await;
+    put(&leader.store, "t1a", "last").await.unwrap();
+    shipped(&leader).await;
+    // No segment covers this timestamp, because nothing more is written.
+    let idle = leader.store.begin_timestamp().await.unwrap();
+    let restorable = || leader.store.shipping().unwrap().until;
+    until("a base backup covers the timestamp", || restorable() >= idle).await;
+    let end = restorable();
+    leader.close(Duration::from_secs(60)).await.unwrap();
+    assert_eq!(world.restored(Some(end)).await.unwrap()[&b"t1a"[..]], "last");
+}
+
 /// The retention policy must not delete a base backup or segments while a restore is reading them.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_keeps_data_that_a_restore_is_reading() {
