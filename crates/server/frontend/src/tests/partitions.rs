@@ -387,6 +387,8 @@ async fn write_until(done: &AtomicBool, mut s: SessionContext, seed: u64) -> u32
             // A duplicate primary key is the only expected error.
             Err(error) => assert_eq!(error.code, 1062, "{text}: {error}"),
         }
+        // A statement rarely has to wait, so the writer would starve the schema changes in the same task.
+        tokio::task::yield_now().await;
     }
     written
 }
@@ -455,16 +457,16 @@ fn divisions(indexes: [&str; 3]) -> Vec<String> {
 /// consistent, and the old partitions' data must be deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repartitioning_is_consistent_during_concurrent_writes() {
-    rows_get_other_places("UNIQUE KEY u_2 (u, a), KEY u (u)", [""; 3]).await;
+    repartition_under_writes("UNIQUE KEY u_2 (u, a), KEY u (u)", [""; 3]).await;
     let indexes = [
         "UPDATE INDEXES (g GLOBAL, u GLOBAL)",
         "UPDATE INDEXES (u LOCAL, u_2 GLOBAL)",
         "UPDATE INDEXES (u GLOBAL, u_2 LOCAL)",
     ];
-    rows_get_other_places("UNIQUE KEY u_2 (u, a), UNIQUE KEY g (u), KEY u (u)", indexes).await;
+    repartition_under_writes("UNIQUE KEY u_2 (u, a), UNIQUE KEY g (u), KEY u (u)", indexes).await;
 }
 
-async fn rows_get_other_places(keys: &str, indexes: [&str; 3]) {
+async fn repartition_under_writes(keys: &str, indexes: [&str; 3]) {
     let node = Node::open().await;
     let s = &mut node.session();
     ok(
@@ -477,7 +479,7 @@ async fn rows_get_other_places(keys: &str, indexes: [&str; 3]) {
     let done = AtomicBool::new(false);
     let mut ids = Vec::new();
     let changes = async {
-        for round in 0..2 {
+        for round in 0..by_tier(1, 2) {
             for change in divisions(indexes) {
                 ids.extend(
                     node.engine
@@ -520,17 +522,17 @@ async fn rows_get_other_places(keys: &str, indexes: [&str; 3]) {
 /// copy, and compares the results.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repartitioned_table_matches_an_unpartitioned_copy() {
-    answers_like_its_twin_however_divided(COLUMNS[0], [""; 3]).await;
+    compare_with_unpartitioned_copy(COLUMNS[0], [""; 3]).await;
     let columns = "(id INT, a INT, b INT, c VARCHAR(9), PRIMARY KEY (id) NONCLUSTERED, UNIQUE KEY ca (c, a), KEY bc (b, c), KEY (a))";
     let indexes = [
         "UPDATE INDEXES (`PRIMARY` GLOBAL, ca GLOBAL)",
         "UPDATE INDEXES (ca LOCAL, bc GLOBAL)",
         "UPDATE INDEXES (ca GLOBAL, bc LOCAL)",
     ];
-    answers_like_its_twin_however_divided(columns, indexes).await;
+    compare_with_unpartitioned_copy(columns, indexes).await;
 }
 
-async fn answers_like_its_twin_however_divided(columns: &str, indexes: [&str; 3]) {
+async fn compare_with_unpartitioned_copy(columns: &str, indexes: [&str; 3]) {
     let divisions = divisions(indexes);
     let seed = ilmenite_testkit::seed();
     let mut rng = StdRng::seed_from_u64(seed);
