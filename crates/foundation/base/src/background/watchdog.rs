@@ -368,8 +368,6 @@ mod tests {
         .unwrap();
     }
 
-    /// This test passes trivially if the process lacks the privilege to use the idle scheduling class. The
-    /// previous test covers that case.
     #[test]
     fn a_starving_thread_returns_to_the_normal_class() {
         let all = processors(false).unwrap();
@@ -390,6 +388,8 @@ mod tests {
             });
             let (mut watchdog, thread) = (StarvationWatchdog::new(), Arc::new(told.recv().unwrap()));
             watchdog.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
+            // Entering the idle class needs no privilege, so the decision to leave it is tested for any user.
+            watchdog.may_use_idle_class = true;
             let mut place = ThreadPlacement::default();
             let is_taken_back = (0..200).any(|_| {
                 (watchdog.counted.0, watchdog.worked) = (Instant::now(), Some(Instant::now()));
