@@ -68,6 +68,12 @@ impl DateFlags {
         zero_in_date: true,
         invalid_dates: false,
     };
+    /// Accepts every date that some SQL mode accepts. Used for a stored column default, which was validated
+    /// under the mode of the session that defined it.
+    pub const ANY: DateFlags = DateFlags {
+        invalid_dates: true,
+        ..DateFlags::ZEROS
+    };
 }
 
 /// A DATE, DATETIME or TIMESTAMP, held as calendar fields in TiDB's packed format. Zero dates and zero months

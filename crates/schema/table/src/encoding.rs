@@ -85,7 +85,7 @@ fn stored_default(column: &ColumnInfo, text: Option<&str>) -> Result<Datum> {
         Some("0") if matches!(ty.tp, TypeCode::Bit | TypeCode::Year) && column.default.is_none() => {
             Ok(Datum::implicit_default(ty))
         }
-        Some(text) => Ok(Datum::parse_default(text, ty, DateFlags::ZEROS)?),
+        Some(text) => Ok(Datum::parse_default(text, ty, DateFlags::ANY)?),
     }
 }
 

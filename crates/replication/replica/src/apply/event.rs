@@ -153,7 +153,7 @@ fn default_of(table: &TargetTable, column: &ColumnInfo) -> Result<Datum> {
     let other_time = jiff::Timestamp::constant(1_234_567_891, 0);
     match (at(jiff::Timestamp::constant(100_000_000, 0)), at(other_time)) {
         (Ok(Some(text)), Ok(Some(other))) if text == other => {
-            Ok(Datum::parse_default(&text, ty, DateFlags::ZEROS)?)
+            Ok(Datum::parse_default(&text, ty, DateFlags::ANY)?)
         }
         _ => {
             let name = &column.name;

@@ -303,7 +303,7 @@ impl UndoRequest {
                     return Err(changed("the default of", &column.name));
                 }
                 let fits =
-                    |text: &str| Datum::parse_default(text, &column.field_type, DateFlags::ZEROS).is_ok();
+                    |text: &str| Datum::parse_default(text, &column.field_type, DateFlags::ANY).is_ok();
                 if !from.is_expr && !from.value.as_deref().is_none_or(fits) {
                     return Err(changed("the type of", &column.name));
                 }

@@ -233,6 +233,10 @@ pub(super) fn default_of(
             field_type.tp,
             TypeCode::NewDecimal | TypeCode::Float | TypeCode::Double | TypeCode::Year
         );
+    let is_date = matches!(
+        field_type.tp,
+        TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp
+    );
     let has_characters = matches!(field_type.tp, TypeCode::Enum | TypeCode::Set)
         || field_type.is_string() && !field_type.is_binary_string();
     let bytes = match (&bytes, field_type.tp) {
@@ -246,6 +250,9 @@ pub(super) fn default_of(
         (Literal::Number(digits), TypeCode::Year) if digits.bytes().all(|digit| digit == b'0') => {
             b"0000".to_vec()
         }
+        // The number 0 is the zero date. So is the string '0', but only outside strict mode.
+        (Literal::Number(digits), _) if is_date && digits.parse::<f64>() == Ok(0.0) => b"0000-00-00".to_vec(),
+        (Literal::Text(text), _) if is_date && !ctx.is_strict && text == b"0" => b"0000-00-00".to_vec(),
         (Literal::Binary(bytes), _) if is_number => {
             if bytes.len() > 8 {
                 return Err(invalid());

@@ -61,6 +61,10 @@ fn column_default(env: &PlanEnv<'_>, row: &mut RowScope<'_>, column: &ColumnInfo
         TypeCode::Timestamp if !text.starts_with("0000-") => {
             return expression(env, &mut NoColumns, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
         }
+        // As in MySQL, the SQL mode of the current session does not apply to a stored date.
+        TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => {
+            Datum::parse_default(text, ty, DateFlags::ANY)?
+        }
         _ => convert_for_column(
             Datum::Bytes(default_bytes(text).into()),
             &text_type(),
