@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, ChangeSorter, ChangeSource, CommitRequest, Error, FallibleIter, GcHold,
-    Ingest, IngestSummary, KeyChange, KeyRange, KvBatch, LockRequest, OrderedFeed, Region, Result, Scan,
-    ScanOptions, Store, Timestamp,
+    Ingest, IngestSummary, KeyChange, KeyRange, KvBatch, LockRequest, LockedKeys, OrderedFeed, Region,
+    Result, Scan, ScanOptions, Store, Timestamp,
 };
 use tokio::time::Instant;
 
@@ -285,7 +285,7 @@ impl Store for SimStore {
         Ok(Box::new(OrderedFeed::new(&request, source)))
     }
 
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
+    async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
         self.send(Op::Lock).await?;
         let deadline = Instant::now() + request.wait;
         let me = request.start_ts;
@@ -316,7 +316,11 @@ impl Store for SimStore {
                 let mut core = self.world.core.lock();
                 if core.deadlocks(me, holder) {
                     let waiting_for = holder;
-                    return Err(Error::Deadlock { key, waiting_for });
+                    return Err(Error::Deadlock {
+                        key,
+                        waiting_for,
+                        cycle: Vec::new(),
+                    });
                 }
                 core.waits.insert(me, holder);
             }

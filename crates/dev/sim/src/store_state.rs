@@ -8,8 +8,8 @@ use bytes::Bytes;
 use ilmenite_catalog::{TableId, TableInfo, TableRef};
 use ilmenite_store::memory::{LockRefusal, MemoryStoreModel, Versions};
 use ilmenite_store::{
-    Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, Mutation, Region, Result, ScanOptions,
-    Timestamp,
+    Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, LockedKeys, Mutation, Region, Result,
+    ScanOptions, Timestamp,
 };
 
 use crate::link::{Link, OUTSIDE};
@@ -142,7 +142,7 @@ pub fn outline(table: &TableInfo) -> String {
 /// The outcome of an attempt to lock a set of keys.
 pub enum SimLockOutcome {
     /// All keys were locked. Contains their newest values.
-    Yes(Vec<Option<Bytes>>),
+    Yes(LockedKeys),
     /// Another transaction holds the lock on this key.
     HeldBy(Timestamp, Bytes),
 }

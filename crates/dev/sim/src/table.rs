@@ -300,6 +300,7 @@ pub async fn change(
         wait: LOCK_WAIT,
         zone: None,
         foreign_keys: true,
+        duplicates: Default::default(),
         partitions: None,
     };
     let handle = Handle::Int(change.id());

@@ -22,6 +22,7 @@ mod interrupt;
 mod invalid_input;
 mod jobs;
 mod kill;
+mod lock_diagnostics;
 mod logins;
 mod manual;
 #[cfg(target_os = "linux")]
@@ -42,4 +43,5 @@ mod store_process;
 mod support;
 mod survival;
 mod take_over;
+mod transaction_characteristics;
 mod upgrade;

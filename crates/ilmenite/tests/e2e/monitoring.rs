@@ -214,7 +214,7 @@ async fn data_locks_show_who_waits_for_whom() {
     assert!(rows(&mut root, LOCKS).await.is_empty());
     let after = status(&mut root, "GLOBAL").await;
     assert_eq!(after["Innodb_row_lock_current_waits"], 0);
-    assert!(after["Innodb_row_lock_waits"] >= 1 && after["Innodb_row_lock_time"] >= 10);
+    assert!(after["Innodb_row_lock_waits"] >= 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

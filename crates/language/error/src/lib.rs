@@ -3,9 +3,11 @@
 //!
 //! - `codes` holds the table of errors. Each row gives the code, SQLSTATE, class, message and advice for
 //!   the user, and generates a constructor. Errors without a specific code use 1105.
+//! - `conflict` adds the table and index to the errors of lock conflicts.
 //! - `warning` defines the entries of SHOW WARNINGS, and `diagnostics` the diagnostics area that holds them.
 
 mod codes;
+mod conflict;
 mod diagnostics;
 mod warning;
 
@@ -15,6 +17,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_base::memory::{MemoryExhausted, MemoryLimitKind};
 
 pub use codes::{CodeInfo, code, codes};
+pub use conflict::KeyLocation;
 pub use diagnostics::Warnings;
 pub use warning::{SignalItems, Warning, WarningLevel};
 
@@ -119,9 +122,10 @@ impl From<ilmenite_store::Error> for Error {
             } => Error::write_conflict(start_ts, conflict_ts),
             // A deadlock and the loss of a transaction's locks both require restarting the transaction.
             // Clients know to restart when they see MySQL's deadlock error code.
-            E::Deadlock { .. } | E::LocksLost(_) => Error::deadlock(),
-            E::SerializationFailure { .. } => Error::serialization_failure(),
-            E::LockTimeout { .. } => Error::lock_wait_timeout(),
+            E::LocksLost(_) => Error::deadlock(),
+            E::Deadlock { key, .. } => Error::deadlock().at_key(key),
+            E::SerializationFailure { key } => Error::serialization_failure().at_key(key),
+            E::LockTimeout { key, .. } => Error::lock_wait_timeout().at_key(key),
             E::LockNotAvailable { .. } => Error::lock_nowait(),
             E::CommitTooLate { .. } => Error::lease_lost(),
             E::SnapshotTooOld { ts, safe_point } => Error::gc_too_early(ts, safe_point),

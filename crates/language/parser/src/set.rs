@@ -183,12 +183,16 @@ fn system_variable(c: &mut Cursor, first: &str) -> Parse<SetItem> {
         first.to_lowercase()
     };
     assignment_sign(c)?;
+    let is_characteristic = matches!(
+        &*name,
+        "transaction_isolation" | "transaction_read_only" | "tx_isolation" | "tx_read_only"
+    );
     Ok(SetItem::Variable {
-        // `@@x` always has session scope, regardless of an earlier GLOBAL keyword.
-        scope: if scope == SetScope::Unsaid {
-            SetScope::Session
-        } else {
-            scope
+        // An earlier GLOBAL or SESSION keyword does not apply to `@@x`.
+        scope: match scope {
+            SetScope::Unsaid if is_characteristic => SetScope::NextTransaction,
+            SetScope::Unsaid => SetScope::Session,
+            scope => scope,
         },
         name,
         value: value(c)?,

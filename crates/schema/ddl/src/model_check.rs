@@ -461,6 +461,7 @@ impl ModelChecker {
             wait: Duration::ZERO,
             zone: None,
             foreign_keys: true,
+            duplicates: Default::default(),
             partitions: None,
         };
         match now(writer.apply(txn, &[change], options)) {

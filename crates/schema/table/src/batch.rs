@@ -141,13 +141,12 @@ pub(super) struct EncodedRowBatch {
 }
 
 impl EncodedRowBatch {
-    pub(crate) fn entries(&self) -> &[BatchEntry] {
-        &self.entries
+    pub(crate) fn same_key(&self, a: &BatchEntry, b: &BatchEntry) -> bool {
+        a.present && b.present && self.key(a) == self.key(b)
     }
 
-    /// Returns the multi-valued index entries of all rows.
-    pub(crate) fn pairs(&self) -> &[MultiValuedEntryPair] {
-        &self.pairs
+    pub(crate) fn entries(&self) -> &[BatchEntry] {
+        &self.entries
     }
 
     pub(crate) fn pairs_of(&self, row: usize) -> &[MultiValuedEntryPair] {

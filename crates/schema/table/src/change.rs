@@ -14,8 +14,8 @@ use jiff::tz::TimeZone;
 #[derive(Debug, Clone, Copy)]
 pub struct WriteOptions<'a> {
     /// The for-update timestamp of a pessimistic transaction. A newer committed version causes a write
-    /// conflict, and the statement is retried with a newer timestamp. An optimistic transaction reads at its
-    /// start timestamp, and the store checks for conflicts at commit.
+    /// conflict, so a caller that has locked its old rows passes `Timestamp::MAX`. An optimistic transaction
+    /// reads at its start timestamp, and the store checks for conflicts at commit.
     pub for_update_ts: Timestamp,
     /// The maximum time to wait for another transaction's lock. Zero means no waiting.
     pub wait: Duration,
@@ -23,8 +23,33 @@ pub struct WriteOptions<'a> {
     pub zone: Option<&'a TimeZone>,
     /// Whether foreign keys are enforced.
     pub foreign_keys: bool,
+    pub duplicates: DuplicateHandling,
     /// If set, the only partitions that rows may be written to.
     pub partitions: Option<&'a [TableId]>,
+}
+
+impl WriteOptions<'_> {
+    /// Returns whether the statement fails at the last of these outcomes, so that it must lock no more rows.
+    pub(crate) fn stops_after(&self, outcomes: &[RowOutcome]) -> bool {
+        self.duplicates == DuplicateHandling::Fail
+            && matches!(
+                outcomes.last(),
+                Some(RowOutcome::Duplicate { .. } | RowOutcome::NoParent { .. })
+            )
+    }
+}
+
+/// What a statement does when a key that it writes already exists. As in InnoDB, this decides how the
+/// existing key is locked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum DuplicateHandling {
+    /// The statement fails, and keeps a shared lock. The later rows are not written and get no outcome.
+    Fail,
+    /// The statement skips the row, and keeps a shared lock. Duplicates are likely.
+    Ignore,
+    /// The statement updates or replaces the existing row, so the lock is exclusive.
+    #[default]
+    Change,
 }
 
 /// A row to be written: its handle and its values, in the order of `TableInfo::columns`.
@@ -77,7 +102,7 @@ pub struct RowChange<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowOutcome {
     Written,
-    /// The row violates a unique key. Nothing was written for it, but its keys stay locked.
+    /// The row violates a unique key. Nothing was written for it, and only the violated key stays locked.
     Duplicate {
         /// The violated unique index, or `None` for the clustered primary key.
         index: Option<IndexId>,

@@ -77,7 +77,7 @@ mod type_change;
 mod unique_key_notes;
 mod writer;
 
-pub use change::{OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
+pub use change::{DuplicateHandling, OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
 pub use check::{
     IndexMismatch, IndexReport, TableCheckContext, ValueCheck, check_index_at, check_table_at,
     checksum_table_at, compare_table_at, has_misplaced_row,
@@ -106,7 +106,7 @@ pub use ranges::{SizedKeyRange, cut_range, cut_range_by_size, part_bytes, whole_
 pub use referential_actions::{cascade_order, is_char, referencing_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use scan::{options as scan_options, stored as stored_scan_options};
-pub use snapshot_correction::{correct_snapshot, index_entries, is_record_key, take_snapshot};
+pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter};

@@ -11,7 +11,8 @@
 //!   the key is deleted and a note is recorded, so that reconciliation restores any ingested entry that the
 //!   delete marker hides.
 //!
-//! No other ingested key is ever locked. Non-unique entries are covered by their row's lock, and
+//! No other ingested key gets a Lock record. Shared locks and locks for blind writes leave none, and the
+//! entries of a non-unique index are locked only for blind writes until the index is public. Finally,
 //! repartitioning, imports and restores fill ranges that statements cannot reach yet. A transaction pins the
 //! schema version of every table whose keys it locks, and a job takes its snapshot only after all
 //! transactions that pinned an earlier version have ended.

@@ -123,19 +123,6 @@ async fn correct_rows(
     Ok(())
 }
 
-/// Returns the entries of a stored row in the indexes that are readable at `ts`.
-pub fn index_entries(
-    table: &TableInfo,
-    key: &[u8],
-    stored: &Bytes,
-    ts: Timestamp,
-) -> Result<BTreeMap<Bytes, Bytes>> {
-    match SnapshotIndexEncoders::readable(table, decode_table_id(key).unwrap_or_default(), ts)? {
-        Some(mut indexes) => indexes.entries(key, Some(stored)),
-        None => Ok(BTreeMap::new()),
-    }
-}
-
 struct SnapshotIndexEncoders {
     extension: RowExtender,
     encoders: Vec<IndexEncoder>,

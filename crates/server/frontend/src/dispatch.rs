@@ -195,7 +195,7 @@ impl Session {
             Err(e) if e.code == code::query_interrupted && statement.stop_reason().is_some() => {
                 Err(statement.stop_error())
             }
-            other => other,
+            other => other.map_err(|error| self.ctx.name_conflict(error)),
         };
         // A deadlock victim's whole transaction is rolled back, regardless of where the deadlock was
         // detected.
@@ -492,7 +492,7 @@ impl Session {
                 pessimistic,
             } => {
                 if ctx.table_locks.hold() {
-                    ctx.txn.commit().await?;
+                    ctx.txn.commit_open().await?;
                     Box::pin(lock_tables::unlock(ctx, false)).await?;
                 }
                 ctx.txn
@@ -511,8 +511,8 @@ impl Session {
                 ctx.purge_own().await;
                 return Session::complete(ctx, *completion, ended).await;
             }
-            TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name).await?,
-            TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name)?,
+            TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name)?,
+            TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name).await?,
             TransactionStatement::ReleaseSavepoint(name) => ctx.txn.release_savepoint(name)?,
         }
         Ok(StatementOutcome::default())

@@ -72,7 +72,10 @@ async fn prepare(
 ) -> Result<()> {
     match item {
         SetItem::Variable { scope, name, value } => {
-            variable(ctx, *scope, name, value, params, changes).await?
+            variable(ctx, *scope, name, value, params, changes).await?;
+            if *scope == SetScope::NextTransaction {
+                limit_to_next_transaction(ctx, changes)?;
+            }
         }
         SetItem::UserVariable { name, value } => changes.push(PendingAssignment::UserVariable {
             name: name.clone(),
@@ -136,6 +139,22 @@ async fn prepare(
         }
         SetItem::Role(choice) => crate::accounts::roles::set_role(ctx, choice)?,
     }
+    Ok(())
+}
+
+/// Makes the last assignment, which sets a transaction characteristic, apply only to the next transaction.
+fn limit_to_next_transaction(ctx: &SessionContext, changes: &mut Vec<PendingAssignment>) -> Result<()> {
+    if ctx.txn.in_transaction() {
+        return Err(Error::cant_change_tx());
+    }
+    let Some(PendingAssignment::Session { at, text }) = changes.pop() else {
+        return Err(Error::bug("a transaction characteristic has no session value"));
+    };
+    let (isolation, read_only) = match VARIABLES[at].name {
+        "transaction_isolation" => (Some(text), None),
+        _ => (None, Some(text == "ON")),
+    };
+    changes.push(PendingAssignment::NextTransaction { isolation, read_only });
     Ok(())
 }
 
@@ -418,8 +437,9 @@ async fn apply(ctx: &mut SessionContext, change: PendingAssignment) -> Result<()
             let name = VARIABLES[at].name;
             if name == "autocommit" && text == "ON" && !ctx.vars.autocommit {
                 // Enabling autocommit commits the open transaction.
-                ctx.txn.commit().await?;
+                ctx.txn.commit_open().await?;
             }
+            ctx.txn.forget_next_of(name);
             ctx.vars.set(at, &text);
         }
         PendingAssignment::Global { at, text } => set_global(ctx, at, Some(&text)).await?,

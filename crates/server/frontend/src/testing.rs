@@ -255,8 +255,8 @@ async fn transaction(ctx: &mut SessionContext, statement: &TransactionStatement)
         }
         TransactionStatement::Commit(_) => ctx.txn.commit().await,
         TransactionStatement::Rollback(_) => ctx.txn.rollback().await,
-        TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name).await,
-        TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name),
+        TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name),
+        TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name).await,
         TransactionStatement::ReleaseSavepoint(name) => ctx.txn.release_savepoint(name),
     }
 }

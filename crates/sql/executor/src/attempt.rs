@@ -10,7 +10,7 @@ use ilmenite_plan::{
     DeletePlan, EvalRequirements, InsertPlan, InsertSource, Node, QueryPlan, ResultColumn, TargetTable,
     UpdatePlan,
 };
-use ilmenite_store::{Transaction, TxnMode};
+use ilmenite_store::Transaction;
 use ilmenite_types::FieldType;
 
 use crate::build::build;
@@ -21,11 +21,10 @@ use crate::insert::{
 };
 use crate::read_tracking::ReadTracker;
 use crate::result::{ResultSink, Row, StatementOutcome};
-use crate::row_locks::{CorrelatedLocks, PhantomFilter, RowLocker};
 use crate::row_queue::RowQueue;
 use crate::runtime::{BATCH_ROWS, ReadView, Runtime, SubqueryRunner};
-use crate::scan::TableAccess;
 use crate::shared_transaction::{ProgramHost, TxnHandle};
+use crate::statement_locks::StatementLocks;
 use crate::table_cache::WritableTable;
 use crate::update::{RowAssigner, SeenRows, UpdateCounts, assign_rows, delete_rows, update_rows};
 use crate::write::{WriteContext, check_row, derived};
@@ -53,7 +52,7 @@ pub enum AttemptResult {
 pub(crate) struct AttemptContext<'a> {
     runner: &'a SubqueryRunner<'a>,
     reads: Option<&'a ReadTracker>,
-    correlated_locks: Option<&'a CorrelatedLocks>,
+    locks: Option<&'a StatementLocks>,
     pub write: WriteContext<'a>,
 }
 
@@ -95,7 +94,7 @@ impl AttemptContext<'_> {
             eval: self.write.eval.clone(),
             subqueries: self.runner,
             reads: self.reads,
-            correlated_locks: self.correlated_locks,
+            locks: self.locks,
             is_plain_read: false,
         }
     }
@@ -107,17 +106,14 @@ impl AttemptContext<'_> {
             assigners.push(RowAssigner::new(table, &plan.assignments, &plan.checks, at));
         }
         let mut updated = UpdateCounts::default();
-        let locked = self.lock_first(&plan.rows, self.locker(), transaction).await?;
-        let phantoms = PhantomFilter::of(&plan.targets, &plan.rows, transaction);
         let mut seen = SeenRows::new(&plan.targets, &plan.rows, self.env());
-        let streams = !locked && transaction.is_read_only() && !seen.may_repeat();
+        let streams = transaction.is_read_only() && !seen.may_repeat();
         let (mut executor, mut batch) = (build(&plan.rows)?, Vec::new());
         let (mut queue, mut read) = (RowQueue::new(self.env()), 0);
         if streams {
             let rt = self.reading_before();
             while executor.next(&rt, &mut batch).await? {
                 self.env().statement.turn().await?;
-                skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
                 let input = std::mem::take(&mut batch);
                 let rows = assign_rows(plan, &assigners, input, read, &mut seen, &rt).await?;
                 read += rows.len() as u64;
@@ -128,7 +124,6 @@ impl AttemptContext<'_> {
             let rt = self.reading(transaction);
             while executor.next(&rt, &mut batch).await? {
                 self.env().statement.turn().await?;
-                skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
                 let input = std::mem::take(&mut batch);
                 let rows = assign_rows(plan, &assigners, input, read, &mut seen, &rt).await?;
                 read += rows.len() as u64;
@@ -156,11 +151,9 @@ impl AttemptContext<'_> {
     async fn delete(&self, plan: &DeletePlan, transaction: &mut Transaction) -> Result<AttemptResult> {
         let tables = self.tables(&plan.targets)?;
         let mut seen = SeenRows::new(&plan.targets, &plan.rows, self.env());
-        let locked = self.lock_first(&plan.rows, self.locker(), transaction).await?;
-        let phantoms = PhantomFilter::of(&plan.targets, &plan.rows, transaction);
         let mut deleted = 0;
-        if locked || !transaction.is_read_only() || seen.may_repeat() {
-            let mut queue = self.read_all(&plan.rows, phantoms.as_ref(), transaction).await?;
+        if !transaction.is_read_only() || seen.may_repeat() {
+            let mut queue = self.read_all(&plan.rows, transaction).await?;
             for (at, table) in tables.iter().enumerate() {
                 let mut for_next_target = RowQueue::new(self.env());
                 while let Some(rows) = queue.pop()? {
@@ -180,7 +173,6 @@ impl AttemptContext<'_> {
         let mut batch = Vec::new();
         while executor.next(&rt, &mut batch).await? {
             self.env().statement.turn().await?;
-            skip_phantoms(phantoms.as_ref(), &mut batch, transaction).await?;
             deleted += delete_rows(plan, 0, &tables[0], &batch, &mut seen, transaction, &self.write).await?;
             self.wrote(deleted, transaction).await?;
         }
@@ -188,55 +180,14 @@ impl AttemptContext<'_> {
     }
 
     /// Reads all rows of `node`, with the transaction's earlier writes, before the statement writes any.
-    async fn read_all(
-        &self,
-        node: &Node,
-        phantoms: Option<&PhantomFilter<'_>>,
-        transaction: &Transaction,
-    ) -> Result<RowQueue<'_, Row>> {
+    async fn read_all(&self, node: &Node, transaction: &Transaction) -> Result<RowQueue<'_, Row>> {
         let (rt, mut queue) = (self.reading(transaction), RowQueue::new(self.env()));
         let (mut executor, mut batch) = (build(node)?, Vec::new());
         while executor.next(&rt, &mut batch).await? {
             self.env().statement.turn().await?;
-            skip_phantoms(phantoms, &mut batch, transaction).await?;
             queue.push(std::mem::take(&mut batch))?;
         }
         Ok(queue)
-    }
-
-    /// Locks the row before it is read, if the statement accesses a single row by key. This takes one request
-    /// to the store instead of one to read and one to lock. Returns whether the lock was taken.
-    pub(crate) async fn lock_first(
-        &self,
-        rows: &Node,
-        locker: RowLocker,
-        transaction: &mut Transaction,
-    ) -> Result<bool> {
-        if !self.write.locks_first || transaction.mode() == TxnMode::Optimistic {
-            return Ok(false);
-        }
-        let Some(scan) = rows.only_row() else {
-            return Ok(false);
-        };
-        let Some(key) = TableAccess::new(scan).only_key(self.write.eval)? else {
-            return Ok(false);
-        };
-        if locker.shared {
-            locker.lock(vec![key], transaction).await?;
-        } else {
-            let locking = transaction.lock_to_read(key, locker.for_update_ts, locker.wait);
-            locking.await?;
-        }
-        Ok(true)
-    }
-
-    /// Returns the lock parameters for the rows that the statement writes.
-    pub(crate) fn locker(&self) -> RowLocker {
-        RowLocker {
-            shared: false,
-            wait: self.write.env.settings.lock_wait_timeout,
-            for_update_ts: self.write.for_update_ts,
-        }
     }
 
     fn env(&self) -> &StatementEnv<'_> {
@@ -321,7 +272,7 @@ impl AttemptContext<'_> {
             return Ok(());
         }
         // Read the whole query result first, because the query may read the target table.
-        let mut queue = self.read_all(&query.root, None, transaction).await?;
+        let mut queue = self.read_all(&query.root, transaction).await?;
         while let Some(rows) = queue.pop()? {
             self.env().statement.turn().await?;
             self.write_query_rows(plan, table, rows, &types, transaction, inserted)
@@ -411,17 +362,6 @@ impl AttemptContext<'_> {
             }
         }
         Ok(kept)
-    }
-}
-
-async fn skip_phantoms(
-    filter: Option<&PhantomFilter<'_>>,
-    rows: &mut Vec<Row>,
-    txn: &Transaction,
-) -> Result<()> {
-    match filter {
-        Some(filter) => Box::pin(filter.apply(rows, txn)).await,
-        None => Ok(()),
     }
 }
 

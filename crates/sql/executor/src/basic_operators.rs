@@ -130,6 +130,10 @@ impl<'p> DerivedTableExecutor<'p> {
 
 #[async_trait]
 impl Executor for DerivedTableExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.input.want(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         while out.is_empty() {
@@ -239,6 +243,10 @@ impl<'p> Filter<'p> {
 
 #[async_trait]
 impl Executor for Filter<'_> {
+    fn want(&mut self, rows: usize) {
+        self.input.want(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         while out.is_empty() {
@@ -301,6 +309,10 @@ impl<'p> Project<'p> {
 
 #[async_trait]
 impl Executor for Project<'_> {
+    fn want(&mut self, rows: usize) {
+        self.input.want(rows);
+    }
+
     fn skipped_rows(&self) -> u64 {
         self.input.skipped_rows()
     }
@@ -486,6 +498,10 @@ impl Executor for LimitExecutor<'_> {
         };
         out.clear();
         while out.is_empty() {
+            if rt.locks.is_some() {
+                self.input
+                    .want(usize::try_from(count.saturating_add(skip)).unwrap_or(usize::MAX));
+            }
             if count == 0 || !self.input.next(rt, out).await? {
                 out.clear();
                 self.left = Some((count, skip));
@@ -516,6 +532,10 @@ impl<'p> TruncateColumnsExecutor<'p> {
 
 #[async_trait]
 impl Executor for TruncateColumnsExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.input.want(rows);
+    }
+
     fn skipped_rows(&self) -> u64 {
         self.input.skipped_rows()
     }

@@ -93,6 +93,7 @@ fn build_limited<'p>(limit: &'p Node, input: &'p Node) -> Result<Box<dyn Executo
         limit,
         table,
         chosen: None,
+        wanted: None,
     });
     Ok(match projection {
         Some(exprs) => profiled(Box::new(basic_operators::Project::new(scan, exprs)), input),
@@ -105,11 +106,16 @@ fn build_limited<'p>(limit: &'p Node, input: &'p Node) -> Result<Box<dyn Executo
 struct LimitedScan<'p> {
     limit: &'p Node,
     table: &'p Node,
+    wanted: Option<usize>,
     chosen: Option<Box<dyn Executor + 'p>>,
 }
 
 #[async_trait]
 impl Executor for LimitedScan<'_> {
+    fn want(&mut self, rows: usize) {
+        self.wanted = Some(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let chosen = match &mut self.chosen {
             Some(chosen) => chosen,
@@ -118,6 +124,7 @@ impl Executor for LimitedScan<'_> {
                 None => build(self.table)?,
             }),
         };
+        self.wanted.into_iter().for_each(|rows| chosen.want(rows));
         chosen.next(rt, out).await
     }
 }

@@ -51,7 +51,8 @@ impl DecorrelatedSubquery {
         most: usize,
         rt: &Runtime<'_>,
     ) -> Result<SubqueryLookup> {
-        if self.runs.fetch_add(1, Ordering::Relaxed) < plan.worth_after {
+        // Reading the whole subquery would lock rows that no outer row asks for.
+        if self.runs.fetch_add(1, Ordering::Relaxed) < plan.worth_after || rt.locks_within(&plan.plan.root) {
             return Ok(SubqueryLookup::Unknown);
         }
         let rows = self.rows.get_or_init(|| async {
@@ -104,6 +105,10 @@ impl LazyInSubquery {
         let (input, conditions, _) =
             last.ok_or_else(|| Error::bug("a lazily evaluated IN subquery has no filter"))?;
         let kept = self.kept.get_or_init(|| async {
+            // The error of a lock request must not be discarded.
+            if rt.locks_within(input) {
+                return None;
+            }
             let rows = KeyedRows::of(input, std::slice::from_ref(key), rt).await.ok();
             rows.map(|rows| {
                 let known = vec![OnceLock::new(); rows.rows.len()];

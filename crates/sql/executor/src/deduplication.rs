@@ -120,6 +120,10 @@ impl<'p> Distinct<'p> {
 
 #[async_trait]
 impl Executor for Distinct<'_> {
+    fn want(&mut self, rows: usize) {
+        self.input.want(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         while out.is_empty() {

@@ -43,12 +43,14 @@ impl SearchResult {
         found.map_or(0.0, |at| self.hits[at].relevance)
     }
 
-    /// Records the reads that decided which rows match. The table's row count is not among them, so a commit
-    /// does not validate the exact relevance.
-    fn record(&self, recorder: &ReadRecorder) {
-        recorder.record_ranges(self.ranges.iter().cloned());
-        let keys = self.fetched.iter().map(|row| self.documents.record_key(*row));
-        recorder.record_ranges(keys.map(KeyRange::point));
+    /// Returns the reads that decided which rows match. The table's row count is not among them, so neither
+    /// locks nor validation protect the exact relevance.
+    pub(crate) fn read_ranges(&self) -> impl Iterator<Item = KeyRange> {
+        let rows = self
+            .fetched
+            .iter()
+            .map(|row| KeyRange::point(self.documents.record_key(*row)));
+        self.ranges.iter().cloned().chain(rows)
     }
 }
 
@@ -105,7 +107,7 @@ pub(crate) async fn results(
             }
         };
         if let Some(recorder) = recorder {
-            result.record(recorder);
+            recorder.record_ranges(result.read_ranges());
         }
         results.push(result);
     }

@@ -6,7 +6,6 @@ use ilmenite_error::Result;
 use ilmenite_plan::TableScan;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 
-use crate::read_tracking::ReadTracker;
 use crate::runtime::{MemoryGuard, Runtime};
 use crate::scan::TableAccess;
 
@@ -54,13 +53,13 @@ impl IntersectedRowKeys {
             memory: MemoryGuard::new(rt),
         };
         let (most_bytes, mut batch) = (rt.env.statement.memory.quota_bytes() / SHARE, KvBatch::new());
-        let recorder = rt.reads.and_then(ReadTracker::of_intersection);
+        let recorder = rt.reads.and_then(|reads| reads.of_intersection(index));
         for range in ranges {
             let range = KeyRange::new(range.start, range.end);
             if let Some(recorder) = &recorder {
                 recorder.record_ranges([range.clone()]);
             }
-            let mut scan = rt.view.scan(range, ScanOptions::default())?;
+            let mut scan = rt.snapshot().scan(range, ScanOptions::default())?;
             rt.env.statement.turn().await?;
             while scan.next_batch(&mut batch).await? {
                 rt.env.statement.turn().await?;

@@ -409,6 +409,23 @@ pub(crate) fn replaces_in_place(table: &WritableTable) -> bool {
     keys == 1 && info.foreign_keys.referred_by.is_empty()
 }
 
+/// Returns whether a row that is replaced in place keeps its parents. MySQL treats that as an UPDATE, and so
+/// neither checks nor locks them.
+pub(crate) fn keeps_parents(
+    table: &WritableTable,
+    existing: &RowId,
+    old: &[Datum],
+    new: &WriteRow<'_>,
+) -> bool {
+    let info = table.info();
+    let is_kept = |at: usize| old.get(at) == Some(&new.datums[at]);
+    existing.handle == *new.handle
+        && info.foreign_keys.own.iter().all(|key| {
+            key.columns_in(info)
+                .is_some_and(|columns| columns.iter().all(|column| is_kept(column.offset)))
+        })
+}
+
 pub(crate) fn too_many_collisions() -> Error {
     Error::bug("REPLACE found more conflicting rows than the table has unique keys")
 }
@@ -421,11 +438,11 @@ async fn replace(
     write: &WriteContext<'_>,
     inserted: &mut InsertSummary,
 ) -> Result<bool> {
-    let is_by_itself = replaces_in_place(table);
+    let mut options = write.options();
     for _ in 0..MAX_COLLISIONS {
         let outcomes = table
             .writer
-            .insert(txn, std::slice::from_ref(row), write.options())
+            .insert(txn, std::slice::from_ref(row), options)
             .await?;
         let existing = match write.placed(table, outcomes, row.datums)? {
             RowInsertOutcome::Written => return Ok(true),
@@ -433,13 +450,12 @@ async fn replace(
             RowInsertOutcome::Taken(existing) => existing,
         };
         let stored = write.stored(txn, &existing).await?;
-        if is_by_itself
-            && !changed(
-                &in_zone(table, &existing, &stored, write)?,
-                &row.datums[..table.public],
-            )
-        {
-            return Ok(true);
+        if replaces_in_place(table) {
+            let old = in_zone(table, &existing, &stored, write)?;
+            if !changed(&old, &row.datums[..table.public]) {
+                return Ok(true);
+            }
+            options.foreign_keys &= !keeps_parents(table, &existing, &old, row);
         }
         let old = OldRow {
             table: existing.table,

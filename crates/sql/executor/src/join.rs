@@ -94,6 +94,10 @@ struct ApplyExecutor<'p> {
 
 #[async_trait]
 impl Executor for ApplyExecutor<'_> {
+    fn want(&mut self, _: usize) {
+        self.left.want(1);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         let pairs = self.matching.kind.gives_pairs();
@@ -211,6 +215,10 @@ impl<'p> SemiJoinExecutor<'p> {
 
 #[async_trait]
 impl Executor for SemiJoinExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.input.want(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.members.is_none() && self.joined.is_none() {

@@ -14,8 +14,8 @@
 //! - Spilling: `spill` writes rows to temporary files, `spill_partitions` hash-partitions them for joins and
 //!   set operations, and `window_partition` gives window functions random access to them.
 //! - Statements: `query` sends rows to the client, `attempt` runs one attempt of a statement that writes or
-//!   locks, and `retry` decides whether to try again. `row_locks` takes the locks of locking reads, and
-//!   `read_tracking` records the reads that a transaction validates at its commit.
+//!   locks, and `retry` decides whether to try again. `statement_locks` decides which scans lock, `locking`
+//!   takes those locks, and `read_tracking` records the reads of an optimistic transaction.
 //! - Writes: `insert`, `update` and `write` build and write rows, `cascade` applies foreign key actions,
 //!   `load` implements LOAD DATA, and `table_cache` caches the writers of each table version.
 //! - Stored programs: `row_by_row` runs DML that fires triggers or calls stored functions, `triggers` writes
@@ -39,6 +39,7 @@ mod index_intersection;
 mod insert;
 mod join;
 mod load;
+mod locking;
 mod profile;
 mod progress;
 mod pushdown;
@@ -48,7 +49,6 @@ mod recursive_cte;
 mod result;
 mod retry;
 mod row_by_row;
-mod row_locks;
 mod row_queue;
 mod runtime;
 mod scan;
@@ -59,6 +59,7 @@ mod spill;
 mod spill_partitions;
 mod spool;
 mod statement;
+mod statement_locks;
 mod table_cache;
 mod triggers;
 mod update;

@@ -130,7 +130,8 @@ async fn load_by_row<'s>(
             TxnMode::Optimistic => start_ts,
             TxnMode::Pessimistic => env.store.timestamp().await?,
         },
-        locks_first: false,
+        is_pessimistic: mode == TxnMode::Pessimistic,
+        changes_duplicates: plan.replace,
         partitions: plan.partitions.as_deref(),
     };
     let mut target = TriggeredTable::new(host, write, &plan.table, TriggerEvent::Insert)?;
@@ -284,7 +285,8 @@ impl Loader<'_> {
                 env: self.env,
                 eval: self.eval,
                 for_update_ts,
-                locks_first: false,
+                is_pessimistic: mode == TxnMode::Pessimistic,
+                changes_duplicates: self.plan.replace,
                 partitions: self.plan.partitions.as_deref(),
             };
             let before = self.transaction.savepoint();

@@ -137,6 +137,10 @@ struct ProfiledExecutor<'p> {
 
 #[async_trait]
 impl Executor for ProfiledExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.inner.want(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let began = Instant::now();
         let (more, spilled) = counting_spills(self.inner.next(rt, out)).await;

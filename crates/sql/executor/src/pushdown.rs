@@ -29,7 +29,7 @@ impl StatementEnv<'_> {
         };
         self.settings.pushdown
             && self.store.coprocessor().is_some()
-            && txn.is_none_or(|txn| txn.serializable_reads().is_none() && !has_written(txn))
+            && txn.is_none_or(|txn| !txn.is_serializable() && !has_written(txn))
     }
 }
 

@@ -1,25 +1,19 @@
-//! Executes queries. A plain query streams its rows to the client, and a locking read locks its rows first.
+//! Executes queries. A plain query streams its rows to the client, and a locking read buffers them.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
-use ilmenite_plan::{LockWait, QueryPlan, SubqueryPlan};
-use ilmenite_store::{self as store, TxnMode};
-use ilmenite_types::Datum;
+use ilmenite_plan::{QueryPlan, SubqueryPlan};
 
 use super::basic_operators::limit_values;
-use super::runtime::{MemoryGuard, ReadView, Runtime, SubqueryRows, SubqueryRunner, collect, row_bytes};
-use crate::attempt::AttemptContext;
+use super::runtime::{ReadView, Runtime, SubqueryRows, SubqueryRunner, collect};
 use crate::build::build;
 use crate::env::StatementEnv;
 use crate::read_tracking::ReadTracker;
 use crate::result::{ResultSink, Row};
-use crate::row_locks::RowLocker;
-use crate::shared_transaction::TxnHandle;
-use crate::write::WriteContext;
+use crate::statement_locks::{LockRules, StatementLocks};
 
 pub struct SentRowCounts {
     pub rows: u64,
@@ -63,7 +57,7 @@ impl ResultLimit {
     }
 }
 
-/// Runs a query and streams its rows to `sink`.
+/// Runs a query and streams its rows to `sink`. It takes locks only in a SERIALIZABLE transaction.
 pub fn send<'a>(
     env: &'a StatementEnv<'a>,
     plan: &'a QueryPlan,
@@ -75,17 +69,24 @@ pub fn send<'a>(
 ) -> BoxFuture<'a, Result<SentRowCounts>> {
     Box::pin(async move {
         let runner = SubqueryRunner::new(subqueries, rows);
-        let reads = view
-            .inspect(|txn| ReadTracker::serializable(txn, view.ts))
-            .flatten();
+        let rules = LockRules::SERIALIZABLE;
+        let protect = |txn: &ilmenite_store::Transaction| {
+            txn.is_serializable().then(|| {
+                (
+                    ReadTracker::new(txn, rules, view.ts),
+                    StatementLocks::new(txn, rules, view.ts),
+                )
+            })
+        };
+        let (reads, locks) = view.inspect(protect).flatten().unwrap_or_default();
         let rt = Runtime {
             env,
             view,
             eval: eval.clone(),
             subqueries: &runner,
             reads: reads.as_ref(),
-            correlated_locks: None,
-            is_plain_read: plan.lock.is_none() && view.shared.is_none(),
+            locks: locks.as_ref(),
+            is_plain_read: view.shared.is_none(),
         };
         let mut executor = build(&plan.root)?;
         let mut window = ResultLimit::of(plan, env, eval)?;
@@ -104,9 +105,6 @@ pub fn send<'a>(
             }
             sent.found += batch.len() as u64;
             window.cut(&mut batch);
-            if !plan.lock_keys.is_empty() {
-                batch.iter_mut().for_each(|row| row.truncate(plan.columns.len()));
-            }
             if !batch.is_empty() {
                 sent.rows += batch.len() as u64;
                 sink.rows(&batch).await?;
@@ -129,93 +127,17 @@ pub fn send<'a>(
     })
 }
 
-/// Reads and locks a query's rows, and returns them with the FOUND_ROWS() count. The rows are buffered,
-/// because a conflict with another transaction can restart the statement.
-pub(crate) async fn read_and_lock(
-    plan: &QueryPlan,
-    work: &AttemptContext<'_>,
-    transaction: &mut TxnHandle<'_>,
-) -> Result<(Vec<Row>, u64)> {
-    let WriteContext {
-        env,
-        eval,
-        for_update_ts,
-        ..
-    } = work.write;
-    let locks = !plan.lock_keys.is_empty() && transaction.lock()?.mode() == TxnMode::Pessimistic;
-    let mode = plan.lock.filter(|_| locks);
-    let locker = mode.map(|mode| RowLocker::new(mode, env, for_update_ts));
-    if let Some(locker) = locker {
-        if mode.is_some_and(|mode| mode.wait == LockWait::SkipLocked) {
-            return lock_free_rows(plan, work, locker, transaction).await;
-        }
-        work.lock_first(&plan.root, locker, &mut *transaction.lock()?)
-            .await?;
-    }
-    let (mut rows, memory) = collect(&plan.root, &work.reading_through(transaction), usize::MAX).await?;
+/// Reads a query's rows, and returns them with the FOUND_ROWS() count. The rows are buffered, because a
+/// deadlock restarts an autocommit statement.
+pub(crate) async fn read_buffered(plan: &QueryPlan, rt: &Runtime<'_>) -> Result<(Vec<Row>, u64)> {
+    let mut window = ResultLimit::of(plan, rt.env, &rt.eval)?;
+    let needed = if window.count_on {
+        u64::MAX
+    } else {
+        window.count.saturating_add(window.skip)
+    };
+    let (mut rows, _memory) = collect(&plan.root, rt, usize::try_from(needed).unwrap_or(usize::MAX)).await?;
     let found = rows.len() as u64;
-    let mut window = ResultLimit::of(plan, env, eval)?;
     window.cut(&mut rows);
-    if let Some(locker) = locker {
-        let mut keys: Vec<Bytes> = rows.iter().flat_map(|row| lock_keys(plan, row)).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        locker.lock(keys, &mut *transaction.lock()?).await?;
-    }
-    rows.iter_mut().for_each(|row| row.truncate(plan.columns.len()));
-    drop(memory);
     Ok((rows, found))
-}
-
-/// Implements SKIP LOCKED. Locks and returns rows that no other transaction has locked, and stops reading
-/// when LIMIT is reached. Its reads are not validated, because it asks for an inconsistent view.
-async fn lock_free_rows(
-    plan: &QueryPlan,
-    work: &AttemptContext<'_>,
-    locker: RowLocker,
-    transaction: &mut TxnHandle<'_>,
-) -> Result<(Vec<Row>, u64)> {
-    let WriteContext { env, eval, .. } = work.write;
-    let mut window = ResultLimit::of(plan, env, eval)?;
-    let mut executor = build(&plan.root)?;
-    let mut memory = MemoryGuard::of(env.statement);
-    let mut kept = Vec::new();
-    let mut found = 0;
-    let mut batch = Vec::new();
-    while !window.done() {
-        let mut rt = work.reading_through(transaction);
-        rt.reads = None;
-        if !executor.next(&rt, &mut batch).await? {
-            break;
-        }
-        drop(rt);
-        for mut row in batch.drain(..) {
-            env.statement.turn().await?;
-            let keys = lock_keys(plan, &row).collect();
-            match locker.lock(keys, &mut *transaction.lock()?).await {
-                Ok(()) => {}
-                Err(store::Error::LockNotAvailable { .. } | store::Error::LockTimeout { .. }) => continue,
-                Err(e) => return Err(e.into()),
-            }
-            found += 1;
-            row.truncate(plan.columns.len());
-            let mut row = vec![row];
-            window.cut(&mut row);
-            memory.grow(row.iter().map(|row| row_bytes(row)).sum())?;
-            kept.append(&mut row);
-            if window.done() {
-                break;
-            }
-        }
-    }
-    Ok((kept, found))
-}
-
-/// Returns the record keys to lock, which the row carries in extra columns.
-fn lock_keys(plan: &QueryPlan, row: &Row) -> impl Iterator<Item = Bytes> {
-    let keys = row.get(plan.lock_keys.clone()).unwrap_or_default().iter();
-    keys.filter_map(|key| match key {
-        Datum::Bytes(key) => Some(key.clone()),
-        _ => None,
-    })
 }

@@ -1,8 +1,6 @@
-//! Records the ranges that a statement's scans read, so that its transaction can validate them at the commit.
-//!
-//! A SERIALIZABLE transaction records every scan. Under REPEATABLE READ, only statements that write or lock
-//! record theirs, in place of gap locks. Each scan also supplies its filter and its columns, so that a change
-//! to other rows or columns does not fail the transaction.
+//! Records the reads of an optimistic transaction, which validates them at its commit instead of locking them.
+//! Each scan also supplies its filter and its columns, so that a change to other rows or columns does not fail
+//! the transaction.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,159 +9,61 @@ use bytes::Bytes;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr, StatementFacts};
-use ilmenite_plan::traversal::visit;
-use ilmenite_plan::{
-    EvalRequirements, InsertSource, NodeKind, PlannedStatement, PlannedStatementKind, TableScan,
-};
+use ilmenite_plan::{EvalRequirements, LockWait, TableScan};
 use ilmenite_store::{ReadLog, ReadRecorder, ReadRole, RowPredicate, Timestamp, Transaction, TxnMode};
 use ilmenite_table::is_record_key;
 use ilmenite_types::Datum;
 
 use crate::result::Row;
-
-/// The role of each kind of scan in a statement. `None` means that such scans are not recorded.
-#[derive(Clone, Copy, Default)]
-struct ScanRoles {
-    /// The role of the scans that find the rows to update or delete.
-    written: Option<ReadRole>,
-    /// The role of the scans whose rows are locked.
-    locked: Option<ReadRole>,
-    other: Option<ReadRole>,
-}
+use crate::statement_locks::LockRules;
 
 /// Creates the recorders for the scans of one statement.
 #[derive(Clone)]
 pub(crate) struct ReadTracker {
     log: ReadLog,
     ts: Timestamp,
-    roles: ScanRoles,
+    rules: LockRules,
+    is_serializable: bool,
 }
 
 impl ReadTracker {
-    /// Returns the tracker for a statement that reads at `ts`, if the transaction is SERIALIZABLE.
-    pub(crate) fn serializable(txn: &Transaction, ts: Timestamp) -> Option<ReadTracker> {
-        let strict = Some(ReadRole::Strict);
-        Some(ReadTracker {
-            log: txn.serializable_reads()?.clone(),
+    /// Returns the tracker for a statement that reads at `ts`, if its transaction needs one.
+    pub(crate) fn new(txn: &Transaction, rules: LockRules, ts: Timestamp) -> Option<ReadTracker> {
+        (txn.mode() == TxnMode::Optimistic && rules.is_repeatable).then(|| ReadTracker {
+            log: txn.read_log().clone(),
             ts,
-            roles: ScanRoles {
-                written: strict,
-                locked: strict,
-                other: strict,
-            },
+            rules,
+            is_serializable: txn.is_serializable(),
         })
     }
 
-    /// Returns the tracker for a statement that writes or locks under REPEATABLE READ, if it needs one.
-    pub(crate) fn repeatable_read(
-        planned: &PlannedStatement,
-        txn: &mut Transaction,
-        ts: Timestamp,
-    ) -> Option<ReadTracker> {
-        let mut roles = ScanRoles::default();
-        let source = ScanRoles {
-            written: None,
-            locked: Some(ReadRole::Source),
-            other: Some(ReadRole::Source),
-        };
-        let is_optimistic = txn.mode() == TxnMode::Optimistic;
-        match &planned.kind {
-            PlannedStatementKind::Insert(plan) => match plan.source {
-                InsertSource::Values(..) if plan.subqueries.is_empty() => return None,
-                _ => roles = source,
-            },
-            // Only an INSERT can add a row to a range that the same statement has read.
-            _ if txn.is_of_one_statement() => return None,
-            // An optimistic transaction takes no locks, so it must validate what it would have locked.
-            PlannedStatementKind::Query { .. } if is_optimistic => roles.locked = Some(ReadRole::Strict),
-            _ if planned.reads_what_it_locks() => return None,
-            PlannedStatementKind::Query { .. } => roles.locked = Some(ReadRole::Locking),
-            PlannedStatementKind::Update(_) | PlannedStatementKind::Delete(_) => {
-                // With joins or subqueries, a scan's own filter does not say which rows the statement seeks.
-                let is_simple = planned.subqueries().is_empty()
-                    && !has_node(planned, |kind| matches!(kind, NodeKind::Join(_)));
-                roles = source;
-                roles.written = is_simple.then_some(ReadRole::Search);
-            }
-        }
-        let log = txn.read_log();
-        Some(ReadTracker { log, ts, roles })
-    }
-
-    /// Returns the recorder for a scan, if the scan is recorded.
-    pub(crate) fn of_scan(&self, scan: &Arc<TableScan>, eval: &EvalContext) -> Option<ScanRecorder> {
-        let role = match (scan.raw_slot, scan.key_slot) {
-            (Some(_), _) => self.roles.written,
-            (None, Some(_)) => self.roles.locked,
-            (None, None) => self.roles.other,
-        }?;
-        let predicate: Arc<dyn RowPredicate> = Arc::new(ScanPredicate::new(scan, eval));
-        let is_locked_if_found = role == ReadRole::Locking && scan.path.is_point() && scan.filter.is_empty();
-        Some(ScanRecorder {
-            reads: self.log.recorder(role, self.ts, Some(predicate)),
-            // A search matters only if the transaction inserts into its range, and two transactions cannot
-            // both insert the same key.
-            missing_keys: role != ReadRole::Search,
-            found_keys: role != ReadRole::Search && !is_locked_if_found,
-        })
-    }
-
-    /// Returns the recorder for an index scan that only narrows another scan. Only SERIALIZABLE needs one.
-    pub(crate) fn of_intersection(&self) -> Option<ReadRecorder> {
-        let role = self.roles.other.filter(|role| *role == ReadRole::Strict)?;
-        Some(self.log.recorder(role, self.ts, None))
-    }
-
-    /// Notes that the statement inserted a single row, so that its reads may have been a check for that row.
-    /// A statement that copies many rows must not fail because others insert into the same table.
-    pub(crate) fn inserted_one_row(&self) {
-        self.log.change_role(ReadRole::Source, ReadRole::Locking);
-    }
-
-    /// Notes the result of a locking query. `found_none` is whether one of its locking reads returned no
-    /// rows.
-    pub(crate) fn locked_rows(&self, planned: &PlannedStatement, found_none: bool) {
-        if found_none || has_node(planned, |kind| matches!(kind, NodeKind::Aggregate(_))) {
-            self.log.change_role(ReadRole::Locking, ReadRole::Summary);
+    fn role_of(&self, scan: &TableScan) -> Option<ReadRole> {
+        self.rules.kind_of(scan)?;
+        match scan.lock {
+            Some(lock) if lock.wait == LockWait::SkipLocked => None,
+            // A change to a row that the statement writes is a write conflict.
+            _ if scan.raw_slot.is_some() && !self.is_serializable => Some(ReadRole::Phantoms),
+            _ => Some(ReadRole::Strict),
         }
     }
-}
 
-fn has_node(planned: &PlannedStatement, wanted: fn(&NodeKind) -> bool) -> bool {
-    let root = match &planned.kind {
-        PlannedStatementKind::Query { plan, .. } => Some(&plan.root),
-        PlannedStatementKind::Update(plan) => Some(&plan.rows),
-        PlannedStatementKind::Delete(plan) => Some(&plan.rows),
-        PlannedStatementKind::Insert(_) => None,
-    };
-    let subqueries = planned.subqueries().iter().map(|subquery| &subquery.plan.root);
-    let mut found = false;
-    for root in subqueries.chain(root) {
-        visit(root, &mut |node| found |= wanted(&node.kind));
+    /// Returns the recorder for a scan, if a pessimistic transaction would lock its rows.
+    pub(crate) fn of_scan(&self, scan: &Arc<TableScan>, eval: &EvalContext) -> Option<ReadRecorder> {
+        Some(self.log.recorder(
+            self.role_of(scan)?,
+            self.ts,
+            Some(Arc::new(ScanPredicate::new(scan, eval))),
+        ))
     }
-    found
-}
 
-/// Records the reads of one scan.
-pub(crate) struct ScanRecorder {
-    pub reads: ReadRecorder,
-    missing_keys: bool,
-    found_keys: bool,
-}
-
-impl ScanRecorder {
-    /// Returns whether a point read must be recorded, given whether it found its key.
-    pub(crate) fn records_key(&self, is_found: bool) -> bool {
-        if is_found {
-            self.found_keys
-        } else {
-            self.missing_keys
-        }
+    /// Returns the recorder for an index scan that only narrows another scan.
+    pub(crate) fn of_intersection(&self, index: &TableScan) -> Option<ReadRecorder> {
+        Some(self.log.recorder(self.role_of(index)?, self.ts, None))
     }
 }
 
 /// The part of a scan that can be evaluated on a stored row after the statement has ended.
-struct ScanPredicate {
+pub(crate) struct ScanPredicate {
     scan: Arc<TableScan>,
     /// The positions of the filter's conditions that depend only on the row, and their evaluation context.
     conditions: Option<(Vec<usize>, EvalContext)>,
@@ -171,7 +71,7 @@ struct ScanPredicate {
 }
 
 impl ScanPredicate {
-    fn new(scan: &Arc<TableScan>, eval: &EvalContext) -> Self {
+    pub(crate) fn new(scan: &Arc<TableScan>, eval: &EvalContext) -> Self {
         let is_repeatable = |condition: &Expr| {
             let (needs, mut slots) = (EvalRequirements::of([condition]), Vec::new());
             condition.slots(&mut slots);

@@ -11,14 +11,12 @@ use ilmenite_plan::{
     DeletePlan, InsertPlan, InsertSource, Node, NodeKind, PlannedStatement, PlannedStatementKind, QueryPlan,
     Slot, SubqueryPlan, TableScan, TargetTable, UpdatePlan,
 };
-use ilmenite_store::TxnMode;
 use ilmenite_types::Datum;
 
 use crate::attempt::{AttemptContext, AttemptResult};
 use crate::build::build;
 use crate::insert::{InsertSummary, literal_rows, query_rows, value_rows};
 use crate::result::Row;
-use crate::row_locks::PhantomFilter;
 use crate::row_queue::RowQueue;
 use crate::shared_transaction::ProgramHost;
 use crate::triggers::{NullRules, PendingUpdate, TriggeredTable, UpdateOutcome, ViewChecks};
@@ -148,7 +146,7 @@ impl<'a> RowByRow<'a> {
         // A query that reads the target table must not see the new rows. Any other query runs between the
         // writes, so that the functions in its select list see them.
         let mut queue = match reads(Some(&query.root), &plan.subqueries, &plan.table.info) {
-            true => Some(self.read_all(&query.root, None).await?),
+            true => Some(self.read_all(&query.root).await?),
             false => None,
         };
         let (mut executor, mut batch) = (build(&query.root)?, Vec::new());
@@ -222,14 +220,13 @@ impl<'a> RowByRow<'a> {
             assigners.push(assigner);
         }
         let (env, rt) = (self.work.write.env, self.work.reading_shared(self.host));
-        let mut input = self.read_targets(&plan.rows, &plan.targets).await?;
+        let mut input = self.read_all(&plan.rows).await?;
         let mut seen = SeenRows::new(&plan.targets, &plan.rows, env);
         // New values are computed just before their row is written, unless they are computed from a table
         // that the statement changes.
         let is_interleaved = updaters.len() == 1 && !reads(None, &plan.subqueries, tables[0].info());
         let (mut queue, mut counts, mut read) = (RowQueue::new(env), UpdateCounts::default(), 0);
         while let Some(rows) = input.pop()? {
-            self.lock(&rows, &plan.targets).await?;
             for row in rows {
                 let assigned = assign_rows(plan, &assigners, vec![row], read, &mut seen, &rt).await?;
                 read += 1;
@@ -300,14 +297,11 @@ impl<'a> RowByRow<'a> {
             tables.push(self.open(target, TriggerEvent::Delete)?);
         }
         let env = self.work.write.env;
-        let mut queue = self.read_targets(&plan.rows, &plan.targets).await?;
+        let mut queue = self.read_all(&plan.rows).await?;
         let (mut seen, mut deleted) = (SeenRows::new(&plan.targets, &plan.rows, env), 0);
         for (at, table) in tables.iter_mut().enumerate() {
             let mut for_next_target = RowQueue::new(env);
             while let Some(rows) = queue.pop()? {
-                if at == 0 {
-                    self.lock(&rows, &plan.targets).await?;
-                }
                 for row in &rows {
                     if let Some(found) = found(row, &plan.targets[at])?
                         && seen.is_new(0, &found.key)?
@@ -333,47 +327,14 @@ impl<'a> RowByRow<'a> {
         TriggeredTable::new(self.host, write, &target.table, event)
     }
 
-    /// Reads all rows that an UPDATE or DELETE changes.
-    async fn read_targets(&self, node: &Node, targets: &[TargetTable]) -> Result<RowQueue<'a, Row>> {
-        let phantoms = {
-            let mut txn = self.host.transaction().write()?;
-            self.work.lock_first(node, self.work.locker(), &mut txn).await?;
-            PhantomFilter::of(targets, node, &txn)
-        };
-        self.read_all(node, phantoms.as_ref()).await
-    }
-
-    async fn read_all(&self, node: &Node, phantoms: Option<&PhantomFilter<'_>>) -> Result<RowQueue<'a, Row>> {
+    async fn read_all(&self, node: &Node) -> Result<RowQueue<'a, Row>> {
         let (env, rt) = (self.work.write.env, self.work.reading_shared(self.host));
         let (mut executor, mut batch, mut queue) = (build(node)?, Vec::new(), RowQueue::new(env));
         while executor.next(&rt, &mut batch).await? {
             env.statement.turn().await?;
-            if let Some(phantoms) = phantoms {
-                let txn = self.host.transaction().read()?;
-                phantoms.apply(&mut batch, &txn).await?;
-            }
             queue.push(std::mem::take(&mut batch))?;
         }
         Ok(queue)
-    }
-
-    /// Locks the target rows of a batch, so that no trigger fires for a row that has changed since it was read.
-    async fn lock(&self, rows: &[Row], targets: &[TargetTable]) -> Result<()> {
-        let mut txn = self.host.transaction().write()?;
-        if txn.mode() == TxnMode::Optimistic {
-            return Ok(());
-        }
-        let mut keys = Vec::with_capacity(rows.len() * targets.len());
-        for row in rows {
-            for target in targets {
-                if let Datum::Bytes(key) = &row[target.key_slot] {
-                    keys.push(key.clone());
-                }
-            }
-        }
-        keys.sort_unstable();
-        keys.dedup();
-        Ok(self.work.locker().lock(keys, &mut txn).await?)
     }
 }
 

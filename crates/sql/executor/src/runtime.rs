@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ilmenite_base::off_the_runtime;
+use ilmenite_base::{ErrorClass, off_the_runtime};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, RecordedCalls, Subqueries, SubqueryId};
 use ilmenite_plan::{EvalRequirements, Node, SemiJoin, SubqueryPlan, SubqueryResultMode};
@@ -25,10 +25,10 @@ use crate::env::StatementEnv;
 use crate::fulltext::SearchCache;
 use crate::read_tracking::ReadTracker;
 use crate::result::Row;
-use crate::row_locks::CorrelatedLocks;
 use crate::shared_transaction::SharedTransaction;
 use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_blocking};
+use crate::statement_locks::StatementLocks;
 use crate::value_set::{SubqueryValueSet, extremes};
 use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
@@ -96,7 +96,8 @@ pub(crate) struct Runtime<'a> {
     pub subqueries: &'a SubqueryRunner<'a>,
     /// The tracker that every scan must report its reads to, if the transaction validates them.
     pub reads: Option<&'a ReadTracker>,
-    pub correlated_locks: Option<&'a CorrelatedLocks>,
+    /// The state of the scans that take locks, if the statement can have any.
+    pub locks: Option<&'a StatementLocks>,
     /// Whether the statement is a query that takes no locks. Only such a statement is pushed down.
     pub is_plain_read: bool,
 }
@@ -216,6 +217,10 @@ pub(crate) trait Executor: Send {
     /// Replaces the contents of `out` with the next non-empty batch. Returns `false` when no rows remain.
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool>;
 
+    /// Announces that the consumer may stop after this many more rows, so that locking scans lock nothing beyond
+    /// them. It is called only in statements that take locks, and a batch may still be larger.
+    fn want(&mut self, _rows: usize) {}
+
     /// Returns the number of rows that an OFFSET has removed from this operator's output so far.
     fn skipped_rows(&self) -> u64 {
         0
@@ -228,6 +233,9 @@ pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Resu
     let mut memory = MemoryGuard::new(rt);
     let mut rows = Vec::new();
     let mut batch = Vec::new();
+    if rt.locks.is_some() && limit < usize::MAX {
+        executor.want(limit);
+    }
     while rows.len() < limit && executor.next(rt, &mut batch).await? {
         rt.env.statement.turn().await?;
         batch.truncate(limit - rows.len());
@@ -361,13 +369,10 @@ impl<'a> SubqueryRunner<'a> {
             .await
     }
 
-    /// Stores the rows of a subquery for later readers. It is used for a locking subquery, which runs before
-    /// the rest of the statement, and for an IN subquery whose rows were spilled.
+    /// Stores the spilled rows of an IN subquery for later readers.
     pub(crate) fn keep(&self, id: usize, rows: MaterializedRows) -> Result<()> {
         self.kept[id].set(rows).map_err(|_| {
-            Error::bug(
-                "cannot store the result of a locking or spilled subquery: it has already been materialized",
-            )
+            Error::bug("cannot store the result of a spilled subquery: it has already been materialized")
         })
     }
 
@@ -426,10 +431,11 @@ impl<'a> SubqueryRunner<'a> {
                 // Errors and warnings are deferred, and are reported only if the expression uses the
                 // subquery's result.
                 let warned = rt.eval.warnings.mark();
-                let mut run = self
-                    .run(rt, plan, &outer)
-                    .await
-                    .unwrap_or_else(|e| SubqueryResult::of(Err(e)));
+                let mut run = match self.run(rt, plan, &outer).await {
+                    // A failed lock request ends the statement even if the result is not used.
+                    Err(e) if e.class() == ErrorClass::Transient => return Err(e),
+                    run => run.unwrap_or_else(|e| SubqueryResult::of(Err(e))),
+                };
                 run.warnings = rt.eval.warnings.withhold(&warned).map(Arc::new);
                 if rt.env.statement.cancel.is_cancelled() {
                     return Err(rt.env.statement.stop_error());
@@ -473,7 +479,7 @@ impl<'a> SubqueryRunner<'a> {
             eval: rt.eval.with_outer(outer),
             subqueries: self,
             reads: rt.reads,
-            correlated_locks: rt.correlated_locks,
+            locks: rt.locks,
             is_plain_read: rt.is_plain_read,
         };
         let root = &plan.plan.root;
@@ -576,8 +582,26 @@ pub(crate) async fn holds(
     if needs.nothing() {
         return holds_now(conditions, row, &rt.eval);
     }
+    if rt.locks.is_some() && conditions.len() > 1 && !needs.subqueries.is_empty() {
+        return Box::pin(holds_one_by_one(conditions, row, rt)).await;
+    }
     rt.evaluate(needs, row, || holds_now(conditions, row, &rt.eval))
         .await
+}
+
+/// Works like `holds`, but runs no subquery after a condition has failed, because it would lock rows.
+async fn holds_one_by_one(conditions: &[Expr], row: &[Datum], rt: &Runtime<'_>) -> Result<bool> {
+    for condition in conditions.chunks(1) {
+        if !rt
+            .evaluate(&EvalRequirements::of(condition), row, || {
+                holds_now(condition, row, &rt.eval)
+            })
+            .await?
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// A synchronous version of `holds`, for conditions that need no subqueries and do not wait.

@@ -1,25 +1,27 @@
 //! Row-based table access: point lookups, range scans and index scans.
 
+mod cursor;
+mod locked;
 mod operators;
 mod search;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use ilmenite_codec::key;
-use ilmenite_store::{KeyRange, KvBatch, Scan, ScanOptions};
+use ilmenite_store::{KeyRange, KvBatch, ReadRecorder, RowPredicate, Scan, ScanOptions};
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
-use super::runtime::{MemoryGuard, Runtime, detach, holds};
+use super::runtime::{Runtime, detach, holds};
 use crate::fulltext::SearchResult;
 use crate::index_intersection::IntersectedRowKeys;
-use crate::read_tracking::ScanRecorder;
 use crate::result::Row;
+pub(crate) use cursor::TableScanCursor;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
-use ilmenite_plan::{AccessPath, BytesRange, EntryReader, SkipScanSpec, TableScan};
+use ilmenite_plan::{AccessPath, BytesRange, EntryReader, TableScan};
 use ilmenite_table::RowExtender;
 pub(crate) use operators::{BudgetedScan, TableExecutor};
 pub(crate) use search::SearchExecutor;
@@ -28,12 +30,6 @@ pub(crate) use search::SearchExecutor;
 /// `MAX_FETCH`, because a LIMIT often ends the scan early.
 pub(crate) const FIRST_FETCH: usize = 32;
 pub(crate) const MAX_FETCH: usize = 2048;
-/// The maximum number of keys in one batched point lookup.
-const POINTS_PER_BATCH: usize = 1024;
-/// The memory overhead of one stored key in bytes, excluding the key itself.
-const SEEN_KEY_BYTES: usize = 48;
-/// The batch size in bytes for a scan that is expected to return few rows.
-const SMALL_BATCH_BYTES: usize = 16 << 10;
 
 /// Reads and decodes the rows of a table. It has no cursor of its own, so both table scans and index joins
 /// can use it.
@@ -48,7 +44,12 @@ pub(crate) struct TableAccess<'p> {
     candidates: Option<Box<IntersectedRowKeys>>,
     /// The owner of `scan`. It is set if the access reads rows, rather than only computing key ranges.
     shared: Option<&'p Arc<TableScan>>,
-    recorder: OnceLock<Option<ScanRecorder>>,
+    recorder: OnceLock<Option<ReadRecorder>>,
+    /// The number of rows after which a locking scan ends its batch. See `Executor::want`.
+    pub wanted: usize,
+    /// The filter, and the outer row of a join, with which a locking scan examines entries ahead.
+    predicate: Option<Arc<dyn RowPredicate>>,
+    outer_row: Option<Row>,
     /// The result of each of the scan's full-text searches, once they have run.
     searches: Vec<Arc<SearchResult>>,
 }
@@ -68,6 +69,9 @@ impl<'p> TableAccess<'p> {
             scan,
             shared: None,
             recorder: OnceLock::new(),
+            wanted: usize::MAX,
+            predicate: None,
+            outer_row: None,
             searches: Vec::new(),
             scratch: Vec::new(),
             candidates: None,
@@ -82,7 +86,7 @@ impl<'p> TableAccess<'p> {
         }
     }
 
-    fn recorder(&self, rt: &Runtime<'_>) -> Result<Option<&ScanRecorder>> {
+    fn recorder(&self, rt: &Runtime<'_>) -> Result<Option<&ReadRecorder>> {
         let Some(reads) = rt.reads else {
             return Ok(None);
         };
@@ -93,22 +97,20 @@ impl<'p> TableAccess<'p> {
     }
 
     async fn read_keys(&self, keys: &[Bytes], rt: &Runtime<'_>) -> Result<Vec<Option<Bytes>>> {
-        let values = rt.view.batch_get(keys).await?;
+        let values = rt.snapshot().batch_get(keys).await?;
         if let Some(recorder) = self.recorder(rt)? {
-            let is_own = |key: &Bytes| rt.view.inspect(|txn| txn.owns(key, rt.view.ts)) == Some(true);
-            let read = keys.iter().zip(&values);
-            let read = read.filter(|(key, value)| recorder.records_key(value.is_some()) && !is_own(key));
-            recorder.reads.record_keys(read.map(|(key, _)| &key[..]));
+            let is_own = |key: &Bytes| rt.view.inspect(|txn| txn.owns(key)) == Some(true);
+            recorder.record_keys(keys.iter().filter(|key| !is_own(key)).map(|key| &key[..]));
         }
         Ok(values)
     }
 
     fn read_range(&self, range: KeyRange, options: ScanOptions, rt: &Runtime<'_>) -> Result<Box<dyn Scan>> {
         let Some(recorder) = self.recorder(rt)? else {
-            return rt.view.scan(range, options);
+            return rt.snapshot().scan(range, options);
         };
-        let scan = rt.view.scan(range.clone(), options)?;
-        Ok(recorder.reads.record_scan(scan, range, options))
+        let scan = rt.snapshot().scan(range.clone(), options)?;
+        Ok(recorder.record_scan(scan, range, options))
     }
 
     /// Decodes a stored row into its slots. In a join, the slots are filled into a copy of `left`.
@@ -220,15 +222,6 @@ impl<'p> TableAccess<'p> {
         self.ranges(row, &rt.eval)
     }
 
-    /// Returns the key if the scan reads exactly one key.
-    pub(crate) fn only_key(&self, eval: &EvalContext) -> Result<Option<Bytes>> {
-        let mut ranges = self.ranges(&[], eval)?.into_iter();
-        Ok(match (ranges.next(), ranges.next()) {
-            (Some(range), None) if range.point => Some(self.point_key(range)),
-            _ => None,
-        })
-    }
-
     /// Returns the key that a point range selects.
     pub(crate) fn point_key(&self, range: BytesRange) -> Bytes {
         let mut key = range.start;
@@ -247,12 +240,6 @@ impl<'p> TableAccess<'p> {
         if self.scan.filter.is_empty()
             || holds(&self.scan.filter, &self.scan.readers.filter_needs, &row, rt).await?
         {
-            if let (Some(locks), Some(slot), None) =
-                (rt.correlated_locks, self.scan.key_slot, self.scan.raw_slot)
-                && let Datum::Bytes(key) = &row[slot]
-            {
-                locks.add(key)?;
-            }
             out.push(row);
         }
         Ok(())
@@ -270,6 +257,9 @@ impl<'p> TableAccess<'p> {
     ) -> Result<()> {
         if self.awaits_searches() {
             Box::pin(self.run_searches(rt)).await?;
+        }
+        if let Some(lock) = rt.scan_lock(self.scan) {
+            return self.get_locked_rows(keys, lefts, lock, out, origins).await;
         }
         let found = self.read_keys(keys, rt).await?;
         rt.env.statement.count_rows_read(found.iter().flatten().count());
@@ -426,200 +416,5 @@ fn row_over(left: Option<&[Datum]>, width: usize) -> Row {
     match left {
         Some(left) => left.to_vec(),
         None => vec![Datum::Null; width],
-    }
-}
-
-/// The record keys already fetched, used to deduplicate the entries of a multi-valued index.
-#[derive(Default)]
-struct FetchedRowKeys {
-    keys: HashSet<Bytes>,
-    memory: Option<MemoryGuard>,
-}
-
-impl FetchedRowKeys {
-    fn leave_new(&mut self, keys: &mut Vec<Bytes>, rt: &Runtime<'_>) -> Result<()> {
-        keys.retain(|key| self.keys.insert(key.clone()));
-        let taken: usize = keys.iter().map(|key| key.len() + SEEN_KEY_BYTES).sum();
-        let memory = self.memory.get_or_insert_with(|| MemoryGuard::new(rt));
-        Ok(memory.grow(taken as u64)?)
-    }
-}
-
-/// The cursor of a running scan.
-pub(crate) struct TableScanCursor {
-    ranges: VecDeque<BytesRange>,
-    points: bool,
-    open: Option<Box<dyn Scan>>,
-    /// The record keys found in the index whose rows have not been fetched yet.
-    pending: VecDeque<Bytes>,
-    /// The record keys already fetched, if the index can return a row more than once.
-    seen: Option<FetchedRowKeys>,
-    fetch: usize,
-    /// The number of key-value pairs that the scan may still read under a pushed-down LIMIT. A LIMIT is
-    /// pushed down only if no filter discards rows.
-    remaining: u64,
-    /// Whether the caller discards the scan's result if `remaining` reaches zero.
-    is_budgeted: bool,
-    left: Option<Row>,
-    options: ScanOptions,
-}
-
-impl TableScanCursor {
-    pub(crate) fn new(access: &TableAccess<'_>, ranges: Vec<BytesRange>, left: Option<Row>) -> Self {
-        let scan = access.scan;
-        let points = access.is_point() && ranges.iter().all(|range| range.point);
-        let seen = access.may_repeat(&ranges).then(FetchedRowKeys::default);
-        let mut ranges: VecDeque<BytesRange> = ranges.into();
-        if scan.reverse {
-            ranges = ranges.into_iter().rev().collect();
-        }
-        let remaining = scan.limit.unwrap_or(u64::MAX);
-        let key_only = scan.columns.is_empty()
-            && scan.raw_slot.is_none()
-            && scan.filter.is_empty()
-            && scan.index_filter.is_empty()
-            && matches!(scan.path, AccessPath::Table { .. });
-        let options = ScanOptions {
-            reverse: scan.reverse,
-            key_only,
-            limit: usize::try_from(remaining).unwrap_or(usize::MAX),
-            batch_bytes: if scan.scan_rows < 200.0 || scan.limit.is_some_and(|limit| limit < 200) {
-                SMALL_BATCH_BYTES
-            } else {
-                ScanOptions::default().batch_bytes
-            },
-            bypass_cache: false,
-        };
-        TableScanCursor {
-            ranges,
-            points,
-            open: None,
-            pending: VecDeque::new(),
-            seen,
-            fetch: FIRST_FETCH,
-            remaining,
-            is_budgeted: false,
-            left,
-            options,
-        }
-    }
-
-    /// Performs one step of a loose index scan: reads the range's first entry, then narrows the range to skip
-    /// the rest of that entry's group.
-    async fn first_of_group(
-        &mut self,
-        mut range: BytesRange,
-        skip: SkipScanSpec,
-        access: &mut TableAccess<'_>,
-        rt: &Runtime<'_>,
-        out: &mut Vec<Row>,
-    ) -> Result<()> {
-        let options = ScanOptions {
-            limit: 1,
-            batch_bytes: SMALL_BATCH_BYTES,
-            ..self.options
-        };
-        let mut scan =
-            access.read_range(KeyRange::new(range.start.clone(), range.end.clone()), options, rt)?;
-        let mut batch = KvBatch::new();
-        scan.next_batch(&mut batch).await?;
-        let Some((key, _)) = batch.iter().next() else {
-            return Ok(());
-        };
-        let keys = &access.scan.readers.keys;
-        let group = keys.beginning(key, skip.columns, skip.past_nulls)?;
-        match options.reverse {
-            true => range.end = group.to_vec(),
-            false => range.start = ilmenite_codec::prefix_next(group),
-        }
-        if range.start < range.end {
-            self.ranges.push_front(range);
-        }
-        access.take_batch(batch, None, rt, &mut self.pending, out).await
-    }
-
-    /// Replaces the contents of `out` with the next non-empty batch. Returns `false` at the end.
-    pub(crate) async fn next(
-        &mut self,
-        access: &mut TableAccess<'_>,
-        rt: &Runtime<'_>,
-        out: &mut Vec<Row>,
-    ) -> Result<bool> {
-        if access.awaits_searches() {
-            Box::pin(access.run_searches(rt)).await?;
-        }
-        out.clear();
-        while out.is_empty() {
-            rt.env.statement.turn().await?;
-            if self.remaining == 0 && (self.pending.is_empty() || self.is_budgeted) {
-                return Ok(false);
-            }
-            if self.points {
-                if self.ranges.is_empty() {
-                    return Ok(false);
-                }
-                let count = self.ranges.len().min(POINTS_PER_BATCH);
-                let keys: Vec<Bytes> = self
-                    .ranges
-                    .drain(..count)
-                    .map(|range| access.point_key(range))
-                    .collect();
-                match &self.left {
-                    None => access.get_rows(&keys, None, rt, out, None).await?,
-                    Some(left) => {
-                        let lefts = vec![&left[..]; keys.len()];
-                        access.get_rows(&keys, Some(&lefts), rt, out, None).await?;
-                    }
-                }
-                continue;
-            }
-            if self.pending.len() >= self.fetch
-                || (self.open.is_none() && self.ranges.is_empty() && !self.pending.is_empty())
-            {
-                let count = self.pending.len().min(self.fetch);
-                let mut keys: Vec<Bytes> = self.pending.drain(..count).collect();
-                if let Some(seen) = &mut self.seen {
-                    seen.leave_new(&mut keys, rt)?;
-                }
-                self.fetch = (self.fetch * 4).min(MAX_FETCH);
-                access.fetch(&keys, self.left.as_deref(), rt, out).await?;
-                continue;
-            }
-            if self.open.is_none() {
-                let Some(range) = self.ranges.pop_front() else {
-                    return Ok(false);
-                };
-                if let Some(skip) = access.scan.skip {
-                    Box::pin(self.first_of_group(range, skip, access, rt, out)).await?;
-                    continue;
-                }
-                let options = ScanOptions {
-                    limit: self
-                        .options
-                        .limit
-                        .min(usize::try_from(self.remaining).unwrap_or(usize::MAX)),
-                    ..self.options
-                };
-                self.open = Some(access.read_range(KeyRange::new(range.start, range.end), options, rt)?);
-            }
-            let mut batch = KvBatch::new();
-            let more = match &mut self.open {
-                Some(scan) => scan.next_batch(&mut batch).await?,
-                None => false,
-            };
-            if !more {
-                self.open = None;
-                continue;
-            }
-            self.remaining = self.remaining.saturating_sub(batch.len() as u64);
-            access
-                .take_batch(batch, self.left.as_deref(), rt, &mut self.pending, out)
-                .await?;
-            if self.remaining == 0 {
-                self.open = None;
-                self.ranges.clear();
-            }
-        }
-        Ok(true)
     }
 }

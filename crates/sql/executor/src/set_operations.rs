@@ -19,6 +19,7 @@ pub(crate) struct UnionExecutor<'p> {
     input: Option<Box<dyn Executor + 'p>>,
     at: usize,
     once: RowDeduplicator,
+    wanted: Option<usize>,
     batch: Vec<Row>,
 }
 
@@ -28,6 +29,7 @@ impl<'p> UnionExecutor<'p> {
             union,
             input: None,
             at: 0,
+            wanted: None,
             once: RowDeduplicator::default(),
             batch: Vec::new(),
         }
@@ -36,6 +38,10 @@ impl<'p> UnionExecutor<'p> {
 
 #[async_trait]
 impl Executor for UnionExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.wanted = Some(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         while out.is_empty() {
@@ -50,6 +56,7 @@ impl Executor for UnionExecutor<'_> {
                     None => return Ok(false),
                 },
             };
+            self.wanted.into_iter().for_each(|rows| input.want(rows));
             if !input.next(rt, &mut self.batch).await? {
                 self.input = None;
                 self.at += 1;

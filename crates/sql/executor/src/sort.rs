@@ -333,6 +333,9 @@ impl Executor for SortedPrefixLimit<'_> {
         let Some(input) = &mut self.input else {
             return Ok(false);
         };
+        if rt.locks.is_some() {
+            input.want(1);
+        }
         if !input.next(rt, out).await? {
             return Ok(false);
         }

@@ -216,7 +216,11 @@ pub(crate) async fn current_value(
 ) -> Result<Option<Bytes>> {
     Ok(match txn.buffered(&found.key) {
         Some(own) => own.cloned(),
-        None if txn.has_unbuffered_writes() => txn.get_at(&found.key, ts).await?,
+        None if txn.has_unbuffered_writes() => match txn.mode() {
+            TxnMode::Optimistic => txn.get_at(&found.key, ts).await?,
+            // The row was locked after `ts`, and may be newer.
+            TxnMode::Pessimistic => txn.get_at(&found.key, txn.store().timestamp().await?).await?,
+        },
         None => Some(found.stored.clone()),
     })
 }
@@ -269,7 +273,6 @@ pub(crate) async fn update_rows(
     for chunk in rows.chunks(WRITE_ROWS) {
         write.env.statement.turn().await?;
         let mut changes: Vec<(StoredTargetRow, Handle, Vec<Datum>)> = Vec::with_capacity(chunk.len());
-        let mut unchanged: Vec<Bytes> = Vec::new();
         for (number, (row, news)) in chunk.iter().enumerate() {
             write.env.statement.turn_at(number).await?;
             let Some(found) = found(row, target)? else {
@@ -288,21 +291,10 @@ pub(crate) async fn update_rows(
                 (found, new.clone(), *differs)
             };
             if !differs {
-                unchanged.push(found.key);
                 continue;
             }
             let handle = changed_handle(table, found.table, &found.handle, &new, write).await?;
             changes.push((found, handle, new));
-        }
-        if txn.mode() == TxnMode::Pessimistic && !unchanged.is_empty() {
-            unchanged.sort_unstable();
-            unchanged.dedup();
-            txn.lock(
-                unchanged,
-                write.for_update_ts,
-                write.env.settings.lock_wait_timeout,
-            )
-            .await?;
         }
         let batch: Vec<RowChange<'_>> = changes
             .iter()

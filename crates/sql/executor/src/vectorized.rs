@@ -48,6 +48,7 @@ pub(crate) fn build(node: &Node) -> Option<Box<dyn Executor + '_>> {
         node,
         read_rows,
         state: State::New,
+        wanted: None,
     }))
 }
 
@@ -56,6 +57,7 @@ struct VectorizedExecutor<'p> {
     node: &'p Node,
     read_rows: f64,
     state: State<'p>,
+    wanted: Option<usize>,
 }
 
 enum State<'p> {
@@ -75,7 +77,7 @@ async fn start(node: &Node, rt: &Runtime<'_>) -> Result<(Stream, Batch)> {
 impl VectorizedExecutor<'_> {
     /// Returns whether to run the plan fragment row by row instead of vectorized. That is the case if it
     /// reads too few rows to justify switching to the threads for long-running statements, or if the
-    /// transaction has uncommitted writes, which vectorized execution cannot see.
+    /// transaction has uncommitted writes, which vectorized execution cannot see, or if it takes locks.
     fn is_better_by_row(&self, rt: &Runtime<'_>) -> bool {
         let has_written = rt.view.shared.is_some() || rt.view.txn.is_some_and(|txn| !txn.is_read_only());
         let are_few = |rows: f64| rows < rt.env.settings.columns_min_rows as f64;
@@ -85,12 +87,19 @@ impl VectorizedExecutor<'_> {
             let scan = eligibility::only_scan(self.node)?;
             Some(eligibility::cost_rows(scan, scan.rows_in_ranges(&rt.eval)?))
         };
-        has_written || are_few(self.read_rows) || by_values().is_some_and(are_few)
+        has_written
+            || rt.locks_within(self.node)
+            || are_few(self.read_rows)
+            || by_values().is_some_and(are_few)
     }
 }
 
 #[async_trait]
 impl Executor for VectorizedExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.wanted = Some(rows);
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if let State::New = self.state {
@@ -109,7 +118,10 @@ impl Executor for VectorizedExecutor<'_> {
         }
         match &mut self.state {
             State::New => Ok(false),
-            State::ByRow(rows) => rows.next(rt, out).await,
+            State::ByRow(rows) => {
+                self.wanted.into_iter().for_each(|wanted| rows.want(wanted));
+                rows.next(rt, out).await
+            }
             State::Running(stream, batch, gone) => {
                 if *gone == batch.rows {
                     *gone = 0;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use ilmenite_catalog::{Catalog, SchemaState, TableId, TableInfo};
 use ilmenite_codec::Handle;
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
-use ilmenite_table::{Partitioner, RowId, RowOutcome, WriteOptions};
+use ilmenite_table::{DuplicateHandling, Partitioner, RowId, RowOutcome, WriteOptions};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
@@ -24,9 +24,9 @@ pub(crate) struct WriteContext<'a> {
     pub env: &'a StatementEnv<'a>,
     pub eval: &'a EvalContext,
     pub for_update_ts: Timestamp,
-    /// Whether a row accessed by key is locked before it is read, and stays locked even if it is not written,
-    /// as under REPEATABLE READ.
-    pub locks_first: bool,
+    pub is_pessimistic: bool,
+    /// Whether the statement replaces or updates a row that has the same unique key as a new row.
+    pub changes_duplicates: bool,
     /// The only partitions that rows may be written to, if the statement has a PARTITION clause.
     pub partitions: Option<&'a [TableId]>,
 }
@@ -62,7 +62,17 @@ impl WriteContext<'_> {
 
     pub(crate) fn options_utc(&self) -> WriteOptions<'_> {
         WriteOptions {
-            for_update_ts: self.for_update_ts,
+            // A pessimistic statement has locked its old rows, so newer versions are no conflict.
+            for_update_ts: if self.is_pessimistic {
+                Timestamp::MAX
+            } else {
+                self.for_update_ts
+            },
+            duplicates: match (self.changes_duplicates, self.eval.ignores()) {
+                (true, _) => DuplicateHandling::Change,
+                (false, true) => DuplicateHandling::Ignore,
+                (false, false) => DuplicateHandling::Fail,
+            },
             wait: self.env.settings.lock_wait_timeout,
             zone: None,
             foreign_keys: self.env.settings.foreign_key_checks,
@@ -160,7 +170,7 @@ impl WriteContext<'_> {
             TxnMode::Optimistic => Ok(txn.get(&key).await?),
             TxnMode::Pessimistic => {
                 let wait = self.env.settings.lock_wait_timeout;
-                let mut values = txn.lock(vec![key], self.for_update_ts, wait).await?;
+                let mut values = txn.lock(vec![key], Timestamp::MAX, wait).await?;
                 Ok(values.pop().flatten())
             }
         }

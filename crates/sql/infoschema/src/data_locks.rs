@@ -3,16 +3,10 @@
 
 use std::collections::HashMap;
 
-use ilmenite_catalog::{ColumnInfo, IndexInfo, OpenTransaction, TableInfo};
-use ilmenite_codec::HandleRef;
-use ilmenite_codec::key::{TableKey, decode_table_id, decode_table_key};
-use ilmenite_codec::memcomparable::{
-    BYTES_FLAG, INT_FLAG, UINT_FLAG, cut_one, decode_bytes, read_i64, read_u64,
-};
+use ilmenite_catalog::OpenTransaction;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
-use ilmenite_plan::Privilege;
-use ilmenite_session::{RowLock, SessionContext};
+use ilmenite_session::{LockedIndex, RowLock, SessionContext};
 use ilmenite_types::Datum;
 
 use crate::define::{VirtualRowSource, VirtualTableDefinition, maybe_text};
@@ -83,40 +77,26 @@ fn data_locks(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
         let Some(open) = transactions.get(&lock.connection_id) else {
             continue;
         };
-        let physical_id = decode_table_id(&lock.key);
-        let mut tables = open.tables.iter().map(|used| &*used.table);
-        let table = tables.find(|table| table.physical_ids().any(|id| Some(id) == physical_id));
-        let schema = table.and_then(|table| view.schema_of(table.id));
-        let schema = schema.map(|schema| schema.name.original.as_str());
-        let partitions = table.and_then(|table| table.partition.as_ref());
-        let mut partitions = partitions.into_iter().flat_map(|all| &all.definitions);
-        let partition = partitions.find(|partition| Some(partition.id) == physical_id);
-        // The key consists of row values, so it requires the privilege to read them.
-        let grants = &ctx.privileges.grants;
-        let readable = table.filter(|table| {
-            schema.is_some_and(|schema| grants.has(Privilege::Select, schema, &table.name.original))
-        });
+        let index = LockedIndex::in_transaction(&view, open, &lock.key);
+        let index = index.as_ref();
+        let readable = index.filter(|index| index.is_readable_by(ctx));
         let mut row = vec![Datum::text(ENGINE)];
         row.extend(identifiers(open, lock));
         row.extend([
-            maybe_text(schema),
-            maybe_text(table.map(|table| &table.name.original)),
-            maybe_text(partition.map(|partition| &partition.name.original)),
+            maybe_text(index.and_then(|index| index.schema.as_ref())),
+            maybe_text(index.map(|index| &index.table.name.original)),
+            maybe_text(index.and_then(LockedIndex::partition)),
             Datum::Null,
-            maybe_text(table.and_then(|table| index_name(table, &lock.key))),
+            maybe_text(index.and_then(LockedIndex::name)),
             Datum::UInt(lock.fingerprint()),
             Datum::text("RECORD"),
-            Datum::text(if lock.shared {
-                "S,REC_NOT_GAP"
-            } else {
-                "X,REC_NOT_GAP"
-            }),
+            Datum::text(lock.mode()),
             Datum::text(if lock.waited.is_some() {
                 "WAITING"
             } else {
                 "GRANTED"
             }),
-            maybe_text(readable.and_then(|table| lock_data(table, lock))),
+            maybe_text(readable.map(|index| lock.data(index))),
         ]);
         rows.push(row);
     }
@@ -134,64 +114,4 @@ fn data_lock_waits(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> 
         Some(row)
     });
     Ok(rows.collect())
-}
-
-fn index_name<'a>(table: &'a TableInfo, key: &[u8]) -> Option<&'a str> {
-    match decode_table_key(key).ok()? {
-        TableKey::Record { .. } if table.has_clustered_key() => Some("PRIMARY"),
-        TableKey::Record { .. } => Some("GEN_CLUST_INDEX"),
-        TableKey::Index { index_id, .. } => Some(&table.index_by_id(index_id)?.name.original),
-    }
-}
-
-fn lock_data(table: &TableInfo, lock: &RowLock) -> Option<String> {
-    let first = key_values(table, &lock.key)?;
-    match lock.last_key.as_ref().filter(|last| **last != lock.key) {
-        None => Some(first),
-        Some(last) => Some(format!("{first} .. {}", key_values(table, last)?)),
-    }
-}
-
-/// Formats the column values of a row key or an index key, separated by commas.
-fn key_values(table: &TableInfo, key: &[u8]) -> Option<String> {
-    let (index, mut encoded): (Option<&IndexInfo>, &[u8]) = match decode_table_key(key).ok()? {
-        TableKey::Record { handle, .. } => match handle {
-            HandleRef::Int(id) if table.handle_column().is_some_and(|c| c.field_type.is_unsigned()) => {
-                return Some((id as u64).to_string());
-            }
-            HandleRef::Int(id) => return Some(id.to_string()),
-            HandleRef::Common(encoded) => (table.primary_index().filter(|i| table.is_clustered(i)), encoded),
-        },
-        TableKey::Index { index_id, values, .. } => (table.index_by_id(index_id), values),
-    };
-    let Some(index) = index.filter(|index| index.columns.iter().all(|part| !part.descending)) else {
-        return Some(hexadecimal(encoded));
-    };
-    let mut values = Vec::new();
-    for part in &index.columns {
-        let value;
-        (value, encoded) = cut_one(encoded).ok()?;
-        let column = table.columns.get(part.offset)?;
-        values.push(readable_value(column, value).unwrap_or_else(|| hexadecimal(&value[1..])));
-    }
-    Some(values.join(", "))
-}
-
-/// Formats an integer, or a string whose key contains its text. Returns `None` for any other value.
-fn readable_value(column: &ColumnInfo, encoded: &[u8]) -> Option<String> {
-    let field_type = &column.field_type;
-    match encoded.split_first()? {
-        (&INT_FLAG, body) if field_type.is_integer() => Some(read_i64(body)?.to_string()),
-        (&UINT_FLAG, body) if field_type.is_integer() => Some(read_u64(body)?.to_string()),
-        (&BYTES_FLAG, body) if field_type.collation.has_text_as_key() => {
-            let mut text = Vec::new();
-            decode_bytes(body, &mut text).ok()?;
-            Some(format!("'{}'", String::from_utf8(text).ok()?))
-        }
-        _ => None,
-    }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    format!("0x{}", hex::encode_upper(bytes))
 }

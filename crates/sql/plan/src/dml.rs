@@ -98,6 +98,8 @@ pub struct InsertPlan {
 
 #[derive(Debug)]
 pub struct UpdatePlan {
+    /// Whether the statement joins tables, which changes its locks under READ COMMITTED.
+    pub is_multi_table: bool,
     pub rows: Node,
     pub targets: Vec<TargetTable>,
     pub assignments: Vec<AssignmentPlan>,

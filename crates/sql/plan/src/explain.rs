@@ -35,8 +35,7 @@ pub fn explain(
     eval: &EvalContext,
     may_push_down: &dyn Fn(&TableInfo) -> bool,
 ) -> Vec<ExplainRow> {
-    let is_plain_read = !planned.locks_within()
-        && matches!(&planned.kind, PlannedStatementKind::Query { plan, .. } if plan.lock.is_none());
+    let is_plain_read = !planned.has_locking_reads && !planned.writes();
     // A DML statement has a root operator, such as `Insert`, above the plan that produces its input rows.
     let (statement, input) = match &planned.kind {
         PlannedStatementKind::Query { plan, .. } => (None, Some(&plan.root)),

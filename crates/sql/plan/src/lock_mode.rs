@@ -15,14 +15,3 @@ pub struct LockMode {
     /// Whether the query has no locking clause, and locks because it is in an expression of a stored program.
     pub is_implicit: bool,
 }
-
-impl LockMode {
-    /// Returns the mode for locking the rows of two locking reads together.
-    pub fn combined(self, other: LockMode) -> LockMode {
-        LockMode {
-            wait: self.wait.max(other.wait),
-            is_for_update: self.is_for_update || other.is_for_update,
-            is_implicit: self.is_implicit && other.is_implicit,
-        }
-    }
-}

@@ -3,14 +3,12 @@
 mod fulltext;
 mod scan;
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Coercibility, Comparer, Expr, JsonTable, Op, WindowCall};
 use ilmenite_types::{Datum, FieldType};
 
-use crate::lock_mode::LockMode;
 use crate::table::VirtualTable;
 pub use fulltext::{FulltextScan, FulltextSearch, SearchDriver};
 pub use scan::{AccessPath, SkipScanSpec, TableScan};
@@ -63,11 +61,8 @@ pub type Slot = usize;
 pub struct QueryPlan {
     pub root: Node,
     pub columns: Arc<[ResultColumn]>,
-    pub lock: Option<LockMode>,
-    /// If `lock` is set, the slots of each output row that hold the keys to lock.
-    pub lock_keys: Range<usize>,
     pub calc_found_rows: bool,
-    /// The LIMIT of a query with SQL_CALC_FOUND_ROWS or SKIP LOCKED. The consumer of the rows applies this
+    /// The LIMIT of a query with SQL_CALC_FOUND_ROWS. The consumer of the rows applies this
     /// limit, because the operator tree does not.
     pub calc_limit: Option<Limit>,
     /// Whether the query has an explicit LIMIT, which overrides `sql_select_limit`.
@@ -75,13 +70,11 @@ pub struct QueryPlan {
 }
 
 impl QueryPlan {
-    /// Creates a non-locking query plan with the given root operator and columns.
+    /// Creates a query plan with the given root operator and columns.
     pub fn of(root: Node, columns: Vec<ResultColumn>) -> Self {
         QueryPlan {
             root,
             columns: columns.into(),
-            lock: None,
-            lock_keys: 0..0,
             calc_found_rows: false,
             calc_limit: None,
             has_limit: false,

@@ -6,7 +6,6 @@ use ilmenite_error::Error;
 use ilmenite_expr::{Comparer, Expr, Op, StoredFunctionCall};
 
 use crate::dml::{DeletePlan, InsertPlan, InsertSource, UpdatePlan};
-use crate::lock_mode::LockMode;
 use crate::node::{AccessPath, NodeKind, QueryPlan, SubqueryPlan};
 use crate::traversal::visit;
 
@@ -19,9 +18,8 @@ pub struct PlannedStatement {
     pub stars: Vec<WildcardExpansion>,
     /// Warnings about parts of the statement that the plan ignores. They are reported on every execution.
     pub warnings: Vec<Error>,
-    /// The lock mode of the implicit locks, and of the locking clauses in correlated subqueries and recursive
-    /// CTEs, if there are any.
-    pub correlated_lock: Option<LockMode>,
+    /// Whether any scan has `TableScan::lock` set.
+    pub has_locking_reads: bool,
 }
 
 #[derive(Debug)]
@@ -49,12 +47,6 @@ impl PlannedStatement {
         !self.variables.functions.is_empty()
     }
 
-    /// Returns whether any subquery of the statement locks rows.
-    pub fn locks_within(&self) -> bool {
-        let mut subqueries = self.subqueries().iter();
-        self.correlated_lock.is_some() || subqueries.any(|subquery| subquery.plan.lock.is_some())
-    }
-
     /// Returns whether the statement performs at most one point read of a single key.
     pub fn reads_one_key(&self) -> bool {
         match &self.kind {
@@ -71,7 +63,7 @@ impl PlannedStatement {
     pub fn reads_what_it_locks(&self) -> bool {
         let (one_row, targets) = match &self.kind {
             PlannedStatementKind::Query { plan, .. } => {
-                (plan.lock.is_some() && plan.root.only_row().is_some(), &[][..])
+                (self.has_locking_reads && plan.root.only_row().is_some(), &[][..])
             }
             PlannedStatementKind::Insert(plan) => {
                 let alone = plan.table.info.foreign_keys.is_empty();
@@ -127,6 +119,15 @@ impl PlannedStatement {
     /// warnings.
     pub fn writes(&self) -> bool {
         !matches!(self.kind, PlannedStatementKind::Query { .. })
+    }
+
+    /// Returns whether the statement is an INSERT … VALUES that reads no rows and fails on a duplicate.
+    pub fn is_plain_insert(&self) -> bool {
+        let PlannedStatementKind::Insert(plan) = &self.kind else {
+            return false;
+        };
+        let handles_duplicates = plan.ignore || plan.replace || plan.on_duplicate.is_some();
+        matches!(plan.source, InsertSource::Values(..)) && plan.subqueries.is_empty() && !handles_duplicates
     }
 
     /// Returns whether the statement has IGNORE, which turns invalid-value and duplicate-key errors into

@@ -26,8 +26,8 @@ use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Coercibility, ColumnName, Expr, SubqueryId, WindowCall};
 use ilmenite_plan::{
-    CorrelationKey, Privilege, PrivilegeChecker, PrivilegeExtent, QueryPlan, ResolvedTable, ResultColumn,
-    Slot, SubqueryPlan, VirtualTable,
+    CorrelationKey, LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, QueryPlan, ResolvedTable,
+    ResultColumn, Slot, SubqueryPlan, VirtualTable,
 };
 use ilmenite_types::FieldType;
 use sqlparser::ast::NamedWindowDefinition;
@@ -455,6 +455,7 @@ pub(crate) struct Source {
     pub key_slot: Option<Slot>,
     /// The slot for the row's encoded stored value, if the plan needs the value.
     pub raw_slot: Option<Slot>,
+    pub lock: Option<LockMode>,
     pub hints: IndexHints,
     /// Whether the user has the SELECT privilege on the whole table or only on some columns.
     pub readable: PrivilegeExtent,

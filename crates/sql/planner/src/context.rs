@@ -60,6 +60,11 @@ pub trait PlanContext: PrivilegeChecker {
         Ok(None)
     }
 
+    /// Returns whether the statement runs in a SERIALIZABLE transaction, in which every read takes locks.
+    fn is_serializable(&self) -> bool {
+        false
+    }
+
     /// Returns the lock that a query without a locking clause takes on the rows of `table`, if it takes one.
     fn implicit_lock(&self, _table: &ResolvedTable) -> Option<LockMode> {
         None
@@ -107,7 +112,10 @@ pub struct PlanEnv<'a> {
     /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
-    pub(crate) correlated_lock: std::cell::Cell<Option<LockMode>>,
+    /// The number of query blocks with locking reads that have been bound.
+    pub(crate) locking_blocks: std::cell::Cell<usize>,
+    /// Whether all scans of the statement may take locks, so that their cost includes the locks.
+    pub(crate) locks_all_reads: bool,
 }
 
 impl<'a> PlanEnv<'a> {
@@ -128,7 +136,8 @@ impl<'a> PlanEnv<'a> {
             assigned: RefCell::default(),
             acting: RefCell::default(),
             warnings: RefCell::default(),
-            correlated_lock: Default::default(),
+            locking_blocks: Default::default(),
+            locks_all_reads: false,
             stars: RefCell::default(),
         }
     }

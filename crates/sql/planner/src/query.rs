@@ -3,12 +3,11 @@
 
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::traversal::levels;
-use ilmenite_plan::{Limit, LockMode, LockWait, QueryPlan, ResultColumn, SortKey, limit_number};
-use sqlparser::ast::{
-    Expr as Ast, LimitClause, LockType, NonBlock, ObjectName, OrderByKind, Query, SetExpr, Value,
-};
+use ilmenite_plan::{Limit, QueryPlan, ResultColumn, SortKey, limit_number};
+use sqlparser::ast::{Expr as Ast, LimitClause, LockClause, OrderByKind, Query, SetExpr, Value};
 
 use super::binder::{Binder, Clause, NamedSelectItem};
+use crate::binder::ast_clone::copied;
 use crate::physical::node_builders::{cut, limited, project, sort, sort_key};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SortOrder};
@@ -33,18 +32,8 @@ pub(crate) struct PushdownRequest<'q> {
 pub(crate) struct TrailingClauses<'q> {
     pub order_by: Vec<(&'q Ast, SortOrder)>,
     pub limit: Option<Limit>,
-    pub lock: Option<LockMode>,
-    /// The tables named in FOR UPDATE OF. If the list is empty, all tables are locked.
-    pub lock_of: Vec<&'q ObjectName>,
+    pub locks: &'q [LockClause],
     pub asked: PushdownRequest<'q>,
-}
-
-impl TrailingClauses<'_> {
-    /// Returns whether the query uses SKIP LOCKED. Skipped rows do not count toward the LIMIT, so more rows
-    /// may have to be read.
-    pub(crate) fn skips_locked(&self) -> bool {
-        self.lock.is_some_and(|lock| lock.wait == LockWait::SkipLocked)
-    }
 }
 
 /// The maximum depth of a plan. It prevents stack overflow, because each operator uses stack space while it
@@ -67,10 +56,10 @@ impl Binder<'_> {
         asked: PushdownRequest<'_>,
     ) -> Result<QueryPlan> {
         let plan = self.whole_query(query, parent, asked)?;
-        Ok(self.as_part(plan))
+        Ok(settled(plan))
     }
 
-    /// Binds a query that may be the top-level statement. Any locking clause remains in the returned plan.
+    /// Binds a query that may be the top-level statement.
     pub(crate) fn whole_query(
         &mut self,
         query: &Query,
@@ -152,30 +141,10 @@ impl Binder<'_> {
             }
             Some(LimitClause::OffsetCommaLimit { offset, limit }) => self.limit(Some(limit), Some(offset))?,
         };
-        let lock = match &query.locks[..] {
-            [] => None,
-            [first, rest @ ..] if rest.iter().any(|lock| lock.nonblock != first.nonblock) => {
-                return Err(Error::not_supported_yet(
-                    "locking clauses with different NOWAIT or SKIP LOCKED options in one query",
-                ));
-            }
-            [first, ..] => Some(LockMode {
-                wait: match first.nonblock {
-                    Some(NonBlock::Nowait) => LockWait::Nowait,
-                    Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
-                    None => LockWait::Wait,
-                },
-                is_for_update: query.locks.iter().any(|lock| lock.lock_type == LockType::Update),
-                is_implicit: false,
-            }),
-        };
-        let all = query.locks.iter().any(|lock| lock.of.is_none());
-        let named = query.locks.iter().filter_map(|lock| lock.of.as_ref());
         Ok(TrailingClauses {
             order_by,
             limit,
-            lock,
-            lock_of: if all { Vec::new() } else { named.collect() },
+            locks: &query.locks,
             asked: PushdownRequest::default(),
         })
     }
@@ -238,7 +207,6 @@ impl Binder<'_> {
         tail: TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
         match body {
-            SetExpr::Select(select) if tail.lock.is_some() => self.locking_select(select, parent, tail),
             SetExpr::Select(select) => self.select(select, parent, tail),
             // In `(SELECT …) ORDER BY t.a`, the parentheses have no effect.
             SetExpr::Query(query) if is_bare(query) && matches!(*query.body, SetExpr::Select(_)) => {
@@ -247,8 +215,13 @@ impl Binder<'_> {
             SetExpr::Query(query) => {
                 // In `(SELECT … LIMIT 1) ORDER BY …`, the inner clauses apply before the outer clauses.
                 self.enter()?;
+                // A locking clause after the parentheses applies to the query inside them.
+                let with_locks = (!tail.locks.is_empty()).then(|| Query {
+                    locks: [&query.locks[..], tail.locks].concat(),
+                    ..copied(&**query)
+                });
                 let mut inner = self.whole_query(
-                    query,
+                    with_locks.as_ref().unwrap_or(query),
                     parent,
                     PushdownRequest {
                         enough: None,
@@ -256,17 +229,10 @@ impl Binder<'_> {
                     },
                 )?;
                 // SQL_CALC_FOUND_ROWS applies to the whole statement, even if it is in parentheses.
-                let counts = inner.calc_found_rows;
-                if !counts || inner.lock.is_some() {
-                    inner = self.as_part(inner);
-                    inner.calc_found_rows = counts;
+                if !inner.calc_found_rows {
+                    inner = settled(inner);
                 }
                 self.leave();
-                if tail.lock.is_some() {
-                    return Err(Error::not_supported_yet(
-                        "a locking clause after a parenthesized query; move it inside the parentheses",
-                    ));
-                }
                 self.finish_rows(inner, tail)
             }
             SetExpr::SetOperation { .. } => {
@@ -315,8 +281,6 @@ impl Binder<'_> {
         Ok(QueryPlan {
             root,
             columns,
-            lock: None,
-            lock_keys: 0..0,
             calc_found_rows: counts,
             calc_limit,
             has_limit,

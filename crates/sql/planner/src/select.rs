@@ -24,9 +24,8 @@ mod windows;
 pub(crate) use crate::rewrite::decorrelation::is_one_select;
 
 use ilmenite_plan::QueryPlan;
-use sqlparser::ast::{ObjectName, Select};
+use sqlparser::ast::Select;
 
-use crate::binder::from::split_name;
 use crate::binder::join_tree::FromTree;
 use crate::binder::{Binder, FlattenableQuery};
 use crate::physical::access::attach_fallback_scan;
@@ -65,14 +64,11 @@ impl Binder<'_> {
             .joinable(level, &clauses, &tail)
             .filter(|_| select.optimizer_hints.is_empty());
         self.check_columns_read(level)?;
-        if let Some(lock) = tail.lock {
-            self.carry_keys(level, &tail.lock_of, lock.is_for_update)?;
-        } else if self.lock_implicitly(level) {
-            // Flattening would copy the tables without their key slots.
+        if self.lock_tables(level, tail.locks)? {
+            // Flattening would copy the tables without their locks.
             joinable = None;
         }
-        self.blocks[level].may_lose_rows =
-            tail.skips_locked() || tail.limit.as_ref().is_some_and(|limit| limit.varies);
+        self.blocks[level].may_lose_rows = tail.limit.as_ref().is_some_and(|limit| limit.varies);
         // Compute functional dependencies on the query as written, before any rewrites.
         let determined = clauses.grouped.then(|| {
             let dependence = DependencySet::of(self, level, clauses.tree.as_ref(), &clauses.conditions);
@@ -128,40 +124,6 @@ impl Binder<'_> {
 
     fn mode(&self, mode: u64) -> bool {
         self.env.options.sql_mode.has(mode)
-    }
-
-    /// Allocates a row key slot for each table to be locked, so that the keys reach the output. The tables
-    /// are those in `named`, or all tables if `named` is empty.
-    fn carry_keys(&mut self, level: usize, named: &[&ObjectName], is_for_update: bool) -> Result<()> {
-        let block = &mut self.blocks[level];
-        let all = 0..block.sources.len();
-        let sources: Vec<usize> = match named {
-            [] => all.collect(),
-            _ => {
-                let mut found = Vec::new();
-                for name in named {
-                    let (database, table) = split_name(name)?;
-                    let mut sources = block.sources.iter();
-                    let at = sources.position(|source| source.is_named(database, table));
-                    let at = at.ok_or_else(|| Error::unresolved_table_lock(table))?;
-                    found.extend(all.clone().filter(|source| block.belongs_to(*source, at)));
-                }
-                found
-            }
-        };
-        for source in sources {
-            let found = &block.sources[source];
-            if let Some(table) = found
-                .named_table()
-                .filter(|_| is_for_update && found.read_for.is_none())
-            {
-                self.env.check_may_lock(table)?;
-            }
-            if block.sources[source].table().is_some() {
-                block.key_slot(source);
-            }
-        }
-        Ok(())
     }
 }
 

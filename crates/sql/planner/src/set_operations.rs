@@ -166,7 +166,7 @@ impl Binder<'_> {
         };
         let parts = parts(body)?;
         let mut branches = Vec::with_capacity(parts.len() / 2 + 1);
-        let (volatile_before, first_within) = (self.volatile_calls, self.subqueries.len());
+        let (volatile_before, locking_before) = (self.volatile_calls, self.env.locking_blocks.get());
         self.enter()?;
         let last = parts
             .iter()
@@ -176,23 +176,18 @@ impl Binder<'_> {
                 // A trailing locking clause applies only to the last branch.
                 let own = TrailingClauses {
                     asked,
-                    lock: tail.lock.filter(|_| Some(at) == last),
-                    lock_of: tail.lock_of.clone(),
+                    locks: if Some(at) == last { tail.locks } else { &[] },
                     ..TrailingClauses::default()
                 };
-                let plan = self.body(branch, parent, own)?;
-                branches.push(if plan.lock.is_some() {
-                    self.as_part(plan)
-                } else {
-                    plan
-                });
+                branches.push(self.body(branch, parent, own)?);
             }
         }
         let calc_found_rows = branches.first().is_some_and(|first| first.calc_found_rows);
         let columns = common_columns(&branches)?;
         // Do not push the LIMIT into branches with volatile calls or locks, because their side effects must
         // apply to all rows.
-        let is_pure = self.volatile_calls == volatile_before && !self.locks_within(first_within);
+        let is_pure =
+            self.volatile_calls == volatile_before && self.env.locking_blocks.get() == locking_before;
         let is_all = parts
             .iter()
             .all(|part| matches!(part, SetOpElement::Branch(_) | SetOpElement::Union(true)));

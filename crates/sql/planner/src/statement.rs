@@ -14,7 +14,8 @@ use crate::physical::node_builders::keep_digits;
 use crate::query::PushdownRequest;
 
 /// Plans a SELECT, INSERT, REPLACE, UPDATE or DELETE statement.
-pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement> {
+pub fn plan(mut env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement> {
+    env.locks_all_reads = !matches!(statement, Statement::Query(_)) || env.context.is_serializable();
     let mut kind = bind(&env, statement)?;
     let mut assigned = env.assigned.take();
     if !assigned.is_empty() {
@@ -27,7 +28,7 @@ pub fn plan(env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement>
     }
     Ok(PlannedStatement {
         kind,
-        correlated_lock: env.correlated_lock.get(),
+        has_locking_reads: env.locking_blocks.get() > 0,
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
         warnings: env.warnings.into_inner(),
@@ -72,7 +73,7 @@ pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<PlannedStat
             plan: Box::new(QueryPlan::of(root, vec![column])),
             subqueries,
         },
-        correlated_lock: env.correlated_lock.get(),
+        has_locking_reads: env.locking_blocks.get() > 0,
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
         warnings: env.warnings.into_inner(),

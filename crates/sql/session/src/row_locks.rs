@@ -1,46 +1,54 @@
-//! Records the row locks that this node's transactions hold and wait for, for `data_locks`, `data_lock_waits`
-//! and the `Innodb_row_lock_…` status variables.
+//! Records the row locks that this node's transactions hold and wait for, for `data_locks`,
+//! `data_lock_waits`, the deadlock report and the `Innodb_row_lock_…` status variables.
 //!
-//! The store decides who gets a lock. This module only observes each transaction's requests, so it works in
-//! the same way on every store, but it does not see the locks of other nodes. A store does not report that a
-//! request is queued. A request counts as waiting if it is still unanswered after `CONFLICT_CHECK_DELAY` and
-//! conflicts with another transaction of this node, or if it is unanswered after `CERTAIN_WAIT`.
+//! The store decides which transaction gets a lock. This module only observes the requests, so it works on
+//! every store, but it does not see the locks of other nodes.
+//!
+//! - `observer` passes each request to the store and updates the connection's `record`.
+//! - `locked_keys` and `locked_ranges` store the granted locks in bounded memory.
+//! - `listing` matches waiting requests with their blockers, and `deadlock` builds the deadlock report.
+//! - `names` finds the table and index of a key, and `lock_data` formats its values.
 
+mod deadlock;
 mod listing;
+mod lock_data;
 mod locked_keys;
+mod locked_ranges;
+mod names;
+mod observer;
+mod record;
+#[cfg(test)]
+mod tests;
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ahash::{AHashMap, AHashSet};
-use async_trait::async_trait;
-use bytes::Bytes;
-use ilmenite_store::{Error, LockObserver, LockRequest, Result, Store};
+use ahash::AHashMap;
+use ilmenite_catalog::Catalog;
+use ilmenite_vars::Globals;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
 
-use locked_keys::{LockRecord, PendingRequest};
+use crate::registry::Registry;
+use deadlock::DeadlockReport;
+use record::LockRecord;
 
 pub use listing::{RowLock, RowLockListing};
-
-const SHARDS: usize = 16;
-/// The time after which an unanswered request is compared with the locks of other transactions. The
-/// comparison is too expensive to do for every request.
-const CONFLICT_CHECK_DELAY: Duration = Duration::from_millis(10);
-/// The time after which an unanswered request counts as waiting even if no blocking transaction is known. It
-/// is allowed once more for every `KEYS_PER_CERTAIN_WAIT` keys.
-const CERTAIN_WAIT: Duration = Duration::from_millis(500);
-const KEYS_PER_CERTAIN_WAIT: usize = 1000;
+pub use names::LockedIndex;
+pub(crate) use observer::ConnectionLocks;
 
 type SharedRecord = Arc<Mutex<LockRecord>>;
 
-/// The locks of all transactions on this node that have requested any.
-#[derive(Default)]
+/// The locks of all transactions on this node.
 pub struct RowLocks {
-    /// The records by start timestamp, in shards that reduce contention.
-    records: [Mutex<AHashMap<u64, SharedRecord>>; SHARDS],
+    catalog: Arc<Catalog>,
+    registry: Arc<Registry>,
+    globals: Arc<Globals>,
+    /// The record of each connection, by its registration number.
+    records: Mutex<AHashMap<u64, SharedRecord>>,
+    registrations: AtomicU64,
+    latest_deadlock: Mutex<Option<Arc<DeadlockReport>>>,
     waits: AtomicU64,
     finished_waits: AtomicU64,
     wait_micros: AtomicU64,
@@ -56,12 +64,18 @@ pub struct LockWaitTotals {
 }
 
 impl RowLocks {
-    /// Returns the observer for a new transaction of a connection.
-    pub(crate) fn observer(self: &Arc<Self>, connection_id: u64) -> Box<dyn LockObserver> {
-        Box::new(TransactionObserver {
-            locks: self.clone(),
-            connection_id,
-            registered: OnceLock::new(),
+    pub(crate) fn new(catalog: Arc<Catalog>, registry: Arc<Registry>, globals: Arc<Globals>) -> Arc<Self> {
+        Arc::new(RowLocks {
+            catalog,
+            registry,
+            globals,
+            records: Mutex::default(),
+            registrations: AtomicU64::new(0),
+            latest_deadlock: Mutex::default(),
+            waits: AtomicU64::new(0),
+            finished_waits: AtomicU64::new(0),
+            wait_micros: AtomicU64::new(0),
+            longest_wait_micros: AtomicU64::new(0),
         })
     }
 
@@ -77,127 +91,18 @@ impl RowLocks {
 
     /// Lists the locks and waits. The transactions are read one after another, not at a single instant.
     pub fn list(&self) -> RowLockListing {
-        let mut records = Vec::new();
-        for shard in &self.records {
-            records.extend(shard.lock().values().cloned());
-        }
-        RowLockListing::of(records.iter().map(|record| record.lock().clone()).collect())
+        RowLockListing::of(self.copy_records(|record| record.is_open))
     }
 
-    fn shard(&self, connection_id: u64) -> &Mutex<AHashMap<u64, SharedRecord>> {
-        &self.records[connection_id as usize % SHARDS]
+    fn all_records(&self) -> Vec<SharedRecord> {
+        self.records.lock().values().cloned().collect()
     }
 
-    /// Returns whether the pending request in `own` conflicts with a lock or request of another transaction.
-    fn has_conflict(&self, own: &SharedRecord) -> bool {
-        let Some(request) = own.lock().pending.clone() else {
-            return false;
+    fn copy_records(&self, is_wanted: impl Fn(&LockRecord) -> bool) -> Vec<LockRecord> {
+        let copy = |record: &SharedRecord| {
+            let record = record.lock();
+            is_wanted(&record).then(|| record.clone())
         };
-        let keys: AHashSet<&[u8]> = request.keys.iter().map(|key| &key[..]).collect();
-        self.records.iter().any(|shard| {
-            let shard = shard.lock();
-            let mut others = shard.values().filter(|other| !Arc::ptr_eq(other, own));
-            others.any(|other| other.lock().conflicts_with(&keys, request.shared))
-        })
-    }
-}
-
-/// Records the locks of one transaction until it is dropped.
-struct TransactionObserver {
-    locks: Arc<RowLocks>,
-    connection_id: u64,
-    /// The transaction's start timestamp and record, from its first request on.
-    registered: OnceLock<(u64, SharedRecord)>,
-}
-
-#[async_trait]
-impl LockObserver for TransactionObserver {
-    async fn lock(&self, store: &dyn Store, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
-        let (_, record) = self.registered.get_or_init(|| {
-            let record = Arc::new(Mutex::new(LockRecord::new(self.connection_id)));
-            let shard = self.locks.shard(self.connection_id);
-            shard.lock().insert(request.start_ts.0, record.clone());
-            (request.start_ts.0, record)
-        });
-        let mut guard = RequestGuard::new(&self.locks, record, &request);
-        let keeps_on_conflict = request.keep_on_conflict;
-        let certain_wait = CERTAIN_WAIT * (1 + request.keys.len() / KEYS_PER_CERTAIN_WAIT) as u32;
-        let mut locking = store.lock(request);
-        let mut answer = timeout(CONFLICT_CHECK_DELAY, &mut locking).await;
-        if answer.is_err() && !self.locks.has_conflict(record) {
-            answer = timeout(certain_wait, &mut locking).await;
-        }
-        let result = match answer {
-            Ok(result) => result,
-            Err(_) => {
-                guard.begin_wait();
-                locking.await
-            }
-        };
-        guard.is_granted = match &result {
-            Ok(_) => true,
-            Err(Error::WriteConflict { .. }) => keeps_on_conflict,
-            Err(_) => false,
-        };
-        result
-    }
-}
-
-impl Drop for TransactionObserver {
-    fn drop(&mut self) {
-        if let Some((start_ts, _)) = self.registered.get() {
-            self.locks.shard(self.connection_id).lock().remove(start_ts);
-        }
-    }
-}
-
-/// Keeps a request in its transaction's record until the request is answered or cancelled.
-struct RequestGuard<'a> {
-    locks: &'a RowLocks,
-    record: &'a SharedRecord,
-    is_granted: bool,
-}
-
-impl<'a> RequestGuard<'a> {
-    fn new(locks: &'a RowLocks, record: &'a SharedRecord, request: &LockRequest) -> Self {
-        record.lock().pending = Some(PendingRequest {
-            keys: request.keys.as_slice().into(),
-            shared: request.shared,
-            since: Instant::now(),
-            is_waiting: false,
-        });
-        RequestGuard {
-            locks,
-            record,
-            is_granted: false,
-        }
-    }
-
-    fn begin_wait(&self) {
-        if let Some(request) = &mut self.record.lock().pending {
-            request.is_waiting = true;
-            self.locks.waits.fetch_add(1, Relaxed);
-        }
-    }
-}
-
-impl Drop for RequestGuard<'_> {
-    fn drop(&mut self) {
-        let mut record = self.record.lock();
-        let Some(request) = record.pending.take() else {
-            return;
-        };
-        if self.is_granted {
-            request
-                .keys
-                .iter()
-                .for_each(|key| record.add(key, request.shared));
-        }
-        if request.is_waiting {
-            let micros = request.since.elapsed().as_micros() as u64;
-            self.locks.wait_micros.fetch_add(micros, Relaxed);
-            self.locks.longest_wait_micros.fetch_max(micros, Relaxed);
-            self.locks.finished_waits.fetch_add(1, Relaxed);
-        }
+        self.all_records().iter().filter_map(copy).collect()
     }
 }

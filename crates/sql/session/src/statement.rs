@@ -2,7 +2,7 @@
 //! session.
 //!
 //! - `tables` resolves the tables that a statement uses and pins their definitions with metadata locks.
-//!   `lock_wait` waits for table locks on them.
+//!   `lock_wait` waits for table locks on them, and `read_only` checks that they may be written.
 //! - `eval_context` builds the context for evaluating expressions.
 //! - `plan` invokes the planner, and `prepared` caches plans.
 //! - `run` executes a plan and retries it on write conflicts.
@@ -21,6 +21,7 @@ mod implicit_locks;
 mod lock_wait;
 mod plan;
 mod prepared;
+mod read_only;
 mod result_columns;
 mod run;
 mod stored_functions;
@@ -46,6 +47,7 @@ pub use evaluate::{evaluate, evaluate_variable};
 pub use expression_plan::{ExpressionPlan, with_eval_context};
 pub use plan::{access, is_dml, plan};
 pub use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
+pub use read_only::{check_read_only, check_targets_writable};
 pub use result_columns::column_definitions;
 pub use run::{run_planned, until_stopped};
 pub use tables::{PlanView, StatementTables};
@@ -78,13 +80,8 @@ async fn run_fresh(
     // Resolve the tables before taking the snapshot, so that a statement that had to wait for a table sees
     // the changes made during the wait.
     let tables = StatementTables::of(ctx, statement).await?;
-    if is_dml(statement) {
-        ctx.check_writable()?;
-    }
-    let work = ctx
-        .txn
-        .statement(&ctx.vars, access(ctx, statement, &tables))
-        .await?;
+    check_read_only(ctx, statement, &tables)?;
+    let work = ctx.txn.statement(&ctx.vars, access(statement, &tables)).await?;
     let eval = eval_context(ctx, is_dml(statement), params);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, mode).await?;
     let plan = DigestedPlan::new(planned);

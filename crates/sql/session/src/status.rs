@@ -105,7 +105,10 @@ impl StatusCounters {
             self.increment(*counter);
         }
         match error.code {
-            code::deadlock => self.increment(Counter::Innodb_deadlocks),
+            // A deadlock of row locks was counted when it was detected, because it may not reach the client.
+            code::deadlock if !error.is_row_lock_deadlock() && !error.is_signalled() => {
+                self.increment(Counter::Innodb_deadlocks)
+            }
             code::max_execution_time => self.increment(Counter::Max_execution_time_exceeded),
             _ => {}
         }

@@ -1,13 +1,12 @@
 //! A connection's transaction: when it begins, which snapshot it reads, how its statements fail or are
 //! retried, and which table versions it pins.
 //!
-//! - REPEATABLE READ: plain reads use the snapshot taken by the first plain read of a table. Writes and FOR
-//!   UPDATE read the latest committed data at their own `for_update_ts`, and lock the rows that they read.
+//! - REPEATABLE READ: plain reads use the snapshot taken by the first plain read of a table. Writes and locking
+//!   reads use the latest committed data, and lock what they read (see the executor's `locking`).
 //! - READ COMMITTED: every statement takes a new snapshot. READ UNCOMMITTED behaves the same.
-//! - SERIALIZABLE reads and locks like REPEATABLE READ, and also records every read. The commit fails with
-//!   error 1213 unless all reads would have the same results at the commit timestamp. The module `validation`
-//!   of the store crate explains why that is sufficient, also for read-only and autocommit transactions.
+//! - SERIALIZABLE: inside a transaction, plain reads lock like FOR SHARE.
 
+mod characteristics;
 pub(crate) mod nesting;
 mod pushdown;
 pub(crate) mod statement;
@@ -29,11 +28,12 @@ use parking_lot::Mutex;
 
 use crate::followed::FollowedState;
 use crate::modified_row_counts::ModifiedRowCounts;
-use crate::row_locks::RowLocks;
+use crate::row_locks::{ConnectionLocks, RowLocks};
 use crate::user_locks::UserLockTable;
 use nesting::OuterStatement;
 use statement::{TxnReturnSlot, TxnSlot};
 
+pub use characteristics::Characteristics;
 pub use statement::{Access, StatementTxn};
 
 /// The transaction state of one connection, owned by its session context.
@@ -60,16 +60,8 @@ pub struct SessionTxn {
     /// The connection's current statement. Killing it cancels the commit of a large transaction.
     pub(crate) current_statement: Arc<StatementContext>,
     written_rows: Arc<ModifiedRowCounts>,
-    row_locks: Arc<RowLocks>,
+    row_locks: Arc<ConnectionLocks>,
     user_locks: Arc<UserLockTable>,
-}
-
-/// The characteristics that SET TRANSACTION without SESSION or GLOBAL specifies for the next transaction
-/// only.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Characteristics {
-    pub isolation: Option<Isolation>,
-    pub read_only: Option<bool>,
 }
 
 /// An open multi-statement transaction.
@@ -79,8 +71,8 @@ struct OpenTxn {
     mode: TxnMode,
     isolation: Isolation,
     read_only: bool,
-    /// The savepoints with their lowercase names, oldest first.
-    savepoints: Vec<(String, Savepoint)>,
+    /// The savepoints with their lowercase names, oldest first. `None` precedes the store transaction.
+    savepoints: Vec<(String, Option<Savepoint>)>,
 }
 
 impl SessionTxn {
@@ -94,6 +86,7 @@ impl SessionTxn {
         user: &str,
     ) -> Self {
         let memory = statement.memory.clone();
+        let row_locks = ConnectionLocks::register(row_locks, memory.owner());
         let pins = Arc::new(Mutex::new(catalog.pins(memory.owner(), user)));
         SessionTxn {
             store,
@@ -120,26 +113,9 @@ impl SessionTxn {
         self.open.is_some()
     }
 
-    /// Merges the characteristics from SET TRANSACTION into those of the next transaction.
-    pub fn set_next(&mut self, asked: Characteristics) {
-        self.next.isolation = asked.isolation.or(self.next.isolation);
-        self.next.read_only = asked.read_only.or(self.next.read_only);
-    }
-
-    /// Discards the characteristics set for the next transaction. COMMIT and ROLLBACK do this even if that
-    /// transaction has not begun.
-    pub fn forget_next(&mut self) {
-        self.next = Characteristics::default();
-    }
-
-    /// Returns the open transaction's characteristics, for starting a chained transaction.
-    pub fn characteristics(&self) -> Characteristics {
-        self.open
-            .as_ref()
-            .map_or_else(Characteristics::default, |open| Characteristics {
-                isolation: Some(open.isolation),
-                read_only: Some(open.read_only),
-            })
+    /// Returns whether the open transaction's plain reads take shared locks.
+    pub(crate) fn locks_plain_reads(&self) -> bool {
+        self.open.as_ref().is_some_and(OpenTxn::locks_plain_reads)
     }
 
     /// Returns the transaction's start timestamp (`@@tidb_current_ts`), if it has one yet.
@@ -290,7 +266,11 @@ impl OpenTxn {
     /// Returns whether plain reads use one fixed snapshot while writes use the latest rows, as in pessimistic
     /// REPEATABLE READ.
     fn has_own_snapshot(&self) -> bool {
-        self.mode == TxnMode::Pessimistic && !self.reads_committed()
+        self.mode == TxnMode::Pessimistic && self.isolation == Isolation::RepeatableRead
+    }
+
+    fn locks_plain_reads(&self) -> bool {
+        self.mode == TxnMode::Pessimistic && self.isolation == Isolation::Serializable
     }
 
     fn reads_committed(&self) -> bool {
@@ -336,7 +316,7 @@ impl SessionTxn {
         consistent_snapshot: bool,
         pessimistic: Option<bool>,
     ) -> Result<()> {
-        self.commit().await?;
+        self.commit_open().await?;
         let open = self.new_open(vars, read_only, pessimistic);
         if consistent_snapshot {
             open.put_back(open.take_with_snapshot(&self.store).await?);
@@ -348,6 +328,12 @@ impl SessionTxn {
     /// Commits the open transaction, if any, for COMMIT or an implicit commit. The transaction always ends:
     /// on an error it is rolled back, although with a remote store its outcome may be unknown.
     pub async fn commit(&mut self) -> Result<()> {
+        self.forget_next();
+        self.commit_open().await
+    }
+
+    /// Commits like `commit`, but retains the characteristics that were set for the next transaction.
+    pub async fn commit_open(&mut self) -> Result<()> {
         if self.is_nested() {
             return Err(Error::commit_in_function_or_trigger());
         }
@@ -382,7 +368,7 @@ impl SessionTxn {
 
     /// Runs SAVEPOINT, replacing any savepoint of the same name. Does nothing outside a transaction in
     /// autocommit mode.
-    pub async fn savepoint(&mut self, vars: &TypedVars, name: &str) -> Result<()> {
+    pub fn savepoint(&mut self, vars: &TypedVars, name: &str) -> Result<()> {
         if self.open.is_none() {
             if vars.autocommit {
                 return Ok(());
@@ -393,17 +379,15 @@ impl SessionTxn {
             return Ok(());
         };
         let name = name.to_lowercase();
-        let mut txn = open.take(&self.store).await?;
-        let savepoint = txn.savepoint();
-        open.put_back(txn);
+        let savepoint = open.txn.lock().as_mut().map(Transaction::savepoint);
         open.savepoints.retain(|(known, _)| *known != name);
         open.savepoints.push((name, savepoint));
         Ok(())
     }
 
-    /// Runs ROLLBACK TO SAVEPOINT, which undoes later writes and removes later savepoints. Row locks are
-    /// retained.
-    pub fn rollback_to(&mut self, name: &str) -> Result<()> {
+    /// Runs ROLLBACK TO SAVEPOINT, which undoes later writes and removes later savepoints. As in InnoDB, it
+    /// releases only the locks of undone inserts, unless the savepoint precedes all use of tables.
+    pub async fn rollback_to(&mut self, name: &str) -> Result<()> {
         let missing = || Error::does_not_exist("SAVEPOINT", name);
         let open = self.open.as_mut().ok_or_else(missing)?;
         let lower = name.to_lowercase();
@@ -413,9 +397,16 @@ impl SessionTxn {
             .position(|(known, _)| *known == lower)
             .ok_or_else(missing)?;
         open.savepoints.truncate(at + 1);
-        if let (Some(txn), Some((_, savepoint))) = (&mut *open.txn.lock(), open.savepoints.last()) {
-            txn.rollback_to(*savepoint);
-        }
+        let Some(mut txn) = open.txn.lock().take() else {
+            return Ok(());
+        };
+        let Some(savepoint) = open.savepoints[at].1 else {
+            return Ok(txn.rollback().await?);
+        };
+        txn.rollback_to(savepoint);
+        let unlocking = txn.unlock_undone(savepoint);
+        open.put_back(txn);
+        unlocking.await;
         Ok(())
     }
 
@@ -442,6 +433,7 @@ impl SessionTxn {
                 home: None,
                 access,
                 read_only: false,
+                is_first: false,
                 isolation: vars.isolation,
                 read_ts: Timestamp::ZERO,
             });
@@ -460,14 +452,8 @@ impl SessionTxn {
         let Some(open) = &self.open else {
             return self.own_statement(vars, next, access).await;
         };
-        if !access.is_read_only() && open.read_only {
-            return Err(Error::read_only_transaction());
-        }
-        let begins_to_read = access == Access::Read && open.txn.lock().is_none();
-        let mut txn = match begins_to_read {
-            true => open.take_with_snapshot(store).await?,
-            false => open.take(store).await?,
-        };
+        let is_first = open.txn.lock().is_none();
+        let mut txn = open.take(store).await?;
         self.begin_statement(&mut txn, open);
         let whole = txn.check_whole();
         let mut work = StatementTxn {
@@ -477,6 +463,7 @@ impl SessionTxn {
             }),
             access,
             read_only: open.read_only,
+            is_first,
             isolation: open.isolation,
             read_ts: match txn.snapshot_ts() {
                 None if access == Access::Read && open.has_own_snapshot() => Timestamp::MAX,
@@ -484,7 +471,7 @@ impl SessionTxn {
             },
             txn: Some(txn),
         };
-        if open.reads_committed() {
+        if open.reads_committed() || (open.locks_plain_reads() && access == Access::Read) {
             work.read_ts = match self.query_snapshot {
                 Some(ts) => ts,
                 None => store.timestamp().await?,
@@ -500,7 +487,7 @@ impl SessionTxn {
     fn attach(&self, txn: &mut Transaction) {
         txn.count_memory(&self.memory);
         txn.allow_spilling(&self.spill_dir, self.memory.quota_bytes());
-        txn.observe_locks(|| self.row_locks.observer(self.memory.owner()));
+        self.row_locks.observe(txn, &self.current_statement.text);
     }
 
     /// Starts a single-statement transaction.
@@ -518,14 +505,10 @@ impl SessionTxn {
         access: Access,
     ) -> Result<StatementTxn> {
         let read_only = next.read_only.unwrap_or(vars.transaction_read_only);
-        if !access.is_read_only() && read_only {
-            return Err(Error::read_only_transaction());
-        }
         let isolation = next.isolation.unwrap_or(vars.isolation);
         let txn = match access {
             Access::Nothing | Access::Read => None,
-            // The first attempt is optimistic, because an uncontended statement then needs no locking before
-            // its commit.
+            // `StatementTxn::choose_mode` makes the transaction pessimistic if the plan needs locks.
             Access::Write => Some(self.begin_own(TxnMode::Optimistic, isolation).await?),
             Access::Share | Access::Lock => Some(self.begin_own(TxnMode::Pessimistic, isolation).await?),
         };
@@ -538,6 +521,7 @@ impl SessionTxn {
             home: None,
             access,
             read_only,
+            is_first: true,
             isolation,
             read_ts,
         })
@@ -569,8 +553,8 @@ impl SessionTxn {
     }
 
     async fn commit_one(&self, mut txn: Transaction) -> Result<()> {
-        if txn.has_nothing_to_commit() {
-            return Ok(txn.rollback().await?);
+        if txn.is_read_only() {
+            return Ok(txn.commit_read_only().await?);
         }
         let start = txn.start_ts();
         let written = self.written_rows.before_commit(&txn);

@@ -203,7 +203,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     )
     .no_effect(),
     global("innodb_page_size", uint(4096, 65536), "16384").read_only(),
-    global("innodb_print_all_deadlocks", Bool, "OFF").no_effect(),
+    global("innodb_print_all_deadlocks", Bool, "OFF"),
     fixed("innodb_read_only", Bool, "OFF"),
     global("innodb_rollback_on_timeout", Bool, "OFF").read_only(),
     global("innodb_stats_auto_recalc", Bool, "ON").no_effect(),

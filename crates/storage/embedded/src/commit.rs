@@ -21,11 +21,11 @@ use ilmenite_base::lanes;
 use crate::core::Core;
 use crate::format;
 use crate::key_gap::KeyGapCache;
-use crate::locks::CommitLocks;
 use crate::metrics::count_conflict;
 use crate::read_watch::ReadWatch;
 use crate::staged::{StagedCommit, View};
 use crate::{memtables, read};
+use ilmenite_locks::CommitLocks;
 use ilmenite_store::{
     Check, CommitRequest, Durability, Error, LeaseEnd, Mutation, Precondition, Result, Timestamp,
 };
@@ -67,23 +67,18 @@ pub(crate) async fn commit(
     }
     memtables::apply_backpressure(&core.keyspaces, bytes, &mutations, || core.check_open()).await?;
     let room = core.queue.room(bytes).await?;
-    let locks = core
+    let (locks, existed) = core
         .transactions
         .locks
         .take_for_commit(start_ts, mutations.iter().map(|m| &m.key))
         .await
         .inspect_err(count_conflict)?;
 
-    // A transaction's buffer supplies sorted mutations. If they are not sorted, more keys are recorded than
-    // necessary, which is harmless.
-    let is_written = |key: &Bytes| mutations.binary_search_by(|m| m.key.cmp(key)).is_ok();
-    let unwritten = core.transactions.locks.unwritten_locks(start_ts, is_written);
-
     let view = core.keyspaces.view_of(start_ts);
     let mut versions = Vec::with_capacity(mutations.len());
     let mut gap = KeyGapCache::for_keys(mutations.len());
-    for m in mutations {
-        let hides = check(core, start_ts, &m, &view, &mut gap).inspect_err(count_conflict)?;
+    for (m, existed) in mutations.into_iter().zip(existed) {
+        let hides = check(core, start_ts, &m, existed, &view, &mut gap).inspect_err(count_conflict)?;
         let raw = format::encode_value(m.value.as_deref());
         versions.push(VersionWrite::new(&core.keyspaces, m.key, raw, hides));
     }
@@ -101,8 +96,7 @@ pub(crate) async fn commit(
         prewritten_by: None,
         sync: durability == Durability::Sync,
         urgent: false,
-        applied: Box::new(move |transactions, commit_ts| {
-            transactions.locks.stamp(unwritten, commit_ts);
+        applied: Box::new(move |transactions| {
             transactions.end(start_ts);
             publishes.into_iter().for_each(|ts| transactions.end(ts));
             // Release the commit locks only now that the batch is applied.
@@ -147,15 +141,15 @@ fn check_sizes(limit: usize, mutations: &[Mutation], preconditions: &[Preconditi
 }
 
 /// Runs the conflict check that the mutation requests. The key must be locked. Returns whether the key may
-/// have an older version.
+/// have an older version. `existed` comes from `LockTable::take_for_commit`.
 pub(crate) fn check(
     core: &Core,
     start_ts: Timestamp,
     m: &Mutation,
+    existed: Option<bool>,
     view: &View,
     gap: &mut KeyGapCache,
 ) -> Result<bool> {
-    let existed = core.transactions.locks.existed(start_ts, &m.key);
     if m.check == Check::None {
         return Ok(existed.unwrap_or_else(|| core.keyspaces.partition_of(&m.key).is_empty()));
     }

@@ -14,7 +14,8 @@
 //!
 //! **Data and shared state.** A value is stored under its key and commit timestamp (`format`) in one of the
 //! `keyspaces`. The store's own metadata is unversioned (`meta`). `oracle` allocates timestamps.
-//! `transactions` tracks active transactions and their `locks`, and `twophase::index` tracks prewrite locks.
+//! `transactions` tracks active transactions and their locks, which `locking` acquires.
+//! `twophase::index` tracks prewrite locks.
 //! `core` holds the state that all modules share.
 //!
 //! **fjall's internals.** `fjall_internals` contains all code that depends on fjall's private file formats or
@@ -90,7 +91,7 @@ mod gc_holds;
 mod ingest;
 mod key_gap;
 mod keyspaces;
-mod locks;
+mod locking;
 mod log;
 mod lookup;
 mod maintenance;

@@ -15,10 +15,6 @@ pub(crate) struct Metrics {
     /// The number of rejected commits and lock requests, by `kind`: `write_conflict`, `key_exists`,
     /// `precondition` or `too_late`.
     pub conflicts: IntCounterVec,
-    pub lock_waits: IntCounter,
-    pub lock_wait_seconds: Histogram,
-    pub lock_timeouts: IntCounter,
-    pub deadlocks: IntCounter,
     pub gc_versions_removed: IntCounter,
     pub ingest_entries: IntCounter,
     pub ingest_bytes: IntCounter,
@@ -46,20 +42,6 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
         "Commits and lock requests rejected because of a conflict, by kind.",
         &["kind"],
     ),
-    lock_waits: counter(
-        "ilmenite_store_lock_waits_total",
-        "Lock requests that had to wait.",
-    ),
-    lock_wait_seconds: histogram(
-        "ilmenite_store_lock_wait_seconds",
-        "Time that lock requests spent waiting.",
-        exponential_buckets(0.001, 2.0, 16),
-    ),
-    lock_timeouts: counter(
-        "ilmenite_store_lock_timeouts_total",
-        "Lock requests that timed out.",
-    ),
-    deadlocks: counter("ilmenite_store_deadlocks_total", "Deadlocks detected."),
     gc_versions_removed: counter(
         "ilmenite_store_gc_versions_removed_total",
         "Versions removed by garbage collection.",

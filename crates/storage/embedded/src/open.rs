@@ -21,7 +21,6 @@ use crate::fjall_internals::{hidden_api, keyspace_list, merges, startup_backlog}
 use crate::gc::Gc;
 use crate::gc_holds;
 use crate::keyspaces::{Keyspaces, META_NAME, SHARED_NAME};
-use crate::locks::LockTable;
 use crate::log;
 use crate::maintenance;
 use crate::memtables;
@@ -34,6 +33,7 @@ use crate::transactions::Transactions;
 use crate::twophase;
 use crate::watermark::{self, BatchCounters, LockedDirectory};
 use crate::write_failure::WriteFailureMonitor;
+use ilmenite_locks::LockTable;
 use ilmenite_store::{Result, Timestamp};
 
 /// The range cache gets `1 / RANGE_CACHE_SHARE` of the cache memory. The block cache gets the rest.
@@ -81,7 +81,11 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
         true => keyspaces.meta_u64(meta::GC_GOAL)?.unwrap_or(0),
         false => 0,
     };
-    let locks = LockTable::new(options.max_transaction_lock_bytes, options.max_lock_bytes);
+    let locks = LockTable::new(
+        options.max_transaction_lock_bytes,
+        options.max_lock_bytes,
+        options.partition,
+    );
     let core = Core {
         oracle,
         transactions: Transactions::new(locks),

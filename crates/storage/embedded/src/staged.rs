@@ -39,7 +39,7 @@ use ilmenite_store::Timestamp;
 
 pub(crate) use pending_state::PendingIngestTable;
 pub(crate) use rows::{StagedCommit, forget, load};
-pub(crate) use wait::lock;
+pub(crate) use wait::{first_staged, lock};
 pub(crate) use write::EmbeddedStage;
 
 /// The status of a transaction that has stored some of its writes (its pieces) before committing.
@@ -160,6 +160,16 @@ impl CommitTimes {
         self.known
             .as_ref()
             .is_some_and(|known| known.open.contains(&self.reader))
+    }
+
+    /// Returns whether another active transaction has stored uncommitted writes in this table or index.
+    fn has_other_writers_in(&self, partition: &[u8]) -> bool {
+        let mut pieces = self.known.iter().flat_map(|known| known.pieces.values());
+        pieces.any(|piece| {
+            piece.goes_on()
+                && piece.txn != self.reader
+                && piece.partitions.iter().any(|prefix| prefix == partition)
+        })
     }
 
     /// Returns whether any other active transaction has stored uncommitted writes.

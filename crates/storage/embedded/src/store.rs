@@ -14,11 +14,11 @@ use crate::damage::PartitionNamer;
 use crate::delete_range::delete_range;
 use crate::fjall_internals::hidden_api;
 use crate::fjall_internals::sst::seal_long_memtables;
-use crate::format;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::ingest::EmbeddedIngest;
 use crate::key_gap::KeyGapCache;
+use crate::locking;
 use crate::lookup;
 use crate::maintenance::collect_garbage;
 use crate::metrics::count_conflict;
@@ -27,10 +27,10 @@ use crate::options::EmbeddedOptions;
 use crate::read;
 use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
-use crate::staged::{self, EmbeddedStage, View};
+use crate::staged::{EmbeddedStage, View};
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest,
-    Region, Result, Scan, ScanOptions, StagedWrites, Store, Timestamp,
+    LockedKeys, RangeLockRequest, Region, Result, Scan, ScanOptions, StagedWrites, Store, Timestamp,
 };
 
 /// The number of keys above which `batch_get` tries a batched lookup without consulting the range cache
@@ -203,73 +203,16 @@ impl Store for EmbeddedStore {
         change_feed::open(&self.core, request)
     }
 
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
-        let LockRequest {
-            start_ts,
-            keys,
-            for_update_ts,
-            wait,
-            shared,
-            keep_on_conflict,
-        } = request;
-        let Core {
-            keyspaces,
-            transactions,
-            ..
-        } = &*self.core;
-        self.core.check_open()?;
-        for key in &keys {
-            format::check_key(key)?;
-        }
-        let (taken, view) = staged::lock(&self.core, start_ts, &keys, wait, shared).await?;
-        // The range cache cannot be used if the transaction has staged writes, because the cache does not
-        // contain them.
-        let has_own = view.times.has_own();
-        let mut values = Vec::with_capacity(keys.len());
-        let mut existed = Vec::with_capacity(keys.len());
-        let mut gap = KeyGapCache::for_keys(keys.len());
-        let mut conflict = None;
-        for key in &keys {
-            if !has_own && let Some(value) = read::get_unchanged(keyspaces, key, for_update_ts) {
-                existed.push((key.clone(), value.is_some()));
-                values.push(value);
-                continue;
-            }
-            let newest = match gap.has(keyspaces, &view, key)? {
-                true => None,
-                false => read::newest(keyspaces, &view, key, Timestamp::MAX)?,
-            };
-            if let Some(v) = &newest
-                && v.ts > for_update_ts
-                && conflict.is_none()
-            {
-                let found = Error::WriteConflict {
-                    key: key.to_vec(),
-                    start_ts: for_update_ts,
-                    conflict_ts: v.ts,
-                };
-                count_conflict(&found);
-                if !keep_on_conflict {
-                    return Err(found);
-                }
-                conflict = Some(found);
-            }
-            existed.push((key.clone(), newest.is_some()));
-            values.push(newest.and_then(|v| v.value));
-        }
-        if keep_on_conflict && conflict.is_none() {
-            let locks = &transactions.locks;
-            let stamped = locks.stamped_after(start_ts, &taken.keys, shared, for_update_ts);
-            conflict = stamped.map(|(key, conflict_ts)| Error::WriteConflict {
-                key: key.to_vec(),
-                start_ts: for_update_ts,
-                conflict_ts,
-            });
-            conflict.iter().for_each(count_conflict);
-        }
-        transactions.locks.set_existence(start_ts, existed.into_iter());
-        taken.keep();
-        conflict.map_or(Ok(values), Err)
+    async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
+        locking::lock_keys(&self.core, request).await
+    }
+
+    async fn lock_range(&self, request: &RangeLockRequest<'_>) -> Result<Option<Bytes>> {
+        locking::lock_range(self, request).await
+    }
+
+    fn has_range_locks(&self) -> bool {
+        true
     }
 
     fn has_shared_locks(&self) -> bool {
@@ -411,7 +354,7 @@ impl EmbeddedStore {
         OpenResourceCounts {
             transactions: self.core.transactions.count(),
             ingests: self.core.gc.ingests(),
-            locked_keys: self.core.transactions.locks.len(),
+            locked_keys: self.core.transactions.locks.count(),
         }
     }
 }

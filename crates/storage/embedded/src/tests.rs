@@ -21,6 +21,7 @@ mod faults;
 mod gc;
 mod model;
 mod pending;
+mod range_locks;
 mod shared;
 mod staged;
 mod transactions;

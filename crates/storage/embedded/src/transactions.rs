@@ -7,9 +7,9 @@ use ahash::AHashMap;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::locks::LockTable;
 use crate::read_watch::ReadWatches;
 use crate::twophase::index::LockIndex;
+use ilmenite_locks::LockTable;
 use ilmenite_store::Timestamp;
 
 /// The minimum number of new latches between two purges of unused latches.
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn latch_blocks_only_requests_of_the_same_transaction() {
-        let transactions = Transactions::new(LockTable::new(1 << 20, 1 << 20));
+        let transactions = Transactions::new(LockTable::new(1 << 20, 1 << 20, |_| None));
         let at_once = |start_ts| {
             let latch = std::pin::pin!(transactions.latch(Timestamp(start_ts)));
             match latch.poll(&mut Context::from_waker(Waker::noop())) {

@@ -30,6 +30,7 @@ mod prewrite;
 mod read;
 mod record;
 mod recover;
+mod shared;
 mod status;
 
 use std::sync::Arc;
@@ -40,20 +41,21 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::core::Core;
 use crate::keyspaces::TwoPhaseKeyspaces;
-use crate::locks::{HeldKeys, LockTable, TryLock};
 use error::aborted;
+use ilmenite_locks::{HeldKeys, LockTable, TryLock};
 use ilmenite_store::{Error, Result, Timestamp};
 use index::LockIndex;
 
-pub use crate::locks::LockWait;
 pub use error::{Assertion, ConflictReason, TxnError, TxnResult};
 pub use finish::CommittedAt;
+pub use ilmenite_store::LockWait;
 pub use persistence::FinalStatus;
 pub use pessimistic::{LockedKey, PessimisticLock};
 pub use prewrite::{Op, PessimisticAction, Prewrite, PrewriteMutation, PrewriteResult};
 pub use read::{Pair, ReadOptions, ScannedPair, VersionKind};
 pub use record::{LockInfo, LockKind, LockRecord};
 pub(crate) use recover::{forget, load};
+pub use shared::SharedLock;
 pub use status::{CheckStatusRequest, TxnStatus};
 
 /// The maximum time that a request waits for other in-progress requests on its keys. Such requests normally
@@ -137,7 +139,10 @@ impl TwoPhase {
             let mut locked = Vec::new();
             let mut busy = None;
             for key in keys {
-                match self.lock_table().try_lock(start_ts, key)? {
+                match self
+                    .lock_table()
+                    .try_lock(start_ts, key, ilmenite_store::LockKind::Exclusive)?
+                {
                     TryLock::New => holds.add(key.clone()),
                     // The transaction already holds the key in the lock table. That counts only if the key
                     // also has a prewrite or pessimistic lock in `LockIndex`. Otherwise another request of

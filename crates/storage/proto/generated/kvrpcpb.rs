@@ -48,7 +48,7 @@ pub struct ResourceControlContext {
     #[prost(string, tag = "1")]
     pub resource_group_name: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LockInfo {
     #[prost(bytes = "bytes", tag = "1")]
     pub primary_lock: ::prost::bytes::Bytes,
@@ -75,6 +75,9 @@ pub struct LockInfo {
     pub secondaries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(uint64, tag = "11")]
     pub duration_to_last_update_ms: u64,
+    /// The holders of a shared lock. If `lock_type` is SharedLock, only this field and `key` are set.
+    #[prost(message, repeated, tag = "12")]
+    pub shared_lock_infos: ::prost::alloc::vec::Vec<LockInfo>,
 }
 /// An error about a key. Exactly one field is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -232,7 +235,7 @@ pub struct AssertionFailed {
     #[prost(uint64, tag = "5")]
     pub existing_commit_ts: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PrimaryMismatch {
     #[prost(message, optional, tag = "1")]
     pub lock_info: ::core::option::Option<LockInfo>,

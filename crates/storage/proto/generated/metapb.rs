@@ -34,6 +34,9 @@ pub struct Store {
     pub peer_address: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub status_address: ::prost::alloc::string::String,
+    /// The source revision of the store's program.
+    #[prost(string, tag = "8")]
+    pub git_hash: ::prost::alloc::string::String,
     /// The start time of the store, in seconds since the Unix epoch.
     #[prost(int64, tag = "9")]
     pub start_timestamp: i64,

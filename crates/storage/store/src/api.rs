@@ -14,8 +14,8 @@ use ilmenite_base::json_codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, PendingIngests, RangeRead,
-    Result, SpillSupport,
+    ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, LockRequest, LockedKeys,
+    PendingIngests, RangeLockRequest, RangeRead, Result, SpillSupport,
 };
 
 /// An MVCC timestamp in TiDB's format: `(milliseconds since 1970 << 18) | logical counter`.
@@ -266,23 +266,6 @@ pub struct CommitRequest {
     pub publishes: Option<Timestamp>,
 }
 
-#[derive(Debug, Clone)]
-pub struct LockRequest {
-    pub start_ts: Timestamp,
-    pub keys: Vec<Bytes>,
-    /// A version newer than this timestamp causes a `WriteConflict`, after which the statement retries with a
-    /// newer timestamp.
-    pub for_update_ts: Timestamp,
-    /// The maximum time to wait for other lock holders. Zero means NOWAIT.
-    pub wait: Duration,
-    /// Whether to take shared locks, which block writers but not other shared lockers. An engine without
-    /// shared locks takes exclusive ones.
-    pub shared: bool,
-    /// Whether to keep the locks after a `WriteConflict`, if the engine supports it. This prevents a retrying
-    /// statement from being starved by transactions that lock fewer keys.
-    pub keep_on_conflict: bool,
-}
-
 /// A callback that receives the error that is stalling an operation, and `None` when the operation makes
 /// progress again.
 pub type StallCallback = Arc<dyn Fn(Option<&Error>) + Send + Sync>;
@@ -477,14 +460,28 @@ pub trait Store: Send + Sync + 'static {
     /// Locks all `keys` or none of them (except with `keep_on_conflict`), and returns their latest values in
     /// order. Keys that the transaction already holds do not conflict. Waiters are served in order, and
     /// deadlocks are detected.
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>>;
+    async fn lock(&self, request: LockRequest) -> Result<LockedKeys>;
 
-    /// Returns whether the engine honours `LockRequest::shared`.
+    /// Returns the first key in scan order for which the request would have to wait, and locks nothing in
+    /// that case. The caller waits by locking the returned key, and then asks again.
+    ///
+    /// Every uncommitted write of another transaction that has locked its key is a conflict. Without
+    /// `acquire`, an engine may overlook shared locks, and may return a key whose lock has expired.
+    async fn lock_range(&self, _request: &RangeLockRequest<'_>) -> Result<Option<Bytes>> {
+        Err(Error::Bug("this store does not support locking scans".into()))
+    }
+
+    /// Returns whether the engine honours `RangeLockRequest::acquire`.
+    fn has_range_locks(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the engine honours `LockKind::Shared`.
     fn has_shared_locks(&self) -> bool {
         false
     }
 
-    /// Releases the locks on `keys`, as after a statement rollback. With `None`, releases all locks and ends
+    /// Releases the locks on `keys`, but no range locks. With `None`, releases all locks and ends
     /// the transaction. Once that succeeds, a commit that returned `Undetermined` has either taken effect or
     /// never will.
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()>;

@@ -7,8 +7,11 @@ pub mod basic;
 pub mod changes;
 pub mod checks;
 pub mod concurrent;
+pub mod lock_ranges;
+pub mod locker;
 pub mod locks;
 pub mod reads;
+pub mod shared_locks;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,7 +43,17 @@ macro_rules! conformance_tests {
             locks: locks_return_the_newest_values lock_acquires_all_keys_or_none lock_wait_times_out_on_schedule a_waiter_gets_the_lock
                 cancelled_lock_wait_leaves_no_locks deadlocks_are_found commits_conflict_with_locks
                 locked_key_commits_despite_versions_newer_than_start_ts unlock_releases_only_the_given_keys
-                lock_records_hide_ingests_only_if_the_engine_reports_them,
+                lock_records_hide_ingests_only_if_the_engine_reports_them
+                lock_reports_only_new_keys_as_acquired locks_on_the_latest_version_serialize_increments
+                first_lock_can_be_released_before_the_others nowait_ignores_committed_transactions
+                blind_writes_and_shared_locks_never_hide_an_ingest,
+            shared_locks: shared_locks_block_only_writers refused_nowait_writer_does_not_block_readers
+                waiting_writer_blocks_later_readers exclusive_lock_covers_a_shared_request
+                failed_upgrade_keeps_the_shared_lock only_holder_upgrades_ahead_of_a_waiting_writer
+                two_upgrades_are_a_deadlock deadlock_through_one_of_several_holders_is_found
+                commit_upgrades_the_shared_lock_of_a_written_key concurrent_upgrades_lose_no_update,
+            lock_ranges: range_request_finds_the_first_lock_in_scan_order range_request_passes_many_own_locks
+                range_lock_blocks_inserts,
             reads: commit_fails_only_if_a_read_range_has_changed
                 concurrent_inserts_into_a_validated_range_are_serial,
         );

@@ -4,7 +4,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_base::memory::MemoryExhausted;
 use thiserror::Error;
 
-use crate::Timestamp;
+use crate::{LockWait, Timestamp};
 
 #[derive(Debug, Clone, Error)]
 pub enum Error {
@@ -26,7 +26,12 @@ pub enum Error {
     #[error("precondition failed: the guarded key has changed")]
     PreconditionFailed { key: Vec<u8> },
     #[error("deadlock found when trying to get lock")]
-    Deadlock { key: Vec<u8>, waiting_for: Timestamp },
+    Deadlock {
+        key: Vec<u8>,
+        waiting_for: Timestamp,
+        /// The waits that form the cycle, starting with the victim's. It is empty if the engine does not report them.
+        cycle: Vec<LockWait>,
+    },
     #[error("lock wait timeout exceeded")]
     LockTimeout { key: Vec<u8>, holder: Timestamp },
     #[error("the key is locked and NOWAIT was specified")]

@@ -3,7 +3,8 @@
 //!
 //! - [`Store`] is the trait that every engine implements. Some engines also implement [`PendingIngests`] or
 //!   [`Coprocessor`].
-//! - [`Transaction`] provides buffered writes, locks and savepoints over any engine.
+//! - [`Transaction`] provides buffered writes, locks and savepoints over any engine. Its [`Locker`] lets
+//!   scans take locks while the statement writes.
 //! - [`ChangeFeed`] streams committed changes in commit order.
 //! - [`SpillDir`] holds the node's temporary files, including those of large transactions.
 //! - [`ReadLog`] records what a transaction reads, and [`validate_reads`] checks it at the commit.
@@ -24,7 +25,7 @@ mod coprocessor;
 mod digest;
 mod error;
 pub mod format;
-mod lock_observer;
+mod lock;
 pub mod lock_records;
 pub mod memory;
 mod multi_range_read;
@@ -47,11 +48,17 @@ pub use coprocessor::{
 };
 pub use digest::{EntryDigest, entry_hash};
 pub use error::{Error, Result};
-pub use lock_observer::LockObserver;
+pub use lock::{
+    DeadlockCost, GapWait, LockKind, LockObserver, LockRequest, LockWait, LockedKeys, RangeLockRequest,
+};
 pub use multi_range_read::read_first_ranges;
 pub use pending_ingest::{IngestConflict, PendingIngestScan, PendingIngests};
 pub use read_log::{ReadLog, ReadRecorder, ReadRole};
 pub use scan_diff::{KeyChange, ScanDiff};
-pub use spill::{FallibleIter, SpillDir, SpillFile, SpillSupport, SpilledLocks, SpilledWrites, join_sorted};
-pub use txn::{CommitOptions, ReadMark, Savepoint, SuspendedStatement, Transaction, TxnMode, run_txn};
+pub use spill::{
+    FallibleIter, HeldLock, SpillDir, SpillFile, SpillSupport, SpilledLocks, SpilledWrites, join_sorted,
+};
+pub use txn::{
+    CommitOptions, Locker, ReadMark, Savepoint, SuspendedStatement, Transaction, TxnMode, run_txn,
+};
 pub use validation::{RangeRead, RowPredicate, SnapshotSource, validate_reads};

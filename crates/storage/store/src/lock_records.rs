@@ -9,7 +9,7 @@
 //! therefore skipped: always if the key had no value, and otherwise once the Put is `SEEK_BOUND` records
 //! away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -41,6 +41,8 @@ pub struct LockRecords {
     /// For each locked key, the holder's start timestamp and a pointer to the key's last change before it was
     /// locked.
     held: BTreeMap<Bytes, (Timestamp, LastChange)>,
+    /// The keys that each transaction has prewritten without a value.
+    prewritten: BTreeMap<Timestamp, BTreeSet<Bytes>>,
     /// Each key's Lock records by commit timestamp, oldest first.
     committed: BTreeMap<Bytes, Vec<(Timestamp, LastChange)>>,
 }
@@ -72,6 +74,19 @@ impl LockRecords {
         if self.held.get(key).is_some_and(|(holder, _)| *holder == start_ts) {
             self.held.remove(key);
         }
+    }
+
+    /// Records that a locked key was prewritten without a value.
+    pub fn prewrite(&mut self, key: &Bytes, start_ts: Timestamp) {
+        self.prewritten.entry(start_ts).or_default().insert(key.clone());
+    }
+
+    /// Works like `commit`, but only the keys that were passed to `prewrite` get Lock records.
+    pub fn commit_prewritten(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
+        let prewritten = self.prewritten.remove(&start_ts).unwrap_or_default();
+        self.held
+            .retain(|key, (holder, _)| *holder != start_ts || prewritten.contains(key));
+        self.commit(start_ts, commit_ts);
     }
 
     /// Turns the locks that the transaction still holds into Lock records.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 use crate::lock_records::{LockRecords, NewestChange};
 use crate::{
-    Check, CommitRequest, Error, KeyChange, KeyRange, LockRequest, Mutation, Precondition, RangeRead, Result,
-    ScanOptions, Timestamp,
+    Check, CommitRequest, Error, KeyChange, KeyRange, LockKind, LockRequest, LockedKeys, Mutation,
+    Precondition, RangeRead, Result, ScanOptions, Timestamp,
 };
 
 /// The versions of a key, newest first. A `None` value is a delete marker.
@@ -152,7 +152,7 @@ impl MemoryStoreModel {
     }
 
     /// Locks all requested keys or none, and returns their latest values.
-    pub fn lock(&mut self, request: &LockRequest) -> Result<Vec<Option<Bytes>>, LockRefusal> {
+    pub fn lock(&mut self, request: &LockRequest) -> Result<LockedKeys, LockRefusal> {
         let me = request.start_ts;
         for key in &request.keys {
             if let Some(holder) = self.locks.get(key).filter(|holder| **holder != me) {
@@ -164,9 +164,15 @@ impl MemoryStoreModel {
             let newest = self.newest_ts(key);
             (newest > request.for_update_ts).then(|| conflict(key, request.for_update_ts, newest))
         });
+        let mut acquired = Vec::new();
         if newer.is_none() || request.keep_on_conflict {
             for key in &request.keys {
-                self.locks.insert(key.clone(), me);
+                if self.locks.insert(key.clone(), me).is_none() {
+                    acquired.push(key.clone());
+                }
+                if request.kind == LockKind::BlindWrite {
+                    continue;
+                }
                 let newest = NewestChange {
                     commit_ts: self.newest_ts(key),
                     has_value: self.newest(key).is_some(),
@@ -179,7 +185,8 @@ impl MemoryStoreModel {
         if let Some(newer) = newer {
             return Err(LockRefusal::Conflict(newer));
         }
-        Ok(request.keys.iter().map(|key| self.newest(key)).collect())
+        let values = request.keys.iter().map(|key| self.newest(key)).collect();
+        Ok(LockedKeys { values, acquired })
     }
 
     pub fn unlock(&mut self, start_ts: Timestamp, keys: Option<&[Bytes]>) {

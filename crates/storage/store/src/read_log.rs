@@ -22,44 +22,30 @@ pub(crate) const TABLE_PREFIX_BYTES: usize = 11;
 /// The reason for recording a read, which determines how the read is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReadRole {
-    /// A read of a SERIALIZABLE transaction. Any change fails the commit.
+    /// The rows are not locked, so any change fails the commit.
     Strict,
-    /// A locking read whose result is a statement about all rows in the range, such as "there are none" or
-    /// their sum. A phantom fails the commit.
-    Summary,
-    /// Any other locking read.
-    Locking,
-    /// A read of rows from which a statement computes the rows that it writes.
-    Source,
-    /// The search for the rows that a statement updates or deletes.
-    Search,
+    /// Locks or write conflicts protect the rows that the read found, so only a phantom fails the commit.
+    Phantoms,
 }
 
-#[derive(Clone)]
-pub(crate) struct LoggedRead {
-    pub role: ReadRole,
-    pub read: RangeRead,
-}
-
-impl LoggedRead {
-    /// Extends this read to cover `next`, which does not start before it. Returns `false` if the two reads
+impl RangeRead {
+    /// Extends this read to cover `other`, which does not start before it. Returns `false` if the two reads
     /// must stay separate.
-    fn absorb(&mut self, next: &LoggedRead) -> bool {
-        let (own, other) = (&mut self.read, &next.read);
+    fn absorb(&mut self, other: &RangeRead) -> bool {
         // Validating a read from an earlier timestamp than its own misses a value that changed and changed
-        // back. Only SERIALIZABLE has to exclude that.
-        if self.role != next.role
-            || (self.role == ReadRole::Strict && own.ts != other.ts)
-            || own.range.start.get(..TABLE_PREFIX_BYTES) != other.range.start.get(..TABLE_PREFIX_BYTES)
+        // back. Only a strict read has to exclude that.
+        if self.only_phantoms != other.only_phantoms
+            || (!self.only_phantoms && self.ts != other.ts)
+            || self.range.start.get(..TABLE_PREFIX_BYTES) != other.range.start.get(..TABLE_PREFIX_BYTES)
         {
             return false;
         }
-        if !own.range.end.is_empty() && (other.range.end.is_empty() || other.range.end > own.range.end) {
-            own.range.end = other.range.end.clone();
+        if !self.range.end.is_empty() && (other.range.end.is_empty() || other.range.end > self.range.end) {
+            self.range.end = other.range.end.clone();
         }
-        own.ts = own.ts.min(other.ts);
-        if !matches!((&own.predicate, &other.predicate), (Some(a), Some(b)) if Arc::ptr_eq(a, b)) {
-            own.predicate = None;
+        self.ts = self.ts.min(other.ts);
+        if !matches!((&self.predicate, &other.predicate), (Some(a), Some(b)) if Arc::ptr_eq(a, b)) {
+            self.predicate = None;
         }
         true
     }
@@ -67,7 +53,7 @@ impl LoggedRead {
 
 #[derive(Default)]
 pub(crate) struct ReadList {
-    pub reads: Vec<LoggedRead>,
+    pub reads: Vec<RangeRead>,
     /// The number of reads that remained after the last merge.
     merged: usize,
     /// The number of merges so far. A merge reorders the reads.
@@ -77,7 +63,7 @@ pub(crate) struct ReadList {
 }
 
 impl ReadList {
-    fn push(&mut self, read: LoggedRead) {
+    fn push(&mut self, read: RangeRead) {
         self.reads.push(read);
         if self.reads.len() >= MERGE_AT.max(2 * self.merged) {
             self.merge();
@@ -87,12 +73,9 @@ impl ReadList {
     /// Merges pairs of neighbouring reads, which halves their number at best.
     #[cold]
     fn merge(&mut self) {
-        let group = |logged: &LoggedRead| {
-            let is_strict = logged.role == ReadRole::Strict;
-            (logged.role, is_strict.then_some(logged.read.ts))
-        };
+        let group = |read: &RangeRead| (!read.only_phantoms).then_some(read.ts);
         self.reads
-            .sort_by(|a, b| (group(a), &a.read.range.start).cmp(&(group(b), &b.read.range.start)));
+            .sort_by(|a, b| (group(a), &a.range.start).cmp(&(group(b), &b.range.start)));
         let mut has_absorbed = false;
         self.reads.dedup_by(|next, kept| {
             has_absorbed = !has_absorbed && kept.absorb(next);
@@ -123,7 +106,7 @@ impl ReadLists {
     }
 
     /// Removes and returns all reads. Fails if some could not be recorded.
-    pub(crate) fn take(&mut self) -> Result<Vec<LoggedRead>> {
+    pub(crate) fn take(&mut self) -> Result<Vec<RangeRead>> {
         self.keep_current();
         match std::mem::take(&mut self.earlier) {
             list if list.overflowed => Err(Error::Invalid(format!(
@@ -154,15 +137,6 @@ impl ReadLog {
             predicate,
         }
     }
-
-    /// Changes the role of the current statement's reads, when its result shows what they were used for.
-    pub fn change_role(&self, from: ReadRole, to: ReadRole) {
-        for logged in &mut self.0.lock().current.reads {
-            if logged.role == from {
-                logged.role = to;
-            }
-        }
-    }
 }
 
 /// Adds reads with the same role, timestamp and predicate to a [`ReadLog`].
@@ -182,12 +156,9 @@ impl ReadRecorder {
                 range,
                 ts: self.ts,
                 predicate: self.predicate.clone(),
-                only_phantoms: false,
+                only_phantoms: self.role == ReadRole::Phantoms,
             };
-            lists.current.push(LoggedRead {
-                role: self.role,
-                read,
-            });
+            lists.current.push(read);
         }
     }
 
@@ -272,7 +243,7 @@ mod tests {
         for row in (0..rows).step_by(9973) {
             let (table, ts) = place(row);
             let (read_key, other_key) = (key(table, row), key(2, row));
-            let mut all = reads.iter().map(|logged| &logged.read);
+            let mut all = reads.iter();
             assert!(!all.clone().any(|read| read.range.contains(&other_key)));
             assert!(all.any(|read| read.ts == ts && read.range.contains(&read_key)));
         }

@@ -22,6 +22,6 @@ mod write;
 pub use commit::{SpillSupport, SpilledWrites};
 pub use directory::{SpillDir, SpillFile};
 pub use join::{FallibleIter, join_sorted};
-pub use locks::SpilledLocks;
+pub use locks::{HeldLock, SpilledLocks};
 pub(crate) use run_set::{MergedRuns, RunSet};
 pub(crate) use write::Write;

@@ -2,7 +2,8 @@
 //! outgrows its buffer moves its writes into the store (`staging`) or to the node's disk (`spilling`),
 //! depending on the engine.
 
-mod locked_row;
+mod locker;
+mod locking;
 mod merged_scan;
 mod nesting;
 mod point_reads;
@@ -16,6 +17,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::ops::Bound;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -23,19 +25,19 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::RetryPolicy;
 
-use locked_row::LockedRow;
 use merged_scan::{MergedScan, Overlay};
 use read_checks::ReadTracking;
 use snapshot_corrections::SnapshotCorrections;
 use spilling::SpillState;
 use staging::{ROOM_BYTES, StagingState};
 
+pub use locker::Locker;
 pub use nesting::{ReadMark, SuspendedStatement};
 
 use crate::spill::{RunSet, Write};
 use crate::{
-    Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, LockObserver, LockRequest, Precondition,
-    Result, Scan, ScanOptions, StoreRef, Timestamp,
+    Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, Precondition, Result, Scan, ScanOptions,
+    StoreRef, Timestamp,
 };
 
 /// The default limit on a transaction's buffered keys and values, the same as TiDB's.
@@ -64,6 +66,7 @@ pub struct CommitOptions {
 pub struct Savepoint {
     undo: usize,
     preconditions: usize,
+    write_locks: usize,
     /// The number of times that the buffer had been staged or spilled when the savepoint was taken.
     times: usize,
     /// The epoch of the first writes after the savepoint.
@@ -84,6 +87,8 @@ pub struct Transaction {
     writes: BTreeMap<Bytes, Write>,
     preconditions: Vec<Precondition>,
     undo: Vec<Undo>,
+    /// The keys from `note_write_locks` since the oldest savepoint.
+    write_locks: Vec<Bytes>,
     /// The number of savepoints and spills so far. Within an epoch, only the first write to a key needs an
     /// undo record.
     epoch: u64,
@@ -97,10 +102,9 @@ pub struct Transaction {
     limit_bytes: usize,
     large: StagingState,
     spill: SpillState,
-    locked_row: Option<LockedRow>,
+    locker: Arc<Locker>,
     /// The values that `prefetch` read at the start timestamp.
     prefetched: HashMap<Bytes, Option<Bytes>>,
-    lock_observer: Option<Box<dyn LockObserver>>,
     reads: ReadTracking,
     /// Key ranges whose writes are visible only to this transaction and never reach the store.
     private: Vec<KeyRange>,
@@ -120,6 +124,7 @@ impl Transaction {
             writes: BTreeMap::new(),
             preconditions: Vec::new(),
             undo: Vec::new(),
+            write_locks: Vec::new(),
             epoch: 0,
             oldest_savepoint: None,
             notes_undo: false,
@@ -128,9 +133,8 @@ impl Transaction {
             limit_bytes: DEFAULT_LIMIT_BYTES,
             large: StagingState::default(),
             spill: SpillState::default(),
-            locked_row: None,
+            locker: Arc::new(Locker::new(store.clone(), start_ts)),
             prefetched: HashMap::new(),
-            lock_observer: None,
             reads: ReadTracking::default(),
             private: Vec::new(),
             publishes: None,
@@ -139,13 +143,13 @@ impl Transaction {
         })
     }
 
-    /// Sends the lock requests through the observer that `create` returns, unless there already is one.
-    pub fn observe_locks(&mut self, create: impl FnOnce() -> Box<dyn LockObserver>) {
-        self.lock_observer.get_or_insert_with(create);
-    }
-
     pub fn mode(&self) -> TxnMode {
         self.mode
+    }
+
+    /// Makes a transaction that has not been used yet pessimistic.
+    pub fn set_pessimistic(&mut self) {
+        self.mode = TxnMode::Pessimistic;
     }
 
     /// Returns the start timestamp, which identifies the transaction and is its default read snapshot.
@@ -267,89 +271,6 @@ impl Transaction {
         self.private.iter().any(|range| range.contains(key))
     }
 
-    /// Locks all keys or none, and returns their latest values overlaid with the transaction's own writes.
-    pub async fn lock(
-        &mut self,
-        keys: Vec<Bytes>,
-        for_update_ts: Timestamp,
-        wait: Duration,
-    ) -> Result<Vec<Option<Bytes>>> {
-        self.lock_as(keys, for_update_ts, wait, false).await
-    }
-
-    /// Takes shared locks, which block writers but not other shared lockers. The keys stay unchanged until
-    /// the transaction ends, even in optimistic mode.
-    pub async fn lock_shared(
-        &mut self,
-        keys: Vec<Bytes>,
-        for_update_ts: Timestamp,
-        wait: Duration,
-    ) -> Result<Vec<Option<Bytes>>> {
-        self.lock_as(keys, for_update_ts, wait, true).await
-    }
-
-    async fn lock_as(
-        &mut self,
-        keys: Vec<Bytes>,
-        for_update_ts: Timestamp,
-        wait: Duration,
-        shared: bool,
-    ) -> Result<Vec<Option<Bytes>>> {
-        self.make_room_for_locks(&keys).await?;
-        if !self.private.is_empty() && keys.iter().any(|key| self.is_private(key)) {
-            let others = keys.iter().filter(|key| !self.is_private(key)).cloned().collect();
-            let others = self.lock_in_store(others, for_update_ts, wait, shared).await?;
-            let mut others = others.into_iter();
-            let value = |key: &Bytes| match self.is_private(key) {
-                true => self.written(key).map(Option::flatten),
-                false => Ok(others.next().flatten()),
-            };
-            return keys.iter().map(value).collect();
-        }
-        self.lock_in_store(keys, for_update_ts, wait, shared).await
-    }
-
-    async fn lock_new(
-        &self,
-        keys: Vec<Bytes>,
-        for_update_ts: Timestamp,
-        wait: Duration,
-        shared: bool,
-    ) -> Result<Vec<Option<Bytes>>> {
-        // Fast path for loading rows in key order: one range lookup shows that none of the keys is buffered.
-        let has_none = match (keys.iter().min(), keys.iter().max()) {
-            (Some(first), Some(last)) if first < last => {
-                self.writes.range::<Bytes, _>(first..=last).next().is_none()
-            }
-            _ => false,
-        };
-        let mut own = Vec::with_capacity(keys.len());
-        for key in &keys {
-            own.push(match has_none {
-                true => self.spill.runs.get(key)?,
-                false => self.written(key)?,
-            });
-        }
-        self.note_locked(&keys);
-        let request = LockRequest {
-            start_ts: self.start_ts,
-            keys,
-            for_update_ts,
-            wait,
-            shared,
-            keep_on_conflict: self.mode == TxnMode::Pessimistic,
-        };
-        let newest = match &self.lock_observer {
-            Some(observer) => observer.lock(&*self.store, request).await?,
-            None => self.store.lock(request).await?,
-        };
-        Ok(newest
-            .into_iter()
-            .zip(own)
-            .map(|(newest, own)| own.unwrap_or(newest))
-            .collect())
-    }
-
     pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>, check: Check) -> Result<()> {
         self.write(key.into(), Some(value.into()), check)
     }
@@ -368,12 +289,7 @@ impl Transaction {
             snapshot.note(&key);
         }
         let epoch = self.epoch;
-        let write = Write {
-            value,
-            check,
-            epoch,
-            inserted: self.reads.inserting,
-        };
+        let write = Write { value, check, epoch };
         match self.writes.entry(key) {
             Entry::Vacant(entry) => {
                 if self.notes_undo {
@@ -407,6 +323,7 @@ impl Transaction {
         Savepoint {
             undo: self.undo.len(),
             preconditions: self.preconditions.len(),
+            write_locks: self.write_locks.len(),
             times: self.large.times,
             epoch: self.epoch,
         }
@@ -470,6 +387,7 @@ impl Transaction {
 
     fn drop_undo(&mut self) {
         self.oldest_savepoint = None;
+        self.write_locks.clear();
         let kept: usize = self
             .undo
             .drain(..)

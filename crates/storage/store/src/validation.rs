@@ -1,4 +1,4 @@
-//! Validates a transaction's reads at its commit timestamp, which is how SERIALIZABLE is implemented.
+//! Validates a transaction's reads at its commit timestamp, in place of locks that it could not take.
 //!
 //! A transaction records the key ranges that it reads, with the timestamp of each read (see `read_log`).
 //! `Store::commit` succeeds only if each range has the same contents at the commit timestamp as it had when
@@ -16,8 +16,8 @@
 //! - **A transaction that only reads one snapshot** runs at that snapshot. It sees exactly the transactions
 //!   with earlier commit timestamps, which are a prefix of the serial order. It needs no validation and never
 //!   fails. An autocommit `SELECT` is such a transaction.
-//! - **A transaction that locks rows but writes nothing** reads at several timestamps. It is validated at a
-//!   fresh timestamp while it still holds its locks, and runs at that timestamp.
+//! - **A transaction that locks rows but writes nothing** reads at several timestamps. It is validated at
+//!   the last of them while it still holds its locks, and runs at that timestamp.
 //!
 //! Validation compares values, not versions. A key that changed and then changed back passes, which is
 //! correct because only the state at C matters. Nothing is asked of other transactions, so the guarantee also
@@ -120,20 +120,6 @@ pub async fn validate_reads<S: SnapshotSource + ?Sized>(
     reads: &[RangeRead],
     ts: Timestamp,
 ) -> Result<()> {
-    match changed_keys(source, reads, ts, 1).await?.pop() {
-        Some((key, _)) => Err(Error::SerializationFailure { key: key.to_vec() }),
-        None => Ok(()),
-    }
-}
-
-/// Returns the keys that make a read's result different at `ts`, each with the timestamp of that read. The
-/// search stops when it has found at least `enough` keys.
-pub(crate) async fn changed_keys<S: SnapshotSource + ?Sized>(
-    source: &S,
-    reads: &[RangeRead],
-    ts: Timestamp,
-    enough: usize,
-) -> Result<Vec<(Bytes, Timestamp)>> {
     let mut sorted: Vec<&RangeRead> = reads.iter().filter(|read| read.ts != ts).collect();
     sorted.sort_by_key(|read| (read.range.is_point(), read.ts));
     // A group is either one range, or single keys that were read at the same timestamp.
@@ -141,47 +127,35 @@ pub(crate) async fn changed_keys<S: SnapshotSource + ?Sized>(
         .chunk_by(|a, b| a.range.is_point() && a.ts == b.ts)
         .flat_map(|group| group.chunks(KEYS_PER_REQUEST))
         .collect();
-    let mut changed = Vec::new();
     for groups in groups.chunks(CONCURRENCY) {
         let mut comparisons = Vec::with_capacity(groups.len());
         for group in groups {
-            comparisons.push(compare(source, group, ts, enough));
+            comparisons.push(compare(source, group, ts));
         }
-        let found = try_join_all(comparisons).await?;
-        changed.extend(found.into_iter().flatten());
-        if changed.len() >= enough {
-            break;
-        }
+        try_join_all(comparisons).await?;
     }
-    Ok(changed)
+    Ok(())
 }
 
-async fn compare<S: SnapshotSource + ?Sized>(
-    source: &S,
-    group: &[&RangeRead],
-    ts: Timestamp,
-    enough: usize,
-) -> Result<Vec<(Bytes, Timestamp)>> {
-    let (first, mut changed) = (group[0], Vec::new());
+async fn compare<S: SnapshotSource + ?Sized>(source: &S, group: &[&RangeRead], ts: Timestamp) -> Result<()> {
+    let first = group[0];
+    let changed = |key: Bytes| Err(Error::SerializationFailure { key: key.to_vec() });
     if first.range.is_point() {
         let keys: Vec<Bytes> = group.iter().map(|read| read.range.start.clone()).collect();
         let (old, new) = try_join(source.values(&keys, first.ts), source.values(&keys, ts)).await?;
         for (at, key) in keys.into_iter().enumerate() {
             if group[at].is_changed_by(&key, old[at].as_deref(), new[at].as_deref()) {
-                changed.push((key, first.ts));
+                return changed(key);
             }
         }
-        return Ok(changed);
+        return Ok(());
     }
     let old = source.pairs(first.range.clone(), first.ts)?;
     let mut diff = ScanDiff::new(old, source.pairs(first.range.clone(), ts)?);
-    while changed.len() < enough {
-        let Some(change) = diff.next_change().await? else {
-            break;
-        };
+    while let Some(change) = diff.next_change().await? {
         if first.is_changed_by(&change.key, change.old.as_deref(), change.new.as_deref()) {
-            changed.push((change.key, first.ts));
+            return changed(change.key);
         }
     }
-    Ok(changed)
+    Ok(())
 }

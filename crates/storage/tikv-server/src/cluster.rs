@@ -133,6 +133,8 @@ impl Cluster {
             version: VERSION.into(),
             peer_address: self.options.address.clone(),
             status_address: String::new(),
+            // Clients use shared locks only if this field is set, because earlier releases lack both.
+            git_hash: concat!("ilmenite-", env!("CARGO_PKG_VERSION")).into(),
             start_timestamp: self.started,
             last_heartbeat: clock::since_epoch().as_nanos() as i64,
             node_state: metapb::NodeState::Serving.into(),

@@ -7,7 +7,7 @@ use ahash::RandomState;
 use bytes::Bytes;
 use ilmenite_embedded::twophase::{
     Assertion, ConflictReason, LockInfo, LockKind, LockWait, Op, PessimisticAction, Prewrite,
-    PrewriteMutation, ReadOptions, TxnError,
+    PrewriteMutation, ReadOptions, SharedLock, TxnError,
 };
 use ilmenite_proto::kvrpcpb::{self, KeyError};
 use ilmenite_proto::{deadlock, errorpb};
@@ -38,6 +38,38 @@ pub(crate) fn lock_info(info: LockInfo) -> kvrpcpb::LockInfo {
         txn_size: lock.txn_size,
         lock_for_update_ts: lock.for_update_ts.0,
         min_commit_ts: lock.min_commit_ts.0,
+        ..Default::default()
+    }
+}
+
+pub(crate) fn shared_lock_info(shared: SharedLock) -> kvrpcpb::LockInfo {
+    let key = shared.key;
+    let holder = |lock| {
+        lock_info(LockInfo {
+            key: key.clone(),
+            lock,
+        })
+    };
+    kvrpcpb::LockInfo {
+        lock_type: kvrpcpb::Op::SharedLock.into(),
+        shared_lock_infos: shared.holders.into_iter().map(holder).collect(),
+        key,
+        ..Default::default()
+    }
+}
+
+fn locked(lock: kvrpcpb::LockInfo) -> KeyError {
+    KeyError {
+        locked: Some(lock),
+        ..Default::default()
+    }
+}
+
+fn primary_mismatch(lock: kvrpcpb::LockInfo) -> KeyError {
+    KeyError {
+        primary_mismatch: Some(kvrpcpb::PrimaryMismatch {
+            lock_info: Some(lock),
+        }),
         ..Default::default()
     }
 }
@@ -93,10 +125,8 @@ pub(crate) fn error_text(e: TxnError) -> RegionResult<String> {
 pub(crate) fn key_error(e: TxnError) -> RegionResult<Box<KeyError>> {
     let text = e.to_string();
     let error = match e {
-        TxnError::Locked(info) => KeyError {
-            locked: Some(lock_info(*info)),
-            ..Default::default()
-        },
+        TxnError::Locked(info) => locked(lock_info(*info)),
+        TxnError::SharedLocked(shared) => locked(shared_lock_info(shared)),
         TxnError::WriteConflict {
             key,
             start_ts,
@@ -159,12 +189,8 @@ pub(crate) fn key_error(e: TxnError) -> RegionResult<Box<KeyError>> {
             }),
             ..Default::default()
         },
-        TxnError::PrimaryMismatch(info) => KeyError {
-            primary_mismatch: Some(kvrpcpb::PrimaryMismatch {
-                lock_info: Some(lock_info(*info)),
-            }),
-            ..Default::default()
-        },
+        TxnError::PrimaryMismatch(info) => primary_mismatch(lock_info(*info)),
+        TxnError::PrimaryIsShared(shared) => primary_mismatch(shared_lock_info(shared)),
         TxnError::AssertionFailed {
             key,
             start_ts,

@@ -47,14 +47,17 @@ impl LockRecordModel {
     /// leave such a record.
     pub(crate) fn prewritten(&self, request: &PrewriteRequest) {
         self.update(|records| {
-            for written in request.mutations.iter().filter(|m| m.op() != Op::Lock) {
-                records.release(&written.key, Timestamp(request.start_version));
+            for m in &request.mutations {
+                match m.op() {
+                    Op::Lock => records.prewrite(&m.key, Timestamp(request.start_version)),
+                    _ => records.release(&m.key, Timestamp(request.start_version)),
+                }
             }
         });
     }
 
     pub(crate) fn committed(&self, start_ts: u64, commit_ts: Timestamp) {
-        self.update(|records| records.commit(Timestamp(start_ts), commit_ts));
+        self.update(|records| records.commit_prewritten(Timestamp(start_ts), commit_ts));
     }
 
     /// Returns the stale value that TiKV would read at `ts` because a Lock record hides an ingested version,

@@ -4,9 +4,10 @@
 //! **Checks** are mapped to TiKV's prewrite checks. A key that the transaction has locked must still hold
 //! that lock (`DO_PESSIMISTIC_CHECK`). For other keys, `Unchanged` is the optimistic conflict check against
 //! the start timestamp, `None` skips that check (`SKIP_PESSIMISTIC_CHECK`, which makes the transaction count
-//! as pessimistic), and `MustNotExist` becomes an `Insert`. Keys that are locked but not written are
+//! as pessimistic), and `MustNotExist` becomes an `Insert`. Keys with an exclusive lock but no write are
 //! prewritten as `Op::Lock`, so that a lock lost by the store is detected. They become Lock records, which
-//! hide versions ingested later at an older timestamp; see `Store::keys_leaving_lock_records`.
+//! hide versions ingested later at an older timestamp; see `Store::keys_leaving_lock_records`. Shared locks
+//! (see `lock::shared`) and the locks of undone blind writes are released after the commit instead.
 //!
 //! **The primary key is always a checked key.** TiKV does not look for the transaction's own Rollback record
 //! on a key that skips the check. A late prewrite could therefore lock such a primary key after the
@@ -70,7 +71,9 @@ mod phases;
 mod plan;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use ilmenite_store::{CommitRequest, Error, LeaseEnd, Result, SpilledWrites, Timestamp};
 
 use crate::lock::Engine;
@@ -78,6 +81,9 @@ use crate::metrics::METRICS;
 use crate::registry::Txn;
 use check::{check_not_too_late, check_reads, check_required};
 use plan::{CommitPlan, dedicated_primary};
+
+/// The maximum time by which releasing the unwritten locks delays the result of a commit.
+const RELEASE_WAIT: Duration = Duration::from_secs(3);
 
 impl Engine {
     pub(crate) async fn commit(self: &Arc<Self>, request: CommitRequest) -> Result<Timestamp> {
@@ -121,12 +127,15 @@ impl Engine {
         spilled: Option<SpilledWrites>,
     ) -> Result<Timestamp> {
         // `now` must be later than every commit acknowledged before this commit was requested. With
-        // `is_autocommit` (as in autocommit), the start timestamp already meets that condition. A transaction
-        // that holds locks still needs a fresh timestamp, because `now` must not be older than any write to
-        // its unlocked keys since it started.
-        let now = match request.is_autocommit && txn.locks.lock().keys.is_empty() {
-            true => txn.start_ts,
-            false => self.cluster.timestamp().await?,
+        // `is_autocommit`, the start timestamp already meets that condition. If the transaction holds locks,
+        // `now` must also not be older than any write to its keys. For a locked key, this node has received
+        // such a timestamp already.
+        let now = match request.is_autocommit {
+            true if txn.locks.lock().keys.is_empty() => txn.start_ts,
+            true if spilled.is_none() && uses_only_locked_keys(txn, &request) => {
+                self.cluster.pd.last_timestamp()
+            }
+            _ => self.cluster.timestamp().await?,
         };
         check_not_too_late(
             now,
@@ -139,11 +148,10 @@ impl Engine {
                 return Box::pin(self.commit_large(txn, request, writes)).await;
             }
         }
-        let plan = {
-            let locks = txn.locks.lock();
-            locks.check()?;
-            CommitPlan::new(request, &locks, now)?
-        };
+        txn.locks.lock().check()?;
+        self.upgrade_for_commit(txn, written_shared_keys(txn, &request))
+            .await?;
+        let plan = CommitPlan::new(request, &txn.locks.lock(), now)?;
         if plan.writes.is_empty() {
             check_required(&self.cluster, &plan.required, now, txn.start_ts).await?;
             check_reads(&self.cluster, &plan.reads, now, txn.start_ts).await?;
@@ -151,19 +159,34 @@ impl Engine {
             // other transactions may then have written the locked keys. The heartbeat checks this.
             if !txn.locks.lock().keys.is_empty() {
                 self.heartbeat(txn).await?;
+                self.check_shared_locks(txn).await?;
             }
             if let Err(e) = self.release_all(txn).await {
                 tracing::warn!(error = %e, start_ts = %txn.start_ts, "releasing locks failed; they will expire after their TTL");
             }
             return Ok(now);
         }
+        let unwritten = plan.unwritten_locks(&txn.locks.lock());
         let outcome = self.commit_writes(txn, plan, now).await;
         match &outcome {
-            Ok(_) => self.registry.end(txn.start_ts),
+            Ok(_) => self.end_committed(txn, unwritten).await,
             // After a failed commit, the pessimistic locks remain until `unlock` is called.
             Err(_) => txn.forget_primary_without_locks(),
         }
         outcome
+    }
+
+    /// Ends a committed transaction, and releases the locks that its commit did not replace. It waits for the
+    /// release, so that the client's next NOWAIT request does not meet them.
+    async fn end_committed(self: &Arc<Self>, txn: &Arc<Txn>, unwritten: Vec<Bytes>) {
+        let for_update_ts = txn.locks.lock().for_update_ts;
+        self.registry.end(txn.start_ts);
+        if !unwritten.is_empty() {
+            let (engine, txn) = (self.clone(), txn.clone());
+            let release = async move { engine.release_locks(&txn, for_update_ts, unwritten).await };
+            // After the timeout, the release continues in the background.
+            let _ = tokio::time::timeout(RELEASE_WAIT, self.cluster.background.spawn(release)).await;
+        }
     }
 
     async fn commit_writes(
@@ -198,4 +221,25 @@ impl Engine {
             .run()
             .await
     }
+}
+
+/// Returns, in order, the written keys on which the transaction has only a shared lock.
+fn written_shared_keys(txn: &Txn, request: &CommitRequest) -> Vec<Bytes> {
+    let locks = txn.locks.lock();
+    let is_shared =
+        |key: &&Bytes| locks.has_shared && locks.keys.get(*key).is_some_and(|held| held.kind.is_shared());
+    let written = request.mutations.iter().map(|m| &m.key);
+    let mut keys: Vec<Bytes> = written.filter(is_shared).cloned().collect();
+    keys.sort_unstable();
+    keys
+}
+
+fn uses_only_locked_keys(txn: &Txn, request: &CommitRequest) -> bool {
+    let locks = txn.locks.lock();
+    request.reads.is_empty()
+        && request.preconditions.is_empty()
+        && request
+            .mutations
+            .iter()
+            .all(|write| locks.keys.contains_key(&write.key))
 }

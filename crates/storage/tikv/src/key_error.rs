@@ -1,8 +1,10 @@
 //! Converts TiKV key errors into errors of the `Store` trait.
 
-use ilmenite_proto::kvrpcpb::KeyError;
+use std::time::Duration;
+
 use ilmenite_proto::kvrpcpb::write_conflict::Reason;
-use ilmenite_store::{Error, Timestamp};
+use ilmenite_proto::kvrpcpb::{Deadlock, KeyError};
+use ilmenite_store::{Error, LockWait, Timestamp};
 
 use crate::metrics::METRICS;
 
@@ -14,7 +16,8 @@ const KEPT_IN_MEMORY: [&str; 2] = ["a transaction's locks", "the lock table"];
 /// in a write conflict error. If the error reports a lock, the caller should try to resolve the lock first.
 pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
     let count = |kind: &str| METRICS.conflicts.with_label_values(&[kind]).inc();
-    if let Some(lock) = e.locked {
+    if let Some(lock) = &e.locked {
+        let lock = lock.shared_lock_infos.first().unwrap_or(lock);
         return Error::Unavailable(format!(
             "a key is locked by transaction {} with a TTL of {} ms",
             lock.lock_version, lock.lock_ttl
@@ -46,6 +49,7 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         return Error::Deadlock {
             key: deadlock.lock_key.to_vec(),
             waiting_for: Timestamp(deadlock.lock_ts),
+            cycle: cycle_of(deadlock),
         };
     }
     if let Some(missing) = e.txn_lock_not_found {
@@ -107,6 +111,22 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         return Error::Invalid(text);
     }
     Error::Unavailable(text)
+}
+
+/// Returns the waits of a deadlock, starting with the victim's, which TiKV lists last.
+fn cycle_of(deadlock: Deadlock) -> Vec<LockWait> {
+    let mut chain = deadlock.wait_chain;
+    let victim = chain
+        .iter()
+        .position(|edge| edge.wait_for_txn == deadlock.lock_ts);
+    chain.rotate_left(victim.unwrap_or(0));
+    let waits = chain.into_iter().map(|edge| LockWait {
+        waiter: Timestamp(edge.txn),
+        holder: Timestamp(edge.wait_for_txn),
+        key: edge.key,
+        waited: Duration::from_millis(edge.wait_time),
+    });
+    waits.collect()
 }
 
 #[cfg(test)]

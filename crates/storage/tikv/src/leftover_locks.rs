@@ -11,16 +11,13 @@
 use std::collections::BTreeMap;
 
 use futures::stream::{self, TryStreamExt};
-use ilmenite_proto::kvrpcpb::{LockInfo, ScanLockRequest};
+use ilmenite_proto::kvrpcpb::LockInfo;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 use crate::backoff::BackoffReason;
 use crate::cluster::Cluster;
-use crate::key;
-use crate::key_error::to_error;
 use crate::resolve::{LockOwnerStatus, is_pessimistic};
 
-const LOCKS_PER_PAGE: u32 = 1024;
 const WHAT: &str = "resolving leftover locks";
 
 impl Cluster {
@@ -65,51 +62,6 @@ impl Cluster {
             self.resolve_owners(locks, Some(ts)).await?;
         }
         Ok(())
-    }
-
-    /// Returns the first page of locks in `range` from transactions that started at or before `began`, and
-    /// the part of the range that remains to be scanned.
-    pub(crate) async fn first_locks(
-        &self,
-        range: KeyRange,
-        began: Timestamp,
-    ) -> Result<(Vec<LockInfo>, Option<KeyRange>)> {
-        let mut backoff = self.backoff(WHAT);
-        loop {
-            let region = self.regions.locate(&range.start, &mut backoff).await?;
-            let end = key::least_end(&range.end, &region.end);
-            let request = ScanLockRequest {
-                max_version: began.0,
-                start_key: range.start.clone(),
-                end_key: end.clone(),
-                limit: LOCKS_PER_PAGE,
-                ..ScanLockRequest::default()
-            };
-            let answer = match self.send(&region, request, self.options.call_timeout).await {
-                Ok(answer) => answer,
-                Err(failure) => {
-                    self.react(&region, &failure, &mut backoff).await?;
-                    continue;
-                }
-            };
-            if let Some(e) = answer.error {
-                // TiKV reports a one-phase commit in progress as a lock. That lock needs no resolution, so
-                // wait and retry.
-                let is_committing = e.locked.is_some();
-                let error = to_error(*e, began);
-                if !is_committing {
-                    return Err(error);
-                }
-                backoff.wait(BackoffReason::Lock, "lock", error).await?;
-                continue;
-            }
-            let next = match answer.locks.last() {
-                Some(last) if answer.locks.len() >= LOCKS_PER_PAGE as usize => key::after(&last.key),
-                _ => end,
-            };
-            let rest = (next != range.end).then(|| KeyRange::new(next, range.end));
-            return Ok((answer.locks, rest));
-        }
     }
 
     /// Resolves the locks of finished transactions. If `after` is set, live transactions may continue, but

@@ -10,7 +10,7 @@
 //!   failure.
 //! - `cluster`: requests routed by key, with retries.
 //! - `resolve` and `outcome`: resolution of other transactions' locks, and a cache of those transactions'
-//!   outcomes.
+//!   outcomes. `lock_scan`: the locks in a key range.
 //!
 //! The upper layers implement the trait:
 //! - `read` and `scan`: snapshot reads. `coprocessor`: requests that the stores evaluate.
@@ -37,6 +37,7 @@ mod key_error;
 mod leader_change;
 mod leftover_locks;
 mod lock;
+mod lock_scan;
 mod metrics;
 mod options;
 mod outcome;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ahash::RandomState;
 use bytes::Bytes;
-use ilmenite_store::{Error, FallibleIter, Result, SpilledLocks, Timestamp, join_sorted};
+use ilmenite_store::{Error, FallibleIter, HeldLock, Result, SpilledLocks, Timestamp, join_sorted};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -21,26 +21,26 @@ const MAX_LARGE_AGE: Duration = Duration::from_secs(24 * 3600);
 /// The reason reported when a transaction loses its locks because it exceeded the maximum age.
 pub(crate) const TOO_OLD: &str = "the transaction exceeded the maximum transaction age";
 
-/// A pessimistic lock that a transaction holds.
-#[derive(Debug, Clone)]
-pub(crate) struct HeldLock {
-    /// Whether the key had a value when it was locked. This cannot change while the lock is held.
-    pub exists: bool,
-    /// Set if the transaction has released this lock, but the lock stays in the store because the
-    /// transaction's other locks point to it as their primary.
-    pub ghost: bool,
-}
-
 #[derive(Default)]
 pub(crate) struct Locks {
-    /// The primary key. Every lock points to it, and other transactions check it to learn whether this
+    /// The key to which the exclusive locks point. Other transactions check it to learn whether this
     /// transaction is alive.
     pub primary: Option<Bytes>,
-    /// The locks that are not in `spilled`. They always include the primary lock.
+    /// The transaction's anchor key, if it is locked. See `lock::shared`.
+    pub anchor: Option<Bytes>,
+    /// The primary key of the commit in progress, once it is prewritten.
+    pub commit_primary: Option<Bytes>,
+    /// The locks that are not in `spilled`. They always include the primary key and the anchor.
     pub keys: HashMap<Bytes, HeldLock, RandomState>,
     pub spilled: SpilledLocks,
     /// The greatest timestamp at which the transaction has locked a key.
     pub for_update_ts: Timestamp,
+    /// The value of `for_update_ts` when locks were last released.
+    pub released_ts: Timestamp,
+    /// Whether the transaction has ever held a shared lock.
+    pub has_shared: bool,
+    /// Whether the next lock that blocks the transaction is likely to be a shared lock.
+    pub expects_shared_blocker: bool,
     bytes: usize,
     /// The reason why the transaction's locks are no longer valid, if they were lost.
     pub lost: Option<String>,
@@ -51,6 +51,15 @@ pub(crate) struct Locks {
 }
 
 impl Locks {
+    /// Returns the keys to which other locks point, and which therefore need heartbeats.
+    pub(crate) fn primaries(&self) -> Vec<Bytes> {
+        let keys = [&self.primary, &self.anchor, &self.commit_primary];
+        let mut keys: Vec<Bytes> = keys.into_iter().flatten().cloned().collect();
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
     pub(crate) fn check(&self) -> Result<()> {
         match &self.lost {
             Some(why) => Err(Error::LocksLost(why.clone())),
@@ -95,16 +104,20 @@ impl Txn {
         }
     }
 
-    /// Clears the primary key and stops the heartbeat if the transaction has no locks, for example after its
-    /// first lock request failed.
+    /// Forgets the primary keys that have no pessimistic lock, for example after the first lock request
+    /// failed. Stops the heartbeat if the transaction has no locks.
     pub(crate) fn forget_primary_without_locks(&self) {
-        let mut locks = self.locks.lock();
-        if locks.keys.is_empty() {
-            locks.primary = None;
-            if let Some(token) = locks.heartbeat.take() {
-                token.cancel();
-            }
+        let locks = &mut *self.locks.lock();
+        locks.primary.take_if(|primary| !locks.keys.contains_key(primary));
+        locks.commit_primary = None;
+        if let Some(token) = locks.heartbeat.take_if(|_| locks.keys.is_empty()) {
+            token.cancel();
         }
+    }
+
+    /// Marks the transaction's locks as lost, and returns the error that all its later requests get.
+    pub(crate) fn lose_locks(&self, why: &str) -> Error {
+        Error::LocksLost(self.locks.lock().lost.get_or_insert_with(|| why.into()).clone())
     }
 
     /// Returns whether the transaction is older than `age`. A large transaction is allowed at least
@@ -114,34 +127,28 @@ impl Txn {
         self.began.elapsed() > if large { age.max(MAX_LARGE_AGE) } else { age }
     }
 
-    /// Splits `keys` into those that the transaction has locked and the others.
-    pub(crate) fn partition_held(&self, keys: Vec<Bytes>) -> Result<(Vec<Bytes>, Vec<Bytes>)> {
+    /// Returns the transaction's lock on `key`.
+    pub(crate) fn held(&self, key: &[u8]) -> Result<Option<HeldLock>> {
         let locks = self.locks.lock();
-        let (mut held, others): (Vec<_>, Vec<_>) = keys.into_iter().partition(|k| locks.keys.contains_key(k));
-        if locks.spilled.is_empty() {
-            return Ok((held, others));
+        if let Some(held) = locks.keys.get(key) {
+            return Ok(Some(*held));
         }
-        let (spilled, mut unheld) = (locks.spilled.clone(), Vec::new());
+        let spilled = locks.spilled.clone();
         drop(locks);
-        for key in others {
-            match spilled.contains(&key)? {
-                true => held.push(key),
-                false => unheld.push(key),
-            }
-        }
-        Ok((held, unheld))
+        spilled.get(key)
     }
 
-    /// Returns the locked keys in order, each with whether it has a value.
-    pub(crate) fn sorted_locks(&self) -> Result<FallibleIter<'static, (Bytes, bool)>> {
+    /// Returns the locks in key order.
+    pub(crate) fn sorted_locks(&self) -> Result<FallibleIter<'static, (Bytes, HeldLock)>> {
         let locks = self.locks.lock();
-        let in_memory = locks.keys.iter().map(|(key, held)| (key.clone(), held.exists));
+        let in_memory = locks.keys.iter().map(|(key, held)| (key.clone(), *held));
         let (mut in_memory, spilled) = (Vec::from_iter(in_memory), locks.spilled.clone());
         drop(locks);
-        in_memory.sort_unstable();
+        in_memory.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let all = join_sorted(Box::new(in_memory.into_iter().map(Ok)), spilled.scan()?);
-        Ok(Box::new(all.map(|lock| {
-            lock.map(|(key, a, b)| (key, a.or(b) == Some(true)))
+        Ok(Box::new(all.filter_map(|lock| {
+            lock.map(|(key, newer, older)| Some((key, newer.or(older)?)))
+                .transpose()
         })))
     }
 
@@ -159,6 +166,8 @@ pub(crate) struct Registry {
     /// key and the time it was recorded.
     undecided: Mutex<BTreeMap<Timestamp, (Bytes, Instant)>>,
     ingests: Mutex<BTreeMap<u64, Timestamp>>,
+    /// The holders of the shared locks that have not been spilled. Lock this after `Txn::locks`.
+    sharers: Mutex<HashMap<Bytes, Vec<Timestamp>, RandomState>>,
     bytes: AtomicUsize,
     bytes_per_txn: usize,
     bytes_in_all: usize,
@@ -170,6 +179,7 @@ impl Registry {
             txns: Mutex::default(),
             undecided: Mutex::default(),
             ingests: Mutex::default(),
+            sharers: Mutex::default(),
             bytes: AtomicUsize::new(0),
             bytes_per_txn,
             bytes_in_all,
@@ -205,6 +215,39 @@ impl Registry {
         txn.stop_heartbeat();
         let locks = std::mem::take(&mut *txn.locks.lock());
         self.bytes.fetch_sub(locks.bytes, Ordering::Relaxed);
+        for (key, held) in &locks.keys {
+            self.remove_sharer(start_ts, key, *held);
+        }
+    }
+
+    fn remove_sharer(&self, start_ts: Timestamp, key: &Bytes, held: HeldLock) {
+        if !held.kind.is_shared() {
+            return;
+        }
+        let mut sharers = self.sharers.lock();
+        if let Some(holders) = sharers.get_mut(key) {
+            holders.retain(|holder| *holder != start_ts);
+            if holders.is_empty() {
+                sharers.remove(key);
+            }
+        }
+    }
+
+    /// Returns the lock on `key` of a live transaction on this node, unless the lock has been spilled.
+    pub(crate) fn live_lock(&self, start_ts: Timestamp, key: &[u8]) -> Option<HeldLock> {
+        let txn = self.get(start_ts)?;
+        let locks = txn.locks.lock();
+        locks.keys.get(key).copied().filter(|_| locks.lost.is_none())
+    }
+
+    /// Returns one of `keys` on which another transaction of this node has a shared lock, and that
+    /// transaction.
+    pub(crate) fn other_sharer(&self, own: Timestamp, keys: &[Bytes]) -> Option<(Bytes, Timestamp)> {
+        let sharers = self.sharers.lock();
+        let other = |key| sharers.get(key)?.iter().find(|holder| **holder != own);
+        let (key, holder) = keys.iter().find_map(|key| Some((key, *other(key)?)))?;
+        drop(sharers);
+        self.live_lock(holder, key).map(|_| (key.clone(), holder))
     }
 
     /// Records that the outcome of the transaction's commit could not be determined. The record remains after
@@ -282,9 +325,15 @@ impl Registry {
         locks.for_update_ts = locks.for_update_ts.max(for_update_ts);
         for (key, held) in locked {
             let bytes = key.len() + LOCK_OVERHEAD_BYTES;
-            if locks.keys.insert(key, held).is_none() {
+            if let Some(earlier) = locks.keys.insert(key.clone(), held) {
+                self.remove_sharer(txn.start_ts, &key, earlier);
+            } else {
                 locks.bytes += bytes;
                 self.bytes.fetch_add(bytes, Ordering::Relaxed);
+            }
+            if held.kind.is_shared() {
+                locks.has_shared = true;
+                self.sharers.lock().entry(key).or_default().push(txn.start_ts);
             }
         }
     }
@@ -292,7 +341,8 @@ impl Registry {
     pub(crate) fn release(&self, txn: &Txn, keys: &[Bytes]) {
         let mut locks = txn.locks.lock();
         for key in keys {
-            if locks.keys.remove(key).is_some() {
+            if let Some(held) = locks.keys.remove(key) {
+                self.remove_sharer(txn.start_ts, key, held);
                 let bytes = key.len() + LOCK_OVERHEAD_BYTES;
                 locks.bytes -= bytes;
                 self.bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -315,7 +365,7 @@ mod tests {
     fn held() -> HeldLock {
         HeldLock {
             exists: false,
-            ghost: false,
+            kind: ilmenite_store::LockKind::Exclusive,
         }
     }
 

@@ -24,6 +24,7 @@ use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
+use crate::lock_scan::{holders, is_shared};
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 
@@ -97,7 +98,7 @@ pub(crate) fn is_pessimistic(lock: &LockInfo) -> bool {
     matches!(lock.lock_type(), Op::PessimisticLock | Op::SharedPessimisticLock)
 }
 
-fn locked(lock: &LockInfo) -> Error {
+pub(crate) fn locked(lock: &LockInfo) -> Error {
     Error::Unavailable(format!(
         "a key is locked by transaction {}, which is still active",
         lock.lock_version
@@ -172,6 +173,18 @@ impl Cluster {
                 Some(e) if e.primary_mismatch.is_some() && pessimistic => {
                     return Ok(LockOwnerStatus::Ended(Outcome::RolledBack));
                 }
+                Some(e)
+                    if e.primary_mismatch
+                        .iter()
+                        .flat_map(|m| &m.lock_info)
+                        .any(is_shared) =>
+                {
+                    if let Some(outcome) = Box::pin(self.outcome_under_shared_lock(lock, backoff)).await? {
+                        return Ok(LockOwnerStatus::Ended(outcome));
+                    }
+                    backoff.wait(BackoffReason::Lock, "lock", locked(lock)).await?;
+                    continue;
+                }
                 Some(e) => return Err(crate::key_error::to_error(*e, reader)),
             }
             if answer.lock_ttl == 0 {
@@ -205,6 +218,30 @@ impl Cluster {
                 pushed: answer.action() == Action::MinCommitTsPushed,
             });
         }
+    }
+
+    /// Determines the outcome of a transaction on whose primary key others now hold a shared lock. TiKV
+    /// refuses `CheckTxnStatus` on such a key, but `CheckSecondaryLocks` also finds the commit record or
+    /// writes a rollback record. Returns `None` if the transaction has prewritten the key in the meantime.
+    async fn outcome_under_shared_lock(
+        &self,
+        lock: &LockInfo,
+        backoff: &mut Backoff,
+    ) -> Result<Option<Outcome>> {
+        let request = CheckSecondaryLocksRequest {
+            keys: vec![lock.primary_lock.clone()],
+            start_version: lock.lock_version,
+            ..CheckSecondaryLocksRequest::default()
+        };
+        let answer = self.by_key(&lock.primary_lock, &request, backoff).await?;
+        let outcome = match (answer.error, answer.commit_ts) {
+            (Some(e), _) => return Err(crate::key_error::to_error(*e, Timestamp::ZERO)),
+            _ if !answer.locks.is_empty() => return Ok(None),
+            (None, 0) => Outcome::RolledBack,
+            (None, ts) => Outcome::Committed(Timestamp(ts)),
+        };
+        self.outcomes.put(lock.lock_version, outcome);
+        Ok(Some(outcome))
     }
 
     /// Determines the outcome of this node's own commit when that outcome is unknown. Checks the primary key
@@ -437,7 +474,13 @@ impl Cluster {
         lock: &LockInfo,
         backoff: &mut Backoff,
     ) -> Result<LockResolution> {
-        self.meet_all_for_write(std::slice::from_ref(lock), backoff).await
+        for holder in holders(lock.clone()) {
+            let resolution = self.meet_all_for_write(&[holder], backoff).await?;
+            if resolution != LockResolution::Cleared {
+                return Ok(resolution);
+            }
+        }
+        Ok(LockResolution::Cleared)
     }
 
     /// Like `meet_for_write`, for a non-empty list of locks that have the same owner (see `has_same_owner`).

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Coprocessor, CoprocessorRequest, CoprocessorStream,
-    FallibleIter, GcHold, Ingest, KeyRange, LockRequest, Region, Result, Scan, ScanOptions, SpillDir,
-    SpillSupport, SpilledWrites, Store, Timestamp,
+    FallibleIter, GcHold, Ingest, KeyRange, LockKind, LockRequest, LockedKeys, RangeLockRequest, Region,
+    Result, Scan, ScanOptions, SpillDir, SpillSupport, SpilledWrites, Store, Timestamp,
 };
 
 use crate::change_feed;
@@ -25,7 +25,7 @@ use crate::pd::Pd;
 use crate::registry::Registry;
 use crate::resolve::ReadView;
 use crate::scan::TikvScan;
-use crate::version::warn_about_old_stores;
+use crate::version::{has_shared_locks, warn_about_old_stores};
 
 /// The maximum time that `close` waits for running commits and cleanups.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,7 +52,9 @@ impl TikvStore {
             let dialer = Dialer::new(options.tls.clone())?;
             let options = Arc::new(options);
             let pd = Pd::connect(endpoints, dialer.clone(), options.clone()).await?;
+            let stores = pd.stores().await?;
             let engine = Arc::new(Engine {
+                has_shared_locks: has_shared_locks(&stores),
                 registry: Arc::new(Registry::new(
                     options.max_transaction_lock_bytes,
                     options.max_lock_bytes,
@@ -61,7 +63,6 @@ impl TikvStore {
             });
             let gc = Arc::new(Gc::new(engine.clone()));
             gc.refresh().await?;
-            let stores = engine.cluster.pd.stores().await?;
             warn_about_old_stores(&stores);
             let has_coprocessor = Arc::new(AtomicBool::new(has_coprocessor(&dialer, &stores).await));
             engine.cluster.background.spawn(gc.clone().run());
@@ -192,9 +193,18 @@ impl Store for TikvStore {
         change_feed::open(self.cluster(), &self.gc, request).await
     }
 
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
+    async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
         self.cluster().check_open()?;
         self.engine.lock(request).await
+    }
+
+    async fn lock_range(&self, request: &RangeLockRequest<'_>) -> Result<Option<Bytes>> {
+        self.cluster().check_open()?;
+        self.engine.first_blocked_key(request).await
+    }
+
+    fn has_shared_locks(&self) -> bool {
+        self.engine.has_shared_locks
     }
 
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
@@ -210,7 +220,10 @@ impl Store for TikvStore {
         let Some(txn) = self.engine.registry.get(start_ts) else {
             return Ok(Box::new(std::iter::empty()));
         };
-        Ok(Box::new(txn.sorted_locks()?.map(|lock| lock.map(|(key, _)| key))))
+        Ok(Box::new(txn.sorted_locks()?.filter_map(|lock| {
+            lock.map(|(key, held)| (held.kind == LockKind::Exclusive).then_some(key))
+                .transpose()
+        })))
     }
 
     fn spill_support(&self) -> Option<&dyn SpillSupport> {

@@ -1,4 +1,4 @@
-//! Warns about TiKV releases in which an ingest is unsafe during concurrent transactional writes.
+//! Determines from the stores' versions whether ingests are safe and whether shared locks are available.
 
 use ilmenite_proto::metapb::Store;
 
@@ -21,6 +21,13 @@ pub(crate) fn warn_about_old_stores(stores: &[Store]) {
     }
 }
 
+/// Returns whether all stores have shared locks. The releases of `ilmenite store` that lack them also report
+/// version 8.5.8, but no source revision.
+pub(crate) fn has_shared_locks(stores: &[Store]) -> bool {
+    let mut stores = stores.iter().filter(|store| is_row_store(store)).peekable();
+    stores.peek().is_some() && stores.all(|store| !is_too_old(&store.version) && !store.git_hash.is_empty())
+}
+
 /// Returns whether `version` is older than `FIRST_SAFE`. A version that cannot be parsed counts as too old.
 fn is_too_old(version: &str) -> bool {
     let parts = version.trim_start_matches('v').split(['.', '-', '+']);
@@ -37,4 +44,21 @@ fn versions_are_compared_as_numbers() {
     for safe in ["8.5.8", "v8.5.10", "8.10.0", "9.0.0-beta.1"] {
         assert!(!is_too_old(safe), "{safe}");
     }
+}
+
+#[cfg(test)]
+#[test]
+fn shared_locks_need_support_from_every_store() {
+    let store = |version: &str, git_hash: &str| Store {
+        version: version.into(),
+        git_hash: git_hash.into(),
+        ..Store::default()
+    };
+    assert!(has_shared_locks(&[store("8.5.8", "a1fdd6a")]));
+    assert!(!has_shared_locks(&[
+        store("8.5.8", "a1fdd6a"),
+        store("8.5.5", "b54fd2b")
+    ]));
+    assert!(!has_shared_locks(&[store("8.5.8", "")]));
+    assert!(!has_shared_locks(&[]));
 }

@@ -16,20 +16,12 @@ const MAX_FILE_LINES: usize = 600;
 const MAX_CRATE_LINES: usize = 20_000;
 
 /// The functions allowed to exceed the limit, as (file, function, maximum lines, reason).
-const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[
-    (
-        "crates/storage/tikv-server/src/convert.rs",
-        "key_error",
-        104,
-        "a flat table that maps each transaction error to TiKV's protocol",
-    ),
-    (
-        "crates/storage/tikv/src/retry_policy.rs",
-        "plan_region",
-        116,
-        "a flat table that maps each region error to a retry action",
-    ),
-];
+const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
+    "crates/storage/tikv/src/retry_policy.rs",
+    "plan_region",
+    116,
+    "a flat table that maps each region error to a retry action",
+)];
 
 /// The files allowed to exceed the limit, as (file, maximum lines, reason).
 const LONG_FILES: &[(&str, usize, &str)] = &[

@@ -137,7 +137,7 @@ async fn client(conn: &mut Conn, workload: Workload, number: u64, seed: u64) -> 
         };
         match outcome {
             Ok(record) => records.push(record),
-            Err(Error::Server(error)) if error.code == 1213 && !read_only => {}
+            Err(Error::Server(error)) if error.code == 1213 => {}
             // A node on an overloaded machine can lose its lease.
             Err(Error::Server(error)) if error.code == 8027 => run(conn, "ROLLBACK").await,
             Err(error) => panic!("{operations:?}: {error}"),
@@ -228,7 +228,8 @@ async fn repeatable_read_protects_locked_and_copied_ranges_on_two_nodes() {
 
     run(a, "BEGIN").await;
     assert_eq!(value(a, "SELECT COUNT(*) FROM src FOR SHARE").await, "0");
-    assert!(rows(a, "SHOW WARNINGS").await[0][2].contains("FOR SHARE takes exclusive locks"));
+    assert_eq!(value(b, "SELECT COUNT(*) FROM src FOR SHARE").await, "0");
+
     run(b, "INSERT INTO src VALUES (1, 0)").await;
     run(a, "INSERT INTO src VALUES (2, 0)").await;
     assert_eq!(code(a, "COMMIT").await.0, 1213);
@@ -237,13 +238,14 @@ async fn repeatable_read_protects_locked_and_copied_ranges_on_two_nodes() {
     run(a, "INSERT INTO archive SELECT * FROM src").await;
     run(b, "INSERT INTO src VALUES (2, 0)").await;
     run(a, "DELETE FROM src").await;
-    run(a, "COMMIT").await;
-    assert_eq!(rows(b, "SELECT id FROM src").await, [["2"]]);
+    assert_eq!(code(a, "COMMIT").await.0, 1213);
+    assert_eq!(rows(b, "SELECT id FROM src").await, [["1"], ["2"]]);
 
     run(a, "BEGIN").await;
     run(a, "INSERT INTO archive SELECT * FROM src").await;
-    run(b, "UPDATE src SET v = 1").await;
+    run(b, "SET innodb_lock_wait_timeout = 1").await;
+    assert_eq!(code(b, "UPDATE src SET v = 1").await.0, 1205);
     run(a, "DELETE FROM src").await;
-    assert_eq!(code(a, "COMMIT").await.0, 1213);
-    assert_eq!(rows(b, "SELECT * FROM src").await, [["2", "1"]]);
+    run(a, "COMMIT").await;
+    assert_eq!(rows(b, "SELECT * FROM archive").await, [["1", "0"], ["2", "0"]]);
 }

@@ -184,13 +184,13 @@ codes! {
     ddl_outlasted(job) = 1205 b"HY000" Transient "Lock wait timeout exceeded; the schema change has taken effect, but job {job} is still waiting for transactions that use the previous schema",
         "This is only a note. information_schema.ddl_blockers lists the blocking transactions.";
     lock_wait_timeout() = 1205 b"HY000" Transient "Lock wait timeout exceeded; try restarting transaction",
-        "Retry the transaction.";
+        "Retry the transaction. For a row lock, the message ends with the table and index.";
     wrong_arguments(function) = 1210 b"HY000" User "Incorrect arguments to {function}",
         "Check the arguments.";
     deadlock() = 1213 b"40001" Transient "Deadlock found when trying to get lock; try restarting transaction",
-        "Retry the transaction.";
-    serialization_failure() = 1213 b"40001" Transient "Serialization failure: another transaction changed rows that this transaction has read; try restarting transaction",
-        "The transaction was rolled back. Retry it.";
+        "Retry the transaction. For row locks, the message ends with the table and index, and SHOW ENGINE INNODB STATUS shows the statements.";
+    serialization_failure() = 1213 b"40001" Transient "Deadlock found when trying to get lock; try restarting transaction. Serialization failure: another transaction changed or inserted into a range that this transaction read",
+        "The transaction was rolled back. Retry it. The message ends with the table and index.";
     match_on_derived_rows() = 1214 b"HY000" User "The used table type doesn't support FULLTEXT indexes: MATCH needs the rows of a base table",
         "Move MATCH into the derived table or view, next to the table that has the index.";
     fulltext_on_partitioned_table() = 1214 b"HY000" User "The used table type doesn't support FULLTEXT indexes",

@@ -42,6 +42,8 @@ pub enum SetItem {
 pub enum SetScope {
     /// No scope was specified. This means the session, or for SET TRANSACTION only the next transaction.
     Unsaid,
+    /// The scope of `@@transaction_isolation` and `@@transaction_read_only` without a qualifier.
+    NextTransaction,
     Session,
     Global,
 }

@@ -102,6 +102,7 @@ impl RowWriter {
             wait: Duration::ZERO,
             zone: None,
             foreign_keys: false,
+            duplicates: Default::default(),
             partitions: None,
         };
         let outcomes = table.writer.apply(&mut self.txn, changes, options).await?;

@@ -117,7 +117,7 @@ impl Store for SharedMemoryStore {
         ))
     }
 
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
+    async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
         let locked = self.0.state.lock().memory.lock(&request);
         locked.map_err(|refused| match refused {
             LockRefusal::Held { key, holder } => Error::LockNotAvailable {

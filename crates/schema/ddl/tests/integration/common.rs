@@ -234,6 +234,7 @@ impl Node {
             wait: Duration::from_secs(60),
             zone: None,
             foreign_keys: true,
+            duplicates: Default::default(),
             partitions: None,
         };
         let eval = EvalContext::new(StatementFacts {

@@ -380,6 +380,7 @@ async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
             wait: Duration::from_secs(5),
             zone: zone.as_ref(),
             foreign_keys: true,
+            duplicates: Default::default(),
             partitions: None,
         };
         let outcomes = writer.apply(&mut txn, &changes, options).await.unwrap();

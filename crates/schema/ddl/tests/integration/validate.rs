@@ -143,6 +143,7 @@ async fn other_columns_of_a_violating_row_can_be_updated_during_validation() {
             wait: Duration::from_secs(5),
             zone: None,
             foreign_keys: true,
+            duplicates: Default::default(),
             partitions: None,
         };
         let (handle, datums) = (Handle::Int(id), row(id, a, b));

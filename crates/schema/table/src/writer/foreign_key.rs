@@ -9,13 +9,15 @@
 //! values themselves are locked, as a key of a nonexistent index. A transaction that removes a parent row
 //! locks both kinds of key, so it does not need to know which kind the children use.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, ForeignKeyTarget, KeyPath, TableId, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, entry_to_int_record_key, entry_to_record_key, index_prefix};
 use ilmenite_codec::{Handle, HandleRef, IndexColumn, IndexEncoder, IndexLayout};
-use ilmenite_store::{KeyRange, ScanOptions, Timestamp, Transaction};
+use ilmenite_store::{GapWait, KeyRange, LockKind, RangeLockRequest, ScanOptions, Timestamp, Transaction};
 
-use super::locking::CurrentKeyValues;
+use super::locking::{CurrentKeyValues, unless_busy};
 use super::{RowChangeWriter, TableWriter};
 use crate::batch::{BatchEntry, EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{RowChange, RowOutcome, WriteOptions};
@@ -228,11 +230,13 @@ impl TableWriter {
     }
 
     /// Takes shared locks on the parents that the batch references and checks that they exist. Also searches
-    /// for children of the parent keys that the batch removes.
+    /// for children of the parent keys that the batch removes. As in InnoDB, the rows at the sorted positions
+    /// `duplicates` do not lock their parents.
     pub(super) async fn probe_related_tables(
         &self,
         txn: &mut Transaction,
         encoded: &EncodedRowBatch,
+        duplicates: &[usize],
         options: WriteOptions<'_>,
     ) -> Result<ForeignKeyLookups> {
         let mut others = ForeignKeyLookups::default();
@@ -247,6 +251,9 @@ impl TableWriter {
             }
             let tie = &self.ties[at % stride - own];
             if tie.side == ForeignKeySide::Child {
+                if duplicates.binary_search(&(at / stride)).is_ok() {
+                    continue;
+                }
                 keys.push(encoded.key_bytes(entry));
             }
             let deleted = !encoded.entries()[at - at % stride + 1].present;
@@ -257,10 +264,12 @@ impl TableWriter {
         keys.sort_unstable();
         keys.dedup();
         if !keys.is_empty() {
-            let values = txn
-                .lock_shared(keys.clone(), options.for_update_ts, options.wait)
-                .await?;
-            others.rows = CurrentKeyValues { keys, values };
+            let values = lock_parents(txn, &keys, options).await?;
+            others.rows = CurrentKeyValues {
+                keys,
+                values,
+                ..CurrentKeyValues::default()
+            };
         }
         others.found = self.find(txn, encoded, &ranges).await?;
         Ok(others)
@@ -306,6 +315,36 @@ impl TableWriter {
     }
 }
 
+/// Takes shared locks on parent keys, and returns their values.
+async fn lock_parents(
+    txn: &Transaction,
+    keys: &[Bytes],
+    options: WriteOptions<'_>,
+) -> Result<Vec<Option<Bytes>>> {
+    let lock = |wait| txn.lock_as(LockKind::Shared, keys.to_vec(), options.for_update_ts, wait);
+    if txn.store().has_range_locks() && !options.wait.is_zero() {
+        if let Some(locked) = unless_busy(lock(Duration::ZERO).await)? {
+            return Ok(locked.values);
+        }
+        // Another transaction's lock on the gap of a missing parent blocks a key lock, but not a range lock.
+        for key in keys {
+            let request = RangeLockRequest {
+                start_ts: txn.start_ts(),
+                range: &KeyRange::point(&key[..]),
+                reverse: false,
+                kind: LockKind::Shared,
+                acquire: true,
+                next_keys: &[],
+                gap_wait: GapWait::Never,
+            };
+            if txn.locker().lock_range(&request).await?.is_some() {
+                break;
+            }
+        }
+    }
+    Ok(lock(options.wait).await?.values)
+}
+
 /// The results of a batch's foreign key lookups in parent and child tables.
 #[derive(Default)]
 pub(super) struct ForeignKeyLookups {
@@ -323,11 +362,13 @@ impl RowChangeWriter<'_> {
         txn: &Transaction,
         others: &ForeignKeyLookups,
         first: usize,
+        is_duplicate: bool,
     ) -> Option<RowOutcome> {
         let own = self.writer.own_entries();
         let (own_entries, tied) = self.entries.split_at(own);
         for (at, (tie, entry)) in self.writer.ties.iter().zip(tied).enumerate() {
-            if !entry.present {
+            // InnoDB finds a duplicate after it has checked the children, but before it checks the parents.
+            if !entry.present || (is_duplicate && tie.side == ForeignKeySide::Child) {
                 continue;
             }
             let found = others.found.binary_search(&(first + own + at)).is_ok();

@@ -1,14 +1,31 @@
 //! Locks the keys that a batch of row changes touches, and reads their current values.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ilmenite_codec::encode_record_key;
-use ilmenite_store::{Check, Transaction, TxnMode};
+use ilmenite_store::{Check, Error as StoreError, LockKind, LockedKeys, Timestamp, Transaction, TxnMode};
 
 use super::TableWriter;
 use super::foreign_key::ForeignKeySide;
-use crate::batch::EncodedRowBatch;
-use crate::change::{RowChange, WriteOptions};
-use crate::error::Result;
+use crate::batch::{BatchEntry, EncodedRowBatch};
+use crate::change::{DuplicateHandling, RowChange, WriteOptions};
+use crate::error::{Error, Result};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyUsage {
+    /// The row change overwrites or deletes the key.
+    Changed,
+    /// The key is a parent's key, which is locked before the search for child rows that reference it.
+    Referenced,
+    /// The row is a duplicate if the key exists.
+    Inserted,
+}
+
+struct NeededKey {
+    key: Bytes,
+    usage: KeyUsage,
+}
 
 impl TableWriter {
     /// Returns the stored value of each old row. Rows whose value the caller did not supply are read, and in
@@ -45,78 +62,228 @@ impl TableWriter {
         Ok(stored)
     }
 
+    /// Returns the record keys and unique keys whose values decide whether the batch can be written, in the
+    /// order in which InnoDB would lock them.
+    fn needed_keys(&self, encoded: &EncodedRowBatch, mode: TxnMode) -> Vec<NeededKey> {
+        let mut needed = Vec::new();
+        for (row, entries) in encoded.entries().chunks_exact(self.stride()).enumerate() {
+            let mut add = |entry: &BatchEntry, usage| {
+                if entry.present {
+                    let key = encoded.key_bytes(entry);
+                    needed.push(NeededKey { key, usage });
+                }
+            };
+            let (entries, tied) = entries.split_at(self.own_entries());
+            let (old_row, new_row) = (&entries[0], &entries[1]);
+            let stays = encoded.same_key(old_row, new_row);
+            add(old_row, KeyUsage::Changed);
+            for (tie, entry) in self.ties.iter().zip(tied) {
+                if tie.side != ForeignKeySide::Child {
+                    add(entry, KeyUsage::Referenced);
+                }
+            }
+            // A generated handle cannot be in use, but it can be in a locked range.
+            if !stays && (mode == TxnMode::Pessimistic || old_row.present || !self.generated_handle) {
+                add(new_row, KeyUsage::Inserted);
+            }
+            for (index, old, new) in self.index_entries(entries, encoded.pairs_of(row)) {
+                let is_same = index.unique && encoded.same_key(old, new);
+                if !index.unique || (stays && is_same && encoded.value(old) == encoded.value(new)) {
+                    continue;
+                }
+                if old.distinct {
+                    add(old, KeyUsage::Changed);
+                }
+                // An existing entry of a global or non-public index may be stale, and is then overwritten.
+                if new.distinct && !is_same {
+                    add(
+                        new,
+                        if index.global || index.own_only {
+                            KeyUsage::Changed
+                        } else {
+                            KeyUsage::Inserted
+                        },
+                    );
+                }
+            }
+        }
+        needed
+    }
+
     /// Locks the batch's record keys and unique index keys against concurrent writes, and returns the latest
     /// value of each. `stored` holds the old rows.
+    ///
+    /// Returns `None` if a batch of several rows would have to wait. The caller must then split the batch,
+    /// because holding the locks of later rows during the wait could cause a deadlock that InnoDB lacks.
     pub(super) async fn lock(
         &self,
         txn: &mut Transaction,
         encoded: &EncodedRowBatch,
         stored: &[Option<Bytes>],
         options: WriteOptions<'_>,
-    ) -> Result<CurrentKeyValues> {
-        let mut keys = Vec::new();
-        let mut read = Vec::new();
-        let mut locks = txn.mode() == TxnMode::Pessimistic;
-        for (entries, stored) in encoded.entries().chunks_exact(self.stride()).zip(stored) {
-            if !locks
-                && entries[0].present
-                && let Some(stored) = stored
-            {
-                read.push((encoded.key_bytes(&entries[0]), stored.clone()));
-            }
-            let inserted_row = !entries[0].present;
-            let (entries, tied) = entries.split_at(self.own_entries());
-            for (tie, entry) in self.ties.iter().zip(tied) {
-                if entry.present && tie.side != ForeignKeySide::Child {
-                    // Lock a parent's key before searching for child rows that reference it.
-                    keys.push(encoded.key_bytes(entry));
-                    locks = true;
-                }
-            }
-            for (i, entry) in entries.iter().enumerate() {
-                let needed = match i {
-                    0 | 1 => !(self.generated_handle && inserted_row),
-                    // Only unique index keys need a lock. Keys that contain the handle are covered by the
-                    // row's lock.
-                    _ => entry.distinct && self.indexes[i / 2 - 1].unique,
-                };
-                if entry.present && needed {
-                    keys.push(encoded.key_bytes(entry));
-                }
-            }
+    ) -> Result<Option<CurrentKeyValues>> {
+        let needed = self.needed_keys(encoded, txn.mode());
+        if txn.mode() == TxnMode::Pessimistic {
+            return match lock_without_waiting(txn, &needed, options).await? {
+                None if stored.len() == 1 => Box::pin(lock_in_order(txn, needed, options)).await.map(Some),
+                locked => Ok(locked),
+            };
         }
-        for pair in encoded.pairs() {
-            let entries = [&pair.old, &pair.new].into_iter();
-            let needed =
-                entries.filter(|entry| entry.present && entry.distinct && self.indexes[pair.index].unique);
-            keys.extend(needed.map(|entry| encoded.key_bytes(entry)));
-        }
-        // Lock rows before their unique keys, although index keys sort first. Otherwise a transaction waiting
-        // for a row could hold keys that the row's lock holder needs, causing a deadlock.
-        if txn.mode() == TxnMode::Pessimistic && self.indexes.iter().any(|index| index.unique) {
-            let of_rows = encoded.entries().chunks_exact(self.stride());
-            // Lock the old row's key, and also the new row's key unless its handle is generated and so cannot
-            // conflict.
-            let of_rows = of_rows.flat_map(|entries| &entries[..2 - usize::from(self.generated_handle)]);
-            let of_rows = of_rows
-                .filter(|entry| entry.present)
-                .map(|entry| encoded.key_bytes(entry));
-            let rows = read_current(txn, of_rows.collect(), options, true).await?;
-            keys.retain(|key| rows.keys.binary_search(key).is_err());
-            let others = read_current(txn, keys, options, true).await?;
-            return Ok(others.with(rows.keys.into_iter().zip(rows.values)));
-        }
+        let locks = needed.iter().any(|key| key.usage == KeyUsage::Referenced);
+        let mut keys: Vec<Bytes> = needed.into_iter().map(|needed| needed.key).collect();
         // An optimistic transaction reads a single snapshot, so rows that the statement has already read need
         // not be read again.
-        if locks || options.for_update_ts != txn.start_ts() {
-            return read_current(txn, keys, options, locks).await;
+        let mut read = Vec::new();
+        if !locks && options.for_update_ts == txn.start_ts() {
+            for (entries, stored) in encoded.entries().chunks_exact(self.stride()).zip(stored) {
+                if entries[0].present && stored.is_some() {
+                    read.push((encoded.key_bytes(&entries[0]), stored.clone()));
+                }
+            }
         }
         read.sort_unstable();
         read.dedup_by(|a, b| a.0 == b.0);
         keys.retain(|key| read.binary_search_by(|(known, _)| known.cmp(key)).is_err());
-        let others = read_current(txn, keys, options, locks).await?;
-        Ok(others.with(read.into_iter().map(|(key, value)| (key, Some(value)))))
+        Ok(Some(read_current(txn, keys, options, locks).await?.with(read)))
     }
+
+    /// Adjusts the locks of a batch in which some rows were refused. Of the keys that a refused row would
+    /// have inserted, only the `violated` one stays locked, in shared mode unless the statement changes it.
+    pub(super) async fn unlock_refused(
+        &self,
+        txn: &Transaction,
+        encoded: &EncodedRowBatch,
+        mut current: CurrentKeyValues,
+        mut violated: Vec<Bytes>,
+        options: WriteOptions<'_>,
+    ) -> Result<()> {
+        let mut unused = std::mem::take(&mut current.acquired);
+        let needed = self.needed_keys(encoded, txn.mode());
+        let kept = sorted_keys(needed.iter().filter(|key| key.usage != KeyUsage::Inserted));
+        violated.retain(|key| current.get(key).is_some());
+        violated.sort_unstable();
+        let is_violated = |key: &Bytes| violated.binary_search(key).is_ok();
+        let downgrades = options.duplicates != DuplicateHandling::Change && txn.store().has_shared_locks();
+        unused.retain(|key| {
+            txn.buffered(key).is_none()
+                && kept.binary_search(key).is_err()
+                && (downgrades || !is_violated(key))
+        });
+        unused.extend(current.shared.into_iter().filter(|key| !is_violated(key)));
+        txn.locker().unlock(&unused).await?;
+        unused.retain(is_violated);
+        let locked = txn
+            .lock_as(LockKind::Shared, unused.clone(), Timestamp::MAX, options.wait)
+            .await?;
+        // The statement must run again if a duplicate was deleted between the two locks.
+        match locked.values.iter().position(Option::is_none) {
+            Some(at) => Err(write_conflict(txn, &unused[at])),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the error that restarts the statement, because `key` has changed since the statement read it.
+pub(super) fn write_conflict(txn: &Transaction, key: &[u8]) -> Error {
+    let start_ts = txn.start_ts();
+    StoreError::WriteConflict {
+        key: key.to_vec(),
+        start_ts,
+        conflict_ts: start_ts,
+    }
+    .into()
+}
+
+fn sorted_keys<'n>(needed: impl Iterator<Item = &'n NeededKey>) -> Vec<Bytes> {
+    let mut keys: Vec<Bytes> = needed.map(|needed| needed.key.clone()).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+pub(super) fn unless_busy(locked: ilmenite_store::Result<LockedKeys>) -> Result<Option<LockedKeys>> {
+    match locked {
+        Err(StoreError::LockNotAvailable { .. }) => Ok(None),
+        locked => Ok(Some(locked?)),
+    }
+}
+
+/// Locks all keys, or returns `None` if another transaction has locked one of them.
+async fn lock_without_waiting(
+    txn: &mut Transaction,
+    needed: &[NeededKey],
+    options: WriteOptions<'_>,
+) -> Result<Option<CurrentKeyValues>> {
+    let (ts, mut keys) = (options.for_update_ts, sorted_keys(needed.iter()));
+    let (mut duplicates, mut shared) = (Vec::new(), LockedKeys::default());
+    if options.duplicates == DuplicateHandling::Ignore
+        && needed.iter().all(|key| key.usage == KeyUsage::Inserted)
+    {
+        (duplicates, keys) = Box::pin(split_by_existence(txn, keys)).await?;
+        let locking = txn.lock_as(LockKind::Shared, duplicates.clone(), ts, Duration::ZERO);
+        let Some(locked) = unless_busy(locking.await)? else {
+            return Ok(None);
+        };
+        shared = locked;
+    }
+    if shared.values.iter().all(Option::is_some) {
+        let locking = txn.lock_as(LockKind::Exclusive, keys.clone(), ts, Duration::ZERO);
+        if let Some(LockedKeys { values, acquired }) = unless_busy(locking.await)? {
+            let current = CurrentKeyValues {
+                keys,
+                values,
+                acquired,
+                shared: shared.acquired,
+            };
+            txn.note_write_locks(current.acquired.iter().filter(|key| current.get(key).is_none()));
+            return Ok(Some(
+                current.with(duplicates.into_iter().zip(shared.values).collect()),
+            ));
+        }
+    }
+    txn.locker().unlock(&shared.acquired).await?;
+    Ok(None)
+}
+
+/// Returns the keys that exist now, and the other keys. It takes no locks, so the result is only a prediction.
+async fn split_by_existence(txn: &Transaction, keys: Vec<Bytes>) -> Result<(Vec<Bytes>, Vec<Bytes>)> {
+    let now = txn.store().timestamp().await?;
+    let mut values = txn.batch_get_at(&keys, now).await?.into_iter();
+    Ok(keys.into_iter().partition(|_| values.next().flatten().is_some()))
+}
+
+/// Locks the keys of one row one after another, up to the first duplicate.
+async fn lock_in_order(
+    txn: &mut Transaction,
+    needed: Vec<NeededKey>,
+    options: WriteOptions<'_>,
+) -> Result<CurrentKeyValues> {
+    let (mut current, mut read) = (CurrentKeyValues::default(), Vec::new());
+    for NeededKey { key, usage } in needed {
+        let lock = |kind| txn.lock_as(kind, vec![key.clone()], options.for_update_ts, options.wait);
+        let may_share = usage == KeyUsage::Inserted && options.duplicates != DuplicateHandling::Change;
+        let mut value = None;
+        if may_share && !split_by_existence(txn, vec![key.clone()]).await?.0.is_empty() {
+            let mut shared = lock(LockKind::Shared).await?;
+            value = shared.values.pop().flatten();
+            if value.is_none() {
+                // The row was deleted during the wait. Two inserters that both upgraded would deadlock.
+                txn.locker().unlock(&shared.acquired).await?;
+            }
+        }
+        if value.is_none() {
+            let mut exclusive = lock(LockKind::Exclusive).await?;
+            value = exclusive.values.pop().flatten();
+            txn.note_write_locks(exclusive.acquired.iter().filter(|_| value.is_none()));
+            current.acquired.append(&mut exclusive.acquired);
+        }
+        let is_duplicate = usage == KeyUsage::Inserted && value.is_some();
+        read.push((key, value));
+        if is_duplicate {
+            break;
+        }
+    }
+    Ok(current.with(read))
 }
 
 /// Reads keys, and locks them if `locks` is set. The keys are sorted so that all statements acquire locks in
@@ -139,7 +306,11 @@ async fn read_current(
         }
         false => txn.batch_get(&keys).await?,
     };
-    Ok(CurrentKeyValues { keys, values })
+    Ok(CurrentKeyValues {
+        keys,
+        values,
+        ..CurrentKeyValues::default()
+    })
 }
 
 /// Sorted keys and the values that they had before the batch was applied.
@@ -147,15 +318,22 @@ async fn read_current(
 pub(super) struct CurrentKeyValues {
     pub keys: Vec<Bytes>,
     pub values: Vec<Option<Bytes>>,
+    /// The keys that the batch has newly locked in exclusive mode.
+    pub acquired: Vec<Bytes>,
+    /// The expected duplicates that the batch has newly locked in shared mode.
+    pub shared: Vec<Bytes>,
 }
 
 impl CurrentKeyValues {
-    /// Merges in more keys and values. The two sets of keys must be disjoint.
-    fn with(self, read: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> CurrentKeyValues {
-        let mut all: Vec<_> = self.keys.into_iter().zip(self.values).chain(read).collect();
+    /// Merges in more keys and values.
+    fn with(self, more: Vec<(Bytes, Option<Bytes>)>) -> CurrentKeyValues {
+        if more.is_empty() {
+            return self;
+        }
+        let mut all: Vec<_> = self.keys.into_iter().zip(self.values).chain(more).collect();
         all.sort_unstable();
         let (keys, values) = all.into_iter().unzip();
-        CurrentKeyValues { keys, values }
+        CurrentKeyValues { keys, values, ..self }
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Bytes> {

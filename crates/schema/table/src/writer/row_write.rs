@@ -5,10 +5,10 @@ use ilmenite_catalog::TableId;
 use ilmenite_codec::Handle;
 use ilmenite_store::{Check, Transaction};
 
-use super::locking::{CurrentKeyValues, check};
+use super::locking::{CurrentKeyValues, check, write_conflict};
 use super::{IndexWriter, TableWriter};
 use crate::batch::{BatchEntry, EncodedRowBatch, MultiValuedEntryPair};
-use crate::change::{OldRow, RowChange, RowId, RowOutcome, WriteOptions};
+use crate::change::{OldRow, RowChange, RowId, RowOutcome};
 use crate::error::Result;
 use crate::unique_key_notes::append_note;
 
@@ -25,21 +25,47 @@ pub(super) struct RowChangeWriter<'a> {
     pub place: TableId,
 }
 
+impl TableWriter {
+    /// Iterates over a row's old and new entries in each index.
+    pub(super) fn index_entries<'e>(
+        &'e self,
+        entries: &'e [BatchEntry],
+        pairs: &'e [MultiValuedEntryPair],
+    ) -> impl Iterator<Item = (&'e IndexWriter, &'e BatchEntry, &'e BatchEntry)> {
+        let single = self.indexes.iter().zip(entries[2..].chunks_exact(2));
+        let several = pairs
+            .iter()
+            .map(|pair| (&self.indexes[pair.index], &pair.old, &pair.new));
+        single
+            .map(|(index, pair)| (index, &pair[0], &pair[1]))
+            .chain(several)
+    }
+}
+
 impl RowChangeWriter<'_> {
+    /// Appends the index keys that `write` changes without having read and locked them.
+    pub(super) fn add_blind_writes(&self, keys: &mut Vec<Bytes>) {
+        let encoded = self.encoded;
+        for (index, old, new) in self.of_indexes() {
+            if !encoded.same_key(old, new) || encoded.value(old) != encoded.value(new) {
+                let is_blind = |entry: &&BatchEntry| entry.present && !(index.unique && entry.distinct);
+                keys.extend(
+                    [old, new]
+                        .into_iter()
+                        .filter(is_blind)
+                        .map(|entry| encoded.key_bytes(entry)),
+                );
+            }
+        }
+    }
+
     /// Returns the stored encoding of the new row.
     pub(super) fn new_row(&self) -> Bytes {
         self.encoded.value_bytes(&self.entries[1])
     }
 
-    /// Iterates over the row's old and new entries in each index.
-    fn of_indexes(&self) -> impl Iterator<Item = (&IndexWriter, &BatchEntry, &BatchEntry)> {
-        let indexes = &self.writer.indexes;
-        let single = indexes.iter().zip(self.entries[2..].chunks_exact(2));
-        let several = self.pairs.iter();
-        let several = several.map(|pair| (&indexes[pair.index], &pair.old, &pair.new));
-        single
-            .map(|(index, pair)| (index, &pair[0], &pair[1]))
-            .chain(several)
+    pub(super) fn of_indexes(&self) -> impl Iterator<Item = (&IndexWriter, &BatchEntry, &BatchEntry)> {
+        self.writer.index_entries(self.entries, self.pairs)
     }
 
     /// Returns the key's current value: the transaction's own write if there is one, otherwise the committed
@@ -52,28 +78,14 @@ impl RowChangeWriter<'_> {
         }
     }
 
-    fn same_key(&self, a: &BatchEntry, b: &BatchEntry) -> bool {
-        a.present && b.present && self.encoded.key(a) == self.encoded.key(b)
-    }
-
     /// Fails with a write conflict if the row has changed since the statement read it. This is required
     /// because the index entries to remove are computed from the version that was read.
-    pub(super) fn check_unchanged(
-        &self,
-        txn: &Transaction,
-        stored: Option<&Bytes>,
-        options: WriteOptions<'_>,
-    ) -> Result<()> {
+    pub(super) fn check_unchanged(&self, txn: &Transaction, stored: Option<&Bytes>) -> Result<()> {
         let record = &self.entries[0];
         if !record.present || self.now(txn, record).as_ref() == stored {
             return Ok(());
         }
-        Err(ilmenite_store::Error::WriteConflict {
-            key: self.encoded.key(record).to_vec(),
-            start_ts: options.for_update_ts,
-            conflict_ts: options.for_update_ts,
-        }
-        .into())
+        Err(write_conflict(txn, self.encoded.key(record)))
     }
 
     pub(super) fn find_duplicate(&self, txn: &Transaction) -> Result<Option<RowOutcome>> {
@@ -81,7 +93,7 @@ impl RowChangeWriter<'_> {
             return Ok(None);
         };
         let (old_record, new_record) = (&self.entries[0], &self.entries[1]);
-        let moved = !self.same_key(old_record, new_record);
+        let moved = !self.encoded.same_key(old_record, new_record);
         let generated = self.writer.generated_handle && self.change.old.is_none();
         if moved && !generated && self.now(txn, new_record).is_some() {
             return Ok(Some(RowOutcome::Duplicate {
@@ -96,7 +108,7 @@ impl RowChangeWriter<'_> {
             if !index.unique || !new_entry.present || !new_entry.distinct {
                 continue;
             }
-            if !moved && self.same_key(old_entry, new_entry) {
+            if !moved && self.encoded.same_key(old_entry, new_entry) {
                 // The row already had this key, so the change cannot introduce a new duplicate.
                 continue;
             }
@@ -120,11 +132,11 @@ impl RowChangeWriter<'_> {
 
     pub(super) fn write(&self, txn: &mut Transaction, note: &mut Vec<u8>) -> Result<()> {
         let (old_record, new_record) = (&self.entries[0], &self.entries[1]);
-        if old_record.present && !self.same_key(old_record, new_record) {
+        if old_record.present && !self.encoded.same_key(old_record, new_record) {
             txn.delete(self.encoded.key_bytes(old_record), check(txn, false))?;
         }
         if new_record.present {
-            let fresh = !self.same_key(old_record, new_record);
+            let fresh = !self.encoded.same_key(old_record, new_record);
             let (key, value) = (
                 self.encoded.key_bytes(new_record),
                 self.encoded.value_bytes(new_record),
@@ -152,7 +164,7 @@ impl RowChangeWriter<'_> {
                 Check::None
             }
         };
-        if self.same_key(old, new) {
+        if self.encoded.same_key(old, new) {
             // If the index entry's key and value are both unchanged, it still points to the same row, so
             // there is nothing to write.
             if self.encoded.value(old) == self.encoded.value(new) {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
-    ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region,
-    Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
+    ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, LockedKeys,
+    Region, Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
 };
 use parking_lot::Mutex;
 
@@ -119,7 +119,7 @@ impl Store for CountingStore {
         self.store.versions(key, since).await
     }
 
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
+    async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
         self.store.lock(request).await
     }
 

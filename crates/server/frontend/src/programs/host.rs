@@ -95,6 +95,7 @@ impl<'a> ProgramHost<'a> {
         };
         let result = self.dispatch(parsed, into).await;
         let ctx = self.connection.ctx_mut();
+        let result = result.map_err(|error| ctx.name_conflict(error));
         if let Some(vars) = unhinted {
             ctx.vars = *vars;
         }
@@ -328,6 +329,7 @@ impl Host for ProgramHost<'_> {
             false => ResultUse::Stored,
         };
         let result = plan.evaluate(ctx, self.params).await;
+        let result = result.map_err(|error| ctx.name_conflict(error));
         ctx.program_state.result_use = ResultUse::Sent;
         self.roll_back_deadlock_victim(result.as_ref().err()).await;
         let (value, mut field_type) = result?;

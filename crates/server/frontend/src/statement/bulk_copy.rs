@@ -24,7 +24,8 @@ use ilmenite_planner::PlanMode;
 use ilmenite_session::SessionContext;
 use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_session::statement::{
-    StatementTables, access, begin_run, eval_context, plan, run_planned, run_query_or_dml, until_stopped,
+    StatementTables, access, begin_run, check_read_only, eval_context, plan, run_planned, run_query_or_dml,
+    until_stopped,
 };
 use ilmenite_session::summary::DigestedPlan;
 use ilmenite_session::txn::StatementTxn;
@@ -140,11 +141,8 @@ async fn plan_and_copy(
         Some(new) => tables_with(ctx, new).await?,
         None => StatementTables::of(ctx, statement).await?,
     };
-    ctx.check_writable()?;
-    let work = ctx
-        .txn
-        .statement(&ctx.vars, access(ctx, statement, &tables))
-        .await?;
+    check_read_only(ctx, statement, &tables)?;
+    let work = ctx.txn.statement(&ctx.vars, access(statement, &tables)).await?;
     let eval = eval_context(ctx, true, &[]);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);
@@ -192,7 +190,7 @@ fn plain_insert(planned: &PlannedStatement) -> Option<(&InsertPlan, &QueryPlan)>
         && insert.subqueries.is_empty()
         && planned.warnings.is_empty()
         && !planned.calls_stored_functions()
-        && query.lock.is_none()
+        && !planned.has_locking_reads
         && query.calc_limit.is_none()
         && query.columns.len() == insert.columns.len()
         && only_reads(&query.root, insert.table.info.id)

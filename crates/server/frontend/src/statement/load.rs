@@ -25,8 +25,8 @@ use ilmenite_plan::LoadPlan;
 use ilmenite_planner::{PlanEnv, PlanMode, plan_load};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
-    PlanView, RunVariables, StatementTables, apply_side_effects, begin_run, build_options, eval_context,
-    load_runs_programs, load_with_programs, until_stopped,
+    PlanView, RunVariables, StatementTables, apply_side_effects, begin_run, build_options,
+    check_targets_writable, eval_context, load_runs_programs, load_with_programs, until_stopped,
 };
 use ilmenite_session::txn::{Access, StatementTxn};
 use ilmenite_stats::write_counters;
@@ -75,12 +75,12 @@ async fn run(
         ctx.statement.progress.restart_reading();
     }
     let tables = tables_of(ctx, statement, true).await?;
-    ctx.check_writable()?;
+    check_targets_writable(ctx, &tables)?;
     let mut work = ctx.txn.statement(&ctx.vars, Access::Write).await?;
     if work.is_own() {
         // The client sends the file only once, so the statement cannot be retried. Use a pessimistic
         // transaction, which locks rows as it writes them.
-        work.begin_again(&ctx.txn).await?;
+        work.transaction()?.set_pessimistic();
     }
     let eval = eval_context(ctx, true, &[]);
     let (plan, variables) = plan(ctx, statement, &tables, &eval, work.read_ts)?;
@@ -165,7 +165,7 @@ async fn planned_table(ctx: &SessionContext, statement: &LoadData, writes: bool)
         tables_of(ctx, statement, writes).await?,
         eval_context(ctx, true, &[]),
     );
-    ctx.check_writable()?;
+    check_targets_writable(ctx, &tables)?;
     let (plan, _) = plan(
         ctx,
         statement,

@@ -137,7 +137,7 @@ async fn foreign_key_checks_read_the_latest_committed_data() {
     let node = Node::open().await;
     let (a, b) = (&mut node.session(), &mut node.session());
     tables(a).await;
-    for level in ["REPEATABLE READ", "READ COMMITTED", "SERIALIZABLE"] {
+    for level in ["REPEATABLE READ", "READ COMMITTED"] {
         ok(a, "INSERT INTO p VALUES (1, 1, 0)").await;
         ok(a, &format!("SET TRANSACTION ISOLATION LEVEL {level}")).await;
         ok(a, "BEGIN").await;

@@ -105,17 +105,14 @@ async fn search_reads_the_snapshot_and_refuses_a_newer_index() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn serializable_transaction_fails_if_its_search_result_changes() {
+async fn serializable_transaction_blocks_changes_to_its_search_result() {
     let node = Node::open().await;
     let (a, b) = (&mut node.session(), &mut node.session());
     all(a, SMALL_TABLE).await;
-    all(
-        a,
-        "CREATE TABLE log (n INT); SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE",
-    )
-    .await;
+    all(a, "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE").await;
     let phrase = "MATCH (a) AGAINST ('\"red fox\"')";
-    for (filter, change, commits) in [
+    ok(b, "SET innodb_lock_wait_timeout = 1").await;
+    for (filter, change, is_allowed) in [
         (phrase.to_owned(), "UPDATE t SET a = 'cat' WHERE id = 3", true),
         (phrase.to_owned(), "INSERT INTO t VALUES (4, 'red fox', 0)", false),
         // Reordering words changes no index entry.
@@ -131,9 +128,9 @@ async fn serializable_transaction_fails_if_its_search_result_changes() {
         ),
     ] {
         all(a, &format!("BEGIN; SELECT COUNT(*) FROM t WHERE {filter}")).await;
-        ok(b, change).await;
-        ok(a, "INSERT INTO log VALUES (1)").await;
-        assert_eq!(run(a, "COMMIT").await.is_ok(), commits, "{change}");
+        let code = run(b, change).await.err().map(|error| error.code);
+        assert_eq!(code, (!is_allowed).then_some(1205), "{change}");
+        ok(a, "COMMIT").await;
     }
     node.stop().await;
 }

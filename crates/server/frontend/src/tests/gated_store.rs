@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
-    ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region,
-    Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
+    ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, LockedKeys,
+    RangeLockRequest, Region, Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
 };
 use tokio::sync::watch;
 
@@ -160,8 +160,12 @@ impl Store for GatedSharedStore {
         self.store.versions(key, since).await
     }
 
-    async fn lock(&self, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
+    async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
         self.store.lock(request).await
+    }
+
+    async fn lock_range(&self, request: &RangeLockRequest<'_>) -> Result<Option<Bytes>> {
+        self.store.lock_range(request).await
     }
 
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {

@@ -1,6 +1,8 @@
-//! Tests of SERIALIZABLE, and of the checks that replace gap locks under REPEATABLE READ.
+//! Tests which changes each isolation level prevents, by locks or by validation.
 
 use ilmenite_session::SessionContext;
+
+use Outcome::{BothCommit, CommitFails, OtherWaits};
 
 use super::{ok, rows};
 use crate::testing::{Node, run};
@@ -28,30 +30,51 @@ async fn sessions(node: &Node, level: &str) -> (SessionContext, SessionContext) 
     (a, node.session())
 }
 
-/// Runs an interleaving on fresh rows, and returns whether the transaction committed.
-async fn commits(a: &mut SessionContext, b: &mut SessionContext, case: Interleaving<'_>) -> bool {
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Outcome {
+    BothCommit,
+    OtherWaits,
+    CommitFails,
+}
+
+/// Runs an interleaving on fresh rows.
+async fn outcome(a: &mut SessionContext, b: &mut SessionContext, case: Interleaving<'_>) -> Outcome {
     let reset = "DELETE FROM t; DELETE FROM u; REPLACE INTO total VALUES (1, 0), (2, 0); \
                  INSERT INTO t VALUES (1, 1, 1, 0), (2, 2, 2, 0), (3, 3, 3, 0)";
     all(b, reset).await;
     ok(a, "BEGIN").await;
     all(a, case.0).await;
-    all(b, &format!("BEGIN; {}; COMMIT", case.1)).await;
+    let (other, engine) = (format!("BEGIN; {}; COMMIT", case.1), a.engine.clone());
+    let mut other = Box::pin(all(b, &other));
+    while futures::poll!(&mut other).is_pending() {
+        if engine.row_locks.wait_totals().current > 0 {
+            ok(a, "COMMIT").await;
+            other.await;
+            return OtherWaits;
+        }
+        tokio::task::yield_now().await;
+    }
     all(a, case.2).await;
     let outcome = run(a, "COMMIT").await;
     assert!(!a.txn.in_transaction());
     outcome
         .inspect_err(|error| assert_eq!(error.code, 1213, "{case:?}: {error}"))
-        .is_ok()
+        .map_or(CommitFails, |_| BothCommit)
 }
 
-async fn expect(a: &mut SessionContext, b: &mut SessionContext, cases: &[Interleaving<'_>], committed: bool) {
+async fn expect(
+    a: &mut SessionContext,
+    b: &mut SessionContext,
+    cases: &[Interleaving<'_>],
+    expected: Outcome,
+) {
     let mut wrong = Vec::new();
     for case in cases {
-        if commits(a, b, *case).await != committed {
+        if outcome(a, b, *case).await != expected {
             wrong.push(case);
         }
     }
-    assert!(wrong.is_empty(), "expected committed = {committed}: {wrong:#?}");
+    assert!(wrong.is_empty(), "expected {expected:?}: {wrong:#?}");
 }
 
 const WRITE: &str = "UPDATE total SET n = n + 1 WHERE id = 2";
@@ -62,7 +85,7 @@ const COPY: &str = "INSERT INTO u SELECT * FROM t";
 
 #[rustfmt::skip]
 const NOT_SERIALIZABLE: &[Interleaving<'_>] = &[
-    ("SELECT v FROM t WHERE id = 1", UPDATE_ONE, "UPDATE t SET v = 11 WHERE id = 1"),
+    ("SELECT v FROM t WHERE id = 1", UPDATE_ONE, WRITE),
     ("SELECT v FROM t WHERE id = 5", INSERT_FIVE, WRITE),
     ("SELECT v FROM t FORCE INDEX (k) WHERE k = 1", UPDATE_ONE, WRITE),
     ("SELECT COUNT(*) FROM t WHERE k > 3", INSERT_FIVE, WRITE),
@@ -75,127 +98,106 @@ const NOT_SERIALIZABLE: &[Interleaving<'_>] = &[
     ("SELECT (SELECT SUM(v) FROM t WHERE k = total.id) FROM total WHERE id = 1", UPDATE_ONE, WRITE),
     ("SET @sum = (SELECT SUM(v) FROM t)", UPDATE_ONE, WRITE),
     ("SET @v = 5; SELECT id FROM t WHERE v = @v; SET @v = 6", UPDATE_ONE, WRITE),
-    ("SAVEPOINT s; SELECT v FROM t WHERE id = 1; ROLLBACK TO s", UPDATE_ONE, WRITE),
+    ("SELECT v FROM t WHERE id = 2; SAVEPOINT s; SELECT v FROM t WHERE id = 1; ROLLBACK TO s",
+        UPDATE_ONE, WRITE),
     ("UPDATE t SET w = 1 WHERE v = 5", INSERT_FIVE, WRITE),
     (COPY, INSERT_FIVE, "DELETE FROM t"),
-    // A transaction without writes also fails if it saw the same row before and after a change.
-    ("SELECT v FROM t WHERE id = 1", UPDATE_ONE, "SELECT v FROM t WHERE id = 1 FOR UPDATE"),
 ];
 
+/// Changes outside the ranges that the transaction has scanned.
 #[rustfmt::skip]
-const SERIALIZABLE: &[Interleaving<'_>] = &[
-    ("SELECT * FROM t", UPDATE_ONE, "SELECT * FROM t"),
+const UNRELATED: &[Interleaving<'_>] = &[
     ("SELECT v FROM t WHERE id = 2", UPDATE_ONE, WRITE),
+    ("SELECT v FROM t WHERE id = 6", INSERT_FIVE, WRITE),
+    ("SELECT id FROM t FORCE INDEX (k) WHERE k < 5", INSERT_FIVE, WRITE),
+    ("SELECT id FROM t FORCE INDEX (k) WHERE k = 1", UPDATE_ONE, WRITE),
+    ("SELECT id FROM t FORCE INDEX (PRIMARY) ORDER BY id LIMIT 3", INSERT_FIVE, WRITE),
+    ("SELECT id FROM t FORCE INDEX (PRIMARY) ORDER BY id DESC LIMIT 1", "DELETE FROM t WHERE id = 1", WRITE),
+];
+
+/// Changes inside the scanned ranges that do not affect the transaction's result.
+#[rustfmt::skip]
+const HARMLESS: &[Interleaving<'_>] = &[
+    ("SELECT * FROM t", UPDATE_ONE, "SELECT * FROM t"),
     ("SELECT w FROM t", UPDATE_ONE, WRITE),
     ("SELECT id FROM t WHERE v = 2", INSERT_FIVE, WRITE),
-    ("SELECT id FROM t FORCE INDEX (k) WHERE k < 3", INSERT_FIVE, WRITE),
-    ("SELECT id FROM t FORCE INDEX (PRIMARY) ORDER BY id LIMIT 1", INSERT_FIVE, WRITE),
-    ("SELECT id FROM t FORCE INDEX (PRIMARY) ORDER BY id DESC LIMIT 1", "DELETE FROM t WHERE id = 1", WRITE),
-    ("SELECT * FROM u", UPDATE_ONE, "UPDATE t SET v = v + 1 WHERE id = 1; SELECT v FROM t WHERE id = 1"),
     ("SELECT id FROM t FOR UPDATE SKIP LOCKED", INSERT_FIVE, WRITE),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn serializable_fails_exactly_the_transactions_whose_reads_changed() {
+async fn serializable_locks_or_validates_every_read() {
     let node = Node::open().await;
     let (a, b) = &mut sessions(&node, "SERIALIZABLE").await;
-    expect(a, b, NOT_SERIALIZABLE, false).await;
-    assert_eq!(rows(a, "SELECT SUM(n) FROM total").await, ["0"]);
-    expect(a, b, SERIALIZABLE, true).await;
-    ok(a, "SET ilmenite_vectorized_min_rows = 0").await;
-    expect(a, b, NOT_SERIALIZABLE, false).await;
-    ok(a, "SET tidb_txn_mode = 'optimistic'").await;
-    let ignored = "INSERT IGNORE INTO t VALUES (1, 1, 1, 1)";
-    expect(a, b, &[(ignored, "DELETE FROM t WHERE id = 1", WRITE)], false).await;
-    ok(a, "SET tidb_txn_mode = 'pessimistic'").await;
-    ok(a, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await;
-    expect(a, b, NOT_SERIALIZABLE, true).await;
+    for (mode, conflict, harmless) in [
+        ("pessimistic", OtherWaits, OtherWaits),
+        ("optimistic", CommitFails, BothCommit),
+    ] {
+        ok(
+            a,
+            &format!("SET tidb_txn_mode = '{mode}', ilmenite_vectorized_min_rows = DEFAULT"),
+        )
+        .await;
+        expect(a, b, NOT_SERIALIZABLE, conflict).await;
+        expect(a, b, HARMLESS, harmless).await;
+        expect(a, b, UNRELATED, BothCommit).await;
+        ok(a, "SET ilmenite_vectorized_min_rows = 0").await;
+        expect(a, b, NOT_SERIALIZABLE, conflict).await;
+        let ignored = "INSERT IGNORE INTO t VALUES (1, 1, 1, 1)";
+        expect(a, b, &[(ignored, "DELETE FROM t WHERE id = 1", WRITE)], conflict).await;
+    }
     node.stop().await;
 }
 
-const INSERT_AND_COUNT: &str = "INSERT INTO t VALUES (5, 5, 5, 0); UPDATE total SET n = n + 1 WHERE id = 2";
-
-/// Interleavings that InnoDB's gap locks and shared locks prevent, and that would corrupt data.
+/// Changes that REPEATABLE READ prevents and READ COMMITTED allows.
 #[rustfmt::skip]
-const UNSAFE: &[Interleaving<'_>] = &[
+const NOT_REPEATABLE: &[Interleaving<'_>] = &[
     ("SELECT MAX(v) FROM t WHERE k = 5 FOR UPDATE", INSERT_FIVE, INSERT_SIX),
-    ("SELECT id FROM t WHERE k = 5 FOR UPDATE", INSERT_FIVE, WRITE),
+    ("SELECT id FROM t WHERE id = 5 FOR UPDATE", INSERT_FIVE, WRITE),
     ("SELECT id FROM t WHERE v = 5 FOR SHARE", UPDATE_ONE, WRITE),
     ("SELECT id FROM t FORCE INDEX (k) WHERE k = 1 AND v = 5 FOR UPDATE", UPDATE_ONE, WRITE),
     ("SELECT SUM(v) FROM t FOR UPDATE", INSERT_FIVE, WRITE),
-    ("SELECT id FROM t WHERE k > 2 FOR UPDATE", INSERT_FIVE, INSERT_SIX),
-    ("SELECT v FROM t FOR UPDATE", INSERT_AND_COUNT, "UPDATE total SET n = 3 WHERE id = 2"),
+    ("(SELECT id FROM t ORDER BY id DESC LIMIT 1) FOR UPDATE", INSERT_FIVE, INSERT_SIX),
     ("UPDATE t SET w = w + 1 WHERE k = 5", INSERT_FIVE, INSERT_SIX),
-    ("DELETE FROM t WHERE v = 5", INSERT_FIVE, INSERT_SIX),
+    ("UPDATE t SET w = 1 WHERE id = 1 AND v = 5", UPDATE_ONE, WRITE),
+    ("DELETE FROM t WHERE k = 5", "UPDATE t SET k = 5 WHERE id = 1", WRITE),
     ("INSERT INTO t SELECT 6, 5, 5, 0 FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM t WHERE v = 5)",
         INSERT_FIVE, ""),
-    (COPY, UPDATE_ONE, "DELETE FROM t"),
-    (COPY, INSERT_FIVE, "DELETE FROM t WHERE id = 5"),
-    ("UPDATE total SET n = (SELECT SUM(v) FROM t) WHERE id = 1", UPDATE_ONE, "UPDATE t SET v = 0"),
-];
-
-/// Interleavings whose result is the same as if the other connection had waited, as it does in MySQL.
-#[rustfmt::skip]
-const SAFE: &[Interleaving<'_>] = &[
-    ("SELECT id FROM t FOR UPDATE", INSERT_FIVE, "DELETE FROM t WHERE id < 4; INSERT INTO u (id) VALUES (1)"),
-    ("SELECT id FROM t FOR UPDATE", INSERT_FIVE, WRITE),
-    ("SELECT id FROM t FOR UPDATE", WRITE, WRITE),
-    ("SELECT id FROM t FOR UPDATE", "INSERT INTO t (id) VALUES (5); COMMIT; UPDATE total SET n = 7", WRITE),
-    ("SELECT id FROM t FOR UPDATE SKIP LOCKED", INSERT_FIVE, INSERT_SIX),
-    ("SELECT id FROM t WHERE k = 5 FOR UPDATE", INSERT_FIVE, ""),
-    ("SELECT id FROM t WHERE v = 7 FOR UPDATE", INSERT_FIVE, "INSERT INTO t VALUES (7, 7, 7, 0)"),
-    ("SET @v = 7; SELECT id FROM t WHERE v = @v FOR UPDATE; SET @v = 5", INSERT_FIVE, WRITE),
-    ("UPDATE t SET k = k + 1 WHERE k > 0", INSERT_FIVE, WRITE),
-    ("DELETE FROM t WHERE v < 3", INSERT_FIVE, INSERT_SIX),
-    ("INSERT INTO t SELECT id + 10, k, v, w FROM t", INSERT_FIVE, ""),
-    (COPY, UPDATE_ONE, WRITE),
-    ("INSERT INTO u (id, w) SELECT id, w FROM t WHERE id = 1",
-        UPDATE_ONE, "UPDATE t SET v = v + 1 WHERE id = 1"),
-    ("INSERT INTO u SELECT * FROM t WHERE v = 2", UPDATE_ONE, "UPDATE t SET v = v + 1 WHERE id = 1"),
+    (COPY, UPDATE_ONE, ""),
+    (COPY, INSERT_FIVE, "DELETE FROM t"),
+    ("UPDATE total SET n = (SELECT SUM(v) FROM t) WHERE id = 1", UPDATE_ONE, ""),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn repeatable_read_fails_only_where_gap_locks_would_protect_data() {
+async fn repeatable_read_protects_what_writes_and_locking_reads_scan() {
     let node = Node::open().await;
     let (a, b) = &mut sessions(&node, "REPEATABLE READ").await;
-    expect(a, b, UNSAFE, false).await;
-    expect(a, b, SAFE, true).await;
+    expect(a, b, NOT_REPEATABLE, OtherWaits).await;
     ok(a, "SET tidb_txn_mode = 'optimistic'").await;
-    let locked = ("SELECT v FROM t WHERE id = 1 FOR UPDATE", UPDATE_ONE, WRITE);
-    expect(a, b, &[locked], false).await;
+    expect(a, b, NOT_REPEATABLE, CommitFails).await;
     ok(a, "SET tidb_txn_mode = 'pessimistic'").await;
     ok(a, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await;
-    expect(a, b, UNSAFE, true).await;
+    expect(a, b, NOT_REPEATABLE, BothCommit).await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_inserted_after_the_copy_is_neither_deleted_nor_marked() {
+async fn a_scan_locks_nothing_beyond_the_rows_that_its_query_needs() {
     let node = Node::open().await;
     let (a, b) = &mut sessions(&node, "REPEATABLE READ").await;
-    let by_index = "INSERT INTO u SELECT * FROM t FORCE INDEX (k) WHERE k > 1";
-    let narrow = "INSERT INTO u SELECT * FROM t WHERE id < 3";
-    for (before, after, left) in [
-        (COPY, "DELETE FROM t", "5|0"),
-        ("SELECT * FROM t FOR UPDATE", "DELETE FROM t", "5|0"),
-        (by_index, "DELETE FROM t WHERE v > 1", "1|0 5|0"),
-        (by_index, "UPDATE t SET w = 1 WHERE k > 1", "1|0 2|1 3|1 5|0"),
-        // The transaction's own rows, and rows outside the copied range are found.
-        (COPY, "INSERT INTO t (id) VALUES (9); DELETE FROM t", "5|0"),
-        (narrow, "DELETE FROM t", ""),
-        ("SELECT id FROM t WHERE k = 1 FOR UPDATE", "DELETE FROM t", ""),
+    let change = |id| format!("UPDATE t SET k = 9 WHERE id = {id}");
+    for read in [
+        "SELECT id FROM t WHERE v > 1 ORDER BY id LIMIT 1 FOR UPDATE",
+        "SELECT id FROM t FORCE INDEX (k) WHERE k > 0 AND v > 1 LIMIT 1 FOR UPDATE SKIP LOCKED",
+        "SELECT v FROM t WHERE id IN (1, 2, 3) LIMIT 1, 1 FOR SHARE",
+        "SELECT MIN(k) FROM t WHERE k > 1 FOR UPDATE",
+        "SELECT v FROM t JOIN total ON total.id = t.k ORDER BY t.id LIMIT 2 FOR UPDATE OF t",
+        "DELETE FROM t WHERE v > 1 ORDER BY id LIMIT 1",
+        "UPDATE total JOIN t USING (id) SET n = v WHERE total.id = 2",
+        "UPDATE total SET n = EXISTS (SELECT 1 FROM t WHERE v > 1)",
     ] {
-        for min_rows in [0, 1_000_000] {
-            ok(a, &format!("SET ilmenite_vectorized_min_rows = {min_rows}")).await;
-            assert!(
-                commits(a, b, (before, INSERT_FIVE, after)).await,
-                "{before}; {after}"
-            );
-            let found = rows(b, "SELECT id, w FROM t ORDER BY id").await;
-            assert_eq!(found.join(" "), left, "{before}; {after}");
-        }
+        expect(a, b, &[(read, &change(2), "")], OtherWaits).await;
+        expect(a, b, &[(read, &change(3), "")], BothCommit).await;
     }
-    ok(b, "ADMIN CHECK TABLE t").await;
     node.stop().await;
 }
 

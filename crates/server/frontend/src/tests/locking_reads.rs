@@ -21,7 +21,7 @@ const PLACES: &[(&str, &str, &str)] = &[
         "4",
         "1 2",
     ),
-    ("SELECT MIN(id), MAX(id) FROM t FOR UPDATE", "1|3", ""),
+    ("SELECT MIN(id), MAX(id) FROM t FOR UPDATE", "1|3", "2"),
     ("SELECT (SELECT v FROM t WHERE id = 1 FOR UPDATE)", "7", "2 3"),
     ("SELECT 7 IN (SELECT v FROM t WHERE id = 2 FOR SHARE)", "1", "1 3"),
     (
@@ -41,7 +41,7 @@ const PLACES: &[(&str, &str, &str)] = &[
     ),
     (
         "SELECT v FROM t WHERE id = 1 UNION SELECT v FROM t WHERE id = 3 FOR UPDATE",
-        "7",
+        "0 7",
         "1 2",
     ),
     (
@@ -112,13 +112,19 @@ async fn skip_locked_and_nowait_work_in_subqueries_and_aggregates() {
     assert_eq!(rows(a, "SELECT id FROM t WHERE v = 9").await, ["2"]);
     assert_eq!(fails(a, "SELECT COUNT(*) FROM t FOR UPDATE NOWAIT").await, 3572);
     assert_eq!(
-        fails(a, "SELECT COUNT(*) FROM t FOR UPDATE SKIP LOCKED").await,
-        1235
+        rows(a, "SELECT COUNT(*) FROM t FOR UPDATE SKIP LOCKED").await,
+        ["2"]
     );
     let correlated = "SELECT (SELECT v FROM t AS own WHERE own.id = t.id FOR UPDATE";
     assert_eq!(fails(a, &format!("{correlated} NOWAIT) FROM t")).await, 3572);
-    assert_eq!(fails(a, &format!("{correlated} SKIP LOCKED) FROM t")).await, 1235);
-    assert_eq!(fails(a, "(SELECT * FROM t LIMIT 1) FOR UPDATE").await, 1235);
+    assert_eq!(
+        rows(a, &format!("{correlated} SKIP LOCKED) FROM t WHERE id < 3")).await,
+        ["NULL", "9"]
+    );
+    assert_eq!(
+        fails(a, "(SELECT * FROM t LIMIT 1) FOR UPDATE NOWAIT").await,
+        3572
+    );
     ok(b, "ROLLBACK").await;
     node.stop().await;
 }

@@ -429,9 +429,10 @@ async fn a_trigger_that_numbers_rows_repeats_no_number() {
                    SET NEW.no = (SELECT IFNULL(MAX(no), 0) + 1 FROM t)";
     let insert = "INSERT INTO t VALUES (0)";
     all(a, &["CREATE TABLE t (no INT)", trigger, "BEGIN", insert]).await;
+    ok(b, "SET innodb_lock_wait_timeout = 1").await;
+    assert_eq!(fails(b, insert).await, 1205);
+    ok(a, "COMMIT").await;
     ok(b, insert).await;
-    assert_eq!(fails(a, "COMMIT").await, 1213);
-    ok(a, insert).await;
     assert_eq!(rows(a, "SELECT no FROM t ORDER BY no").await, ["1", "2"]);
     node.stop().await;
 }

@@ -102,6 +102,7 @@ async fn set_transaction_applies_only_to_the_next_transaction() {
     ok(a, "INSERT INTO t VALUES (1,1)").await;
     ok(a, "SET TRANSACTION READ ONLY").await;
     assert_eq!(fails(a, "UPDATE t SET v = 2").await, 1792);
+    ok(a, "SELECT * FROM t").await;
     assert_eq!(affected(a, "UPDATE t SET v = 2").await, 1);
     ok(a, "SET TRANSACTION READ ONLY").await;
     ok(a, "BEGIN").await;

@@ -6,29 +6,28 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
-use ilmenite_plan::{PlannedStatement, PlannedStatementKind, QueryPlan};
-use ilmenite_store::Timestamp;
-use ilmenite_table::is_record_key;
+use ilmenite_plan::{PlannedStatement, PlannedStatementKind, TableScan};
+use ilmenite_store::{Timestamp, TxnMode};
+use ilmenite_table::take_snapshot;
 
 use super::{AttemptContext, AttemptResult};
-use crate::cte::MaterializedRows;
 use crate::env::StatementEnv;
 use crate::query;
 use crate::read_tracking::ReadTracker;
-use crate::row_by_row::RowByRow;
-use crate::row_locks::{CorrelatedLocks, lock_modes};
-use crate::runtime::{MemoryGuard, SubqueryRows, SubqueryRunner, row_bytes};
+use crate::row_by_row::{RowByRow, scans_of};
+use crate::runtime::{SubqueryRows, SubqueryRunner};
 use crate::shared_transaction::{ProgramHost, TxnHandle};
+use crate::statement_locks::{LockRules, StatementLocks};
 use crate::write::WriteContext;
 
 /// How an attempt reads the latest committed data, as opposed to the transaction's snapshot.
 #[derive(Debug, Clone, Copy)]
 pub struct CurrentReadOptions {
     pub as_of: Timestamp,
-    /// Whether the isolation level is at least REPEATABLE READ. A statement that accesses a single row by key
-    /// then locks the row before reading it, even if the row is not written, and other statements record the
-    /// ranges that they read.
-    pub locks_first: bool,
+    /// The transaction's snapshot, if the scans that take no locks must use it.
+    pub snapshot: Option<Timestamp>,
+    /// Whether the isolation level is above READ COMMITTED.
+    pub is_repeatable: bool,
 }
 
 /// Runs a planned statement in `transaction`. After an error the transaction may contain partial writes, so
@@ -42,78 +41,73 @@ pub fn attempt<'a>(
     newest: CurrentReadOptions,
 ) -> BoxFuture<'a, Result<AttemptResult>> {
     Box::pin(async move {
-        let reads = {
+        let (reads, locks, is_pessimistic) = {
             let mut txn = transaction.lock()?;
-            txn.begin_attempt(matches!(planned.kind, PlannedStatementKind::Insert(_)));
-            match ReadTracker::serializable(&txn, newest.as_of) {
-                None if newest.locks_first => ReadTracker::repeatable_read(planned, &mut txn, newest.as_of),
-                reads => reads,
-            }
+            txn.begin_attempt();
+            let rules = LockRules::of(planned, &txn, newest.is_repeatable);
+            (
+                ReadTracker::new(&txn, rules, newest.as_of),
+                StatementLocks::new(&txn, rules, newest.as_of),
+                txn.mode() == TxnMode::Pessimistic,
+            )
         };
-        if !env.store.has_shared_locks()
-            && lock_modes(planned).any(|mode| !mode.is_for_update && !mode.is_implicit)
+        if let Some((locks, ts)) = locks.as_ref().zip(newest.snapshot) {
+            locks.snapshot.get_or_init(|| ts);
+        }
+        let is_for_share = |scan: &TableScan| {
+            scan.lock
+                .is_some_and(|lock| !lock.is_for_update && !lock.is_implicit)
+        };
+        if planned.has_locking_reads
+            && !env.store.has_shared_locks()
+            && scans_of(planned).into_iter().any(is_for_share)
         {
             eval.warn(Error::not_supported_yet(
-                "shared row locks on a remote store (FOR SHARE takes exclusive locks)",
+                "shared row locks on this version of TiKV (FOR SHARE takes exclusive locks)",
             ));
         }
-        let correlated_locks = CorrelatedLocks::of(planned, env, newest.as_of)?;
         let runner = SubqueryRunner::new(planned.subqueries(), rows);
         let work = AttemptContext {
             runner: &runner,
             reads: reads.as_ref(),
-            correlated_locks: correlated_locks.as_ref(),
+            locks: locks.as_ref(),
             write: WriteContext {
                 env,
                 eval,
                 for_update_ts: newest.as_of,
-                locks_first: newest.locks_first,
+                is_pessimistic,
+                changes_duplicates: matches!(&planned.kind, PlannedStatementKind::Insert(plan) if plan.replace || plan.on_duplicate.is_some()),
                 partitions: match &planned.kind {
                     PlannedStatementKind::Insert(plan) => plan.partitions.as_deref(),
                     _ => None,
                 },
             },
         };
-        let (result, mut found_none) = work.run(planned, &mut transaction).await?;
-        // A scan records its range when it is dropped, and the subquery runner may still have open scans.
-        drop(runner);
-        let mut transaction = transaction.lock()?;
-        if let Some(locks) = &correlated_locks {
-            found_none |= locks.implicit_read_found_none();
-            Box::pin(locks.lock(&mut transaction)).await?;
+        let result = work.run(planned, &mut transaction).await?;
+        // The first plain read of a REPEATABLE READ transaction can be part of a locking query.
+        if let (TxnHandle::Exclusive(txn), Some(ts)) =
+            (transaction, locks.as_ref().and_then(|locks| locks.snapshot.get()))
+            && newest.is_repeatable
+            && !planned.writes()
+            && !txn.is_serializable()
+            && txn.snapshot_ts().is_none()
+        {
+            take_snapshot(txn, *ts);
         }
-        match (&reads, &result) {
-            (Some(reads), AttemptResult::Insert(inserted)) if inserted.records == 1 => {
-                reads.inserted_one_row()
-            }
-            (Some(reads), AttemptResult::Locked { .. }) => reads.locked_rows(planned, found_none),
-            _ => {}
-        }
-        transaction.end_attempt(newest.as_of, is_record_key);
         Ok(result)
     })
 }
 
 impl AttemptContext<'_> {
-    /// Runs the statement. Also returns whether one of its locking reads found no rows.
     async fn run(
         &self,
         planned: &PlannedStatement,
         transaction: &mut TxnHandle<'_>,
-    ) -> Result<(AttemptResult, bool)> {
+    ) -> Result<AttemptResult> {
         use PlannedStatementKind as Kind;
-        let mut found_none = false;
-        for (id, subquery) in planned.subqueries().iter().enumerate() {
-            if subquery.plan.lock.is_some() {
-                // Box the future so that it does not enlarge the future of every statement. Few statements
-                // have locking subqueries.
-                found_none |= Box::pin(self.lock_within(id, &subquery.plan, transaction)).await? == 0;
-            }
-        }
-        let result = match (&planned.kind, transaction) {
+        Ok(match (&planned.kind, transaction) {
             (Kind::Query { plan, .. }, transaction) => {
-                let (rows, found) = query::read_and_lock(plan, self, transaction).await?;
-                found_none |= found == 0 && plan.lock.is_some();
+                let (rows, found) = query::read_buffered(plan, &self.reading_through(transaction)).await?;
                 AttemptResult::Locked {
                     columns: plan.columns.clone(),
                     rows,
@@ -126,21 +120,10 @@ impl AttemptContext<'_> {
             (Kind::Insert(plan), TxnHandle::Shared(host)) => self.by_row(*host).insert(plan).boxed().await?,
             (Kind::Update(plan), TxnHandle::Shared(host)) => self.by_row(*host).update(plan).boxed().await?,
             (Kind::Delete(plan), TxnHandle::Shared(host)) => self.by_row(*host).delete(plan).boxed().await?,
-        };
-        Ok((result, found_none))
+        })
     }
 
     fn by_row<'t>(&'t self, host: &'t dyn ProgramHost) -> RowByRow<'t> {
         RowByRow { work: self, host }
-    }
-
-    /// Reads and locks the rows of a locking subquery, and caches them for the operator that reads the
-    /// subquery. Returns the number of rows that it found.
-    async fn lock_within(&self, id: usize, plan: &QueryPlan, transaction: &mut TxnHandle<'_>) -> Result<u64> {
-        let (rows, found) = query::read_and_lock(plan, self, transaction).await?;
-        let mut memory = MemoryGuard::of(self.env().statement);
-        memory.grow(rows.iter().map(|row| row_bytes(row)).sum())?;
-        self.runner.keep(id, MaterializedRows::Memory(rows, memory))?;
-        Ok(found)
     }
 }

@@ -157,7 +157,7 @@ impl Search<'_> {
         };
         let range = KeyRange::new(start, end);
         self.ranges.push(range.clone());
-        let mut entries = rt.view.scan(range, ScanOptions::default())?;
+        let mut entries = rt.snapshot().scan(range, ScanOptions::default())?;
         let (mut list, mut batch, mut word) = (Vec::new(), KvBatch::new(), Vec::new());
         loop {
             rt.env.statement.turn().await?;
@@ -213,7 +213,7 @@ impl Search<'_> {
         self.rt.env.statement.turn().await?;
         let keys = documents.iter().map(|row| self.documents.record_key(*row));
         let keys: Vec<Bytes> = keys.collect();
-        let values = self.rt.view.batch_get(&keys).await?;
+        let values = self.rt.snapshot().batch_get(&keys).await?;
         let (table, mut rows, mut bytes) = (&self.scan.table, Vec::with_capacity(keys.len()), 0);
         for (document, value) in documents.iter().zip(values) {
             let handle = self.documents.handle(*document);
@@ -241,7 +241,7 @@ impl Search<'_> {
             ..ScanOptions::default()
         };
         let (start, end) = record_range(self.scan.table.id);
-        let mut rows = self.rt.view.scan(KeyRange::new(start, end), options)?;
+        let mut rows = self.rt.snapshot().scan(KeyRange::new(start, end), options)?;
         let (mut count, mut batch) = (0, KvBatch::new());
         while rows.next_batch(&mut batch).await? {
             count += batch.len();

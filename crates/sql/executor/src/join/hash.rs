@@ -232,6 +232,12 @@ impl<'p> HashJoin<'p> {
 
 #[async_trait]
 impl Executor for HashJoin<'_> {
+    fn want(&mut self, _: usize) {
+        if self.join.few_wanted {
+            self.left.want(1);
+        }
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.right.is_none() {

@@ -120,6 +120,13 @@ impl<'p> IndexJoin<'p> {
     pub(super) fn new(join: &'p Join) -> Result<Self> {
         let mut of_right = Vec::new();
         steps(&join.right, &mut of_right)?;
+        if !join.kind.gives_pairs() && join.conditions.is_empty() {
+            // The first match decides a semi-join or anti-join.
+            of_right
+                .iter_mut()
+                .flat_map(|step| &mut step.ways)
+                .for_each(|way| way.wanted = 1);
+        }
         Ok(IndexJoin {
             left: build(&join.left)?,
             steps: of_right,
@@ -224,6 +231,14 @@ impl<'p> IndexJoin<'p> {
 
 #[async_trait]
 impl Executor for IndexJoin<'_> {
+    fn want(&mut self, rows: usize) {
+        self.left.want(1);
+        self.enough = 1;
+        for way in self.steps.iter_mut().flat_map(|step| &mut step.ways) {
+            way.wanted = way.wanted.min(rows);
+        }
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         while out.len() < self.enough {

@@ -33,6 +33,10 @@ impl<'p> TableExecutor<'p> {
 
 #[async_trait]
 impl Executor for TableExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.access.wanted = rows;
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if self.position.is_none() && self.pushed.is_none() {
             self.pushed = rt

@@ -69,8 +69,11 @@ impl<'p> SearchExecutor<'p> {
                 let relevance = b.relevance.total_cmp(&a.relevance);
                 relevance.then(a.document.cmp(&b.document))
             };
-            // A LIMIT is pushed down only if no filter discards rows.
-            if let Some(limit) = scan.limit.filter(|limit| *limit < hits.len() as u64) {
+            // A LIMIT is pushed down only if no filter discards rows, but SKIP LOCKED can discard some too.
+            if let Some(limit) = scan
+                .limit
+                .filter(|limit| scan.lock.is_none() && *limit < hits.len() as u64)
+            {
                 hits.select_nth_unstable_by(limit as usize, by_relevance);
                 hits.truncate(limit as usize);
             }
@@ -96,14 +99,19 @@ impl<'p> SearchExecutor<'p> {
 
     /// Appends the rows of the next matches before position `end` to `out`, if they pass the filter.
     async fn fetch_hits(&mut self, end: usize, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
-        let hits = &self.hits[self.position..end.min(self.position + self.fetch)];
+        let lock = rt.scan_lock(self.access.scan);
+        let count = self.fetch.min(self.access.wanted);
+        let hits = &self.hits[self.position..end.min(self.position + count)];
         self.position += hits.len();
         self.fetch = (self.fetch * 4).min(MAX_FETCH);
         let (scan, result) = (self.access.scan, self.access.searches[self.driver.search].clone());
-        if !self.access.covering() {
+        if !self.access.covering() || lock.is_some() {
             let keys = hits.iter().map(|hit| result.documents.record_key(hit.document));
             let keys: Vec<Bytes> = keys.collect();
-            return self.access.fetch(&keys, None, rt, out).await;
+            return match lock {
+                Some(lock) => self.access.get_locked_rows(&keys, None, lock, out, None).await,
+                None => self.access.fetch(&keys, None, rt, out).await,
+            };
         }
         for hit in hits {
             let handle = result.documents.handle(hit.document);
@@ -127,6 +135,10 @@ impl<'p> SearchExecutor<'p> {
 
 #[async_trait]
 impl Executor for SearchExecutor<'_> {
+    fn want(&mut self, rows: usize) {
+        self.access.wanted = rows;
+    }
+
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if self.memory.is_none() {
             self.start(rt).await?;
@@ -167,9 +179,16 @@ impl TableAccess<'_> {
     }
 
     pub(super) async fn run_searches(&mut self, rt: &Runtime<'_>) -> Result<()> {
-        let recorder = self.recorder(rt)?.map(|recorder| &recorder.reads);
+        let recorder = self.recorder(rt)?;
         self.searches = crate::fulltext::results(self.scan, recorder, rt).await?;
-        Ok(())
+        // InnoDB locks only the rows that a search finds, but SERIALIZABLE must also exclude phantoms.
+        match rt
+            .scan_lock(self.scan)
+            .filter(|lock| lock.statement.is_serializable)
+        {
+            Some(lock) => self.lock_searched_words(&lock).await,
+            None => Ok(()),
+        }
     }
 
     /// Stores the relevance of a row for each search in its slot.

@@ -14,8 +14,8 @@ use jiff::tz::TimeZone;
 
 use super::{NullRules, PendingUpdate, TriggeredTable, UpdateOutcome, ViewChecks};
 use crate::insert::{
-    DuplicateKeyAction, InsertSummary, MAX_COLLISIONS, OnDuplicate, in_zone, replaces_in_place,
-    too_many_collisions,
+    DuplicateKeyAction, InsertSummary, MAX_COLLISIONS, OnDuplicate, in_zone, keeps_parents,
+    replaces_in_place, too_many_collisions,
 };
 use crate::result::Row;
 use crate::update::{RowAssigner, StoredTargetRow, changed};
@@ -77,7 +77,7 @@ impl TriggeredTable<'_> {
         };
         let is_new = match collision {
             DuplicateKeyAction::Fail | DuplicateKeyAction::Skip => {
-                let outcomes = self.put(new).await?;
+                let outcomes = self.put(new, true).await?;
                 match write.refusal(&table, &outcomes[0], &row)? {
                     None => true,
                     Some(error) if matches!(collision, DuplicateKeyAction::Fail) => return Err(error),
@@ -111,14 +111,14 @@ impl TriggeredTable<'_> {
         Ok(())
     }
 
-    async fn put(&mut self, row: WriteRow<'_>) -> Result<Vec<RowOutcome>> {
+    async fn put(&mut self, row: WriteRow<'_>, checks_parents: bool) -> Result<Vec<RowOutcome>> {
         let mut begun = self.begin_write()?;
         loop {
             let written = {
                 let (mut txn, writer) = (self.txn()?, &self.table.writer);
-                writer
-                    .insert(&mut txn, from_ref(&row), self.write.options())
-                    .await
+                let mut options = self.write.options();
+                options.foreign_keys &= checks_parents;
+                writer.insert(&mut txn, from_ref(&row), options).await
             };
             match written {
                 Ok(outcomes) => return Ok(outcomes),
@@ -147,9 +147,10 @@ impl TriggeredTable<'_> {
     async fn replace(&mut self, row: WriteRow<'_>, inserted: &mut InsertSummary) -> Result<bool> {
         let table = self.table.clone();
         let in_place = replaces_in_place(&table) && !self.has(Before, Delete) && !self.has(After, Delete);
+        let mut checks_parents = true;
         // Each colliding row may take a second round, after it has been locked.
         for _ in 0..2 * MAX_COLLISIONS {
-            let outcomes = self.put(row).await?;
+            let outcomes = self.put(row, checks_parents).await?;
             let existing = match self.write.placed(&table, outcomes, row.datums)? {
                 RowInsertOutcome::Written => return Ok(true),
                 RowInsertOutcome::LeftOut => return Ok(false),
@@ -158,13 +159,12 @@ impl TriggeredTable<'_> {
             let Some(found) = self.colliding(&existing).await? else {
                 continue;
             };
-            if in_place
-                && !changed(
-                    &in_zone(&table, &existing, &found.stored, &self.write)?,
-                    row.datums,
-                )
-            {
-                return Ok(true);
+            if in_place {
+                let old = in_zone(&table, &existing, &found.stored, &self.write)?;
+                if !changed(&old, row.datums) {
+                    return Ok(true);
+                }
+                checks_parents = !keeps_parents(&table, &existing, &old, &row);
             }
             if !self.delete(found).await? {
                 return Ok(false);
@@ -184,7 +184,7 @@ impl TriggeredTable<'_> {
     ) -> Result<bool> {
         let table = self.table.clone();
         let (existing, found) = loop {
-            let outcomes = self.put(row).await?;
+            let outcomes = self.put(row, true).await?;
             let existing = match self.write.placed(&table, outcomes, row.datums)? {
                 RowInsertOutcome::Written => return Ok(true),
                 RowInsertOutcome::LeftOut => return Ok(false),

@@ -70,7 +70,7 @@ impl ScanReadContext {
     pub(super) fn record(&self, scan: &Arc<TableScan>, ranges: impl IntoIterator<Item = KeyRange>) {
         let reads = self.reads.as_ref();
         if let Some(recorder) = reads.and_then(|reads| reads.of_scan(scan, &self.eval)) {
-            recorder.reads.record_ranges(ranges);
+            recorder.record_ranges(ranges);
         }
     }
 }
@@ -187,7 +187,7 @@ impl TableSource {
                     start: region.range.start.max(range.start.clone()),
                     end: earlier(region.range.end, range.end.clone()),
                 };
-                cut(rt.view, region, count, &mut morsels).await?;
+                cut(rt.snapshot(), region, count, &mut morsels).await?;
             }
         }
         Ok(morsels)

@@ -167,7 +167,7 @@ impl Stream {
             grouping,
             reading: ScanReadContext {
                 store: rt.view.store.clone(),
-                ts: rt.view.ts,
+                ts: rt.snapshot().ts,
                 eval: rt.eval.clone(),
                 reads: rt.reads.cloned(),
             },

@@ -49,8 +49,14 @@ pub(super) fn count(ctx: &SessionContext, errors_only: bool) -> RowSet {
     found
 }
 
-/// Executes SHOW ENGINE INNODB STATUS, which MySQL users turn to out of habit. It lists the statements
-/// running on this node, longest-running first.
+/// Returns a section's heading in InnoDB's layout, by which tools split the status text.
+fn heading(title: &str) -> String {
+    let rule = "-".repeat(title.len());
+    format!("{rule}\n{title}\n{rule}\n")
+}
+
+/// Executes SHOW ENGINE INNODB STATUS. It shows this node's latest deadlock, and its running statements,
+/// longest-running first.
 pub(super) fn engine_status(ctx: &SessionContext) -> Result<RowSet> {
     ctx.check(Privilege::Process, "", "")?;
     let sessions = ctx.engine.registry.all();
@@ -63,6 +69,15 @@ pub(super) fn engine_status(ctx: &SessionContext) -> Result<RowSet> {
         sessions.len(),
         working.len()
     );
+    if let Some(report) = ctx
+        .engine
+        .row_locks
+        .latest_deadlock(&|index| index.is_readable_by(ctx))
+    {
+        text += &heading("LATEST DETECTED DEADLOCK");
+        text += &report;
+    }
+    text += &heading("TRANSACTIONS");
     for process in working {
         let _ = writeln!(
             text,

@@ -8,6 +8,7 @@ use ilmenite_stats::TableStatistics;
 
 use super::{FulltextScan, Slot};
 use crate::column_bound::ColumnBound;
+use crate::lock_mode::LockMode;
 use crate::partition_pruning::PartitionedScan;
 use crate::scan_decoders::ScanDecoders;
 
@@ -21,10 +22,13 @@ pub struct TableScan {
     pub width: usize,
     /// For each column that is read, its position in `TableInfo::columns` and its destination slot.
     pub columns: Vec<(usize, Slot)>,
-    /// The slot that receives the row's storage key, which is needed for locking and writing.
+    /// The slot that receives the row's storage key, which is needed for writing.
     pub key_slot: Option<Slot>,
     /// The slot that receives the row's encoded value, which is needed for writing.
     pub raw_slot: Option<Slot>,
+    /// The lock that a locking clause or a stored program requests for the rows. The executor adds the locks
+    /// that depend on the isolation level.
+    pub lock: Option<LockMode>,
     pub path: AccessPath,
     /// The partition pruning state. `None` if the table is not partitioned or the scan uses a global index.
     pub partitions: Option<Box<PartitionedScan>>,
@@ -45,6 +49,9 @@ pub struct TableScan {
     pub keep_order: bool,
     /// The number of rows after which the scan can stop, if a LIMIT has been pushed down.
     pub limit: Option<u64>,
+    /// The number of rows after which a locking scan can leave each key range. It is set if a LIMIT needs a sort
+    /// only because the rows come from several partitions.
+    pub limit_per_range: Option<u64>,
     pub skip: Option<SkipScanSpec>,
     /// The estimated number of rows in the key ranges, before filtering.
     pub scan_rows: f64,

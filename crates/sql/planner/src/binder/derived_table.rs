@@ -55,6 +55,7 @@ impl Binder<'_> {
         self.enter()?;
         let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
         let first_within = self.subqueries.len();
+        let locking_before = self.env.locking_blocks.get();
         let plan = self.query_under(query, around)?;
         self.leave();
         let joinable = self
@@ -63,9 +64,8 @@ impl Binder<'_> {
             .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
         // Do not replan a query that has volatile calls or takes locks. Replanning pushes predicates into the
         // query, but its side effects must apply to all of its rows.
-        let is_pure = self.volatile_calls == volatile_before
-            && query.locks.is_empty()
-            && !self.locks_within(first_within);
+        let is_pure =
+            self.volatile_calls == volatile_before && self.env.locking_blocks.get() == locking_before;
         let origin = self.origin(query, around).filter(|_| is_pure);
         // If a derived table inside a subquery draws a random sample (`ORDER BY RAND() LIMIT n`) or numbers
         // its rows with a user variable, materialize it only once, however often the subquery runs.

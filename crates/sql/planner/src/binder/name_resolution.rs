@@ -23,6 +23,7 @@ use crate::condition::same_expr;
 use crate::hints::forbids_semi_join;
 use crate::physical::node_builders::{few_wanted, keep_digits};
 use crate::query::PushdownRequest;
+use crate::query::settled;
 use crate::safety_limits::work;
 use crate::select::is_one_select;
 use ilmenite_error::{Error, Result};
@@ -256,7 +257,7 @@ impl Binder<'_> {
         if all_digits {
             keep_digits(&mut plan.root, 0..plan.columns.len());
         }
-        let mut plan = self.as_part(plan);
+        let mut plan = settled(plan);
         if enough.is_some() {
             few_wanted(&mut plan.root);
         }
@@ -285,7 +286,7 @@ impl Binder<'_> {
         self.origins.remove(&id);
         self.as_written.remove(&id);
         self.as_written.extend(forbids_semi_join(query).then_some(id));
-        let is_pure = calls == 0 && query.locks.is_empty() && !self.locks_within(id);
+        let is_pure = calls == 0 && self.env.locking_blocks.get() == 0;
         if fixed && is_pure && enough.is_none() && work(&plan.root) > MUCH_WORK {
             let origin = self.origin(query, None);
             self.origins.extend(origin.map(|origin| (id, origin)));

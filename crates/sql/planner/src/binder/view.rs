@@ -109,6 +109,7 @@ impl Binder<'_> {
                         hidden: Vec::new(),
                         key_slot: None,
                         raw_slot: None,
+                        lock: None,
                         hints: IndexHints::default(),
                         readable,
                         view: Some(view),

@@ -91,6 +91,7 @@ pub(super) fn own_source(table: &ResolvedTable, alias: &str, kind: SourceKind) -
         hidden: Vec::new(),
         key_slot: None,
         raw_slot: None,
+        lock: None,
         hints: IndexHints::default(),
         readable: PrivilegeExtent::Table,
         view: None,

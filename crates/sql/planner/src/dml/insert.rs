@@ -24,6 +24,7 @@ use crate::binder::{Binder, SourceKind, VisibleColumn};
 use crate::context::PlanEnv;
 use crate::physical::node_builders::keep_digits;
 use crate::query::PushdownRequest;
+use crate::query::settled;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
 use ilmenite_parser::{Literal, packed_rows};
@@ -205,7 +206,7 @@ impl InsertColumns<'_> {
                     to.tp != TypeCode::NewDecimal || to.decimal != plan.columns[*at].field_type.decimal
                 };
                 keep_digits(&mut plan.root, (0..self.columns.len()).filter(takes_other_digits));
-                Ok(InsertSource::Query(Box::new(binder.as_part(plan))))
+                Ok(InsertSource::Query(Box::new(settled(plan))))
             }
         }
     }

@@ -140,6 +140,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         std::slice::from_ref(&update.table),
         &update.optimizer_hints,
     )?;
+    let is_multi_table = matches!(tree, FromTree::Join { .. });
     let mut sources: Vec<usize> = Vec::new();
     let mut assignments = Vec::with_capacity(update.assignments.len());
     for assignment in &update.assignments {
@@ -205,6 +206,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
     binder.close_block()?;
     let ignore = matches!(update.or, Some(SqliteOnConflict::Ignore));
     Ok(UpdatePlan {
+        is_multi_table,
         rows,
         targets,
         assignments,

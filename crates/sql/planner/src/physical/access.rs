@@ -91,6 +91,8 @@ pub(crate) struct CostedAccessPath {
     pub reverse: bool,
     /// Whether the path returns rows in the requested order.
     pub ordered: bool,
+    /// Whether a locking scan with a LIMIT returns the rows of each partition in the requested order.
+    pub ordered_by_partition: bool,
     pub cost: f64,
     /// The access paths that were compared, including this path. Empty unless `PlanMode::weighs` is set.
     pub candidates: Vec<Candidate>,
@@ -167,7 +169,9 @@ impl Binder<'_> {
         if let Some(search) = access.by_search(&best) {
             return Ok(search);
         }
-        access.intersect(&key, &mut best);
+        if !access.takes_locks() {
+            access.intersect(&key, &mut best);
+        }
         Ok(CostedAccessPath {
             by_key,
             branches: access.bounds_of_branches(&key, &best),
@@ -215,6 +219,7 @@ impl Binder<'_> {
             columns,
             key_slot: source.key_slot,
             raw_slot: source.raw_slot,
+            lock: source.lock,
             path: choice.path,
             partitions: choice.partitions.filter(|_| !in_one),
             by_key: choice.by_key,
@@ -223,6 +228,7 @@ impl Binder<'_> {
             reverse: choice.reverse,
             keep_order: choice.ordered,
             limit: None,
+            limit_per_range: None,
             skip: None,
             scan_rows: choice.scan_rows,
             table_rows: (!is_asked_for).then_some(table.rows),
@@ -258,6 +264,10 @@ struct KeyPredicateMatch {
 }
 
 impl<'a> AccessPathSelector<'a> {
+    fn takes_locks(&self) -> bool {
+        self.source.lock.is_some() || self.binder.env.locks_all_reads
+    }
+
     /// Derives the partition pruning bounds from the predicates. Returns `None` if the table is not
     /// partitioned.
     fn partitioned(&self) -> Result<Option<Box<PartitionedScan>>> {
@@ -348,6 +358,8 @@ impl<'a> AccessPathSelector<'a> {
         let in_pieces = self.partitions.as_ref().filter(|_| !in_one);
         let handles = point && key.index.is_none() && bounds.iter().all(ColumnBound::is_surely_numbers);
         let order = self.request.order;
+        let is_locked = self.source.lock.is_some() || self.source.raw_slot.is_some();
+        let ordered_by_partition = ordered && is_locked && self.request.limit.is_some();
         let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(order, handles, reverse));
         // A point lookup fetches the row directly from its index entry, so it has no separate index filter.
         let (index_filter, filter) = if key.index.is_some() && !covering && !point {
@@ -382,7 +394,13 @@ impl<'a> AccessPathSelector<'a> {
         }
         let conditions =
             |filter: Vec<(Expr, bool)>| filter.into_iter().map(|(condition, _)| condition).collect();
-        let cost = self.cost(&path, scan_rows, left_by_index, left, wanted_satisfied);
+        let cost = self.cost(
+            &path,
+            scan_rows,
+            left_by_index,
+            left,
+            wanted_satisfied || ordered_by_partition,
+        );
         Some(CostedAccessPath {
             partitions: None,
             rows: (scan_rows * left).max(if point { 0.5 } else { 0.0 }),
@@ -391,7 +409,8 @@ impl<'a> AccessPathSelector<'a> {
             filter: conditions(filter),
             index_filter: conditions(index_filter),
             scan_rows,
-            reverse: ordered && reverse,
+            reverse: (ordered || ordered_by_partition) && reverse,
+            ordered_by_partition,
             ordered: wanted_satisfied,
             cost,
             candidates: Vec::new(),
@@ -597,6 +616,10 @@ impl<'a> AccessPathSelector<'a> {
             _ => scan_rows,
         };
         let mut cost = cost::of_path(path, needed, left_by_index);
+        if self.takes_locks() {
+            let stops_early = ordered && self.request.limit.is_some() && !self.request.order.is_empty();
+            cost += cost::of_locks(path, needed, stops_early);
+        }
         if !ordered {
             cost += cost::sorted(scan_rows * left);
         }

@@ -38,6 +38,18 @@ pub(crate) const RUN: f64 = 40.0;
 /// batch.
 const LOOK_UP: f64 = 1.5;
 
+/// The cost of locking a row, which is mostly the time that other transactions wait for it.
+const LOCK_ROW: f64 = 4.0 * FETCH_ROW;
+/// The additional cost of locking a whole table. Even for a small table, a locking scan must use an index
+/// if there is one, because applications rely on MySQL doing so.
+const LOCK_TABLE: f64 = 100.0 * LOCK_ROW;
+
+/// Returns the cost of locking `rows` rows by `path`. `stops_early` is whether a LIMIT ends an ordered scan.
+pub(crate) fn of_locks(path: &AccessPath, rows: f64, stops_early: bool) -> f64 {
+    let is_whole_table = path.bounds().is_empty() && !stops_early;
+    rows * LOCK_ROW + if is_whole_table { LOCK_TABLE } else { 0.0 }
+}
+
 /// Returns the cost of reading `rows` rows by `path`. `left_by_index` is the selectivity of the filter that
 /// is evaluated on index entries.
 pub(crate) fn of_path(path: &AccessPath, rows: f64, left_by_index: f64) -> f64 {

@@ -41,7 +41,7 @@ impl Binder<'_> {
             return Ok((filter(dual, conditions), false));
         };
         let may_stop = clauses.having.is_empty() && !clauses.calc_found_rows;
-        let limit = tail.limit.as_ref().filter(|_| may_stop && !tail.skips_locked());
+        let limit = tail.limit.as_ref().filter(|_| may_stop);
         let beginning = match limit {
             Some(limit) => self.beginning(level, clauses, &conditions, limit)?,
             None => None,
@@ -73,7 +73,7 @@ impl Binder<'_> {
         let page = tail
             .limit
             .as_ref()
-            .filter(|limit| !limit.varies && tail.lock.is_none());
+            .filter(|limit| !limit.varies && tail.locks.is_empty());
         if let (FromTree::Source(source), Some(rows)) = (&tree, page.and_then(|limit| limit.known_rows))
             && single
             && may_stop

@@ -38,7 +38,11 @@ impl Binder<'_> {
     /// most one row matches.
     fn finds_one(&self, level: usize, at: usize, on: &[Expr]) -> bool {
         let source = &self.blocks[level].sources[at];
-        if source.table().is_none() || source.key_slot.is_some() || on.iter().any(Expr::is_volatile) {
+        if source.table().is_none()
+            || source.key_slot.is_some()
+            || source.lock.is_some()
+            || on.iter().any(Expr::is_volatile)
+        {
             return false;
         }
         let is_given = |value: &Expr| self.sources_of(level, value) & (1 << at) == 0;

@@ -109,7 +109,13 @@ impl Binder<'_> {
         mut tree: FromTree,
         conditions: &mut Vec<Expr>,
     ) -> Result<FromTree> {
-        if !self.blocks[level].groups || !self.env.may(Optimization::SemiJoin) {
+        // The privileges on a write's tables are checked after this rewrite, and not as the definer of a view.
+        let has_views = self.blocks[level]
+            .sources
+            .iter()
+            .any(|source| source.read_for.is_some());
+        let is_write = self.changing == Some(level) && !has_views;
+        if !(self.blocks[level].groups || is_write) || !self.env.may(Optimization::SemiJoin) {
             return Ok(tree);
         }
         let is_subquery = |condition: &Expr| matches!(condition.op, Op::Subquery { .. });
@@ -135,6 +141,13 @@ impl Binder<'_> {
             };
             let sources: Vec<Source> = joinable.tables.iter().map(source_of).collect();
             let is_int = |expr: &Expr| expr.field_type().is_integer();
+            // A join keeps a write from streaming its rows. It pays only if it avoids locking the whole subquery.
+            let is_worthwhile = !is_write
+                || matches!(&condition.args[..], [x] if outer.is_empty() && self.is_asked_seldom(level, x, &plain, id.0)?);
+            if !is_worthwhile {
+                conditions.push(condition);
+                continue;
+            }
             let kind = match (usage, &condition.args[..]) {
                 (SubqueryUse::Exists { negated: false }, _) if !outer.is_empty() => {
                     match joinable.has_one_row(self, &sources) {
@@ -216,9 +229,11 @@ impl Binder<'_> {
             self.rows_that_ask(level, x, conditions)?,
             self.subqueries[subquery].as_ref(),
         );
+        // Locks outweigh the overhead of a lookup.
+        let lookup = if self.env.locks_all_reads { 1.0 } else { cost::RUN };
         Ok(rows
             .zip(whole)
-            .is_some_and(|(rows, whole)| rows * cost::RUN < work(&whole.plan.root)))
+            .is_some_and(|(rows, whole)| rows * lookup < work(&whole.plan.root)))
     }
 
     /// Estimates how many rows of the table of `x` satisfy `conditions`. Returns `None` if `x` is not a base
@@ -253,6 +268,7 @@ pub(crate) fn source_of(
         hidden: Vec::new(),
         key_slot: None,
         raw_slot: None,
+        lock: None,
         hints: hints.clone(),
         readable: PrivilegeExtent::Table,
         view: None,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use ilmenite_plan::expr_analysis::{is_fixed, walk};
 use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, QueryPlan, ResultColumn, SortKey, expr_text};
-use ilmenite_types::{FieldType, TypeCode};
 
 use super::clauses::BoundSelect;
 use crate::binder::Binder;
@@ -35,9 +34,8 @@ impl Binder<'_> {
         } = clauses;
         let visible = items.len();
         let has_limit = tail.limit.is_some();
-        // With SQL_CALC_FOUND_ROWS or SKIP LOCKED, the consumer of the rows applies the LIMIT, because it
-        // must count all rows or skip locked rows first.
-        let (mut limit, calc_limit) = if calc_found_rows || tail.skips_locked() {
+        // With SQL_CALC_FOUND_ROWS, the consumer of the rows applies the LIMIT, because it must count all rows.
+        let (mut limit, calc_limit) = if calc_found_rows {
             (None, tail.limit)
         } else {
             (tail.limit, None)
@@ -68,19 +66,14 @@ impl Binder<'_> {
             Vec::new()
         };
         let mut keys = sort_keys(&mut exprs, order);
-        // For a locking read, append the row keys to the output, so that the consumer can lock the rows.
-        let lock_from = exprs.len();
-        if tail.lock.is_some() && !grouped && !distinct {
-            exprs.extend(self.row_keys(level));
-        }
-        let lock_keys = lock_from..exprs.len();
+        let width = exprs.len();
         if grouped || !self.is_the_row(level, &exprs) {
             node = project(node, exprs);
         }
         if distinct {
             node = distinct_rows(node, &columns);
         }
-        let extra = !computed.is_empty() || (!keys.is_empty() && lock_from > visible && lock_keys.is_empty());
+        let extra = !computed.is_empty() || (!keys.is_empty() && width > visible);
         if !computed.is_empty() {
             let mut row = columns
                 .iter()
@@ -102,8 +95,6 @@ impl Binder<'_> {
         Ok(QueryPlan {
             root: node,
             columns: columns.into(),
-            lock: tail.lock,
-            lock_keys,
             calc_found_rows,
             calc_limit,
             has_limit,
@@ -164,14 +155,6 @@ impl Binder<'_> {
             Some(limit) => limited(node, limit),
             None => node,
         }
-    }
-
-    /// Returns expressions that read the storage keys of the rows to be locked.
-    fn row_keys(&self, level: usize) -> impl Iterator<Item = Expr> {
-        let sources = self.blocks[level].sources.iter();
-        sources
-            .filter_map(|source| source.key_slot)
-            .map(|slot| Expr::column(slot, FieldType::new(TypeCode::Blob), ""))
     }
 
     /// Returns whether `exprs` is the identity projection of the block's row.

@@ -149,14 +149,13 @@ fn assigned(table: &ResolvedTable, assignment: &AssignmentPlan, text: &mut Strin
 }
 
 fn query_extras(plan: &QueryPlan, text: &mut String) {
-    if let Some(lock) = &plan.lock {
-        let from = if plan.lock_keys.is_empty() {
-            0
-        } else {
-            plan.lock_keys.start
-        };
-        let _ = writeln!(text, "lock: {:?}, keys from column {}", lock.wait, from);
-    }
+    ilmenite_plan::traversal::visit(&plan.root, &mut |node| {
+        if let ilmenite_plan::NodeKind::Table(scan) = &node.kind
+            && let Some(lock) = scan.lock
+        {
+            let _ = writeln!(text, "lock {}: {:?}", scan.alias, lock.wait);
+        }
+    });
     if plan.calc_found_rows {
         let _ = writeln!(
             text,

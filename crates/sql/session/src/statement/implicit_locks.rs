@@ -1,4 +1,4 @@
-//! Decides which rows the subqueries in a stored program's expressions lock.
+//! Decides which rows the subqueries in SET, DO, CALL and a stored program's expressions lock.
 //!
 //! In MySQL, only a SELECT statement reads from the snapshot. A subquery in SET, IF, RETURN or a similar
 //! statement reads the latest rows and locks them. Programs rely on that, for example a trigger that computes
@@ -21,7 +21,7 @@ pub(super) enum ImplicitLocks {
 impl ImplicitLocks {
     pub(super) fn of(ctx: &SessionContext) -> Self {
         let state = &ctx.program_state;
-        if !state.frame.is_in_expression || state.call_stack.is_empty() {
+        if !state.frame.is_in_expression {
             return ImplicitLocks::None;
         }
         // The locks can only protect a later write of the same transaction.
@@ -37,8 +37,8 @@ impl ImplicitLocks {
     /// Returns the lock for the rows of `table`. It is exclusive if the program also writes the table, because
     /// two calls that both upgrade a shared lock would deadlock.
     pub(super) fn mode(self, ctx: &SessionContext, table: &ResolvedTable) -> Option<LockMode> {
-        let layout = ctx.program_state.frame.layout.as_ref()?;
-        let is_written = layout.written_tables.iter().any(|written| {
+        let layout = ctx.program_state.frame.layout.iter();
+        let is_written = layout.flat_map(|layout| &layout.written_tables).any(|written| {
             let database = ctx.database_of(written);
             same_name(&written.name, &table.info.name.original)
                 && database.is_ok_and(|database| same_name(database, &table.database))

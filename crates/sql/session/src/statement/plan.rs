@@ -17,15 +17,12 @@ use crate::context::SessionContext;
 use crate::program_state::ResultUse;
 use crate::txn::statement::Access;
 
-/// Returns the kind of access that the statement needs from its transaction. In autocommit mode, FOR UPDATE
-/// locks would not outlive the statement, so such a query is a plain read unless it has NOWAIT or SKIP
-/// LOCKED.
-pub fn access(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Access {
+/// Returns the kind of access that the statement needs from its transaction.
+pub fn access(statement: &Statement, tables: &StatementTables) -> Access {
     let Statement::Query(query) = statement else {
         return Access::Write;
     };
-    let lasting = ctx.txn.in_transaction() || !ctx.vars.autocommit;
-    if !query.locks.iter().any(|lock| lasting || lock.nonblock.is_some()) || tables.is_empty() {
+    if query.locks.is_empty() || tables.is_empty() {
         tables.to_read()
     } else if query.locks.iter().all(|lock| lock.lock_type == LockType::Share) {
         Access::Share

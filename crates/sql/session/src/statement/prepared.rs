@@ -21,6 +21,7 @@ use sqlparser::ast::Statement;
 use super::eval_context::eval_context;
 use super::implicit_locks::ImplicitLocks;
 use super::plan::{access, is_dml, plan};
+use super::read_only::check_read_only;
 use super::run::run_planned;
 use super::stored_functions::same_functions;
 use super::tables::StatementTables;
@@ -216,16 +217,11 @@ async fn run_inner(
         Some(cached) if cached.holds(ctx, &eval)? => None,
         _ => Some(StatementTables::of(ctx, statement).await?),
     };
-    if is_dml(statement) {
-        ctx.check_writable()?;
-    }
     let named = tables.as_ref().or(kept.as_ref().map(|cached| &cached.tables));
     let named = named
         .ok_or_else(|| Error::bug("a prepared statement has neither resolved tables nor a cached plan"))?;
-    let work = ctx
-        .txn
-        .statement(&ctx.vars, access(ctx, statement, named))
-        .await?;
+    check_read_only(ctx, statement, named)?;
+    let work = ctx.txn.statement(&ctx.vars, access(statement, named)).await?;
     let plan = plan_again(ctx, statement, kept, tables, &eval, work.read_ts).await?;
     let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;

@@ -6,7 +6,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_error::{Result, code};
 use ilmenite_executor::{
     AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, SentRowCounts, StatementEnv,
-    StatementOutcome, SubqueryRows, TxnHandle, attempt, fires_triggers, send,
+    StatementOutcome, SubqueryRows, TxnHandle, attempt, fires_triggers, scans_of, send,
 };
 use ilmenite_expr::{EvalContext, Subqueries};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
@@ -14,6 +14,7 @@ use ilmenite_store::TxnMode;
 use ilmenite_vars::Isolation;
 
 use super::eval_context::{RunVariables, apply_side_effects, begin_run_with};
+use super::read_only::check_planned_targets;
 use super::with_programs::{ReadyStatement, check_nested, run_with_programs};
 use crate::context::SessionContext;
 use crate::txn::statement::StatementTxn;
@@ -26,6 +27,7 @@ pub async fn run_planned(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.vars.guards.check(planned)?;
+    check_planned_targets(ctx, planned, &work)?;
     if ctx.is_nested() {
         check_nested(ctx, planned)?;
     } else if let Some(profile) = Profile::current() {
@@ -34,6 +36,9 @@ pub async fn run_planned(
         profile.set_plan(ilmenite_plan::explain(planned, eval, &|table| {
             env.may_push_down(table, txn)
         }));
+    }
+    if planned.has_locking_reads {
+        work.note_locking_reads(&mut ctx.txn);
     }
     let rows = SubqueryRows::new(planned.subqueries().len());
     let subqueries = rows.clone() as Arc<dyn Subqueries>;
@@ -60,16 +65,9 @@ pub async fn run_planned(
         };
         return Box::pin(run_with_programs(ctx, statement, work, sink)).await;
     }
-    let locks_within = planned.locks_within();
-    if locks_within && work.is_own() {
-        // A statement with locking subqueries needs a pessimistic transaction, because the rows that they
-        // read may determine its writes, or may have to be skipped if they are locked.
-        work.begin_again(&ctx.txn).await?;
-    }
+    work.choose_mode(&ctx.txn, planned).await?;
     match &planned.kind {
-        PlannedStatementKind::Query { plan, .. }
-            if plan.lock.is_none() && !locks_within || work.is_plain_read() =>
-        {
+        PlannedStatementKind::Query { plan, .. } if streams(ctx, planned) => {
             work.settle_read(&ctx.txn, &ctx.statement, planned.reads_one_key())
                 .await?;
             let read_ts = work.read_ts;
@@ -79,7 +77,10 @@ pub async fn run_planned(
                 let sending = send(&env, plan, planned.subqueries(), rows, eval, view, sink);
                 until_stopped(&env, sending).await
             };
-            drop(work);
+            match &result {
+                Err(error) if error.code == code::deadlock => Box::pin(work.abandon(&mut ctx.txn)).await,
+                _ => drop(work),
+            }
             let set = apply_side_effects(ctx, eval, &variables);
             let sent = result?;
             ctx.txn.confirm_read(read_ts)?;
@@ -92,6 +93,23 @@ pub async fn run_planned(
             .await
         }
     }
+}
+
+/// Returns whether a query sends its rows while it runs. A query that may be restarted must buffer them.
+pub(super) fn streams(ctx: &SessionContext, planned: &PlannedStatement) -> bool {
+    !(planned.has_locking_reads || (ctx.txn.locks_plain_reads() && has_fulltext_search(planned)))
+}
+
+fn has_fulltext_search(planned: &PlannedStatement) -> bool {
+    scans_of(planned).iter().any(|scan| scan.fulltext.is_some())
+}
+
+/// Returns whether a locking query also has tables that it reads from the transaction's snapshot. A full-text
+/// search needs the latest data, because its matches must agree with the locked rows.
+fn reads_snapshot(planned: &PlannedStatement) -> bool {
+    !planned.writes()
+        && scans_of(planned).iter().any(|scan| scan.lock.is_none())
+        && !has_fulltext_search(planned)
 }
 
 /// Returns the outcome of a query. `set` is the argument of LAST_INSERT_ID(n), if the query called it.
@@ -134,6 +152,10 @@ async fn run_transactional(
             }
             Err(error) => error,
         };
+        if own && error.code == code::deadlock {
+            // A deadlock victim releases its locks before it waits for the next attempt.
+            work.discard();
+        }
         if !retries.again(&error, mode, own, &ctx.statement).await {
             if error.code == code::deadlock {
                 // After a deadlock or a serialization failure, the whole transaction is rolled back.
@@ -144,7 +166,7 @@ async fn run_transactional(
             apply_side_effects(ctx, eval, variables);
             return Err(ctx.txn.confirmed(error).await);
         }
-        if own && (mode == TxnMode::Optimistic || error.code == code::deadlock || !work.start_over()) {
+        if own && (mode == TxnMode::Optimistic || !work.start_over()) {
             // Retry in a pessimistic transaction, which queues for row locks. Locks are retained across
             // further attempts, so each attempt makes progress regardless of concurrent writers.
             work.begin_again(&ctx.txn).await?;
@@ -167,22 +189,32 @@ async fn try_once(
 ) -> Result<AttemptResult> {
     let env = ctx.statement_env();
     let (own, isolation, read_ts) = (work.is_own(), work.isolation, work.read_ts);
+    let snapshot = work
+        .transaction()?
+        .snapshot_ts()
+        .filter(|_| reads_snapshot(planned));
+    if snapshot.is_some() {
+        Box::pin(work.settle_read(&ctx.txn, &ctx.statement, false)).await?;
+    }
     let transaction = work.transaction()?;
     let optimistic = transaction.mode() == TxnMode::Optimistic;
-    let locks_first = !matches!(isolation, Isolation::ReadCommitted | Isolation::ReadUncommitted);
+    let is_repeatable = !matches!(isolation, Isolation::ReadCommitted | Isolation::ReadUncommitted);
     // An optimistic transaction reads at its start timestamp, and a pessimistic one reads the latest
-    // committed data. If rows are locked before they are read, a slightly stale timestamp is enough, because
-    // locking a row that has changed since that timestamp causes the statement to be retried.
-    let as_of = if optimistic {
+    // committed data. A statement that reads only through lock requests does not need a fresh timestamp.
+    let as_of = if optimistic || (own && number == 1) {
         transaction.start_ts()
     } else if number == 1 && isolation == Isolation::ReadCommitted {
         read_ts
-    } else if number == 1 && locks_first && planned.reads_what_it_locks() {
+    } else if number == 1 && planned.reads_what_it_locks() {
         env.store.recent_timestamp().await?
     } else {
         env.store.timestamp().await?
     };
-    let newest = CurrentReadOptions { as_of, locks_first };
+    let newest = CurrentReadOptions {
+        as_of,
+        snapshot,
+        is_repeatable,
+    };
     // An autocommit statement needs no savepoint, because a retry restarts its whole transaction.
     let savepoint = (!own).then(|| transaction.savepoint());
     let attempted = {
@@ -198,7 +230,7 @@ async fn try_once(
     };
     match attempted {
         Ok(done) => {
-            ctx.txn.confirm_read(newest.as_of)?;
+            ctx.txn.confirm_read(as_of.max(transaction.locker().read_ts()))?;
             work.commit(&ctx.txn).await?;
             Ok(done)
         }
@@ -206,6 +238,7 @@ async fn try_once(
             let transaction = work.transaction()?;
             if let Some(savepoint) = savepoint {
                 transaction.rollback_to(savepoint);
+                transaction.unlock_undone(savepoint).await;
             }
             // A conflict or a lock timeout reveals nothing about the rows that the attempt read, and they
             // have probably changed. Other errors, such as a duplicate key, can depend on those rows.

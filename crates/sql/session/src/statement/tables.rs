@@ -500,6 +500,10 @@ impl PlanContext for PlanView<'_> {
         }
     }
 
+    fn is_serializable(&self) -> bool {
+        self.ctx.txn.locks_plain_reads()
+    }
+
     fn implicit_lock(&self, table: &ResolvedTable) -> Option<ilmenite_plan::LockMode> {
         ImplicitLocks::of(self.ctx).mode(self.ctx, table)
     }

@@ -19,7 +19,7 @@ use ilmenite_plan::{LoadPlan, PlannedStatement, PlannedStatementKind, QueryPlan}
 use ilmenite_vars::SessionVars;
 
 use super::eval_context::{RunVariables, apply_side_effects};
-use super::run::{finish, query_outcome, until_stopped};
+use super::run::{finish, query_outcome, streams, until_stopped};
 use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::programs::calls::ProgramCalls;
@@ -68,7 +68,7 @@ impl Unit {
             // As in MySQL, only the outermost statement is atomic, and it is undone unless a handler catches
             // the error.
             Err(error) if ctx.is_nested() && error.class() == ErrorClass::User => Err(error),
-            Err(error) => self.txn.undo(&error).and(Err(error)),
+            Err(error) => self.txn.undo(&error).await.and(Err(error)),
         }
     }
 
@@ -94,7 +94,7 @@ fn is_deadlock(error: &Error) -> bool {
 }
 
 /// Returns the tables whose rows the statement changes.
-fn written_tables(planned: &PlannedStatement) -> Vec<&TableRef> {
+pub(super) fn written_tables(planned: &PlannedStatement) -> Vec<&TableRef> {
     let targets = match &planned.kind {
         PlannedStatementKind::Query { .. } => return Vec::new(),
         PlannedStatementKind::Insert(plan) => return vec![&plan.table.info],
@@ -113,10 +113,11 @@ fn used_tables(planned: &PlannedStatement) -> impl Iterator<Item = &TableRef> {
 /// that one of the calling statements uses.
 pub(super) fn check_nested(ctx: &SessionContext, planned: &PlannedStatement) -> Result<()> {
     let tables = match &planned.kind {
-        PlannedStatementKind::Query { plan, .. } if plan.lock.is_some_and(|lock| lock.is_for_update) => {
+        PlannedStatementKind::Query { .. } if planned.has_locking_reads => {
+            let is_for_update = |lock: ilmenite_plan::LockMode| lock.is_for_update && !lock.is_implicit;
             let locked = scans_of(planned)
                 .into_iter()
-                .filter(|scan| scan.key_slot.is_some());
+                .filter(|scan| scan.lock.is_some_and(is_for_update));
             locked.map(|scan| &scan.table).collect()
         }
         _ => written_tables(planned),
@@ -137,9 +138,10 @@ pub(super) async fn run_with_programs(
         variables,
         ..
     } = statement;
-    let locks = |plan: &QueryPlan| plan.lock.is_some() || planned.locks_within();
     let query = match &planned.kind {
-        PlannedStatementKind::Query { plan, .. } if !locks(plan) || work.access == Access::Nothing => {
+        PlannedStatementKind::Query { plan, .. }
+            if streams(ctx, planned) || work.access == Access::Nothing =>
+        {
             Some(plan)
         }
         _ => None,

@@ -26,7 +26,7 @@ pub(super) struct OuterStatement {
     /// The tables that the statement reads or writes, which its programs must not write.
     tables: Arc<[TableId]>,
     /// The savepoints of the statement's caller, which the program does not see.
-    savepoints: Vec<(String, Savepoint)>,
+    savepoints: Vec<(String, Option<Savepoint>)>,
     suspended: Option<SuspendedStatement>,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct UnitTxn {
     pub mode: TxnMode,
     /// The snapshot of a plain query.
     pub read_ts: Timestamp,
-    locks_first: bool,
+    is_repeatable: bool,
     /// The state at the start of the attempt, or `None` if the store transaction had not started then.
     start: Option<(Savepoint, ReadMark)>,
     /// The characteristics that the unit took for a transaction that has not started yet. If its programs
@@ -53,7 +53,7 @@ impl UnitTxn {
     }
 
     /// Undoes the writes of a failed attempt.
-    pub(crate) fn undo(&mut self, error: &Error) -> Result<()> {
+    pub(crate) async fn undo(&mut self, error: &Error) -> Result<()> {
         let Some(mut txn) = self.shared.replace(None)? else {
             return Ok(());
         };
@@ -67,7 +67,10 @@ impl UnitTxn {
         if error.class() != ErrorClass::User {
             txn.discard_reads_since(reads);
         }
-        self.shared.replace(Some(txn)).map(drop)
+        let unlocking = txn.unlock_undone(*savepoint);
+        self.shared.replace(Some(txn))?;
+        unlocking.await;
+        Ok(())
     }
 }
 
@@ -122,7 +125,7 @@ impl SessionTxn {
         self.attach(txn);
         if self.is_nested() {
             txn.set_in_batch(true);
-            txn.begin_attempt(false);
+            txn.begin_attempt();
         } else {
             txn.begin_statement(!open.savepoints.is_empty());
         }
@@ -144,7 +147,8 @@ impl SessionTxn {
                 (open.isolation, open.read_only) = (work.isolation, work.read_only);
                 let mut txn = match work.txn.take() {
                     Some(txn) => txn,
-                    None => open.take_with_snapshot(&self.store).await?,
+                    None if access == Access::Read => open.take_with_snapshot(&self.store).await?,
+                    None => open.take(&self.store).await?,
                 };
                 txn.prepare_for_nesting();
                 read_ts = txn.start_ts();
@@ -163,7 +167,7 @@ impl SessionTxn {
             is_own,
             mode: open.mode,
             read_ts,
-            locks_first: !open.reads_committed(),
+            is_repeatable: !open.reads_committed(),
             start: None,
             unused,
         };
@@ -186,8 +190,12 @@ impl SessionTxn {
             // The programs must not read from the snapshot of an earlier attempt.
             take_snapshot(&mut txn, as_of);
         }
-        let locks_first = unit.locks_first;
-        Ok(CurrentReadOptions { as_of, locks_first })
+        let is_repeatable = unit.is_repeatable;
+        Ok(CurrentReadOptions {
+            as_of,
+            snapshot: None,
+            is_repeatable,
+        })
     }
 
     /// Commits the transaction of a successful unit, if it is the unit's own.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ReadView, StatementContext};
+use ilmenite_plan::PlannedStatement;
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_table::{correct_snapshot, take_snapshot};
 use ilmenite_vars::Isolation;
@@ -24,7 +25,9 @@ pub struct StatementTxn {
     pub(super) home: Option<TxnReturnSlot>,
     pub(crate) access: Access,
     /// Whether the transaction is READ ONLY.
-    pub(super) read_only: bool,
+    pub(crate) read_only: bool,
+    /// Whether the store transaction began with this statement, so that its start timestamp is fresh.
+    pub(super) is_first: bool,
     pub(crate) isolation: Isolation,
     /// The snapshot timestamp for plain reads. For an autocommit read or a transaction's first read, it is
     /// `Timestamp::MAX` until `settle_read` chooses it.
@@ -51,21 +54,35 @@ pub enum Access {
     Write,
 }
 
-impl Access {
-    pub(super) fn is_read_only(self) -> bool {
-        !matches!(self, Access::Lock | Access::Write)
-    }
-}
-
 impl StatementTxn {
     /// Returns whether this is a single-statement transaction, which commits when the statement succeeds.
     pub fn is_own(&self) -> bool {
         self.home.is_none()
     }
 
-    /// Returns whether this is an autocommit read that neither locks nor writes rows.
-    pub(crate) fn is_plain_read(&self) -> bool {
-        self.is_own() && self.txn.is_none()
+    /// Notes that the plan has locking reads, which may be in subqueries.
+    pub(crate) fn note_locking_reads(&mut self, session: &mut SessionTxn) {
+        if self.access == Access::Read {
+            (self.access, session.query_snapshot) = (Access::Share, None);
+        }
+    }
+
+    /// Makes an autocommit statement's transaction pessimistic if the statement takes locks. On a remote store,
+    /// a plain INSERT stays optimistic for its first attempt, which saves the lock requests.
+    pub(crate) async fn choose_mode(
+        &mut self,
+        session: &SessionTxn,
+        planned: &PlannedStatement,
+    ) -> Result<()> {
+        if !self.is_own() || !(planned.writes() || planned.has_locking_reads) {
+            return Ok(());
+        }
+        match &mut self.txn {
+            None => Box::pin(self.begin_again(session)).await?,
+            Some(_) if !session.store.has_range_locks() && planned.is_plain_insert() => {}
+            Some(txn) => txn.set_pessimistic(),
+        }
+        Ok(())
     }
 
     /// Prepares the snapshot for a plain read. If no snapshot exists yet, the read sees the latest committed
@@ -82,7 +99,11 @@ impl StatementTxn {
             None if is_open => self.read_ts = session.store.timestamp().await?,
             None => {}
             Some(txn) if is_open => {
-                self.read_ts = session.store.timestamp().await?;
+                self.read_ts = if self.is_first {
+                    txn.start_ts()
+                } else {
+                    session.store.timestamp().await?
+                };
                 take_snapshot(txn, self.read_ts);
             }
             Some(txn) if txn.has_uncorrected_rows() => {
@@ -119,8 +140,13 @@ impl StatementTxn {
         self.txn.as_mut().is_some_and(Transaction::start_over)
     }
 
+    /// Rolls back a single-statement transaction.
+    pub(crate) fn discard(&mut self) {
+        self.txn = None;
+    }
+
     /// Replaces the single-statement transaction with a new pessimistic transaction.
-    pub async fn begin_again(&mut self, session: &SessionTxn) -> Result<()> {
+    pub(crate) async fn begin_again(&mut self, session: &SessionTxn) -> Result<()> {
         self.txn = None;
         let txn = session.begin_own(TxnMode::Pessimistic, self.isolation).await?;
         self.read_ts = txn.start_ts();

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use ilmenite_coprocessor::Evaluator;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Coprocessor, CoprocessorReply, CoprocessorRequest,
-    CoprocessorStream, GcHold, Ingest, KeyRange, KvBatch, LockRequest, Region, Result, Scan, ScanOptions,
-    Store, StoreRef, Timestamp,
+    CoprocessorStream, GcHold, Ingest, KeyRange, KvBatch, LockRequest, LockedKeys, Region, Result, Scan,
+    ScanOptions, Store, StoreRef, Timestamp,
 };
 
 /// The sizes are small, so that every result has several parts.
@@ -136,7 +136,7 @@ impl Store for FixedStore {
     async fn changes(&self, _: ChangeFeedRequest) -> Result<Box<dyn ChangeFeed>> {
         unreachable!()
     }
-    async fn lock(&self, _: LockRequest) -> Result<Vec<Option<Bytes>>> {
+    async fn lock(&self, _: LockRequest) -> Result<LockedKeys> {
         unreachable!()
     }
     async fn unlock(&self, _: Timestamp, _: Option<&[Bytes]>) -> Result<()> {

@@ -50,7 +50,7 @@ pub(crate) async fn add_ingest(core: &Core, ts: Timestamp) -> Result<()> {
         key: row_key(meta::INGESTED, ts),
         value: Some(Vec::new()),
     };
-    let mut request = WriteRequest::of_rows(vec![row], false, Box::new(|_, _| ()));
+    let mut request = WriteRequest::of_rows(vec![row], false, Box::new(|_| ()));
     request.urgent = true;
     commit::submit(core, request).await.map(drop)
 }

@@ -58,7 +58,7 @@ impl CommitWatch {
 
     /// Waits until the batch that is being written has been queued. A scan can see its versions earlier.
     pub async fn flush(&self) -> Result<()> {
-        let mut request = WriteRequest::of_rows(Vec::new(), false, Box::new(|_, _| ()));
+        let mut request = WriteRequest::of_rows(Vec::new(), false, Box::new(|_| ()));
         request.urgent = true;
         commit::submit(&self.core, request).await.map(drop)
     }

@@ -49,7 +49,7 @@ impl QueuedRequest {
     /// Completes a request that was applied: runs its callback and reports the commit timestamp.
     pub(crate) fn finish(self, transactions: &Transactions, commit_ts: Timestamp) {
         let QueuedRequest { request, done, .. } = self;
-        (request.applied)(transactions, commit_ts);
+        (request.applied)(transactions);
         // The submitter may have stopped waiting. The commit remains valid.
         let _ = done.send(Ok(commit_ts));
     }
@@ -177,7 +177,7 @@ impl Queue {
 #[tokio::test]
 async fn background_thread_queues_its_commit_instead_of_writing_it() {
     let queue = Queue::new();
-    let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_, _| {}));
+    let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_| {}));
     let pushed = queue.push(request(), queue.room(0).await.unwrap());
     assert!(matches!(pushed, Ok(PushOutcome::Yours(..))));
     queue.written();

@@ -103,7 +103,7 @@ pub(crate) enum CommitAt {
 }
 
 /// A callback that the committer runs after a request is applied and before the submitter is notified.
-pub(crate) type AppliedCallback = Box<dyn FnOnce(&Transactions, Timestamp) + Send>;
+pub(crate) type AppliedCallback = Box<dyn FnOnce(&Transactions) + Send>;
 
 /// A set of writes that the committer applies atomically.
 pub(crate) struct WriteRequest {

@@ -24,7 +24,9 @@ use ilmenite_store::{Error, KeyRange, PendingIngestScan, PendingIngests, Result,
 /// Activates a pending ingest, whose data stays invisible until a commit publishes it. From then on,
 /// conflicting writers wait for it to end, and `Store::ingest` can add data at its timestamp.
 fn activate(core: &Core, ts: Timestamp, open: OpenPendingIngest) -> Result<()> {
-    core.transactions.locks.try_lock(ts, &end_key(ts))?;
+    core.transactions
+        .locks
+        .try_lock(ts, &end_key(ts), ilmenite_store::LockKind::Exclusive)?;
     core.keyspaces.staged.change(|pieces| {
         if let Some(piece) = pieces.get_mut(&ts) {
             piece.writing = Arc::downgrade(&open.writing);

@@ -167,8 +167,11 @@ impl EmbeddedReadBack {
 async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<BTreeSet<Bytes>> {
     let locks = &core.transactions.locks;
     let (deadline, mut held) = (Instant::now() + LOCK_WAIT, BTreeSet::new());
-    let locked = locks.keys_in(range);
+    let (mut locked, ranges) = locks.locks_in(range);
     let view = core.keyspaces.view();
+    for overlap in ranges {
+        locked.extend(super::first_staged(core, &view, &overlap.range, false, Some(ts))?);
+    }
     for (at, key) in locked.into_iter().enumerate() {
         background::at(at);
         // Either the key was not ingested, or it has a newer committed version, which the scan will report as
@@ -177,7 +180,13 @@ async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<
             continue;
         }
         let wait = deadline.saturating_duration_since(Instant::now());
-        match locks.lock(ts, std::slice::from_ref(&key), wait, false).await {
+        let request = ilmenite_store::LockRequest {
+            start_ts: ts,
+            keys: vec![key.clone()],
+            wait,
+            ..Default::default()
+        };
+        match locks.lock(&request).await {
             Ok(taken) => drop(taken),
             Err(Error::LockTimeout { .. } | Error::LockNotAvailable { .. } | Error::Deadlock { .. }) => {
                 held.insert(key);

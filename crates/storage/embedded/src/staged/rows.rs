@@ -89,7 +89,7 @@ pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions
     });
     // Sync the metadata row before any staged version is written. SSTs become durable independently of the
     // journal, and after a crash, versions without this row would look committed.
-    let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_, _| ()));
+    let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_| ()));
     commit::submit(core, request).await?;
     Ok(())
 }

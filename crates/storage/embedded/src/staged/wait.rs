@@ -7,9 +7,12 @@ use bytes::Bytes;
 
 use super::View;
 use crate::core::Core;
-use crate::locks::AcquiredLocks;
-use crate::read;
-use ilmenite_store::{Error, Result, Timestamp};
+use crate::entries::EntryIter;
+use crate::fjall_internals::sst::ReadBounds;
+use crate::segment::segments;
+use crate::{format, read};
+use ilmenite_locks::AcquiredLocks;
+use ilmenite_store::{Error, KeyRange, LockRequest, Result, Timestamp};
 
 /// Returns the internal key that a large transaction locks from its first staged write until it ends. Other
 /// transactions wait for its end by locking this key, which cannot collide with a user key.
@@ -18,42 +21,91 @@ pub(super) fn end_key(txn: Timestamp) -> Bytes {
 }
 
 /// Locks all the keys or none, waiting until no other active transaction has staged writes to them. Returns
-/// the locks and a snapshot taken after they were acquired.
-pub(crate) async fn lock<'c>(
-    core: &'c Core,
-    start_ts: Timestamp,
-    keys: &[Bytes],
-    wait: Duration,
-    shared: bool,
-) -> Result<(AcquiredLocks<'c>, View)> {
+/// the locks and a snapshot taken after they were acquired. The time spent is subtracted from `request.wait`.
+pub(crate) async fn lock<'c>(core: &'c Core, request: &mut LockRequest) -> Result<(AcquiredLocks<'c>, View)> {
     let locks = &core.transactions.locks;
-    let began = Instant::now();
-    let mut left = wait;
     loop {
-        let taken = locks.lock(start_ts, keys, left, shared).await?;
+        let taken = locks.lock(request).await?;
         // This snapshot includes all earlier commits on these keys, because a commit holds its locks until it
         // is applied.
-        let view = core.keyspaces.view_of(start_ts);
-        let Some((key, holder)) = find_holder(core, &view, keys)? else {
+        let view = core.keyspaces.view_of(request.start_ts);
+        let Some((key, holder)) = find_holder(core, &view, &request.keys)? else {
             return Ok((taken, view));
         };
-        drop(taken);
-        let end = end_key(holder);
+        drop((taken, view));
         let of_key = |error| match error {
             Error::LockTimeout { holder, .. } => Error::LockTimeout { key, holder },
             Error::LockNotAvailable { holder, .. } => Error::LockNotAvailable { key, holder },
-            Error::Deadlock { waiting_for, .. } => Error::Deadlock { key, waiting_for },
+            Error::Deadlock {
+                waiting_for, cycle, ..
+            } => Error::Deadlock {
+                key,
+                waiting_for,
+                cycle,
+            },
             other => other,
         };
-        let ended = locks
-            .lock(start_ts, std::slice::from_ref(&end), left, false)
-            .await;
-        drop(ended.map_err(of_key)?);
-        if !wait.is_zero() {
+        let began = Instant::now();
+        let end = LockRequest {
+            keys: vec![end_key(holder)],
+            ..*request
+        };
+        drop(Box::pin(locks.lock(&end)).await.map_err(of_key)?);
+        if !request.wait.is_zero() {
             // Keep the remaining wait above zero, because zero means NOWAIT.
-            left = wait.saturating_sub(began.elapsed()).max(Duration::from_millis(1));
+            request.wait = request
+                .wait
+                .saturating_sub(began.elapsed())
+                .max(Duration::from_millis(1));
         }
     }
+}
+
+/// Returns the first key of `range` in scan order that has a staged write of an active transaction other than
+/// the view's reader. If `writer` is set, only that transaction's writes count.
+pub(crate) fn first_staged(
+    core: &Core,
+    view: &View,
+    range: &KeyRange,
+    reverse: bool,
+    writer: Option<Timestamp>,
+) -> Result<Option<Bytes>> {
+    if !view
+        .times
+        .has_other_writers_in(core.keyspaces.partition_of(&range.start))
+    {
+        return Ok(None);
+    }
+    for segment in segments(&core.keyspaces, view, range) {
+        let keyspace = &segment.keyspace;
+        if keyspace.is_default() {
+            continue;
+        }
+        let bounds = ReadBounds {
+            end: segment.end.as_deref(),
+            ..ReadBounds::onward(&segment.start)
+        };
+        let entries = EntryIter::open(&core.keyspaces, view, keyspace, bounds);
+        let mut entries = entries.map_err(|e| keyspace.read_error(e))?;
+        let mut found = Vec::new();
+        while (reverse || found.is_empty()) && entries.advance().map_err(|e| keyspace.read_error(e))? {
+            let Some((key, ts)) = entries.entry().and_then(|(entry, _)| format::split(entry)) else {
+                return Err(keyspace.damaged("an entry is not a valid MVCC version"));
+            };
+            if segment.end.as_ref().is_some_and(|end| *key >= **end) {
+                break;
+            }
+            let holder = view.times.holder(ts);
+            if *key >= *segment.start && holder.is_some() && (writer.is_none() || writer == holder) {
+                found.clear();
+                found.extend(keyspace.prefix.iter().chain(key));
+            }
+        }
+        if !found.is_empty() {
+            return Ok(Some(found.into()));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the first key that has a staged write from another active transaction, and that transaction's

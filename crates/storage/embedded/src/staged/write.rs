@@ -2,7 +2,6 @@
 //! checked for conflicts like a commit, registered, and then ingested at a timestamp below all later writes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -20,7 +19,7 @@ use crate::keyspaces::VersionedKeyspace;
 use crate::read;
 use crate::scan::EmbeddedScan;
 use ilmenite_store::{
-    Check, Ingest, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
+    Ingest, KeyRange, KvBatch, LockKind, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
 };
 
 /// The approximate size of each batch passed to the ingest.
@@ -53,12 +52,8 @@ impl EmbeddedStage {
     /// Registers a new piece (a set of staged writes) and returns its timestamp. The transaction must already
     /// have locked the piece's keys.
     async fn begin_piece(&mut self, partitions: &[Bytes], writing: &Arc<()>) -> Result<Timestamp> {
-        let end = [end_key(self.start_ts)];
         let locks = &self.core.transactions.locks;
-        locks
-            .lock(self.start_ts, &end, Duration::ZERO, false)
-            .await?
-            .keep();
+        locks.try_lock(self.start_ts, &end_key(self.start_ts), LockKind::Exclusive)?;
         let ts = self.core.oracle.piece_timestamp().await?;
         self.pieces.push(Some(ts));
         rows::add(&self.core, ts, self.start_ts, partitions, writing).await?;
@@ -131,17 +126,15 @@ impl StagedWrites for EmbeddedStage {
             self.pieces.push(None);
             return Ok(small);
         }
-        // Lock only the keys that need a conflict check. For the other mutations, the transaction has already
-        // locked their keys or the rows that they belong to.
-        let checked = mutations.iter().filter(|m| m.check != Check::None);
+        // Locking every key also finds the range locks of other transactions that contain one.
         let locks = &core.transactions.locks;
-        let held = locks
-            .take_for_commit(self.start_ts, checked.clone().map(|m| &m.key))
+        let (held, existed) = locks
+            .take_for_commit(self.start_ts, mutations.iter().map(|m| &m.key))
             .await?;
         let view = keyspaces.view_of(self.start_ts);
         let mut gap = KeyGapCache::for_keys(mutations.len());
-        for mutation in checked {
-            commit::check(&core, self.start_ts, mutation, &view, &mut gap)?;
+        for (mutation, existed) in mutations.iter().zip(existed) {
+            commit::check(&core, self.start_ts, mutation, existed, &view, &mut gap)?;
         }
         drop(view);
 

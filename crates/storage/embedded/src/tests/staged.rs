@@ -37,10 +37,9 @@ pub(super) async fn lock(
         keys: vec![b(key)],
         for_update_ts: s.timestamp().await.unwrap(),
         wait,
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     };
-    s.lock(request).await
+    Ok(s.lock(request).await?.values)
 }
 
 /// Waits until garbage collection can remove the rolled-back staged writes. Their writer thread must have

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use super::record::LockInfo;
-use crate::locks::LockWait;
+use super::shared::SharedLock;
+use ilmenite_store::LockWait;
 use ilmenite_store::{Error, Timestamp};
 
 /// The reason why a request of a two-phase transaction was rejected.
@@ -12,6 +13,10 @@ use ilmenite_store::{Error, Timestamp};
 pub enum TxnError {
     #[error("the key is locked by transaction {}", .0.lock.start_ts)]
     Locked(Box<LockInfo>),
+    #[error("the key has a shared lock")]
+    SharedLocked(SharedLock),
+    #[error("the key has a shared lock, so it cannot be a primary key")]
+    PrimaryIsShared(SharedLock),
     #[error(
         "write conflict: the key was written at {conflict_ts}, after this transaction's timestamp {start_ts}"
     )]

@@ -8,11 +8,11 @@ use tokio::sync::OwnedMutexGuard;
 use super::error::{TxnError, TxnResult, aborted};
 use super::persistence::{FinalStatus, lock_value, status_row, version_of};
 use super::record::{LockInfo, LockRecord};
-use super::{Guard, TwoPhase};
+use super::{Guard, SharedLock, TwoPhase};
 use crate::commit;
 use crate::commit::write::{CommitAt, PlainWrite, WriteRequest};
-use crate::locks::HeldKeys;
 use crate::transactions::Transactions;
+use ilmenite_locks::HeldKeys;
 use ilmenite_store::{KeyRange, Timestamp};
 
 /// The maximum number of locks resolved in one batch.
@@ -105,6 +105,7 @@ impl TwoPhase {
         latch: OwnedMutexGuard<()>,
     ) -> TxnResult<()> {
         let locks_keyspace = self.keyspaces()?.locks.clone();
+        self.index().shared.remove(keys, |lock| lock.start_ts == start_ts);
         let mut versions = Vec::new();
         let mut rows = Vec::new();
         let mut gone = Vec::new();
@@ -143,7 +144,7 @@ impl TwoPhase {
             holds: HeldKeys::new(self.lock_table(), start_ts),
             _latch: latch,
         };
-        let applied = Box::new(move |transactions: &Transactions, _| {
+        let applied = Box::new(move |transactions: &Transactions| {
             for key in &gone {
                 transactions.index.remove(key, start_ts);
             }
@@ -173,6 +174,11 @@ impl TwoPhase {
         keys: Option<&[Bytes]>,
     ) -> TxnResult<()> {
         self.core.check_open()?;
+        if keys.is_none() {
+            self.index()
+                .shared
+                .remove_in(range, |lock| lock.start_ts == start_ts);
+        }
         loop {
             let found;
             let (batch, last) = match keys {
@@ -268,7 +274,7 @@ impl TwoPhase {
             value: Some(lock.encode(&value)),
         };
         let primary = primary.clone();
-        let applied = Box::new(move |transactions: &Transactions, _| {
+        let applied = Box::new(move |transactions: &Transactions| {
             transactions.index.put(primary, lock);
             drop(latch);
         });
@@ -286,8 +292,16 @@ impl TwoPhase {
         Ok(self.index().scan(range, limit, |_, lock| lock.start_ts <= max_ts))
     }
 
+    /// Works like `locks`, for shared locks. The limit counts their holders.
+    pub fn shared_locks(&self, range: &KeyRange, max_ts: Timestamp, limit: usize) -> Vec<SharedLock> {
+        self.index()
+            .shared
+            .scan(range, limit, |lock| lock.start_ts <= max_ts)
+    }
+
     /// Removes all locks in a range that is no longer used and is about to be deleted.
     pub async fn drop_locks(&self, range: &KeyRange) -> TxnResult<()> {
+        self.index().shared.remove_in(range, |_| true);
         loop {
             let locks = self.index().scan(range, RESOLVE_KEYS, |_, _| true);
             let Some(first) = locks.first() else {

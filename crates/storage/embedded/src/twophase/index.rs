@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::record::{LockInfo, LockRecord};
+use super::shared::SharedLocks;
 use ilmenite_store::{KeyRange, Timestamp};
 
 fn info(key: &Bytes, lock: &LockRecord) -> LockInfo {
@@ -24,6 +25,8 @@ pub(crate) struct LockIndex {
     /// The number of prewrite locks, which are the only locks that can block readers. It is usually zero, so
     /// readers can skip the index.
     prewrites: AtomicUsize,
+    /// The shared locks, which the methods of this type ignore.
+    pub(super) shared: SharedLocks,
 }
 
 impl LockIndex {

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::error::{ConflictReason, TxnError, TxnResult, aborted};
 use super::record::{LockInfo, LockKind, LockRecord};
 use super::{BUSY_LIMIT, BUSY_PAUSE, TwoPhase};
-use crate::locks::{HeldKeys, TryLock};
 use crate::metrics::METRICS;
 use crate::{format, read};
-use ilmenite_store::{Error, Timestamp};
+use ilmenite_locks::{HeldKeys, TryLock};
+use ilmenite_store::{Error, KeyRange, Timestamp};
 
 #[derive(Debug, Clone)]
 pub struct PessimisticLock {
@@ -29,6 +29,7 @@ pub struct PessimisticLock {
     pub only_if_exists: bool,
     /// Whether to lock a key despite a newer version, and report the conflict in `LockedKey::conflict_ts`.
     pub force: bool,
+    pub is_shared: bool,
 }
 
 /// The state of a key at the time it was locked.
@@ -52,7 +53,7 @@ impl TwoPhase {
         self.check_age(request.start_ts)?;
         let start_ts = request.start_ts;
         let holds = HeldKeys::new(self.lock_table(), start_ts);
-        self.wait_for_all(request, &holds).await?;
+        self.wait_for_sharers(request, &holds).await?;
 
         let _latch = self.latch(start_ts).await;
         if self.final_status(start_ts)?.is_some() {
@@ -122,11 +123,22 @@ impl TwoPhase {
                 };
                 new.push((key.clone(), lock));
             }
+            // Like TiKV, return no value to a transaction that already shares the lock.
+            let is_repeated = request.is_shared
+                && self
+                    .index()
+                    .shared
+                    .get(key)
+                    .is_some_and(|lock| lock.has(start_ts));
             results.push(LockedKey {
-                value,
+                value: value.filter(|_| !is_repeated),
                 changed_ts: newest.map_or(Timestamp::ZERO, |version| version.ts),
                 conflict_ts,
             });
+        }
+        if request.is_shared {
+            self.index().shared.add(new, self.core.options.max_lock_bytes)?;
+            return Ok(results);
         }
         for (key, lock) in new {
             self.index().put(key, lock);
@@ -135,33 +147,71 @@ impl TwoPhase {
         Ok(results)
     }
 
+    /// Works like `wait_for_all`, and also waits for the shared locks that refuse the request.
+    async fn wait_for_sharers(&self, request: &PessimisticLock, holds: &HeldKeys) -> TxnResult<()> {
+        let (start_ts, began) = (request.start_ts, Instant::now());
+        loop {
+            self.wait_for_all(request, began, holds).await?;
+            // The transaction's own exclusive lock also refuses a shared request.
+            let own = |key: &Bytes| Some((key.clone(), (*self.index().own(key, start_ts)?).clone()));
+            if request.is_shared
+                && let Some((key, lock)) = request.keys.iter().find_map(own)
+            {
+                return Err(TxnError::Locked(LockInfo { key, lock }.into()));
+            }
+            let Some(lock) = self
+                .index()
+                .shared
+                .refuse(start_ts, &request.keys, request.is_shared)
+            else {
+                return Ok(());
+            };
+            // The request that makes a lock shrink-only does not wait.
+            if !lock.is_shrink_only || began.elapsed() >= request.wait {
+                return Err(TxnError::SharedLocked(lock));
+            }
+            holds.release();
+            tokio::time::sleep(BUSY_PAUSE).await;
+        }
+    }
+
     /// Acquires all the keys in the lock table. While it waits for one key, it releases the keys that this
     /// request has acquired but not yet recorded as pessimistic locks.
-    async fn wait_for_all(&self, request: &PessimisticLock, holds: &HeldKeys) -> TxnResult<()> {
+    async fn wait_for_all(
+        &self,
+        request: &PessimisticLock,
+        began: Instant,
+        holds: &HeldKeys,
+    ) -> TxnResult<()> {
         let start_ts = request.start_ts;
-        let began = Instant::now();
         let deadline = began + request.wait;
         let mut keys: Vec<&Bytes> = request.keys.iter().collect();
         keys.sort_unstable();
         keys.dedup();
         'again: loop {
             for key in &keys {
-                let holder = match self.lock_table().try_lock(start_ts, key)? {
-                    TryLock::New => {
-                        holds.add((*key).clone());
-                        continue;
-                    }
-                    TryLock::Own if holds.has(key) || self.index().own(key, start_ts).is_some() => continue,
-                    TryLock::Own => start_ts,
-                    TryLock::Busy(other) => other,
-                    TryLock::Committing(ended) => {
-                        holds.release();
-                        // A closed channel also means that the lock was released.
-                        let _ = tokio::time::timeout(BUSY_LIMIT, ended).await;
-                        self.check_busy(began, request.wait)?;
-                        continue 'again;
-                    }
-                };
+                let holder =
+                    match self
+                        .lock_table()
+                        .try_lock(start_ts, key, ilmenite_store::LockKind::Exclusive)?
+                    {
+                        TryLock::New => {
+                            holds.add((*key).clone());
+                            continue;
+                        }
+                        TryLock::Own if holds.has(key) || self.index().own(key, start_ts).is_some() => {
+                            continue;
+                        }
+                        TryLock::Own => start_ts,
+                        TryLock::Busy(other) => other,
+                        TryLock::Committing(ended) => {
+                            holds.release();
+                            // A closed channel also means that the lock was released.
+                            let _ = tokio::time::timeout(BUSY_LIMIT, ended).await;
+                            self.check_busy(began, request.wait)?;
+                            continue 'again;
+                        }
+                    };
                 holds.release();
                 let lock = self.index().own(key, holder).map(|lock| LockInfo {
                     key: (*key).clone(),
@@ -179,18 +229,21 @@ impl TwoPhase {
                     self.check_busy(began, request.wait)?;
                     continue 'again;
                 }
-                match self
-                    .lock_table()
-                    .lock_one(start_ts, key, Some(deadline), false, false)
-                    .await
-                {
-                    Ok(true) => holds.add((*key).clone()),
-                    Ok(false) => {}
-                    Err(Error::Deadlock { waiting_for, .. }) => {
+                let waiting = ilmenite_store::LockRequest {
+                    start_ts,
+                    keys: vec![(*key).clone()],
+                    wait: deadline.saturating_duration_since(Instant::now()).max(BUSY_PAUSE),
+                    ..Default::default()
+                };
+                match self.lock_table().lock(&waiting).await {
+                    Ok(acquired) => acquired.keep().into_iter().for_each(|key| holds.add(key)),
+                    Err(Error::Deadlock {
+                        waiting_for, cycle, ..
+                    }) => {
                         return Err(TxnError::Deadlock {
                             lock_ts: waiting_for,
                             key: (*key).clone(),
-                            circle: self.lock_table().cycle(start_ts, waiting_for, key),
+                            circle: cycle,
                         });
                     }
                     Err(Error::LockTimeout { holder, .. }) => {
@@ -236,8 +289,11 @@ impl TwoPhase {
     ) -> TxnResult<()> {
         self.core.check_open()?;
         let _latch = self.latch(start_ts).await;
+        let is_own = |lock: &LockRecord| lock.start_ts == start_ts && lock.for_update_ts <= for_update_ts;
+        self.index().shared.remove(keys, is_own);
         let all;
         let keys = if keys.is_empty() {
+            self.index().shared.remove_in(&KeyRange::default(), is_own);
             all = self.lock_table().keys_of(start_ts);
             &all
         } else {

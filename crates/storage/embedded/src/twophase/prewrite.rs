@@ -12,10 +12,10 @@ use super::record::{LockKind, LockRecord};
 use super::{Guard, TwoPhase};
 use crate::commit::write::{CommitAt, PlainWrite, VersionWrite, WriteRequest};
 use crate::keyspaces::Keyspaces;
-use crate::locks::HeldKeys;
 use crate::staged::View;
 use crate::transactions::Transactions;
 use crate::{commit, format, read};
+use ilmenite_locks::HeldKeys;
 use ilmenite_store::{Error, Timestamp};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -209,6 +209,7 @@ impl TwoPhase {
     ) -> TxnResult<Timestamp> {
         let start_ts = request.start_ts;
         let guard = guard.clone();
+        let keys: Vec<Bytes> = accepted.iter().map(|a| a.key.clone()).collect();
         let request = WriteRequest {
             versions: accepted.iter().map(|a| a.version(&self.core.keyspaces)).collect(),
             rows: Vec::new(),
@@ -220,12 +221,12 @@ impl TwoPhase {
             prewritten_by: None,
             sync: true,
             urgent: false,
-            applied: Box::new(move |transactions, _| {
-                // A one-phase commit also releases the transaction's pessimistic locks.
-                for key in transactions.locks.keys_of(start_ts) {
-                    transactions.index.remove(&key, start_ts);
+            applied: Box::new(move |transactions| {
+                // As in TiKV, the transaction's pessimistic locks on other keys remain.
+                for key in &keys {
+                    transactions.index.remove(key, start_ts);
                 }
-                transactions.end(start_ts);
+                transactions.locks.unlock(start_ts, Some(&keys));
                 drop(guard);
             }),
         };
@@ -244,7 +245,7 @@ impl TwoPhase {
         });
         let rows = rows.collect();
         let new: Vec<_> = accepted.into_iter().map(|a| (a.key.clone(), a.lock)).collect();
-        let applied = Box::new(move |transactions: &Transactions, _| {
+        let applied = Box::new(move |transactions: &Transactions| {
             let kept: HashSet<Bytes, RandomState> = new.iter().map(|(key, _)| key.clone()).collect();
             for (key, lock) in new {
                 debug_assert!(
@@ -269,6 +270,9 @@ impl TwoPhase {
                 "PessimisticLockNotFound: start_ts {start_ts}, key {key}: {why}"
             ))
         };
+        if let Some(shared) = self.index().shared.get(&m.key) {
+            return Err(shared.prewrite_error(start_ts));
+        }
         let mut lock = request.lock(m.op);
         let must_not_exist = matches!(m.op, Op::Insert | Op::CheckNotExists);
         let mut asserts = request.check_assertions && m.assertion != Assertion::None;

@@ -12,7 +12,7 @@ use super::error::TxnError;
 use super::persistence::{FinalStatus, final_status, version_of};
 use super::record::{self, LockRecord};
 use crate::core::Core;
-use crate::locks::TryLock;
+use ilmenite_locks::TryLock;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 /// The maximum number of rows processed in one batch.
@@ -40,7 +40,11 @@ pub(crate) fn load(core: &Core) -> Result<()> {
         if lock.primary == key && lock.min_commit_ts > Timestamp::ZERO {
             lock.min_commit_ts = lock.min_commit_ts.max(first_ts);
         }
-        match core.transactions.locks.try_lock(lock.start_ts, &key)? {
+        match core
+            .transactions
+            .locks
+            .try_lock(lock.start_ts, &key, ilmenite_store::LockKind::Exclusive)?
+        {
             TryLock::New => core.transactions.index.put(key, lock),
             _ => {
                 return Err(Error::Bug(
@@ -143,6 +147,9 @@ impl TwoPhase {
         let now_ms = self.core.oracle.now_millis();
         let now = Timestamp::from_millis(now_ms);
         let before = Timestamp::from_millis(now_ms.saturating_sub(age.as_millis() as u64));
+        self.index().shared.remove_in(&KeyRange::default(), |lock| {
+            lock.start_ts < before && self.index().own(&lock.primary, lock.start_ts).is_none()
+        });
         let old = |_: &Bytes, lock: &LockRecord| lock.start_ts < before;
         let locks = self.index().scan(&KeyRange::default(), OLD_LOCKS, old);
         let mut seen: HashSet<Timestamp, RandomState> = HashSet::default();

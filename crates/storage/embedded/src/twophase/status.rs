@@ -50,6 +50,10 @@ impl TwoPhase {
         self.core.check_open()?;
         let CheckStatusRequest { start_ts, now, .. } = *request;
         let primary = &request.primary;
+        // TiKV refuses even if the key has the transaction's commit record.
+        if let Some(shared) = self.index().shared.get(primary) {
+            return Err(TxnError::PrimaryIsShared(shared));
+        }
         let keys = std::slice::from_ref(primary);
         let latch = self.latch(start_ts).await;
         let status = self.final_status(start_ts)?;

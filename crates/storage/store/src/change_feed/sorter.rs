@@ -122,7 +122,6 @@ impl ChangeSorter {
             value: values.clone(),
             check: Check::None,
             epoch: 0,
-            inserted: false,
         };
         let entries = self.memory.iter();
         let entries: Vec<_> = entries

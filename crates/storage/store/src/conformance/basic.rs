@@ -39,8 +39,7 @@ pub async fn the_newest_value_is_the_last_acknowledged(s: &StoreRef) {
         keys: vec![b("a")],
         for_update_ts: s.timestamp().await.unwrap(),
         wait: Duration::ZERO,
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     };
     s.lock(lock).await.unwrap();
     assert_eq!(s.newest(b"a").await.unwrap(), Some(b("19")));

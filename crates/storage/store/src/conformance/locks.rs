@@ -2,7 +2,9 @@
 
 use std::time::Instant;
 
+use super::locker::{TestLocker, assert_free, increment_concurrently};
 use super::*;
+use crate::LockKind::{BlindWrite, Exclusive, Shared};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -26,10 +28,10 @@ async fn lock(
         keys: keys.iter().map(b).collect(),
         for_update_ts,
         wait,
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     })
     .await
+    .map(|locked| locked.values)
 }
 
 async fn pause() {
@@ -55,8 +57,7 @@ pub async fn locks_return_the_newest_values(s: &StoreRef) {
             keys: vec![b("a")],
             for_update_ts: t1.prev(),
             wait: LONG,
-            shared: false,
-            keep_on_conflict: false,
+            ..LockRequest::default()
         })
         .await;
     assert!(
@@ -136,8 +137,7 @@ pub async fn a_waiter_gets_the_lock(s: &StoreRef) {
         keys: vec![b("a")],
         for_update_ts: s.timestamp().await.unwrap(),
         wait: LONG,
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     };
     let waiting = {
         let s = s.clone();
@@ -371,5 +371,72 @@ pub async fn lock_records_hide_ingests_only_if_the_engine_reports_them(s: &Store
         ingest(&**s, KeyRange::prefix(b"pA"), snapshot, &[(key, "new")]).await;
         commit_lock_records(s, key, late).await;
         check(key, on_tikv).await;
+    }
+}
+
+pub async fn lock_reports_only_new_keys_as_acquired(s: &StoreRef) {
+    let txn = TestLocker::holding(s, Exclusive, &["a"]).await;
+    write(&**s, &[("m", Some("1"))]).await;
+    let blind = LockRequest {
+        start_ts: txn.start_ts,
+        keys: vec![b("m"), b("a"), b("m")],
+        for_update_ts: txn.start_ts,
+        kind: BlindWrite,
+        ..LockRequest::default()
+    };
+    assert_eq!(s.lock(blind).await.unwrap().acquired, ["m"]);
+    let locked = txn.try_lock(Exclusive, &["z", "m"]).await.unwrap();
+    assert_eq!(locked.values, [None, Some(b("1"))]);
+    assert_eq!(locked.acquired, ["z"]);
+    txn.end().await;
+}
+
+pub async fn locks_on_the_latest_version_serialize_increments(s: &StoreRef) {
+    increment_concurrently(&vec![s.clone(); 4], Exclusive).await;
+}
+
+pub async fn first_lock_can_be_released_before_the_others(s: &StoreRef) {
+    let one = TestLocker::holding(s, Exclusive, &["a", "m", "z"]).await;
+    one.unlock("a").await;
+    let two = TestLocker::holding(s, Exclusive, &["a"]).await;
+    two.assert_blocked(Exclusive, "m", &one).await;
+    two.commit(&[("a", "2")]).await.unwrap();
+    assert_eq!(one.lock(Shared, "a").await.unwrap(), Some(b("2")));
+    one.unlock("a").await;
+    assert_free(s, &["a"]).await;
+    let ts = one.commit(&[("z", "1")]).await.unwrap();
+    assert_eq!(s.get(b"z", ts).await.unwrap(), Some(b("1")));
+    assert_free(s, &["a", "m", "z"]).await;
+}
+
+pub async fn nowait_ignores_committed_transactions(s: &StoreRef) {
+    for _ in 0..5 {
+        let txn = TestLocker::holding(s, Exclusive, &["a", "pA1", "pA2"]).await;
+        txn.try_lock(Shared, &["pA3"]).await.unwrap();
+        txn.try_lock(BlindWrite, &["pA4", "z"]).await.unwrap();
+        txn.commit(&[("a", "1"), ("pA1", "1"), ("z", "1")]).await.unwrap();
+        assert_free(s, &["pA1", "pA2", "pA3", "pA4", "z"]).await;
+    }
+}
+
+pub async fn blind_writes_and_shared_locks_never_hide_an_ingest(s: &StoreRef) {
+    for (kind, key) in [(BlindWrite, "pA1"), (Shared, "pA2")] {
+        if kind.is_shared() && !s.has_shared_locks() {
+            continue;
+        }
+        let snapshot = s.ingest_timestamp().await.unwrap();
+        let earlier = TestLocker::holding(s, kind, &[key]).await;
+        earlier.commit(&[("other", "1")]).await.unwrap();
+        let holder = TestLocker::holding(s, kind, &[key]).await;
+        assert_eq!(s.keys_leaving_lock_records(holder.start_ts).unwrap().count(), 0);
+        holder.try_lock(Exclusive, &["a", "z"]).await.unwrap();
+        ingest(&**s, KeyRange::prefix(b"pA"), snapshot, &[(key, "new")]).await;
+        let ts = holder.commit(&[("z", "1")]).await.unwrap();
+        assert_eq!(
+            s.get(key.as_bytes(), ts).await.unwrap(),
+            Some(b("new")),
+            "{kind:?}"
+        );
+        assert_free(s, &[key]).await;
     }
 }

@@ -15,7 +15,6 @@ use super::write::Write;
 use crate::{Check, KeyRange};
 
 const HAS_VALUE: u8 = 1;
-const INSERTED: u8 = 2;
 const UNCHANGED: u8 = 4;
 const MUST_NOT_EXIST: u8 = 8;
 const POINTER_BYTES: usize = 24;
@@ -58,7 +57,6 @@ impl BlockBuilder {
             Check::MustNotExist => MUST_NOT_EXIST,
         };
         flags |= if write.value.is_some() { HAS_VALUE } else { 0 };
-        flags |= if write.inserted { INSERTED } else { 0 };
         let value = write.value.as_deref().unwrap_or_default();
         self.push(key, &[&[flags], &write.epoch.to_le_bytes(), value]);
     }
@@ -135,7 +133,6 @@ impl Block {
                 _ => Check::None,
             },
             epoch,
-            inserted: flags & INSERTED != 0,
         };
         (self.data.slice(entry.key..entry.payload), write)
     }

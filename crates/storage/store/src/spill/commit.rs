@@ -16,7 +16,7 @@ use crate::{CommitRequest, Error, KeyRange, Mutation, Result, Timestamp};
 #[async_trait]
 pub trait SpillSupport: Send + Sync {
     /// Marks the transaction as large, and moves the engine's record of its locks into spill files. The locks
-    /// stay in force, and can no longer be released individually. An error or a cancellation loses nothing.
+    /// stay in force, and `unlock` with a list of keys skips them. An error or a cancellation loses nothing.
     async fn spill_locks(&self, start_ts: Timestamp, dir: &Arc<SpillDir>) -> Result<()>;
 
     /// Commits like `Store::commit`, with `writes` in place of the request's mutations.
@@ -49,6 +49,11 @@ impl SpilledWrites {
             let is_private = self.private.iter().any(|range| range.contains(&key));
             (!is_private).then(|| Ok(write.into_mutation(key)))
         })))
+    }
+
+    /// Returns whether the transaction has written `key`.
+    pub fn contains(&self, key: &[u8]) -> Result<bool> {
+        Ok(self.buffer.contains_key(key) || self.runs.get(key)?.is_some())
     }
 
     /// Fails with `Cancelled` if the client has interrupted the commit.

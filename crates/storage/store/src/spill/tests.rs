@@ -29,7 +29,6 @@ fn put(value: impl Into<Bytes>, epoch: u64) -> Write {
         value: Some(value.into()),
         check: Check::None,
         epoch,
-        inserted: false,
     }
 }
 
@@ -38,7 +37,6 @@ fn random_write(rng: &mut StdRng, epoch: u64) -> Write {
         value: [None, Some(Bytes::new()), Some(epoch.to_string().into())][rng.random_range(0..3)].clone(),
         check: [Check::Unchanged, Check::MustNotExist][rng.random_range(0..2)],
         epoch,
-        inserted: rng.random_ratio(1, 20),
     }
 }
 

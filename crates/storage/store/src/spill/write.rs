@@ -12,8 +12,6 @@ pub(crate) struct Write {
     /// The number of savepoints and spills before this write. The retained versions of a key have different
     /// epochs, because only the last write within an epoch can be restored.
     pub epoch: u64,
-    /// Whether an INSERT statement has written the key.
-    pub inserted: bool,
 }
 
 impl Write {
@@ -26,7 +24,6 @@ impl Write {
                 (Check::None, Check::Unchanged) => Check::Unchanged,
                 (first, _) => first,
             },
-            inserted: self.inserted || earlier.inserted,
             ..self
         }
     }

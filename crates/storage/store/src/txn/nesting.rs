@@ -3,14 +3,12 @@
 //! A nested statement uses ordinary savepoints. Staging would invalidate them, so it is disabled until the
 //! outer statement resumes. Spilling keeps all savepoints and stays possible.
 
-use super::read_checks::Guards;
 use super::{Transaction, TxnMode};
 use crate::read_log::ReadList;
 
 /// The per-statement state of a transaction, set aside while nested statements run.
 pub struct SuspendedStatement {
     reads: ReadList,
-    inserting: bool,
     in_batch: bool,
 }
 
@@ -18,7 +16,6 @@ pub struct SuspendedStatement {
 pub struct ReadMark {
     len: usize,
     merges: u32,
-    guards: Option<Guards>,
 }
 
 impl Transaction {
@@ -32,45 +29,41 @@ impl Transaction {
     /// Suspends the current statement. The nested statements must call neither `begin_statement` nor
     /// `forget_savepoints`.
     pub fn suspend_statement(&mut self) -> SuspendedStatement {
-        let log = self.reads.log.as_ref();
+        let log = self.reads.log.get();
         let reads = log.map(|log| std::mem::take(&mut log.0.lock().current));
         SuspendedStatement {
             reads: reads.unwrap_or_default(),
-            inserting: std::mem::take(&mut self.reads.inserting),
             in_batch: std::mem::replace(&mut self.large.in_batch, true),
         }
     }
 
     pub fn resume_statement(&mut self, statement: SuspendedStatement) {
-        if let Some(log) = &self.reads.log {
+        if let Some(log) = self.reads.log.get() {
             let mut lists = log.0.lock();
             lists.keep_current();
             lists.current = statement.reads;
         }
-        self.reads.inserting = statement.inserting;
         self.large.in_batch = statement.in_batch;
     }
 
     /// Returns the position after the reads of the statements that have ended.
     pub fn mark_reads(&mut self) -> ReadMark {
-        let (len, merges) = self.reads.log.as_ref().map_or((0, 0), |log| {
+        let (len, merges) = self.reads.log.get().map_or((0, 0), |log| {
             let mut lists = log.0.lock();
             lists.keep_current();
             (lists.earlier.reads.len(), lists.earlier.merges)
         });
-        let guards = self.reads.guards;
-        ReadMark { len, merges, guards }
+        ReadMark { len, merges }
     }
 
     /// Forgets the reads of an attempt and of its nested statements, whose results nobody has seen. Reads
     /// that have been merged with older ones stay, which can fail the commit but cannot hide a change.
     pub fn discard_reads_since(&mut self, mark: &ReadMark) {
         self.discard_attempt_reads();
-        if let Some(log) = &self.reads.log {
+        if let Some(log) = self.reads.log.get() {
             let earlier = &mut log.0.lock().earlier;
             if earlier.merges == mark.merges {
                 earlier.reads.truncate(mark.len);
-                self.reads.guards = mark.guards;
             }
         }
     }

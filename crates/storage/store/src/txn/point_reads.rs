@@ -17,8 +17,7 @@ impl Transaction {
         if let Some(value) = self.own(key, ts)? {
             return Ok(value);
         }
-        let locked = self.locked_value(key, ts);
-        match locked.or_else(|| self.prefetched_value(key, ts)) {
+        match self.prefetched_value(key, ts) {
             Some(value) => Ok(value),
             None => match &self.large.stage {
                 Some(stage) => {

@@ -19,8 +19,6 @@ use crate::{CommitRequest, Error, Result, SpillDir, SpillSupport, SpilledWrites,
 /// only a quarter of the quota free.
 const QUOTA_SHARE: u64 = 8;
 const MIN_THRESHOLD_BYTES: usize = 64 << 10;
-/// The approximate memory that an engine needs for a lock, in addition to its key.
-const LOCK_OVERHEAD_BYTES: usize = 160;
 
 #[derive(Default)]
 pub(super) struct SpillState {
@@ -29,9 +27,6 @@ pub(super) struct SpillState {
     /// The buffer size at which the writes are spilled. Locks are spilled at half of that size.
     threshold_bytes: usize,
     pub runs: RunSet,
-    /// The size of the locks that were requested since the last spill.
-    lock_bytes: usize,
-    has_spilled_locks: bool,
     is_cancelled: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
@@ -41,7 +36,7 @@ impl SpillState {
     }
 }
 
-fn support(store: &StoreRef) -> Result<&dyn SpillSupport> {
+pub(super) fn support(store: &StoreRef) -> Result<&dyn SpillSupport> {
     let missing = || Error::Bug("a transaction spilled on an engine that does not support it".into());
     store.spill_support().ok_or_else(missing)
 }
@@ -54,12 +49,13 @@ impl Transaction {
             let share = (quota_bytes / QUOTA_SHARE).min(*STAGE_AT as u64) as usize;
             self.spill.threshold_bytes = share.max(MIN_THRESHOLD_BYTES);
             self.spill.dir.get_or_insert_with(|| dir.clone());
+            self.locker.state.lock().spill = Some((dir.clone(), self.spill.threshold_bytes / 2));
         }
     }
 
     /// Returns whether the commit streams the writes to the store, which can take long.
     pub fn commits_from_spill(&self) -> bool {
-        self.spill.has_spilled_locks || self.is_buffer_full()
+        self.locker.state.lock().has_spilled || self.is_buffer_full()
     }
 
     /// Makes a commit that streams its writes fail with `Cancelled` once `is_cancelled` returns `true`,
@@ -85,8 +81,7 @@ impl Transaction {
             let Some(dir) = self.spill.dir.clone() else {
                 return Ok(());
             };
-            self.check_guards().await?;
-            self.spill_locks().await?;
+            self.locker.spill().await?;
             let oldest_savepoint = self.oldest_savepoint.unwrap_or(u64::MAX);
             let runs = self
                 .spill
@@ -118,27 +113,6 @@ impl Transaction {
             versions.extend(undo.before.clone().map(|before| (undo.key.clone(), before)));
         }
         versions
-    }
-
-    /// Accounts for a request to lock `keys`, and first spills the earlier locks if they are many.
-    pub(super) async fn make_room_for_locks(&mut self, keys: &[Bytes]) -> Result<()> {
-        if self.spill.is_enabled() {
-            if self.spill.lock_bytes >= self.spill.threshold_bytes / 2 {
-                Box::pin(self.spill_locks()).await?;
-            }
-            let bytes: usize = keys.iter().map(|key| key.len() + LOCK_OVERHEAD_BYTES).sum();
-            self.spill.lock_bytes += bytes;
-        }
-        Ok(())
-    }
-
-    async fn spill_locks(&mut self) -> Result<()> {
-        if let Some(dir) = &self.spill.dir {
-            self.spill.has_spilled_locks = true;
-            support(&self.store)?.spill_locks(self.start_ts, dir).await?;
-            self.spill.lock_bytes = 0;
-        }
-        Ok(())
     }
 
     /// Rolls back to the savepoint that began `epoch`, which precedes the last spill. The whole buffer was

@@ -7,12 +7,12 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::memory::{self, MemoryReservation, MemoryTracker};
-use parking_lot::Mutex;
 
+use super::locker::REMEMBERED_LOCKS;
 use super::{Savepoint, Transaction, Undo, write_bytes};
 use crate::read_log::TABLE_PREFIX_BYTES;
 use crate::spill::Write;
-use crate::{Check, Error, KvBatch, Mutation, Result, StagedWrites};
+use crate::{Check, Error, Mutation, Result, StagedWrites};
 
 /// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_MEMORY_DIVISOR` of the
 /// process's memory limit, because spilling temporarily holds several copies of the writes and their keys.
@@ -26,10 +26,6 @@ pub(super) static STAGE_AT: LazyLock<usize> = LazyLock::new(|| match memory::lim
 /// The step size in which the buffer's memory is charged to its session. A buffer within the first step is
 /// small enough to go untracked.
 pub(super) const ROOM_BYTES: usize = 1 << 20;
-
-/// The maximum number of locked keys that a transaction remembers, so that undoing a later statement's staged
-/// writes does not release those locks.
-const REMEMBERED_LOCKS: usize = 1 << 16;
 
 /// A transaction's state for memory accounting and for spilling writes to the store.
 #[derive(Default)]
@@ -55,10 +51,7 @@ pub(super) struct StagingState {
     /// Whether the current statement is processing a batch of rows that it may need to roll back separately,
     /// or is nested in another statement. Both prevent staging.
     pub in_batch: bool,
-    /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. `locked_before` is how many of them were
-    /// locked before the current statement. The keys are copied, because they may be slices that keep a whole
-    /// batch of rows in memory.
-    pub locked: Mutex<KvBatch>,
+    /// The number of keys in `LockerState::remembered` that were locked before the current statement.
     locked_before: usize,
     /// Whether the engine refused to stage some writes, from any statement, so that they stayed in the
     /// buffer.
@@ -98,6 +91,7 @@ impl Transaction {
     /// before the transaction began.
     pub fn set_of_one_statement(&mut self) {
         self.large.of_one_statement = true;
+        self.locker.state.lock().is_autocommit = true;
     }
 
     pub fn is_of_one_statement(&self) -> bool {
@@ -113,8 +107,8 @@ impl Transaction {
             self.forget_savepoints();
         }
         (self.large.has_savepoints, self.large.in_batch) = (has_savepoints, false);
-        self.large.locked_before = self.large.locked.get_mut().len();
-        self.begin_attempt(false);
+        self.large.locked_before = self.locker.state.lock().remembered.len();
+        self.begin_attempt();
     }
 
     /// While `in_batch` is set, writes are not spilled and undo records are kept, because the statement may
@@ -133,14 +127,6 @@ impl Transaction {
                     .into(),
             )),
             false => Ok(()),
-        }
-    }
-
-    pub(super) fn note_locked(&self, keys: &[Bytes]) {
-        if !self.large.of_one_statement {
-            let mut locked = self.large.locked.lock();
-            let room = REMEMBERED_LOCKS - locked.len();
-            keys.iter().take(room).for_each(|key| locked.push(key, &[]));
         }
     }
 
@@ -214,7 +200,6 @@ impl Transaction {
     /// Spilling may take longer than a lease, so a caller that limits the commit timestamp must call this
     /// before computing the limit.
     pub async fn before_commit(&mut self) -> Result<()> {
-        self.end_guards().await?;
         let large_bytes = if self.has_pieces() { ROOM_BYTES } else { *STAGE_AT };
         if self.bytes >= large_bytes && !self.large.in_memory {
             self.stage_all().await?;
@@ -230,6 +215,7 @@ impl Transaction {
     /// Rolls back to a savepoint that was taken before the last spill. The whole buffer then belongs to the
     /// current statement and is discarded.
     pub(super) fn undo_staged(&mut self, savepoint: Savepoint) {
+        self.locker.state.lock().last_row = None;
         self.undo.clear();
         self.writes.clear();
         self.bytes = 0;
@@ -269,9 +255,11 @@ impl Transaction {
             if self.large.stage.is_none() {
                 return Ok(());
             }
-            self.check_guards().await?;
             // Staged writes are read from the store, so cached values of their keys become stale.
-            self.locked_row = None;
+            {
+                let mut locks = self.locker.state.lock();
+                (locks.last_row, locks.has_staged_writes) = (None, true);
+            }
             self.clear_prefetched();
             let of_statement = match self.large.before_statement {
                 None if !self.large.of_one_statement => self.split_off_statement(),
@@ -285,7 +273,8 @@ impl Transaction {
             self.large.broken = true;
             self.persist_writes(earlier).await?;
             if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
-                let locked = self.large.locked.get_mut().iter().take(self.large.locked_before);
+                let locks = self.locker.state.lock();
+                let locked = locks.remembered.iter().take(self.large.locked_before);
                 let locked: Vec<Bytes> = locked.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
                 stage.keep_locks(&locked);
                 self.large.before_statement = Some(stage.written());
@@ -347,7 +336,6 @@ impl Transaction {
                 value,
                 check,
                 epoch: 0,
-                inserted: false,
             };
             self.writes.insert(key, write);
         }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_embedded::twophase::{LockedKey, PessimisticLock};
+use ilmenite_embedded::twophase::{LockedKey, PessimisticLock, TxnError};
 use ilmenite_proto::kvrpcpb::*;
 use ilmenite_store::{KeyRange, Timestamp};
 
-use crate::convert::{RegionResult, key_error, lock_info, wait_entry};
+use crate::convert::{RegionResult, key_error, lock_info, shared_lock_info, wait_entry};
 use crate::keys::own;
 use crate::region_request::TikvService;
 use crate::regions::RegionInfo;
@@ -30,6 +30,7 @@ pub(super) async fn lock(
     let keys: Vec<Bytes> = request.mutations.iter().map(|m| own(&m.key)).collect();
     let force = request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock && keys.len() == 1;
     let only_if_exists = request.lock_only_if_exists && request.return_values;
+    let is_shared = |m: &Mutation| m.op() == Op::SharedPessimisticLock;
     let lock = PessimisticLock {
         start_ts: Timestamp(request.start_version),
         primary: own(&request.primary_lock),
@@ -49,10 +50,17 @@ pub(super) async fn lock(
         min_commit_ts: Timestamp(request.min_commit_ts),
         only_if_exists,
         force,
+        is_shared: request.mutations.iter().any(is_shared),
     };
     let mut answer = PessimisticLockResponse::default();
-    let locked = s.0.txns.lock(&lock).await;
-    if let Ok(locked) = &locked {
+    let is_invalid = |m: &Mutation| force || !is_shared(m) || m.key == request.primary_lock;
+    let locked = match lock.is_shared && request.mutations.iter().any(is_invalid) {
+        true => Err(TxnError::Aborted(
+            "a shared lock cannot be forced, be the primary lock, or be mixed with exclusive locks".into(),
+        )),
+        false => s.0.txns.lock(&lock).await,
+    };
+    if let (Ok(locked), false) = (&locked, lock.is_shared || only_if_exists) {
         s.0.lock_records.locked(lock.start_ts, &lock.keys, locked);
     }
     match locked {
@@ -145,18 +153,24 @@ pub(super) async fn scan(
         0 => MAX_LOCKS,
         limit => limit as usize,
     };
-    Ok(
-        match s.0.txns.locks(&range, Timestamp(request.max_version), limit) {
-            Ok(locks) => ScanLockResponse {
-                locks: locks.into_iter().map(lock_info).collect(),
-                ..Default::default()
-            },
-            Err(e) => ScanLockResponse {
-                error: Some(key_error(e)?),
-                ..Default::default()
-            },
-        },
-    )
+    let max_ts = Timestamp(request.max_version);
+    let mut answer = ScanLockResponse::default();
+    match s.0.txns.locks(&range, max_ts, limit) {
+        Ok(locks) => answer.locks.extend(locks.into_iter().map(lock_info)),
+        Err(e) => answer.error = Some(key_error(e)?),
+    }
+    let shared = s.0.txns.shared_locks(&range, max_ts, limit);
+    answer.locks.extend(shared.into_iter().map(shared_lock_info));
+    answer.locks.sort_by(|a, b| a.key.cmp(&b.key));
+    // As in TiKV, the limit counts the holders of a shared lock, and can cut their list short.
+    let mut left = limit;
+    answer.locks.retain_mut(|lock| {
+        let fits = left > 0;
+        lock.shared_lock_infos.truncate(left);
+        left = left.saturating_sub(lock.shared_lock_infos.len().max(1));
+        fits
+    });
+    Ok(answer)
 }
 
 pub(super) fn wait_info(s: &TikvService) -> GetLockWaitInfoResponse {

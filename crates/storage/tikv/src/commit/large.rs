@@ -19,7 +19,8 @@ use futures::StreamExt;
 use ilmenite_base::off_the_runtime;
 use ilmenite_proto::kvrpcpb::ResolveLockRequest;
 use ilmenite_store::{
-    Check, CommitRequest, Error, FallibleIter, Mutation, Result, SpilledWrites, Timestamp, join_sorted,
+    Check, CommitRequest, Error, FallibleIter, HeldLock, LockKind, Mutation, Result, SpilledWrites,
+    Timestamp, join_sorted,
 };
 
 use super::check::check_required;
@@ -29,7 +30,7 @@ use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::key::check_mutation;
 use crate::key_error::to_error;
-use crate::lock::Engine;
+use crate::lock::{Engine, KEYS_PER_STEP};
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 use crate::registry::Txn;
@@ -40,8 +41,8 @@ const PART_BYTES: usize = 4 << 20;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(60);
 const RESOLVE_TIME: Duration = Duration::from_secs(600);
 
-/// A key with its mutation, if it is written, and with whether it had a value, if it is locked.
-type KeyState = (Bytes, Option<Mutation>, Option<bool>);
+/// A key with its mutation, if it is written, and its lock, if it is locked.
+type KeyState = (Bytes, Option<Mutation>, Option<HeldLock>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
@@ -57,6 +58,8 @@ struct Part {
     absent: Vec<RequiredValue>,
     /// Whether keys were skipped because they belong to the other pass.
     has_skipped: bool,
+    /// Whether keys were skipped because their locks are released instead of committed.
+    has_unwritten: bool,
     is_last: bool,
 }
 
@@ -69,6 +72,11 @@ impl Part {
                 break;
             };
             let write = match mutation {
+                None if is_released_if_unwritten(locked) => {
+                    part.has_unwritten = true;
+                    bytes += key.len();
+                    continue;
+                }
                 None => PlannedWrite::of_lock(key),
                 Some(mutation) => {
                     check_mutation(&mutation)?;
@@ -76,7 +84,7 @@ impl Part {
                     if is_absent && locked.is_none() && pass == Pass::Checked {
                         part.absent.push(RequiredValue::absent(key));
                     }
-                    PlannedWrite::of_mutation(mutation, locked)?
+                    PlannedWrite::of_mutation(mutation, locked.map(|held| held.exists))?
                 }
             };
             bytes += write.bytes();
@@ -87,6 +95,25 @@ impl Part {
         }
         Ok(part)
     }
+}
+
+fn is_released_if_unwritten(lock: Option<HeldLock>) -> bool {
+    lock.is_some_and(|held| held.kind != LockKind::Exclusive)
+}
+
+/// Reads the next keys and returns those that are `wanted`, or `None` at the end.
+fn next_keys(
+    keys: &mut FallibleIter<'_, KeyState>,
+    wanted: fn(&KeyState) -> bool,
+) -> Result<Option<Vec<Bytes>>> {
+    off_the_runtime(|| {
+        let mut found = None;
+        for state in keys.take(KEYS_PER_STEP) {
+            let (state, found) = (state?, found.get_or_insert_with(Vec::new));
+            found.extend(wanted(&state).then(|| Bytes::copy_from_slice(&state.0)));
+        }
+        Ok(found)
+    })
 }
 
 /// Returns all keys that the transaction has written or locked, in order.
@@ -102,6 +129,7 @@ struct LargeCommit<'c> {
     phases: CommitPhases,
     /// The ID of each region that may have been prewritten, with the first and last key that was sent to it.
     spans: Vec<(u64, Bytes, Bytes)>,
+    has_unwritten: bool,
 }
 
 impl LargeCommit<'_> {
@@ -119,6 +147,7 @@ impl LargeCommit<'_> {
                 self.txn.locks.lock().check()?;
                 let part = off_the_runtime(|| Part::read(&mut keys, pass))?;
                 (has_skipped, is_last) = (has_skipped || part.has_skipped, part.is_last);
+                self.has_unwritten |= part.has_unwritten;
                 self.prewrite(part.writes, &part.absent).await?;
             }
             if !has_skipped {
@@ -155,6 +184,34 @@ impl LargeCommit<'_> {
 }
 
 impl Engine {
+    async fn upgrade_written(self: &Arc<Self>, txn: &Arc<Txn>, writes: &SpilledWrites) -> Result<()> {
+        if !txn.locks.lock().has_shared {
+            return Ok(());
+        }
+        let mut states = off_the_runtime(|| key_states(txn, writes))?;
+        let wanted =
+            |(_, write, lock): &KeyState| write.is_some() && lock.is_some_and(|l| l.kind.is_shared());
+        while let Some(keys) = next_keys(&mut states, wanted)? {
+            writes.check_cancelled()?;
+            self.upgrade_for_commit(txn, keys).await?;
+        }
+        Ok(())
+    }
+
+    /// Releases the locks that a successful commit has not prewritten.
+    async fn release_unwritten(&self, txn: &Txn, writes: &SpilledWrites) -> Result<()> {
+        let for_update_ts = txn.locks.lock().for_update_ts;
+        let mut states = off_the_runtime(|| key_states(txn, writes))?;
+        let wanted = |(_, write, lock): &KeyState| write.is_none() && is_released_if_unwritten(*lock);
+        while let Some(keys) = next_keys(&mut states, wanted)? {
+            let mut backoff = self.cluster.backoff("releasing locks");
+            self.cluster
+                .pessimistic_rollback(txn.start_ts.0, for_update_ts.0, keys, &mut backoff)
+                .await?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn commit_large(
         self: &Arc<Self>,
         txn: &Arc<Txn>,
@@ -162,12 +219,19 @@ impl Engine {
         writes: SpilledWrites,
     ) -> Result<Timestamp> {
         let start_ts = txn.start_ts;
-        let locked_primary = {
+        self.upgrade_written(txn, &writes).await?;
+        let mut locked_primary = {
             let mut locks = txn.locks.lock();
             locks.is_large = true;
             locks.primary.clone()
         };
-        // Keep an existing primary key, because the transaction's pessimistic locks point to it.
+        // Keep an existing primary key if it is prewritten, because the pessimistic locks point to it.
+        if let Some(key) = &locked_primary
+            && is_released_if_unwritten(txn.held(key)?)
+            && !writes.contains(key)?
+        {
+            locked_primary = None;
+        }
         let new_primary = locked_primary.is_none().then(|| dedicated_primary(start_ts));
         let primary = locked_primary.unwrap_or_else(|| dedicated_primary(start_ts).key);
         let mut commit = LargeCommit {
@@ -180,6 +244,7 @@ impl Engine {
                 CommitPlan::in_parts(primary.clone(), request),
             ),
             spans: Vec::new(),
+            has_unwritten: false,
         };
         let result = commit.run(new_primary).await;
         let outcome = match &result {
@@ -214,6 +279,11 @@ impl Engine {
             return result;
         };
         METRICS.commits.with_label_values(&["flushed"]).inc();
+        if commit.has_unwritten
+            && let Err(e) = self.release_unwritten(txn, &writes).await
+        {
+            tracing::warn!(error = %e, %start_ts, "releasing locks failed; they will expire after their TTL");
+        }
         self.registry.end(start_ts);
         Ok(commit_ts)
     }

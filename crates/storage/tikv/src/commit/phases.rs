@@ -20,6 +20,7 @@ use crate::cluster::Cluster;
 use crate::key::MAX_ENTRY_BYTES;
 use crate::key_error::to_error;
 use crate::lock::Engine;
+use crate::lock_scan::holders;
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 use crate::region::RegionBatch;
@@ -209,8 +210,7 @@ impl CommitPhases {
     /// The primary key must be locked already: a heartbeat that finds no lock marks the transaction's locks
     /// as lost.
     fn live(&self) {
-        let primary = || self.plan.primary.clone();
-        self.txn.locks.lock().primary.get_or_insert_with(primary);
+        self.txn.locks.lock().commit_primary = Some(self.plan.primary.clone());
         self.engine.start_heartbeat(&self.txn);
     }
 
@@ -219,7 +219,9 @@ impl CommitPhases {
     async fn prewrite(&mut self) -> Result<Option<Timestamp>> {
         let cluster = self.engine.cluster.clone();
         let mut queue = self.group((0..self.plan.writes.len()).collect()).await?;
-        let mut one_phase = queue.len() == 1 && self.plan.allows_one_phase();
+        // Shared locks are checked between the two phases.
+        let mut one_phase =
+            queue.len() == 1 && self.plan.allows_one_phase() && !self.txn.locks.lock().has_shared;
         let mut retry = false;
         // An optimistic transaction can be retried after a conflict. A pessimistic transaction waits longer,
         // because its COMMIT is expected not to fail with a conflict.
@@ -308,7 +310,7 @@ impl CommitPhases {
         let mut locks = Vec::new();
         for e in &answer.errors {
             match &e.locked {
-                Some(lock) => locks.push(lock.clone()),
+                Some(lock) => locks.extend(holders(lock.clone())),
                 None => return Err(to_error(e.clone(), self.txn.start_ts)),
             }
         }
@@ -318,6 +320,9 @@ impl CommitPhases {
     /// Runs the second phase once all keys are locked: gets a commit timestamp, checks that it is within the
     /// commit's lease deadline and that the preconditions and reads hold at it, and commits.
     async fn second_phase(&mut self) -> Result<Timestamp> {
+        // All written keys are prewritten, so a transaction that takes over a shared lock after this check
+        // finds the writes and must wait for them.
+        self.engine.check_shared_locks(&self.txn).await?;
         for _ in 0..COMMIT_TIMESTAMPS {
             let commit_ts = self.cluster().timestamp().await?;
             check_not_too_late(commit_ts, self.plan.max_commit_ts())?;

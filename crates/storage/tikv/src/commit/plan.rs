@@ -8,10 +8,11 @@ use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use ilmenite_store::{
-    Check, CommitRequest, Error, LeaseEnd, Mutation, Precondition, RangeRead, Result, Timestamp,
+    Check, CommitRequest, Error, LeaseEnd, LockKind, Mutation, Precondition, RangeRead, Result, Timestamp,
 };
 
 use crate::key::{check_key, check_mutation};
+use crate::lock::anchor_key;
 use crate::metrics::METRICS;
 use crate::registry::Locks;
 
@@ -23,14 +24,11 @@ pub(super) struct PlannedWrite {
     pub action: PessimisticAction,
 }
 
-/// The key prefix of dedicated primary keys.
-const PRIMARY_PREFIX: &[u8] = b"i/txn/";
-
 /// Returns a checked primary key without a value. The key is unique to the transaction, so its check cannot
 /// conflict with another transaction.
 pub(super) fn dedicated_primary(start_ts: Timestamp) -> PlannedWrite {
     PlannedWrite {
-        key: [PRIMARY_PREFIX, &start_ts.0.to_be_bytes()].concat().into(),
+        key: anchor_key(start_ts),
         op: Op::Lock,
         value: Bytes::new(),
         action: PessimisticAction::DoConstraintCheck,
@@ -210,16 +208,24 @@ impl CommitPlan {
             writes.push(PlannedWrite::of_mutation(m, locked)?);
         }
         if !writes.is_empty() {
-            let only_locked = locks.keys.keys().filter(|key| !written.contains(*key));
+            let exclusive = locks
+                .keys
+                .iter()
+                .filter(|(_, held)| held.kind == LockKind::Exclusive);
+            let only_locked = exclusive
+                .map(|(key, _)| key)
+                .filter(|key| !written.contains(*key));
             writes.extend(only_locked.cloned().map(PlannedWrite::of_lock));
         }
         writes.sort_by(|a, b| a.key.cmp(&b.key));
         let pessimistic = !locks.keys.is_empty() || !writes.iter().all(PlannedWrite::is_checked);
+        // Prefer the existing primary key, because the transaction's pessimistic locks point to it.
+        let primary = checked_primary(&writes, locks.primary.as_ref());
         Ok(CommitPlan {
             is_in_parts: false,
-            // Keep the existing primary key, because the transaction's pessimistic locks point to it.
-            primary: checked_primary(&writes, locks.primary.as_ref()),
-            primary_first: false,
+            // TiKV treats a primary key as abandoned while its pessimistic lock points to another key.
+            primary_first: locks.primary.as_ref().is_some_and(|locked| *locked != primary),
+            primary,
             writes,
             required,
             reads,
@@ -251,7 +257,7 @@ impl CommitPlan {
         Some(CommitPlan {
             is_in_parts: false,
             primary: checked_primary(&writes, Some(&self.primary)),
-            primary_first: false,
+            primary_first: self.primary_first,
             writes,
             required: Vec::new(),
             reads: self.reads.clone(),
@@ -299,6 +305,15 @@ impl CommitPlan {
         positions.iter().any(|at| self.writes[*at].key == self.primary)
     }
 
+    /// Returns the locked keys that the commit does not prewrite, and which must be released after it.
+    pub(super) fn unwritten_locks(&self, locks: &Locks) -> Vec<Bytes> {
+        let unwritten = locks
+            .keys
+            .keys()
+            .filter(|key| position(&self.writes, key).is_none());
+        unwritten.cloned().collect()
+    }
+
     pub(super) fn allows_one_phase(&self) -> bool {
         !self.is_in_parts && self.required.is_empty() && self.reads.is_empty()
     }
@@ -310,14 +325,14 @@ mod tests {
 
     use super::*;
     use crate::key::{MAX_ENTRY_BYTES, MAX_KEY_BYTES};
-    use crate::registry::HeldLock;
+    use ilmenite_store::HeldLock;
 
     fn locks(keys: &[(&'static str, bool)]) -> Locks {
         let mut locks = Locks::default();
         for (key, exists) in keys {
             let held = HeldLock {
                 exists: *exists,
-                ghost: false,
+                kind: LockKind::Exclusive,
             };
             locks.keys.insert(Bytes::from(*key), held);
         }

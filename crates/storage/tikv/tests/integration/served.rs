@@ -9,6 +9,7 @@ mod fault_injection;
 mod index_builds;
 mod large_transactions;
 mod restarts;
+mod shared_locks;
 
 mod rules {
     use ilmenite_store::StoreRef;

@@ -82,6 +82,7 @@ impl AccessPathSelector<'_> {
             rows: scan_rows * left,
             reverse: false,
             ordered,
+            ordered_by_partition: false,
             cost,
             candidates: Vec::from_iter(candidate),
         })

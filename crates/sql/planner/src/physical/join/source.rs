@@ -82,13 +82,15 @@ impl Binder<'_> {
     }
 
     fn plan_path(&self, request: &AccessRequest<'_>, mut choice: CostedAccessPath) -> Result<FromPlan> {
-        let (rows, ordered) = (choice.rows, choice.ordered);
+        let (rows, ordered, ordered_by_partition) =
+            (choice.rows, choice.ordered, choice.ordered_by_partition);
         let candidates = std::mem::take(&mut choice.candidates);
         let mut scan = self.table_scan(request.level, request.source, choice)?;
         let selects = scan.readers.entries.as_ref().is_some_and(EntryReader::selects);
         let exact = scan.filter.is_empty() && scan.index_filter.is_empty() && !selects;
-        if ordered && exact && !request.about && !self.blocks[request.level].may_lose_rows {
-            scan.limit = request.limit;
+        if !request.about && !self.blocks[request.level].may_lose_rows {
+            scan.limit = request.limit.filter(|_| ordered && exact);
+            scan.limit_per_range = request.limit.filter(|_| ordered_by_partition && !ordered);
         }
         let rows = scan.limit.map_or(rows, |limit| rows.min(limit as f64));
         let node = Node::new(rows, NodeKind::Table(Arc::new(scan))).among(candidates);

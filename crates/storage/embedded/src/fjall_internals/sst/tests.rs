@@ -175,7 +175,11 @@ fn direct_sst_iterator_matches_the_fjall_iterator() {
 fn two_level_indexes_are_read_correctly() {
     for seed in [0, 1, 2, 3] {
         let dir = tempfile::tempdir().unwrap();
-        let db = Database::builder(dir.path()).open().unwrap();
+        // Without workers, the compaction that an ingest queues cannot start late and change the SST set.
+        let db = Database::builder(dir.path())
+            .worker_threads_unchecked(0)
+            .open()
+            .unwrap();
         let options = || options(seed).data_block_size_policy(BlockSizePolicy::all(64));
         let keyspace = db.keyspace("k", options).unwrap();
         let keys: std::collections::BTreeSet<_> = (0..2_000).map(key).collect();

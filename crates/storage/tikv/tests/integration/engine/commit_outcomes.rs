@@ -296,10 +296,9 @@ async fn readers_and_writers_resolve_locks_of_crashed_clients() {
                         keys: vec![b("z")],
                         for_update_ts: one,
                         wait: Duration::from_secs(60),
-                        shared: false,
-                        keep_on_conflict: false,
+                        ..LockRequest::default()
                     });
-                    assert_eq!(values.await.unwrap(), vec![Some(b(expected))]);
+                    assert_eq!(values.await.unwrap().values, vec![Some(b(expected))]);
                     s.unlock(one, None).await.unwrap();
                 }
             }
@@ -392,8 +391,7 @@ async fn lock(s: &TikvStore, start_ts: Timestamp, key: &str) -> Result<()> {
         keys: vec![b(key)],
         for_update_ts,
         wait: Duration::from_secs(60),
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     };
     s.lock(request).await.map(drop)
 }
@@ -484,8 +482,7 @@ async fn heartbeats_keep_locks_alive_until_the_transaction_ends() {
             keys: vec![b("a")],
             for_update_ts: other.timestamp().await.unwrap(),
             wait: Duration::ZERO,
-            shared: false,
-            keep_on_conflict: false,
+            ..LockRequest::default()
         })
         .await;
     assert!(

@@ -38,8 +38,7 @@ async fn want(s: &TikvStore, what: &str) -> Result<()> {
                 for_update_ts: ts,
                 keys: vec![b("n1")],
                 wait: Duration::from_millis(100),
-                shared: false,
-                keep_on_conflict: false,
+                ..LockRequest::default()
             };
             s.lock(request).await.map(drop)
         }

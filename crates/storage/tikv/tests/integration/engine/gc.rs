@@ -159,8 +159,7 @@ async fn transaction_past_the_maximum_age_cannot_commit() {
         keys: vec![b("a")],
         for_update_ts: start_ts,
         wait: Duration::ZERO,
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     };
     s.lock(request).await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -223,8 +222,7 @@ async fn gc_round_does_not_roll_back_the_oldest_transaction() {
         keys: vec![b("a")],
         for_update_ts: start_ts,
         wait: Duration::ZERO,
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     };
     s.lock(lock).await.unwrap();
     settle().await;

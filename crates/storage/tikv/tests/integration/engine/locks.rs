@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use ilmenite_store::conformance::{b, write};
-use ilmenite_store::{Error, LockRequest, Result, Store, Timestamp};
+use ilmenite_store::{Error, LockRequest, LockedKeys, Result, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
 
 use crate::engine::fake::FakeCluster;
 
-async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Result<Vec<Option<Bytes>>> {
+async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Result<LockedKeys> {
     s.lock(LockRequest { start_ts, ..request }).await
 }
 
@@ -34,8 +33,8 @@ async fn keep_on_conflict_retains_locks_after_a_write_conflict() {
             keys: names.iter().map(b).collect(),
             for_update_ts: s.timestamp().await.unwrap(),
             wait: Duration::ZERO,
-            shared: false,
             keep_on_conflict,
+            ..LockRequest::default()
         };
         write(&*s, &[("k07", Some("new"))]).await;
         write(&*s, &[("k29", None)]).await;
@@ -59,7 +58,7 @@ async fn keep_on_conflict_retains_locks_after_a_write_conflict() {
                     matches!(locked, Err(Error::LockNotAvailable { .. })),
                     "{name}: {locked:?}"
                 ),
-                false => assert_eq!(locked.unwrap().len(), 1),
+                false => assert_eq!(locked.unwrap().values.len(), 1),
             }
             s.unlock(other, None).await.unwrap();
         }
@@ -69,7 +68,7 @@ async fn keep_on_conflict_retains_locks_after_a_write_conflict() {
             for_update_ts: now,
             ..request
         };
-        let values = lock(&s, many, again).await.unwrap();
+        let values = lock(&s, many, again).await.unwrap().values;
         assert_eq!(values[7], Some(b("new")));
         assert_eq!(values[8], Some(b("old")));
         assert_eq!(values[29], None);

@@ -88,11 +88,10 @@ async fn scans_ingests_and_locks_handle_a_server_restart() {
         keys: keys.iter().map(b).collect(),
         for_update_ts,
         wait: Duration::from_secs(2),
-        shared: false,
-        keep_on_conflict: false,
+        ..LockRequest::default()
     };
     let locked = s.lock(lock(&["l"])).await.unwrap();
-    assert_eq!(locked, vec![Some(b("1"))]);
+    assert_eq!(locked.values, vec![Some(b("1"))]);
 
     let options = ScanOptions {
         batch_bytes: 4 << 10,

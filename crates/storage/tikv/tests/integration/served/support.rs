@@ -164,7 +164,7 @@ impl Drop for RestartableStoreServer {
 #[derive(Clone)]
 pub(crate) struct ChaosClient(IlmeniteClient<tonic::transport::Channel>);
 
-fn encode(raw: &[u8]) -> Bytes {
+pub(crate) fn encode(raw: &[u8]) -> Bytes {
     let mut out = Vec::new();
     encode_bytes(raw, &mut out);
     out.into()

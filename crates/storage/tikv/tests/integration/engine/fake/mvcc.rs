@@ -259,8 +259,9 @@ impl Mvcc {
         let one_phase = r.try_one_pc && (r.max_commit_ts == 0 || commit_ts <= r.max_commit_ts);
         for m in &r.mutations {
             let op = if m.op() == Op::Insert { Op::Put } else { m.op() };
-            if op != Op::Lock {
-                self.lock_records.release(&m.key, Timestamp(r.start_version));
+            match op {
+                Op::Lock => self.lock_records.prewrite(&m.key, Timestamp(r.start_version)),
+                _ => self.lock_records.release(&m.key, Timestamp(r.start_version)),
             }
             let state = self.key(&m.key);
             if one_phase {
@@ -286,7 +287,7 @@ impl Mvcc {
         }
         if one_phase {
             self.lock_records
-                .commit(Timestamp(r.start_version), Timestamp(commit_ts));
+                .commit_prewritten(Timestamp(r.start_version), Timestamp(commit_ts));
             answer.one_pc_commit_ts = commit_ts;
         }
         answer
@@ -328,7 +329,7 @@ impl Mvcc {
             }
         }
         self.lock_records
-            .commit(Timestamp(start_ts), Timestamp(commit_ts));
+            .commit_prewritten(Timestamp(start_ts), Timestamp(commit_ts));
         Ok(())
     }
 
@@ -399,7 +400,8 @@ impl Mvcc {
                 has_value: state.value().is_some(),
             };
             self.lock_records.lock(&m.key, Timestamp(r.start_version), newest);
-            if state.lock.is_none() {
+            let is_older = |l: &Lock| l.op == Op::PessimisticLock && l.for_update_ts < r.for_update_ts;
+            if state.lock.as_ref().is_none_or(is_older) {
                 state.lock = Some(Lock {
                     op: Op::PessimisticLock,
                     start_ts: r.start_version,

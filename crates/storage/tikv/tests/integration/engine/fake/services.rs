@@ -384,7 +384,8 @@ impl Tikv for Store {
                     let Some(lock) = state.lock.as_ref().filter(|l| l.start_ts <= r.max_version) else {
                         continue;
                     };
-                    if region.contains(key) && key >= &r.start_key && answer.locks.len() < r.limit as usize {
+                    let is_in_range = key >= &r.start_key && (r.end_key.is_empty() || key < &r.end_key);
+                    if region.contains(key) && is_in_range && answer.locks.len() < r.limit as usize {
                         answer.locks.push(pb::LockInfo {
                             primary_lock: lock.primary.clone(),
                             lock_version: lock.start_ts,

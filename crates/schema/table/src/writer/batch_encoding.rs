@@ -1,0 +1,227 @@
+//! Encodes the records, index entries and foreign key lookups of a batch of row changes.
+
+use bytes::Bytes;
+use ilmenite_catalog::TableId;
+use ilmenite_codec::row::RowWriter;
+use ilmenite_codec::{Handle, IndexEncoder, encode_record_key};
+
+use super::TableWriter;
+use super::foreign_key::ForeignKeyLink;
+use super::partition_routing::BatchPartitions;
+use crate::batch::{EncodedBatchBuilder, EncodedRowBatch};
+use crate::change::{RowChange, WriteOptions};
+use crate::error::{Error, Result};
+use crate::generated_columns::RowExtender;
+
+/// The maximum encoded size of a batch of rows, in bytes. The limit exists because offsets within a batch are
+/// 32 bits wide.
+const MAX_BATCH_BYTES: usize = 1 << 30;
+/// The maximum number of encoder sets that are cached for reuse by later batches.
+const ENCODERS_KEPT: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Encoders {
+    row: RowWriter,
+    indexes: Vec<IndexEncoder>,
+    ties: Vec<IndexEncoder>,
+    extension: RowExtender,
+    key: Vec<u8>,
+    value: Vec<u8>,
+    stored: Vec<u8>,
+    tied: [Vec<u8>; 2],
+    /// The old and the new row, with the generated columns that indexes need added.
+    extended: [Vec<u8>; 2],
+    /// The entries of the old and the new row in one multi-valued or FULLTEXT index.
+    listed: EncodedBatchBuilder,
+}
+
+impl TableWriter {
+    pub(super) fn encode(
+        &self,
+        changes: &[RowChange<'_>],
+        stored: &[Option<Bytes>],
+        places: &BatchPartitions,
+        options: WriteOptions<'_>,
+    ) -> Result<EncodedRowBatch> {
+        let mut encoders = match self.encoders.lock().pop() {
+            Some(encoders) => encoders,
+            None => {
+                let indexes = self
+                    .indexes
+                    .iter()
+                    .map(|i| i.codec.encoder())
+                    .collect::<std::result::Result<_, Error>>()?;
+                Encoders {
+                    indexes,
+                    ties: self
+                        .ties
+                        .iter()
+                        .map(ForeignKeyLink::encoder)
+                        .collect::<Result<_>>()?,
+                    extension: self.extension.clone(),
+                    ..Default::default()
+                }
+            }
+        };
+        let mut builder = EncodedBatchBuilder::with_capacity(changes.len() * self.stride());
+        for (row, (change, stored)) in changes.iter().zip(stored).enumerate() {
+            if let (Some(types), Some(new)) = (&self.new_types, change.new) {
+                let old = change.old.and_then(|old| Some((old.handle, stored.as_ref()?)));
+                types.check_written(new.datums, old)?;
+            }
+            // A row that fits no partition produces no entries.
+            let nothing = RowChange { old: None, new: None };
+            let (change, place) = match places.of(row) {
+                Ok(place) => (change, place),
+                Err(_) => (&nothing, self.table.id),
+            };
+            let at = (row, place);
+            self.encode_change(at, change, stored.as_ref(), options, &mut encoders, &mut builder)?;
+            if builder.bytes() > MAX_BATCH_BYTES {
+                let size = builder.bytes();
+                let error = ilmenite_store::Error::TooLarge {
+                    what: "batch of rows",
+                    size,
+                    limit: MAX_BATCH_BYTES,
+                };
+                return Err(error.into());
+            }
+        }
+        let mut kept = self.encoders.lock();
+        if kept.len() < ENCODERS_KEPT {
+            kept.push(encoders);
+        }
+        Ok(builder.freeze())
+    }
+
+    /// Encodes all entries for one row change into `builder`. `place` is the new row's partition, or the
+    /// table's id if it is not partitioned.
+    fn encode_change(
+        &self,
+        (row_at, place): (usize, TableId),
+        change: &RowChange<'_>,
+        stored: Option<&Bytes>,
+        options: WriteOptions<'_>,
+        encoders: &mut Encoders,
+        builder: &mut EncodedBatchBuilder,
+    ) -> Result<()> {
+        let Encoders {
+            row,
+            indexes,
+            ties,
+            extension,
+            key,
+            value,
+            stored: new_stored,
+            tied,
+            extended: [old_extended, new_extended],
+            listed,
+        } = encoders;
+        let old_place = change.old.map_or(place, |old| old.table);
+        let old = change
+            .old
+            .and_then(|old| stored.map(|stored| (old.handle, &stored[..])));
+        match old {
+            Some((handle, _)) => {
+                key.clear();
+                encode_record_key(old_place, handle.as_ref(), key);
+                builder.push(key, &[], true);
+            }
+            None => builder.absent(),
+        }
+        new_stored.clear();
+        if let Some(new) = change.new {
+            key.clear();
+            encode_record_key(place, new.handle.as_ref(), key);
+            self.codec.encode_row(
+                new.datums,
+                old.map(|(_, stored)| stored),
+                options.zone,
+                row,
+                new_stored,
+            )?;
+            builder.push(key, new_stored, true);
+        } else {
+            builder.absent();
+        }
+        let mut extend = |side, out| match side {
+            Some((handle, stored)) => {
+                let handle: &Handle = handle;
+                let stored = extension.extend(stored, handle.as_ref(), out)?;
+                Ok(Some((handle, stored, extension.left_out())))
+            }
+            None => Ok::<_, Error>(None),
+        };
+        let old = extend(old, old_extended)?;
+        let new = extend(change.new.map(|new| (new.handle, &new_stored[..])), new_extended)?;
+        for (at, (index, encoder)) in self.indexes.iter().zip(indexes).enumerate() {
+            let sides = [old, new.filter(|_| index.writes)]
+                .map(|side| side.filter(|(_, _, left_out)| !left_out.contains(at)));
+            let tables = [old_place, place];
+            if index.multi_valued {
+                let sides = sides.map(|side| side.map(|(handle, stored, _)| (handle, stored)));
+                push_all(
+                    sides,
+                    tables,
+                    (row_at, at),
+                    encoder,
+                    [key, value],
+                    [listed, builder],
+                )?;
+            }
+            for (side, table) in sides.into_iter().zip(tables) {
+                let Some((handle, stored, _)) = side.filter(|_| !index.multi_valued) else {
+                    builder.absent();
+                    continue;
+                };
+                if self.partitioner.is_some() {
+                    encoder.set_table(table);
+                }
+                key.clear();
+                value.clear();
+                let distinct = encoder.encode_row(stored, handle.as_ref(), key, value)?;
+                builder.push(key, value, distinct);
+            }
+        }
+        let [old, new] = [old, new].map(|side| side.map(|(handle, row, _)| (handle.as_ref(), row)));
+        for (tie, encoder) in self.ties.iter().zip(ties) {
+            match options.foreign_keys {
+                true => tie.push(old, new, encoder, tied, builder)?,
+                false => builder.absent(),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Adds the old and new entries of a row in a multi-valued or FULLTEXT index to `builder`. `listed` is a
+/// scratch buffer.
+fn push_all(
+    sides: [Option<(&Handle, &[u8])>; 2],
+    tables: [TableId; 2],
+    (row, index): (usize, usize),
+    encoder: &mut IndexEncoder,
+    [key, value]: [&mut Vec<u8>; 2],
+    [listed, builder]: [&mut EncodedBatchBuilder; 2],
+) -> Result<()> {
+    // An update of other columns leaves the entries as they are, so the text need not be tokenized.
+    if let [Some((old_handle, old)), Some((new_handle, new))] = sides
+        && (old_handle, tables[0]) == (new_handle, tables[1])
+        && encoder.has_same_words(old, new)?
+    {
+        return Ok(());
+    }
+    let mut counts = [0; 2];
+    for ((side, table), count) in sides.into_iter().zip(tables).zip(&mut counts) {
+        let Some((handle, stored)) = side else { continue };
+        encoder.set_table(table);
+        let mut of_row = encoder.entries(stored, handle.as_ref())?;
+        while let Some(distinct) = of_row.next(key, value)? {
+            listed.push(key, value, distinct);
+            *count += 1;
+        }
+    }
+    builder.push_pairs(row, index, listed, counts[0]);
+    listed.clear();
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! Locks, checks and writes one batch of row changes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ilmenite_catalog::TableId;
+use ilmenite_codec::table_range;
+use ilmenite_store::{self as store, KeyRange, LockKind, Timestamp, Transaction, TxnMode};
+
+use super::foreign_key::ForeignKeyLookups;
+use super::locking::CurrentKeyValues;
+use super::partition_routing::BatchPartitions;
+use super::{RowChangeWriter, TableWriter};
+use crate::batch::EncodedRowBatch;
+use crate::change::{RowChange, RowOutcome, WriteOptions};
+use crate::error::{Error, Result};
+
+/// A batch whose record keys and unique keys have been locked or read.
+struct BatchWriter<'b> {
+    writer: &'b TableWriter,
+    changes: &'b [RowChange<'b>],
+    stored: Vec<Option<Bytes>>,
+    places: BatchPartitions,
+    encoded: EncodedRowBatch,
+    current: CurrentKeyValues,
+    options: WriteOptions<'b>,
+}
+
+impl TableWriter {
+    /// Applies the changes as one batch, and appends their outcomes. Returns `false` and writes nothing if the
+    /// batch must be split, because it has several rows and would have to wait for a lock.
+    pub(super) async fn apply_as_batch(
+        &self,
+        txn: &mut Transaction,
+        changes: &[RowChange<'_>],
+        options: WriteOptions<'_>,
+        outcomes: &mut Vec<RowOutcome>,
+    ) -> Result<bool> {
+        if self.building {
+            txn.keep_in_memory();
+        }
+        if self.table.ends_with_transaction {
+            let (start, end) = table_range(self.table.id);
+            txn.keep_private(KeyRange::new(start, end));
+        }
+        let stored = self.old_rows(txn, changes, options).await?;
+        let places = self.places(changes, options)?;
+        let encoded = self.encode(changes, &stored, &places, options)?;
+        let Some(current) = self.lock(txn, &encoded, &stored, options).await? else {
+            return Ok(false);
+        };
+        let mut batch = BatchWriter {
+            writer: self,
+            changes,
+            stored,
+            places,
+            encoded,
+            current,
+            options,
+        };
+        let may_split = changes.len() > 1 && txn.mode() == TxnMode::Pessimistic;
+        let wait = if may_split { Duration::ZERO } else { options.wait };
+        let others = match batch.lock_parents_and_entries(txn, wait).await {
+            Err(Error::Store(store::Error::LockNotAvailable { .. })) if may_split => {
+                txn.locker()
+                    .unlock(&[batch.current.acquired, batch.current.shared].concat())
+                    .await?;
+                return Ok(false);
+            }
+            others => others?,
+        };
+        let first = outcomes.len();
+        let written = batch.write(txn, &others, outcomes)?;
+        txn.locker().count_written_rows(written as u64);
+        if written < changes.len() && txn.mode() == TxnMode::Pessimistic {
+            let violated = batch.violated_keys(&outcomes[first..]);
+            Box::pin(self.unlock_refused(txn, &batch.encoded, batch.current, violated, options)).await?;
+        }
+        Ok(true)
+    }
+}
+
+impl BatchWriter<'_> {
+    fn row(&self, row: usize, place: TableId) -> RowChangeWriter<'_> {
+        let stride = self.writer.stride();
+        RowChangeWriter {
+            writer: self.writer,
+            encoded: &self.encoded,
+            current: &self.current,
+            entries: &self.encoded.entries()[row * stride..][..stride],
+            pairs: self.encoded.pairs_of(row),
+            change: &self.changes[row],
+            place,
+        }
+    }
+
+    /// Iterates over the rows that fit a partition, with their positions.
+    fn placed_rows(&self) -> impl Iterator<Item = (usize, RowChangeWriter<'_>)> {
+        (0..self.changes.len()).filter_map(|row| Some((row, self.row(row, self.places.of(row).ok()?))))
+    }
+
+    /// Returns the positions of the rows that are duplicates whatever becomes of the earlier rows.
+    fn certain_duplicates(&self, txn: &Transaction) -> Result<Vec<usize>> {
+        let mut duplicates = Vec::new();
+        if self.current.values.iter().any(Option::is_some) {
+            for (row, pass) in self.placed_rows() {
+                duplicates.extend(pass.find_duplicate(txn)?.map(|_| row));
+                // An update or deletion can free a key for the later rows.
+                if pass.change.old.is_some() {
+                    break;
+                }
+            }
+        }
+        Ok(duplicates)
+    }
+
+    /// Returns the keys because of which rows were refused as duplicates.
+    fn violated_keys(&self, outcomes: &[RowOutcome]) -> Vec<Bytes> {
+        let mut keys = Vec::new();
+        for (row, pass) in self.placed_rows() {
+            match outcomes.get(row) {
+                Some(RowOutcome::Duplicate { index: None, .. }) => {
+                    keys.push(self.encoded.key_bytes(&pass.entries[1]))
+                }
+                Some(RowOutcome::Duplicate { index: Some(id), .. }) => {
+                    let entries = pass
+                        .of_indexes()
+                        .filter(|(index, _, new)| index.id == *id && new.present);
+                    keys.extend(entries.map(|(_, _, new)| self.encoded.key_bytes(new)));
+                }
+                _ => {}
+            }
+        }
+        keys
+    }
+
+    /// Does the foreign key lookups, and locks the index entries that the batch writes without reading them.
+    async fn lock_parents_and_entries(
+        &mut self,
+        txn: &mut Transaction,
+        wait: Duration,
+    ) -> Result<ForeignKeyLookups> {
+        let (duplicates, options) = (
+            self.certain_duplicates(txn)?,
+            WriteOptions { wait, ..self.options },
+        );
+        let others = self
+            .writer
+            .probe_related_tables(txn, &self.encoded, &duplicates, options)
+            .await?;
+        let mut keys = Vec::new();
+        if txn.mode() == TxnMode::Pessimistic {
+            for (row, pass) in self.placed_rows() {
+                let is_refused = duplicates.binary_search(&row).is_ok()
+                    || (row == 0 && pass.find_foreign_key_violation(txn, &others, 0, false).is_some());
+                if !is_refused {
+                    pass.add_blind_writes(&mut keys);
+                }
+            }
+        }
+        if !keys.is_empty() {
+            let locked = txn
+                .lock_as(LockKind::BlindWrite, keys, Timestamp::MAX, wait)
+                .await?;
+            txn.note_write_locks(locked.acquired.iter());
+            self.current.acquired.extend(locked.acquired);
+        }
+        Ok(others)
+    }
+
+    /// Checks and writes the rows in order, and returns how many were written.
+    fn write(
+        &self,
+        txn: &mut Transaction,
+        others: &ForeignKeyLookups,
+        outcomes: &mut Vec<RowOutcome>,
+    ) -> Result<usize> {
+        let (mut written, mut copier, mut note) = (0, self.writer.copier()?, Vec::new());
+        for (row, (change, stored)) in self.changes.iter().zip(&self.stored).enumerate() {
+            if self.options.stops_after(outcomes) {
+                break;
+            }
+            if change.old.is_some() && stored.is_none() {
+                outcomes.push(RowOutcome::Missing);
+                continue;
+            }
+            let pass = match self.places.of(row) {
+                Ok(place) => self.row(row, place),
+                Err(error) => {
+                    outcomes.push(RowOutcome::Misplaced(error.clone()));
+                    continue;
+                }
+            };
+            pass.check_unchanged(txn, stored.as_ref())?;
+            let (duplicate, first) = (pass.find_duplicate(txn)?, row * self.writer.stride());
+            if let Some(refused) = pass
+                .find_foreign_key_violation(txn, others, first, duplicate.is_some())
+                .or(duplicate)
+            {
+                outcomes.push(refused);
+                continue;
+            }
+            pass.write(txn, &mut note)?;
+            if let Some(copier) = &mut copier {
+                let old = change.old.zip(stored.as_ref());
+                let old = old.map(|(old, row)| (old.table, old.handle, row));
+                let new = change.new.map(|new| (pass.place, new.handle, pass.new_row()));
+                self.writer.copy(txn, copier, old, new)?;
+            }
+            written += 1;
+            outcomes.push(RowOutcome::Written);
+        }
+        self.writer.copiers.lock().extend(copier);
+        Ok(written)
+    }
+}

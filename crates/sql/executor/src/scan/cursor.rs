@@ -1,0 +1,229 @@
+//! The position of a running scan in its key ranges.
+
+use std::collections::{HashSet, VecDeque};
+
+use bytes::Bytes;
+use ilmenite_error::Result;
+use ilmenite_plan::{AccessPath, BytesRange, SkipScanSpec};
+use ilmenite_store::{KeyRange, KvBatch, Scan, ScanOptions};
+
+use super::{FIRST_FETCH, MAX_FETCH, TableAccess};
+use crate::locking::LockingCursor;
+use crate::result::Row;
+use crate::runtime::{MemoryGuard, Runtime};
+
+/// The maximum number of keys in one batched point lookup.
+const POINTS_PER_BATCH: usize = 1024;
+/// The memory overhead of one stored key in bytes, excluding the key itself.
+const SEEN_KEY_BYTES: usize = 48;
+/// The batch size in bytes for a scan that is expected to return few rows.
+const SMALL_BATCH_BYTES: usize = 16 << 10;
+
+/// The record keys already fetched, used to deduplicate the entries of a multi-valued index.
+#[derive(Default)]
+pub(super) struct FetchedRowKeys {
+    keys: HashSet<Bytes>,
+    memory: Option<MemoryGuard>,
+}
+
+impl FetchedRowKeys {
+    pub(super) fn leave_new(&mut self, keys: &mut Vec<Bytes>, rt: &Runtime<'_>) -> Result<()> {
+        keys.retain(|key| self.keys.insert(key.clone()));
+        let taken: usize = keys.iter().map(|key| key.len() + SEEN_KEY_BYTES).sum();
+        let memory = self.memory.get_or_insert_with(|| MemoryGuard::new(rt));
+        Ok(memory.grow(taken as u64)?)
+    }
+}
+
+/// The cursor of a running scan.
+pub(crate) struct TableScanCursor {
+    pub(super) ranges: VecDeque<BytesRange>,
+    pub(super) points: bool,
+    pub(super) open: Option<Box<dyn Scan>>,
+    /// The cursor of a locking scan, and the number of rows that its range may still return.
+    pub(super) locking: Option<(Box<LockingCursor>, usize)>,
+    /// The record keys found in the index whose rows have not been fetched yet.
+    pub(super) pending: VecDeque<Bytes>,
+    /// The record keys already fetched, if the index can return a row more than once.
+    pub(super) seen: Option<FetchedRowKeys>,
+    pub(super) fetch: usize,
+    /// The number of key-value pairs that the scan may still read under a pushed-down LIMIT. A LIMIT is
+    /// pushed down only if no filter discards rows.
+    pub(super) remaining: u64,
+    /// Whether the caller discards the scan's result if `remaining` reaches zero.
+    pub(super) is_budgeted: bool,
+    pub(super) left: Option<Row>,
+    pub(super) options: ScanOptions,
+}
+
+impl TableScanCursor {
+    pub(crate) fn new(access: &TableAccess<'_>, ranges: Vec<BytesRange>, left: Option<Row>) -> Self {
+        let scan = access.scan;
+        let points = access.is_point() && ranges.iter().all(|range| range.point);
+        let seen = access.may_repeat(&ranges).then(FetchedRowKeys::default);
+        let mut ranges: VecDeque<BytesRange> = ranges.into();
+        if scan.reverse {
+            ranges = ranges.into_iter().rev().collect();
+        }
+        let remaining = scan.limit.unwrap_or(u64::MAX);
+        let key_only = scan.columns.is_empty()
+            && scan.raw_slot.is_none()
+            && scan.filter.is_empty()
+            && scan.index_filter.is_empty()
+            && matches!(scan.path, AccessPath::Table { .. });
+        let options = ScanOptions {
+            reverse: scan.reverse,
+            key_only,
+            limit: usize::try_from(remaining).unwrap_or(usize::MAX),
+            batch_bytes: if scan.scan_rows < 200.0 || scan.limit.is_some_and(|limit| limit < 200) {
+                SMALL_BATCH_BYTES
+            } else {
+                ScanOptions::default().batch_bytes
+            },
+            bypass_cache: false,
+        };
+        TableScanCursor {
+            ranges,
+            points,
+            open: None,
+            locking: None,
+            pending: VecDeque::new(),
+            seen,
+            fetch: FIRST_FETCH,
+            remaining,
+            is_budgeted: false,
+            left,
+            options,
+        }
+    }
+
+    /// Performs one step of a loose index scan: reads the range's first entry, then narrows the range to skip
+    /// the rest of that entry's group.
+    async fn first_of_group(
+        &mut self,
+        mut range: BytesRange,
+        skip: SkipScanSpec,
+        access: &mut TableAccess<'_>,
+        rt: &Runtime<'_>,
+        out: &mut Vec<Row>,
+    ) -> Result<()> {
+        let options = ScanOptions {
+            limit: 1,
+            batch_bytes: SMALL_BATCH_BYTES,
+            ..self.options
+        };
+        let mut scan =
+            access.read_range(KeyRange::new(range.start.clone(), range.end.clone()), options, rt)?;
+        let mut batch = KvBatch::new();
+        scan.next_batch(&mut batch).await?;
+        let Some((key, _)) = batch.iter().next() else {
+            return Ok(());
+        };
+        let keys = &access.scan.readers.keys;
+        let group = keys.beginning(key, skip.columns, skip.past_nulls)?;
+        match options.reverse {
+            true => range.end = group.to_vec(),
+            false => range.start = ilmenite_codec::prefix_next(group),
+        }
+        if range.start < range.end {
+            self.ranges.push_front(range);
+        }
+        access.take_batch(batch, None, rt, &mut self.pending, out).await
+    }
+
+    /// Replaces the contents of `out` with the next non-empty batch. Returns `false` at the end.
+    pub(crate) async fn next(
+        &mut self,
+        access: &mut TableAccess<'_>,
+        rt: &Runtime<'_>,
+        out: &mut Vec<Row>,
+    ) -> Result<bool> {
+        if access.awaits_searches() {
+            Box::pin(access.run_searches(rt)).await?;
+        }
+        out.clear();
+        while out.is_empty() {
+            rt.env.statement.turn().await?;
+            if self.remaining == 0 && (self.pending.is_empty() || self.is_budgeted) {
+                return Ok(false);
+            }
+            let lock = rt.scan_lock(access.scan);
+            if self.points {
+                if self.ranges.is_empty() {
+                    return Ok(false);
+                }
+                let count = self
+                    .ranges
+                    .len()
+                    .min(POINTS_PER_BATCH)
+                    .min(lock.map_or(usize::MAX, |_| access.wanted));
+                let keys: Vec<Bytes> = self
+                    .ranges
+                    .drain(..count)
+                    .map(|range| access.point_key(range))
+                    .collect();
+                match &self.left {
+                    None => access.get_rows(&keys, None, rt, out, None).await?,
+                    Some(left) => {
+                        let lefts = vec![&left[..]; keys.len()];
+                        access.get_rows(&keys, Some(&lefts), rt, out, None).await?;
+                    }
+                }
+                continue;
+            }
+            if let Some(lock) = lock {
+                match self.step_locked(access, lock, out).await? {
+                    true => continue,
+                    false => return Ok(false),
+                }
+            }
+            if self.pending.len() >= self.fetch
+                || (self.open.is_none() && self.ranges.is_empty() && !self.pending.is_empty())
+            {
+                let count = self.pending.len().min(self.fetch);
+                let mut keys: Vec<Bytes> = self.pending.drain(..count).collect();
+                if let Some(seen) = &mut self.seen {
+                    seen.leave_new(&mut keys, rt)?;
+                }
+                self.fetch = (self.fetch * 4).min(MAX_FETCH);
+                access.fetch(&keys, self.left.as_deref(), rt, out).await?;
+                continue;
+            }
+            if self.open.is_none() {
+                let Some(range) = self.ranges.pop_front() else {
+                    return Ok(false);
+                };
+                if let Some(skip) = access.scan.skip {
+                    Box::pin(self.first_of_group(range, skip, access, rt, out)).await?;
+                    continue;
+                }
+                let options = ScanOptions {
+                    limit: self
+                        .options
+                        .limit
+                        .min(usize::try_from(self.remaining).unwrap_or(usize::MAX)),
+                    ..self.options
+                };
+                self.open = Some(access.read_range(KeyRange::new(range.start, range.end), options, rt)?);
+            }
+            let mut batch = KvBatch::new();
+            let more = match &mut self.open {
+                Some(scan) => scan.next_batch(&mut batch).await?,
+                None => false,
+            };
+            if !more {
+                self.open = None;
+                continue;
+            }
+            self.remaining = self.remaining.saturating_sub(batch.len() as u64);
+            access
+                .take_batch(batch, self.left.as_deref(), rt, &mut self.pending, out)
+                .await?;
+            if self.remaining == 0 {
+                self.open = None;
+                self.ranges.clear();
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,187 @@
+//! Sends a transaction's lock requests to the store.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::spilling::support;
+use crate::{
+    DeadlockCost, KvBatch, LockKind, LockObserver, LockRequest, LockedKeys, RangeLockRequest, Result,
+    SpillDir, StoreRef, Timestamp,
+};
+
+/// The maximum number of locked keys that a transaction remembers, so that undoing a later statement's staged
+/// writes does not release those locks.
+pub(super) const REMEMBERED_LOCKS: usize = 1 << 16;
+/// The approximate memory that an engine needs for a lock, in addition to its key.
+const LOCK_OVERHEAD_BYTES: usize = 160;
+
+/// The handle through which a transaction takes locks. It is separate from the write buffer, so that a scan
+/// can lock rows while its statement writes. The values that it returns do not include buffered writes.
+pub struct Locker {
+    store: StoreRef,
+    start_ts: Timestamp,
+    pub(super) observer: OnceLock<Box<dyn LockObserver>>,
+    pub(super) state: Mutex<LockerState>,
+}
+
+#[derive(Default)]
+pub(super) struct LockerState {
+    pub is_autocommit: bool,
+    pub has_staged_writes: bool,
+    rows_written: u64,
+    /// The timestamp of the latest read under a lock.
+    read_ts: Timestamp,
+    /// Whether the transaction may have seen data that is newer than `read_ts`.
+    has_newer_reads: bool,
+    /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. They are copied, because they may be
+    /// slices that keep a whole batch of rows in memory.
+    pub remembered: KvBatch,
+    /// The key and value of the last exclusive request for a single key. A statement that locks a row and
+    /// then writes it thereby needs only one request.
+    pub last_row: Option<(Bytes, Option<Bytes>)>,
+    /// The spill directory and the size at which locks are spilled to it, if the engine spills them.
+    pub spill: Option<(Arc<SpillDir>, usize)>,
+    unspilled_bytes: usize,
+    pub has_spilled: bool,
+}
+
+impl Locker {
+    pub(super) fn new(store: StoreRef, start_ts: Timestamp) -> Self {
+        Locker {
+            store,
+            start_ts,
+            observer: OnceLock::new(),
+            state: Mutex::default(),
+        }
+    }
+
+    pub fn start_ts(&self) -> Timestamp {
+        self.start_ts
+    }
+
+    /// Returns whether the values from `lock` can include writes that the transaction has staged.
+    pub fn has_staged_writes(&self) -> bool {
+        self.state.lock().has_staged_writes
+    }
+
+    /// Adds to the number of written rows, by which deadlock victims are chosen.
+    pub fn count_written_rows(&self, rows: u64) {
+        self.state.lock().rows_written += rows;
+    }
+
+    /// Returns a timestamp at which the keys and ranges that are locked now have their latest values.
+    pub async fn advance_read_ts(&self) -> Result<Timestamp> {
+        let ts = self.store.timestamp().await?;
+        let mut state = self.state.lock();
+        (state.read_ts, state.has_newer_reads) = (ts, false);
+        Ok(ts)
+    }
+
+    /// Returns the last result of `advance_read_ts`, or zero.
+    pub fn read_ts(&self) -> Timestamp {
+        self.state.lock().read_ts
+    }
+
+    /// Returns a timestamp at which everything that the transaction has locked had the values that it saw,
+    /// if one is known.
+    pub(super) fn lock_point(&self) -> Option<Timestamp> {
+        let state = self.state.lock();
+        (!state.has_newer_reads).then_some(state.read_ts)
+    }
+
+    /// Returns a request to lock the latest versions of `keys`.
+    pub fn request(&self, keys: Vec<Bytes>, kind: LockKind, wait: Duration) -> LockRequest {
+        let state = self.state.lock();
+        LockRequest {
+            start_ts: self.start_ts,
+            keys,
+            for_update_ts: Timestamp::MAX,
+            wait,
+            kind,
+            keep_on_conflict: false,
+            deadlock_cost: DeadlockCost::Rollback {
+                rows_written: state.rows_written,
+                fails_client: !state.is_autocommit,
+            },
+        }
+    }
+
+    /// Locks all keys or none. See `Store::lock`.
+    pub async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
+        let (only_key, spills) = {
+            let state = self.state.lock();
+            let only_key = match (&request.keys[..], &state.last_row) {
+                ([], _) => return Ok(LockedKeys::default()),
+                ([key], Some((last, value))) if key == last && request.for_update_ts == Timestamp::MAX => {
+                    let (values, acquired) = (vec![value.clone()], Vec::new());
+                    return Ok(LockedKeys { values, acquired });
+                }
+                ([key], _) if request.kind == LockKind::Exclusive => Some(key.clone()),
+                _ => None,
+            };
+            let is_full = |(_, limit): &(_, usize)| state.unspilled_bytes >= *limit;
+            (only_key, state.spill.as_ref().is_some_and(is_full))
+        };
+        if spills {
+            Box::pin(self.spill()).await?;
+        }
+        let (kind, for_update_ts) = (request.kind, request.for_update_ts);
+        let locked = match self.observer.get() {
+            Some(observer) => observer.lock(&*self.store, request).await?,
+            None => self.store.lock(request).await?,
+        };
+        let state = &mut *self.state.lock();
+        state.has_newer_reads |= for_update_ts > state.read_ts && !locked.acquired.is_empty();
+        if let Some(key) = only_key {
+            state.last_row = Some((key, locked.values[0].clone()));
+        }
+        let remembers = !state.is_autocommit && kind != LockKind::BlindWrite;
+        for key in &locked.acquired {
+            state.unspilled_bytes += key.len() + LOCK_OVERHEAD_BYTES;
+            if remembers && state.remembered.len() < REMEMBERED_LOCKS {
+                state.remembered.push(key, &[]);
+            }
+        }
+        Ok(locked)
+    }
+
+    /// See `Store::lock_range`.
+    pub async fn lock_range(&self, request: &RangeLockRequest<'_>) -> Result<Option<Bytes>> {
+        let blocked = self.store.lock_range(request).await?;
+        if let (true, None, Some(observer)) = (request.acquire, &blocked, self.observer.get()) {
+            observer.range_locked(request);
+        }
+        Ok(blocked)
+    }
+
+    /// Releases locks from `LockedKeys::acquired` on keys that the transaction has not written.
+    pub async fn unlock(&self, keys: &[Bytes]) -> Result<()> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        {
+            let mut state = self.state.lock();
+            state.last_row.take_if(|(last, _)| keys.contains(last));
+            let bytes = keys.iter().map(|key| key.len() + LOCK_OVERHEAD_BYTES).sum();
+            state.unspilled_bytes = state.unspilled_bytes.saturating_sub(bytes);
+        }
+        if let Some(observer) = self.observer.get() {
+            observer.unlocked(keys);
+        }
+        self.store.unlock(self.start_ts, Some(keys)).await
+    }
+
+    /// Moves the engine's list of the transaction's locks to the node's disk.
+    pub(super) async fn spill(&self) -> Result<()> {
+        let Some((dir, _)) = self.state.lock().spill.clone() else {
+            return Ok(());
+        };
+        self.state.lock().has_spilled = true;
+        support(&self.store)?.spill_locks(self.start_ts, &dir).await?;
+        self.state.lock().unspilled_bytes = 0;
+        Ok(())
+    }
+}

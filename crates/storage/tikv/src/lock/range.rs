@@ -1,0 +1,89 @@
+//! Finds the first key in a range that another transaction has locked exclusively or prewritten.
+
+use bytes::Bytes;
+use ilmenite_proto::kvrpcpb::LockInfo;
+use ilmenite_store::{Error, KeyRange, RangeLockRequest, Result, Timestamp};
+
+use super::Engine;
+use crate::key;
+use crate::lock_scan::{LockPage, is_shared};
+use crate::resolve::has_same_owner;
+
+/// Returns the parts of `range` that a scan visits before and after `key`.
+fn split_around(range: &KeyRange, key: &Bytes, reverse: bool) -> (KeyRange, KeyRange) {
+    let below = KeyRange::new(range.start.clone(), key.clone());
+    let above = KeyRange::new(key::after(key), range.end.clone());
+    if reverse { (above, below) } else { (below, above) }
+}
+
+enum RangeScan {
+    /// The first locks of other transactions in scan order, if there are any.
+    Locks(Vec<LockInfo>),
+    /// A key that a one-phase commit is writing. It need not be the first locked key.
+    Committing(Bytes),
+}
+
+impl Engine {
+    /// Implements `Store::lock_range`. The locks of transactions that have ended are resolved.
+    pub(crate) async fn first_blocked_key(&self, request: &RangeLockRequest<'_>) -> Result<Option<Bytes>> {
+        if request.acquire {
+            return Err(Error::Bug("TiKV cannot lock a key range".into()));
+        }
+        // Every step shrinks the range.
+        let (mut range, mut committing) = (request.range.clone(), None);
+        while !range.is_empty() {
+            let mut part = range.clone();
+            if request.reverse {
+                // TiKV scans locks only forwards, so a reverse scan reads one region at a time.
+                let mut backoff = self.cluster.backoff("scanning locks");
+                let region = self
+                    .cluster
+                    .regions
+                    .locate_before(&range.end, &mut backoff)
+                    .await?;
+                part.start = part.start.max(region.start.clone());
+            }
+            let locks = match self.scan_for_others(part.clone(), request).await? {
+                RangeScan::Locks(locks) => locks,
+                RangeScan::Committing(key) => {
+                    (range, _) = split_around(&range, &key, request.reverse);
+                    committing = Some(key);
+                    continue;
+                }
+            };
+            for locks in locks.chunk_by(has_same_owner) {
+                if self.is_owner_alive(locks).await? {
+                    return Ok(Some(locks[0].key.clone()));
+                }
+            }
+            match locks.last() {
+                Some(last) => (_, range) = split_around(&range, &last.key, request.reverse),
+                None if part.start == range.start => break,
+                None => range.end = part.start,
+            }
+        }
+        Ok(committing)
+    }
+
+    async fn scan_for_others(&self, range: KeyRange, request: &RangeLockRequest<'_>) -> Result<RangeScan> {
+        let (mut next, mut found) = (Some(range), Vec::new());
+        while let Some(range) = next.take_if(|_| request.reverse || found.is_empty()) {
+            // The maximum timestamp selects all transactions, and TiKV does not record it as a read
+            // timestamp.
+            match self.cluster.lock_page(&range, Timestamp::MAX).await? {
+                LockPage::Committing(lock) => return Ok(RangeScan::Committing(lock.key)),
+                LockPage::Locks(mut locks, rest) => {
+                    locks.retain(|lock| lock.lock_version != request.start_ts.0 && !is_shared(lock));
+                    if !locks.is_empty() {
+                        found = locks;
+                    }
+                    next = rest;
+                }
+            }
+        }
+        if request.reverse {
+            found.reverse();
+        }
+        Ok(RangeScan::Locks(found))
+    }
+}
