@@ -14,6 +14,7 @@
 //! - [`programs`](mod@programs) runs DML on tables with random triggers, functions and procedures, and
 //!   compares every effect with MySQL.
 //! - [`fulltext`](mod@fulltext) compares the matches, relevance and errors of full-text searches with MySQL.
+//! - [`locking`] compares the lock waits and results of concurrent transactions with MySQL.
 //! - [`collation_order`] compares the order and equality of characters with MySQL or MariaDB, for each
 //!   collation.
 //! - [`type_pairs`] compares every function on every pair of types with MySQL or MariaDB.
@@ -35,6 +36,7 @@ mod fulltext;
 mod generator;
 mod history;
 mod known_differences;
+mod locking;
 mod programs;
 mod reduce;
 mod rng;
@@ -49,6 +51,9 @@ pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;
 pub use fulltext::{FulltextSettings, fulltext};
 pub use history::{HistorySettings, histories};
+pub use locking::{
+    LockingSettings, lock_workloads, random_interleavings, record_interleavings, scripted_interleavings,
+};
 pub use programs::{ProgramSettings, programs};
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};

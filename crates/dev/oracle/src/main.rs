@@ -5,7 +5,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ilmenite_oracle::{ChainSettings, ComparisonTarget, HistorySettings, Settings, StoreKind, Theme};
+use ilmenite_oracle::{
+    ChainSettings, ComparisonTarget, HistorySettings, LockingSettings, Settings, StoreKind, Theme,
+};
 
 /// Finds wrong results by running each random statement in two ways that must agree.
 #[derive(Debug, Parser)]
@@ -74,6 +76,56 @@ struct Arguments {
     /// The server binary to test. The default is `ilmenite` in this program's directory.
     #[arg(long)]
     server: Option<PathBuf>,
+    #[command(flatten)]
+    locking: Option<LockingArguments>,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Row locks")]
+struct LockingArguments {
+    /// Run random interleavings of transactions, and compare their waits and results with --peer. Without a
+    /// count, run for --minutes.
+    #[arg(long, value_name = "COUNT", group = "lock_mode", requires = "peer")]
+    interleavings: Option<Option<u64>>,
+    /// Run the interleavings of a script or a JSON file, or by default the built-in scripts.
+    #[arg(long, value_name = "PATH", group = "lock_mode")]
+    interleaving_file: Option<Option<PathBuf>>,
+    /// Run scripts of interleavings on --peer, and write its waits and results into them.
+    #[arg(long, value_name = "PATH", num_args = 1.., group = "lock_mode", requires = "peer")]
+    record_interleavings: Vec<PathBuf>,
+    /// Run contended workloads for this many rounds (default 100), also on --peer if it is specified, and
+    /// count invariant violations and failed transactions.
+    #[arg(long, value_name = "ROUNDS", group = "lock_mode")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    lock_workloads: Option<Option<u64>>,
+    /// Test --peer instead of Ilmenite. Any failure is then a bug in the test.
+    #[arg(long, requires_all = ["lock_mode", "peer"])]
+    mysql_only: bool,
+}
+
+async fn locking(arguments: LockingArguments, settings: Settings) -> Result<Vec<String>, String> {
+    let needs_ilmenite = !arguments.mysql_only && arguments.record_interleavings.is_empty();
+    let servers = LockingSettings {
+        server: needs_ilmenite.then_some(settings.server),
+        store: settings.store,
+        mysqld: settings.peer,
+    };
+    if let Some(count) = arguments.interleavings {
+        let first = settings.seeds[0];
+        let seeds = first..first.saturating_add(count.unwrap_or(settings.rounds));
+        let duration = count.map_or(settings.patience, |_| Duration::MAX);
+        return ilmenite_oracle::random_interleavings(&servers, seeds, duration).await;
+    }
+    if let Some(file) = arguments.interleaving_file {
+        let found = ilmenite_oracle::scripted_interleavings(&servers, file.as_deref()).await?;
+        found.iter().for_each(|report| print!("\n{report}"));
+        return Ok(found);
+    }
+    if let Some(rounds) = arguments.lock_workloads {
+        return ilmenite_oracle::lock_workloads(&servers, rounds.unwrap_or(100)).await;
+    }
+    ilmenite_oracle::record_interleavings(&servers, &arguments.record_interleavings).await?;
+    Ok(Vec::new())
 }
 
 fn store_kind(text: &str) -> Result<StoreKind, String> {
@@ -175,6 +227,9 @@ async fn main() -> ExitCode {
             })
             .await;
         }
+        if let Some(arguments) = arguments.locking {
+            return locking(arguments, settings).await;
+        }
         if arguments.fulltext {
             return fulltext(settings).await;
         }
@@ -184,6 +239,10 @@ async fn main() -> ExitCode {
         }
         ilmenite_oracle::run(settings).await
     };
+    exit_code_of(run).await
+}
+
+async fn exit_code_of(run: impl Future<Output = Result<Vec<String>, String>>) -> ExitCode {
     let found = tokio::select! {
         found = run => found,
         // Dropping the `run` future kills the servers.

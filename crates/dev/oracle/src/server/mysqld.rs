@@ -58,6 +58,8 @@ impl Mysqld {
 pub(crate) enum PeerMode {
     /// It listens on a Unix socket and has no binary log.
     Alone,
+    /// It runs as with `Alone`, and also lists its row locks in `performance_schema`.
+    ListingLocks,
     /// It listens on a loopback port, has a binary log with GTIDs, and survives SIGKILL.
     Replicating,
 }
@@ -80,11 +82,15 @@ impl Server {
         )?;
         let (dialect, dir) = (dialect_of(program).await?, directory()?);
         let endpoint = match mode {
-            PeerMode::Alone => ServerEndpoint::Socket(socket_in(&dir)),
+            PeerMode::Alone | PeerMode::ListingLocks => ServerEndpoint::Socket(socket_in(&dir)),
             PeerMode::Replicating => ServerEndpoint::Port(free_address()?),
         };
         let options = peer_options(&endpoint, dialect);
-        let options: Vec<&str> = options.split_whitespace().collect();
+        let mut options: Vec<&str> = options.split_whitespace().collect();
+        if matches!(mode, PeerMode::ListingLocks) {
+            // The last value of an option applies. Partitioned tables need a file for each table.
+            options.extend(["--performance-schema=ON", "--innodb-file-per-table=ON"]);
+        }
         let server = launch(program, dialect, dir, endpoint, &options).await?;
         let mut client = Client::new(server.place.clone());
         for sql in std::iter::once("SET sql_log_bin = 0".to_owned()).chain(crate::time_zones::statements()) {
