@@ -4,7 +4,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ilmenite_oracle::{ChainSettings, ComparisonTarget, HistorySettings, Settings, StoreKind};
+use ilmenite_oracle::{
+    ChainSettings, ComparisonTarget, HistorySettings, LockingSettings, Settings, StoreKind,
+};
 use ilmenite_testkit::{by_tier, rounds};
 
 use crate::support::mysqld_program;
@@ -101,6 +103,60 @@ async fn full_text_searches_match_mysql() {
     };
     let found = ilmenite_oracle::fulltext(settings).await;
     let found = found.expect("the servers start");
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+fn locking_on(store: StoreKind) -> LockingSettings {
+    LockingSettings {
+        server: Some(env!("CARGO_BIN_EXE_ilmenite").into()),
+        store,
+        mysqld: None,
+    }
+}
+
+async fn check_scripted_interleavings(settings: LockingSettings) {
+    let found = ilmenite_oracle::scripted_interleavings(&settings, None).await;
+    let found = found.expect("the run completes");
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[tokio::test]
+async fn scripted_interleavings_on_the_embedded_store_end_as_on_mysql() {
+    check_scripted_interleavings(locking_on(StoreKind::Embedded)).await;
+}
+
+#[tokio::test]
+async fn scripted_interleavings_on_a_store_process_are_never_silently_wrong() {
+    check_scripted_interleavings(locking_on(StoreKind::Process)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL"]
+async fn mysql_meets_the_expectations_of_the_scripted_interleavings() {
+    check_scripted_interleavings(LockingSettings {
+        server: None,
+        store: StoreKind::Embedded,
+        mysqld: Some(mysqld_program()),
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL"]
+async fn random_interleavings_match_mysql() {
+    let settings = LockingSettings {
+        mysqld: Some(mysqld_program()),
+        ..locking_on(StoreKind::Embedded)
+    };
+    let found = ilmenite_oracle::random_interleavings(&settings, 0..rounds(64, 2000), TIME_BUDGET).await;
+    let found = found.expect("the run completes");
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[tokio::test]
+async fn lock_workloads_keep_their_invariants() {
+    let found = ilmenite_oracle::lock_workloads(&locking_on(StoreKind::Embedded), rounds(8, 100)).await;
+    let found = found.expect("the run completes");
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
