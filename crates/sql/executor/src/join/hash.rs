@@ -217,7 +217,8 @@ impl<'p> HashJoin<'p> {
             return Ok(HashBuildSide::Kept(kept));
         };
         let mut number = 0;
-        while self.left.next(rt, &mut batch).await? {
+        let mut batch: Vec<Row> = self.batch.by_ref().collect();
+        while !batch.is_empty() || self.left.next(rt, &mut batch).await? {
             rt.env.statement.turn().await?;
             for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
@@ -241,6 +242,13 @@ impl Executor for HashJoin<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         if self.right.is_none() {
+            if rt.locks_within(&self.join.left) && !rt.locks_within(&self.join.right) {
+                // The right side's snapshot must include the transaction for which the first left row waits.
+                if !self.left.next(rt, out).await? {
+                    return Ok(false);
+                }
+                self.batch = std::mem::take(out).into_iter();
+            }
             self.right = Some(self.read_right(rt).await?);
         }
         let kept = match &mut self.right {
