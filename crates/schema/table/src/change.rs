@@ -39,7 +39,7 @@ impl WriteOptions<'_> {
     }
 }
 
-/// What a statement does when a key that it writes already exists. As in InnoDB, this decides how the
+/// The action of a statement when a key that it writes exists. As in InnoDB, this decides how the
 /// existing key is locked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DuplicateHandling {

@@ -1,4 +1,4 @@
-//! Decides what a session is told about a locked index.
+//! Decides which details of a locked index a session may see.
 
 use ilmenite_error::Error;
 use ilmenite_plan::Privilege;

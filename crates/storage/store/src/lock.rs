@@ -31,7 +31,7 @@ pub struct LockRequest {
     pub start_ts: Timestamp,
     pub keys: Vec<Bytes>,
     /// A version newer than this timestamp causes a `WriteConflict`. `Timestamp::MAX` locks the latest
-    /// versions, whatever their timestamps.
+    /// versions, regardless of their timestamps.
     pub for_update_ts: Timestamp,
     /// The maximum time to wait for other lock holders. Zero means NOWAIT.
     pub wait: Duration,

@@ -2,7 +2,7 @@
 //!
 //! Table `t (id, u, k, v)` has a random primary key on `id`, perhaps a unique index on `u`, and a random kind
 //! of index on `k`. Table `c` has the same columns as integers, and its `k` may refer to `t.id`. Every key
-//! value encodes small numbers, so that the lock model can compare it with a range whatever its type.
+//! value encodes small numbers, so that the lock model can compare it with a range of any type.
 
 use crate::rng::OracleRng;
 

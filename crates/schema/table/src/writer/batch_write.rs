@@ -99,7 +99,7 @@ impl BatchWriter<'_> {
         (0..self.changes.len()).filter_map(|row| Some((row, self.row(row, self.places.of(row).ok()?))))
     }
 
-    /// Returns the positions of the rows that are duplicates whatever becomes of the earlier rows.
+    /// Returns the positions of the rows that are duplicates regardless of the outcomes of earlier rows.
     fn certain_duplicates(&self, txn: &Transaction) -> Result<Vec<usize>> {
         let mut duplicates = Vec::new();
         if self.current.values.iter().any(Option::is_some) {

@@ -5,7 +5,7 @@
 //! - **A pessimistic transaction** locks every row that it reads for a write or a locking read. If the engine
 //!   has no range locks, other transactions can still insert into the scanned ranges, so those ranges are
 //!   validated for phantoms. With range locks, nothing is validated.
-//! - **An optimistic transaction** validates what a pessimistic one would have locked.
+//! - **An optimistic transaction** validates the reads that a pessimistic one would have locked.
 
 use super::{Transaction, TxnMode};
 use crate::read_log::{ReadLog, ReadRole};
