@@ -96,3 +96,20 @@ groups:
         annotations:
           summary: "An object has disappeared from the log archive of {{ $labels.instance }}"
           description: "SHOW BACKUP LOGS STATUS names it. Remove any expiry rule from the archive's prefix."
+
+      # Set this threshold to your recovery point objective, in seconds.
+      - alert: IlmeniteBinlogNotArchived
+        expr: ilmenite_binlog_archive_lag_seconds > 60
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archived binary log is behind, so the loss of the cluster would lose commits"
+          description: "SHOW BACKUP LOGS STATUS shows the last error. Check the object storage and its credentials."
+
+      - alert: IlmeniteBinlogArchiveNeedsBackup
+        expr: ilmenite_binlog_archive_needs_backup > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "No backup can be rolled forward to the end of the archived binary log"
+          description: "SHOW BACKUP LOGS STATUS shows the gap. Take a backup to the archive's destination."

@@ -60,8 +60,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "TIME", conflicts_with = "until")]
     snapshot: Option<String>,
 
-    /// Restore from an archived log (see --ship-to) as of this time or timestamp, or `end` for the end of the
-    /// log
+    /// Restore from an archived log (see BACKUP LOGS and --ship-to) as of this time or timestamp, or `end` for
+    /// the end of the log
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
 

@@ -33,6 +33,7 @@ mod online;
 mod oracle;
 mod outages;
 mod partitioning;
+mod point_in_time;
 mod procedures;
 mod process;
 mod programs;

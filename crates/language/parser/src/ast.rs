@@ -126,6 +126,7 @@ pub enum Statement {
         partitions: Option<Vec<String>>,
     },
     Backup(Box<Backup>),
+    BackupLogs(BackupLogs),
     Export(Box<Export>),
     /// DROP STATS, LOCK STATS or UNLOCK STATS.
     Statistics {

@@ -8,6 +8,10 @@ use super::with_options::{WithOption, format, options};
 use ilmenite_error::Error;
 
 pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
+    if c.words(&["BACKUP", "LOGS"]) {
+        c.expect_word("TO")?;
+        return Ok(Statement::BackupLogs(BackupLogs::Start(c.string()?)));
+    }
     let restores = c.any_word(&["BACKUP", "RESTORE"]) == Some("RESTORE");
     let of = tables(c)?;
     let to = match (restores && c.word("TO"), &of) {

@@ -16,7 +16,8 @@ fn may_set_secrets(statement: &Statement) -> bool {
             }
             _ => false,
         }),
-        Statement::Prepare { .. } | Statement::QueryInto { .. } | Statement::Backup(_) => true,
+        Statement::Prepare { .. } | Statement::QueryInto { .. } => true,
+        Statement::Backup(_) | Statement::BackupLogs(_) => true,
         Statement::Admin(Admin::AlterJobSource { .. } | Admin::Migration(_)) => true,
         Statement::Replica(ReplicaStatement::ChangeSource(_)) => true,
         _ => false,

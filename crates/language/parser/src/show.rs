@@ -23,6 +23,10 @@ pub(crate) fn show(c: &mut Cursor) -> Parse<Statement> {
         };
         return Ok(Statement::BinaryLog(BinaryLogStatement::ShowEvents(events)));
     }
+    if c.words(&["BACKUP", "LOGS", "METADATA"]) {
+        c.expect_word("FROM")?;
+        return Ok(Statement::BackupLogs(BackupLogs::ShowMetadata(c.string()?)));
+    }
     if let Some(status) = crate::replica::show_status(c, filter)? {
         return Ok(status);
     }

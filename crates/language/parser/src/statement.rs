@@ -65,6 +65,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             c.expect_words(&["CANCEL", "IMPORT", "JOB"])?;
             Ok(Statement::CancelImport(c.signed()?))
         }
+        "STOP" if c.words(&["STOP", "BACKUP", "LOGS"]) => Ok(Statement::BackupLogs(BackupLogs::Stop)),
         "START" | "STOP" if crate::replica::is_start_or_stop(c) => crate::replica::start_or_stop(c),
         "BEGIN" | "START" | "COMMIT" | "ROLLBACK" | "SAVEPOINT" | "RELEASE" => transaction(c),
         "PREPARE" | "EXECUTE" | "DEALLOCATE" => prepared(c),

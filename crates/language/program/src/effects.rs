@@ -45,6 +45,7 @@ impl Effects {
             Statement::BinaryLog(log) if log.purges() => self.administers = Some("PURGE"),
             Statement::Admin(_)
             | Statement::Backup(_)
+            | Statement::BackupLogs(_)
             | Statement::BinaryLog(_)
             | Statement::Binding(BindingStatement::Show)
             | Statement::Explain(_)

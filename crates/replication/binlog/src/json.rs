@@ -151,8 +151,8 @@ fn decode_opaque(code: u8, bytes: &[u8]) -> Result<Json> {
     }
 }
 
-/// Appends a document.
-pub(crate) fn encode(json: JsonRef<'_>, out: &mut Vec<u8>) -> Result<()> {
+/// Appends a document in MySQL's format.
+pub fn encode(json: JsonRef<'_>, out: &mut Vec<u8>) -> Result<()> {
     let start = out.len();
     out.push(0);
     let kind = write_value(json, true, out)?;

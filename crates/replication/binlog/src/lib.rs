@@ -51,6 +51,7 @@ pub use gtid::{Gtid, ServerUuid, Tag};
 pub use gtid_event::{GtidEvent, MariaGtidEvent, XaId};
 pub use gtid_set::GtidSet;
 pub use header::{CHECKSUM_LEN, EventHeader, EventType, HEADER_LEN, MAGIC, split_events};
+pub use json::encode as encode_json;
 pub use json_diff::JsonDiff;
 pub use maria_gtid::{MariaGtid, MariaPosition};
 pub use parser::EventParser;

@@ -34,8 +34,10 @@ mod tests;
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use ilmenite_binlog::{RowsEvent, TableMap};
+use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_session::NodeServices;
 use ilmenite_store::Timestamp;
@@ -72,6 +74,22 @@ impl Applier {
             position: "".into(),
             obstructing_build: None,
         }
+    }
+
+    /// Sends the events of the source's table `source` to a private table, which is in no schema. The table's
+    /// hidden row ids continue after `last_row_id`. Call it between batches.
+    pub(crate) fn redirect(
+        &mut self,
+        source: TableId,
+        database: &str,
+        table: &TableRef,
+        last_row_id: Arc<AtomicU64>,
+    ) -> Result<()> {
+        let mut target = TargetTable::new(database, table)?;
+        // The restore has the source's own AUTO_INCREMENT counter.
+        (target.private_row_id, target.auto_increment) = (Some(last_row_id), None);
+        self.targets.redirect(source, target);
+        Ok(())
     }
 
     pub(crate) async fn begin(&mut self) -> Result<()> {

@@ -10,7 +10,8 @@
 //!    prepared XA transactions.
 //! 5. `status`, `show` and `metrics` report the progress, and the `errors` that stop it.
 //!
-//! `sql_connection` asks the same questions over a migration's ordinary connections.
+//! `sql_connection` asks the same questions over a migration's ordinary connections. `recovery` uses the applier
+//! to roll restored tables forward through an archived binary log.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.
 #![recursion_limit = "256"]
@@ -26,6 +27,7 @@ mod metrics;
 mod options;
 mod position;
 mod receiver;
+mod recovery;
 mod replay;
 mod service;
 mod show;
@@ -46,6 +48,7 @@ pub use filter::Filter;
 pub use ilmenite_parser::ReplicaThreads as Threads;
 pub use options::{Password, SourceOptions, TlsMode, TlsOptions};
 pub use position::Position;
+pub use recovery::{RecoveryOptions, roll_forward};
 pub use service::start;
 pub use show::status_rows;
 pub use source_info::{Flavor, SourceInfo};

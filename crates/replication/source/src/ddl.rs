@@ -28,6 +28,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_store::{StoreRef, Timestamp};
 
 use crate::schema_change::{LogAction, RowSet, SchemaChange};
+pub(crate) use alter::converts_differently;
 
 const UTC: &str = "+00:00";
 /// The `sql_mode` of logged statements. The change has already passed Ilmenite's checks, so the replica must
@@ -84,7 +85,7 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
                 Located::named(before, table)?,
                 Located::by_id(after, job.table_id)?,
             );
-            let reloads = alter::converts_differently(&old.table, &new.table, &job.time_zone)
+            let reloads = converts_differently(&old.table, &new.table, &job.time_zone)
                 && has_any_row(store, &new.table, change.commit_ts).await?;
             alter::alter_table(&mut log, change, &job, (&old, &new), reloads);
         }

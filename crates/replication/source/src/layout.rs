@@ -30,6 +30,7 @@ pub(crate) const WANTED_KEY: &[u8] = b"i/binlog/wanted";
 pub(crate) const REQUEST_PREFIX: &[u8] = b"i/binlog/request/";
 pub(crate) const CHECKPOINT_REQUEST: &[u8] = b"i/binlog/request/checkpoint";
 pub(crate) const ROTATE_REQUEST: &[u8] = b"i/binlog/request/rotate";
+pub(crate) const ARCHIVE_REQUEST: &[u8] = b"i/binlog/request/archive";
 
 /// The table id in the keys of the log's files. It is negative, so it is outside the producer's change feed.
 pub const BINARY_LOG_TABLE_ID: i64 = -1;

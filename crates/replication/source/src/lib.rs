@@ -9,8 +9,10 @@
 //! 5. `writer` numbers the transactions, and commits their bytes together with the checkpoint.
 //!
 //! Any node reads the log through [`BinaryLog`] and [`LogReader`], and `serve` sends it to clients. `layout`
-//! defines the stored rows, `lifecycle` turns the log on and off, and `retention` deletes files.
+//! defines the stored rows, `lifecycle` turns the log on and off, and `retention` deletes files. `archive`
+//! copies the log to a backup destination for point-in-time recovery.
 
+mod archive;
 mod ddl;
 mod error;
 mod layout;

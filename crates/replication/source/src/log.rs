@@ -56,7 +56,7 @@ pub struct LogFile {
 /// A handle to the cluster's binary log. Its methods fail with error 1236 if the log has been turned off.
 #[derive(Clone)]
 pub struct BinaryLog {
-    catalog: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
     info: BinaryLogInfo,
 }
 
@@ -211,12 +211,34 @@ impl BinaryLog {
         let (_, files) = self.oldest_files(usize::MAX).await?;
         let number = file_number(name).filter(|number| files.iter().any(|file| file.number == *number));
         let number = number.ok_or_else(Error::unknown_target_binlog)?;
-        purge(&self.catalog, |file| file.number < number).await
+        self.purge_archived(|file| file.number < number).await
     }
 
     /// Purges the files that were closed before a time, in milliseconds since 1970.
     pub async fn purge_before(&self, unix_ms: u64) -> Result<()> {
-        purge(&self.catalog, |file| file.until.millis() < unix_ms).await
+        self.purge_archived(|file| file.until.millis() < unix_ms).await
+    }
+
+    /// Waits until the archive has the files that `is_old` selects, and purges them.
+    async fn purge_archived(&self, is_old: impl Fn(&FileRecord) -> bool) -> Result<()> {
+        let (_, files) = self.oldest_files(usize::MAX).await?;
+        let Some(last) = files
+            .iter()
+            .rfind(|file| file.until != Timestamp::MAX && is_old(file))
+        else {
+            return Ok(());
+        };
+        if last.until > self.archived_until().await? {
+            self.wait_for_archive(last.until).await.map_err(|mut error| {
+                error.message = format!(
+                    "cannot purge '{}' before it is archived or STOP BACKUP LOGS is run: {}",
+                    file_name(last.number),
+                    error.message
+                );
+                error
+            })?;
+        }
+        purge(&self.catalog, |file| file.until <= last.until && is_old(file)).await
     }
 
     /// Deletes all files, and starts an empty log with a new UUID.
@@ -224,7 +246,7 @@ impl BinaryLog {
         lifecycle::reset(&self.catalog, first_file.unwrap_or(1)).await
     }
 
-    fn store(&self) -> &StoreRef {
+    pub(crate) fn store(&self) -> &StoreRef {
         self.catalog.store()
     }
 
@@ -235,7 +257,7 @@ impl BinaryLog {
         Ok((state.filter(|state| !state.ended).ok_or_else(log_is_off)?, ts))
     }
 
-    async fn oldest_files(&self, limit: usize) -> Result<(LogState, Vec<FileRecord>)> {
+    pub(crate) async fn oldest_files(&self, limit: usize) -> Result<(LogState, Vec<FileRecord>)> {
         let (state, ts) = self.state().await?;
         let files = read_files(self.store(), &state, ts, limit).await?;
         Ok((state, files))
@@ -243,12 +265,12 @@ impl BinaryLog {
 
     /// Waits until the log contains all commits so far. A reader can be ahead of the stored log until then,
     /// because a crash may lose the log's last bytes, which the producer then writes again.
-    async fn catch_up(&self) -> Result<()> {
+    pub(crate) async fn catch_up(&self) -> Result<()> {
         self.reach(self.store().timestamp().await?).await.map(drop)
     }
 
     /// Waits until the checkpoint has reached `ts`, and returns the result of `state`.
-    async fn reach(&self, ts: Timestamp) -> Result<(LogState, Timestamp)> {
+    pub(crate) async fn reach(&self, ts: Timestamp) -> Result<(LogState, Timestamp)> {
         let mut grown = self.catalog.notifier(Topic::BinaryLog).subscribe();
         let deadline = Instant::now() + PRODUCER_TIMEOUT;
         let mut has_requested = false;
@@ -270,7 +292,7 @@ impl BinaryLog {
         }
     }
 
-    async fn request(&self, key: &'static [u8]) -> Result<()> {
+    pub(crate) async fn request(&self, key: &'static [u8]) -> Result<()> {
         run_txn(self.store(), self.catalog.commit_options()?, |txn| {
             // The value is unique, because the change feed omits a write that changes nothing.
             let written = txn.put(key, txn.start_ts().to_string(), Check::None);

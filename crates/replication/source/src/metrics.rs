@@ -44,3 +44,19 @@ impl Metrics {
         self.lag_seconds.set((lag_ms / 1000) as i64);
     }
 }
+
+pub(crate) struct ArchiveMetrics {
+    pub lag_seconds: IntGauge,
+    pub needs_backup: IntGauge,
+}
+
+pub(crate) static ARCHIVE_METRICS: LazyLock<ArchiveMetrics> = LazyLock::new(|| ArchiveMetrics {
+    lag_seconds: gauge(
+        "ilmenite_binlog_archive_lag_seconds",
+        "How far the archived binary log is behind the current time. Reported by the DDL owner.",
+    ),
+    needs_backup: gauge(
+        "ilmenite_binlog_archive_needs_backup",
+        "1 if no backup can be rolled forward to the end of the archive. Reported by the DDL owner.",
+    ),
+});

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_base::Notifier;
-use ilmenite_catalog::{Catalog, MetaReader, OwnerTerm, SchemaView, schema_version_key};
+use ilmenite_catalog::{Catalog, OwnerTerm, SchemaView, schema_version_key};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, TableKey, decode_table_key, partition_prefix_len, table_prefix};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_store::{
     ChangeBatch, ChangeFeedRequest, FeedEvent, KeyChange, KeyRange, SpillDir, StoreRef, prefix_end,
 };
@@ -19,10 +19,10 @@ use ilmenite_types::Datum;
 use ilmenite_vars::Globals;
 use tokio::time::Instant;
 
-use crate::layout::{EventStamp, REQUEST_PREFIX, ROTATE_REQUEST};
+use crate::layout::{ARCHIVE_REQUEST, EventStamp, REQUEST_PREFIX, ROTATE_REQUEST};
 use crate::lifecycle::hold;
 use crate::metrics::METRICS;
-use crate::schema_change::SchemaChange;
+use crate::schema_change::{SchemaChange, read_diffs};
 use crate::tables::LoggedTables;
 use crate::transaction::TransactionBuilder;
 use crate::writer::LogWriter;
@@ -47,6 +47,8 @@ pub(crate) struct Resources {
     pub spill_dir: Arc<SpillDir>,
     /// Fires after a closed file has been stored.
     pub rotated: Notifier,
+    /// Fires when a statement waits for the archive.
+    pub archive_requested: Notifier,
 }
 
 /// Produces the log until an error occurs. A new call continues from the stored checkpoint.
@@ -169,6 +171,9 @@ impl Producer<'_> {
                 self.changes_schema = true;
             } else if change.key.starts_with(REQUEST_PREFIX) {
                 self.requests_rotation |= change.key == ROTATE_REQUEST;
+                if change.key == ARCHIVE_REQUEST {
+                    self.resources.archive_requested.notify();
+                }
             } else {
                 self.add_row(change)?;
             }
@@ -211,12 +216,7 @@ impl Producer<'_> {
     async fn change_schema(&mut self, stamp: EventStamp) -> Result<()> {
         let before = self.tables.view();
         let after = before.advanced_to(self.store, stamp.commit_ts).await?;
-        let meta = MetaReader::at(self.store, stamp.commit_ts);
-        let mut diffs = Vec::new();
-        for version in before.version() + 1..=after.version() {
-            let missing = || Error::bug(format!("the changes of schema version {version} are missing"));
-            diffs.push(meta.diff(version).await?.ok_or_else(missing)?);
-        }
+        let diffs = read_diffs(self.store, before, &after, stamp.commit_ts).await?;
         let change = SchemaChange {
             before,
             after: &after,

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use ilmenite_binlog::{Query, QueryStatus};
-use ilmenite_catalog::{SchemaDiff, SchemaView, TableId, TableRef};
+use ilmenite_catalog::{MetaReader, SchemaDiff, SchemaView, TableId, TableRef};
 use ilmenite_codec::key::{RECORD_PREFIX_LEN, decode_record_handle, record_prefix};
 use ilmenite_error::{Error, Result};
 use ilmenite_store::{KeyRange, KvBatch, Scan, ScanOptions, StoreRef, Timestamp};
@@ -21,6 +21,22 @@ pub(crate) struct SchemaChange<'a> {
     pub after: &'a SchemaView,
     pub diffs: &'a [SchemaDiff],
     pub commit_ts: Timestamp,
+}
+
+/// Returns the changes of the schema versions that the commit at `commit_ts` has added to `before`.
+pub(crate) async fn read_diffs(
+    store: &StoreRef,
+    before: &SchemaView,
+    after: &SchemaView,
+    commit_ts: Timestamp,
+) -> Result<Vec<SchemaDiff>> {
+    let meta = MetaReader::at(store, commit_ts);
+    let mut diffs = Vec::new();
+    for version in before.version() + 1..=after.version() {
+        let missing = || Error::bug(format!("the changes of schema version {version} are missing"));
+        diffs.push(meta.diff(version).await?.ok_or_else(missing)?);
+    }
+    Ok(diffs)
 }
 
 /// One transaction that a schema change adds to the log.

@@ -25,7 +25,7 @@ use crate::log::BinaryLog;
 use crate::metrics::METRICS;
 use crate::producer::{Resources, produce};
 use crate::writer::LogWriter;
-use crate::{lifecycle, retention};
+use crate::{archive, lifecycle, retention};
 
 const RETRY: RetryPolicy = RetryPolicy::endless(Duration::from_millis(50), Duration::from_secs(10));
 /// The time after which a run of the producer counts as a success, so that its error starts a new backoff.
@@ -53,6 +53,7 @@ pub fn start(services: &Arc<NodeServices>, options: LogOptions) -> BoxFuture<'_,
                 globals: services.globals.clone(),
                 spill_dir: services.spill_dir.clone(),
                 rotated: Notifier::new(),
+                archive_requested: Notifier::new(),
             },
             options,
         });
@@ -189,8 +190,10 @@ impl Service {
         let clean_up = until_done("delete purged binary logs", || {
             retention::delete_unreachable(store)
         });
+        let archive = archive::run(&self.resources, term, log);
         if log.is_none() {
-            return clean_up.await;
+            tokio::join!(clean_up, archive);
+            return;
         }
         let retain = async {
             clean_up.await;
@@ -200,7 +203,12 @@ impl Service {
                 let _ = timeout(EXPIRY_INTERVAL, rotated.notified()).await;
             }
         };
-        tokio::join!(self.keep_producing(log, term), retain, self.end_unwanted_log());
+        tokio::join!(
+            self.keep_producing(log, term),
+            retain,
+            archive,
+            self.end_unwanted_log()
+        );
     }
 
     async fn keep_producing(&self, log: Option<Timestamp>, term: &OwnerTerm) {
@@ -242,7 +250,11 @@ impl Service {
         let seconds = self.resources.globals.number("binlog_expire_logs_seconds");
         if seconds > 0 {
             let now_ms = catalog.store().timestamp().await?.millis();
-            log.purge_before(now_ms.saturating_sub(seconds * 1000)).await?;
+            let (expired_ms, archived) = (now_ms.saturating_sub(seconds * 1000), log.archived_until().await?);
+            retention::purge(catalog, |file| {
+                file.until.millis() < expired_ms && file.until <= archived
+            })
+            .await?;
         }
         let size: u64 = log.files().await?.iter().map(|file| file.size).sum();
         METRICS.size_bytes.set(size as i64);

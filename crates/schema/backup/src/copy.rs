@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::error::{Error, Result};
 use crate::jobs::{Backups, CheckpointTimer, SubtaskThrottle, failed};
 use crate::manifest::Manifest;
-use crate::restore::RunEntries;
+use crate::runs::RunEntries;
 use crate::scope::BackupScope;
 use crate::snapshot::{self, MultiRangeScan, PlanCursor};
 
@@ -262,27 +262,6 @@ async fn sizes(storage: &ObjectStorage, cancel: &CancellationToken) -> Result<BT
 fn take_whole(sizes: &mut BTreeMap<String, u64>, run: &RunMeta) -> bool {
     let bytes: Option<u64> = run.objects().map(|path| sizes.remove(&path)).sum();
     bytes == Some(run.stored_bytes)
-}
-
-pub(crate) async fn write_batch(writer: &mut RunSetWriter, batch: &KvBatch) -> Result<()> {
-    for (at, (key, value)) in batch.iter().enumerate() {
-        background::at(at);
-        if writer.push(key, value)? {
-            writer.flush().await?;
-        }
-    }
-    Ok(())
-}
-
-/// Finishes the writer and returns all runs that it wrote.
-pub(crate) async fn finish_runs(writer: RunSetWriter) -> Result<Vec<RunMeta>> {
-    let mut runs = writer.finish().await?;
-    for run in &mut runs {
-        // Drop the run's key histogram. It is only used to plan merges of sorted runs, and a backup's runs
-        // are never merged.
-        run.histogram.clear();
-    }
-    Ok(runs)
 }
 
 impl CopyKind {

@@ -28,10 +28,7 @@ pub enum Error {
     Failed(TaskError),
     #[error("the destination already contains a backup; choose another destination or specify INCREMENTAL")]
     Exists,
-    #[error(
-        "there is no backup at this location ('{}' not found)",
-        crate::manifest::MANIFEST
-    )]
+    #[error("there is no backup at this location ('backup.manifest' not found)")]
     Missing,
     /// The statement names a database, table or backup that does not exist.
     #[error("there is no {0}")]

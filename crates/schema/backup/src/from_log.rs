@@ -9,14 +9,13 @@ use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{RunSetWriter, WriterOptions};
-use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
+use ilmenite_store::{StoreRef, Timestamp};
 use tokio_util::sync::CancellationToken;
 
-use crate::copy::{finish_runs, write_batch};
 use crate::error::{Error, Result};
 use crate::manifest::Manifest;
+use crate::runs::copy_ranges;
 use crate::scope::{BackupScope, key_ranges};
-use crate::snapshot::MultiRangeScan;
 
 /// The size of the temporary store's cache and memtable, and the run writer's memory budget.
 const MEMORY_BYTES: u64 = 16 << 20;
@@ -60,17 +59,10 @@ async fn copy(
     let manifest = Manifest::of(store, store.begin_timestamp().await?, scope, true, Vec::new()).await?;
     let storage = ObjectStorage::local(directory)?;
     let options = WriterOptions::for_budget(MEMORY_BYTES as usize, &storage);
-    let mut writer = RunSetWriter::new(&storage, "data".into(), 0, options, cancel);
+    let writer = RunSetWriter::new(&storage, "data".into(), 0, options, cancel);
     let ranges = key_ranges(manifest.tables().map(|table| &table.info));
-    let mut pairs = MultiRangeScan::new(store, manifest.snapshot, &ranges, &KeyRange::default());
-    let mut batch = KvBatch::new();
-    while pairs.next(&mut batch).await? {
-        write_batch(&mut writer, &batch).await?;
-        // Yield explicitly, because a scan of an in-process store never suspends.
-        tokio::task::yield_now().await;
-    }
     Ok(Manifest {
-        runs: finish_runs(writer).await?,
+        runs: copy_ranges(store, manifest.snapshot, &ranges, writer).await?,
         ..manifest
     })
 }

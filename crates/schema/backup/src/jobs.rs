@@ -23,6 +23,8 @@ use tokio_util::sync::CancellationToken;
 use crate::copy::{BackupSpec, CopyKind, CopyMeta};
 use crate::error::{Error, Result};
 use crate::export::{ExportKind, ExportSpec};
+use crate::location::path_in;
+use crate::log_archive::{ArchiveState, TableCopies};
 use crate::restore::{RestoreKind, RestoreMeta};
 use crate::{Manifest, TableIdMapping};
 
@@ -59,6 +61,7 @@ pub enum BackupOperation {
     Restore {
         manifest: Manifest,
         ids: TableIdMapping,
+        copies: TableCopies,
         /// Whether the source is a local directory that only this node can read.
         is_local: bool,
         /// Whether to verify the restored data by reading it back from the store.
@@ -105,15 +108,10 @@ pub struct JobStatus {
     pub done: f64,
 }
 
-/// Strips the query string and trailing slashes, so that two URIs for the same location compare equal.
-fn path_in(place: &str) -> &str {
-    let path = place.split_once('?').map_or(place, |(path, _)| path);
-    path.trim_end_matches('/')
-}
-
 /// Erases the storage URIs of all jobs in a cloned store. Jobs that were running belong to the original
-/// store, so they must fail in the clone.
+/// store, so they must fail in the clone. The clone does not continue the archive of the binary log either.
 pub async fn forget_places(store: &StoreRef) -> Result<()> {
+    ArchiveState::delete(store, CommitOptions::default()).await?;
     let jobs: Vec<StoredMetadataRow<BackupJobRecord>> =
         rows::scan(store, KeyRange::prefix(PREFIX), ScanOptions::default()).await?;
     for job in jobs {
@@ -193,6 +191,7 @@ impl Backups {
             BackupOperation::Restore {
                 manifest,
                 ids,
+                copies,
                 is_local,
                 checksum,
             } => {
@@ -200,7 +199,7 @@ impl Backups {
                 awaited = manifest.tables().find_map(|table| ids.of(table.info.id));
                 (
                     RestoreKind::NAME,
-                    RestoreMeta::new(&manifest, ids, is_local, checksum).to_json_value(),
+                    RestoreMeta::new(&manifest, ids, copies, is_local, checksum).to_json_value(),
                 )
             }
             BackupOperation::Export(spec) => (ExportKind::NAME, spec.to_json_value()),

@@ -16,6 +16,8 @@
 //! - `export`: the export task. It writes rows, not key-value pairs, to `export_files` that other programs
 //!   can read.
 //! - `from_log`: builds a backup from any point in time that an archived log covers.
+//! - `log_archive`: the archived binary log at a backup destination, and the plan of a recovery from it.
+//! - `document` and `runs`: the two kinds of objects at a destination. `location` compares destinations.
 //! - `jobs`: the job record of each task, which holds the storage URI and the cancellation flag.
 //! - `scope` and `snapshot`: select the tables and read their keys at one timestamp.
 
@@ -23,14 +25,18 @@
 #![deny(clippy::iter_over_hash_type)]
 
 mod copy;
+mod document;
 mod error;
 mod export;
 mod export_files;
 mod from_log;
 mod id_mapping;
 mod jobs;
+mod location;
+pub mod log_archive;
 mod manifest;
 mod restore;
+mod runs;
 mod scope;
 mod snapshot;
 

@@ -1,9 +1,7 @@
 //! The backup manifest, which lists the table definitions and the runs that make up a backup.
 //!
-//! The format is one line `ilmenite backup FORMAT CHECKSUM`, followed by JSON. The checksum is the
-//! hexadecimal xxh3_64 of everything after that line. The first backup at a destination is stored as
-//! `backup.manifest`, and each incremental backup as `manifests/SNAPSHOT`. Every manifest describes a
-//! complete backup, although backups may share runs.
+//! The first backup at a destination is stored as the `document` `backup.manifest`, and each incremental backup
+//! as `manifests/SNAPSHOT`. Every manifest describes a complete backup, although backups may share runs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,27 +12,24 @@ use ilmenite_catalog::{
     DatabaseProgram, EventSchedule, EventStatus, MetaReader, SchemaId, SchemaInfo, Settings, TableInfo,
     last_executions_at,
 };
-use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
+use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::RunMeta;
 use ilmenite_store::{StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
-use xxhash_rust::xxh3::xxh3_64;
 
+use crate::document::{self, is_missing};
 use crate::error::{Error, Result};
+use crate::log_archive::{ArchiveLink, LogArchive};
 use crate::scope::BackupScope;
 
-pub(crate) const MANIFEST: &str = "backup.manifest";
+const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
 /// The newest manifest format. Since version 2, a run may consist of several objects. Version 3 adds stored
 /// programs, FULLTEXT indexes, and geometry and vector columns.
 const FORMAT: u32 = 3;
 /// The format of a backup that has none of the objects of version 3, so that older releases can restore it.
 const PLAIN_FORMAT: u32 = 2;
-const BEGIN: &str = "ilmenite backup ";
-/// The size limit of a manifest. It is large enough for the definitions and runs of any realistic number of
-/// tables.
-const MAX_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Manifest {
@@ -47,6 +42,9 @@ pub struct Manifest {
     /// Accounts, global variables and plan bindings, if the backup was asked to include them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<(Settings, Vec<(String, Bytes)>)>,
+    /// The archive that continues this backup, if the binary log was being archived at the snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) log_archive: Option<ArchiveLink>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -68,6 +66,22 @@ pub struct TableBackup {
     pub row_id: u64,
 }
 
+impl TableBackup {
+    /// Reads the counters of the table `info`, which belongs to `schema`.
+    pub async fn read(reader: &MetaReader<'_>, schema: SchemaId, info: TableInfo) -> Result<TableBackup> {
+        let (auto_id, row_id) = match &info.sequence {
+            Some(sequence) => (0, reader.sequence_taken(sequence.counter).await?),
+            None if info.has_rows() => reader.counters(schema, info.id).await?,
+            None => (0, 0),
+        };
+        Ok(TableBackup {
+            info,
+            auto_id,
+            row_id,
+        })
+    }
+}
+
 impl Manifest {
     /// Builds a manifest from the definitions and counters in the store at `snapshot`.
     pub(crate) async fn of(
@@ -86,16 +100,7 @@ impl Manifest {
         for (info, found) in scope.read(store, snapshot).await? {
             let mut tables = Vec::with_capacity(found.len());
             for table in found {
-                let (auto_id, row_id) = match &table.sequence {
-                    Some(sequence) => (0, reader.sequence_taken(sequence.counter).await?),
-                    None if table.has_rows() => reader.counters(info.id, table.id).await?,
-                    None => (0, 0),
-                };
-                tables.push(TableBackup {
-                    info: table,
-                    auto_id,
-                    row_id,
-                });
+                tables.push(TableBackup::read(&reader, info.id, table).await?);
             }
             let own = programs.extract_if(.., |(schema, _)| *schema == info.id);
             let programs = own.map(|(_, program)| program).collect();
@@ -114,6 +119,7 @@ impl Manifest {
             databases,
             runs,
             settings,
+            log_archive: ArchiveLink::at(store, snapshot, scope).await?,
         })
     }
 
@@ -148,35 +154,7 @@ impl Manifest {
     }
 
     fn encode(&self) -> Result<Bytes> {
-        let json = serde_json::to_vec(self)
-            .map_err(|e| Error::Bug(format!("cannot encode the backup manifest: {e}")))?;
-        let mut out = format!("{BEGIN}{} {:016x}\n", self.format(), xxh3_64(&json)).into_bytes();
-        out.extend_from_slice(&json);
-        Ok(out.into())
-    }
-
-    fn decode(data: &[u8]) -> std::result::Result<Manifest, Error> {
-        let damaged = |what: &str| Error::Damaged(format!("'{MANIFEST}': {what}"));
-        let end = data.iter().position(|byte| *byte == b'\n');
-        let (head, json) = data.split_at(end.ok_or_else(|| damaged("the header line is missing"))?);
-        let json = &json[1..];
-        let head = std::str::from_utf8(head)
-            .ok()
-            .and_then(|head| head.strip_prefix(BEGIN));
-        let (format, checksum) = head
-            .and_then(|head| head.split_once(' '))
-            .ok_or_else(|| damaged("the file is not a backup manifest, or is encrypted"))?;
-        let found: u32 = format.parse().map_err(|_| damaged("invalid format version"))?;
-        if found == 0 {
-            return Err(damaged("invalid format version"));
-        }
-        if found > FORMAT {
-            return Err(Error::Newer { found, known: FORMAT });
-        }
-        if checksum != format!("{:016x}", xxh3_64(json)) {
-            return Err(damaged("checksum mismatch"));
-        }
-        serde_json::from_slice(json).map_err(|e| damaged(&e.to_string()))
+        document::encode(self, self.format())
     }
 
     /// Writes the manifest. `follows` is true for an incremental backup. Fails with `Exists` if a different
@@ -251,18 +229,14 @@ impl Manifest {
         Ok(paths)
     }
 
-    async fn read_object(
+    pub(crate) async fn read_object(
         storage: &ObjectStorage,
         path: &str,
         cancel: &CancellationToken,
     ) -> Result<Manifest> {
-        match storage
-            .get_tail(path, MAX_BYTES, |data, _| Ok(data), cancel)
-            .await
-        {
-            Err(error) if is_missing(&error) => Err(Error::Missing),
-            data => Manifest::decode(&data?),
-        }
+        document::read(storage, path, FORMAT, cancel)
+            .await?
+            .ok_or(Error::Missing)
     }
 
     /// Reads the newest manifest or, with `at`, the newest one whose snapshot is not later than `at`. Fails
@@ -292,7 +266,7 @@ impl Manifest {
 
     /// Deletes all but the newest `keep` backups, including the runs that only the deleted backups use. A
     /// backup that is being restored is retained, together with all later backups. Each manifest is deleted
-    /// before its runs.
+    /// before its runs. The archived binary log is deleted up to the oldest remaining backup.
     pub(crate) async fn expire(
         storage: &ObjectStorage,
         keep: usize,
@@ -310,6 +284,9 @@ impl Manifest {
             let gone: Vec<String> = objects.filter(|path| !needed.contains(path)).collect();
             storage.delete(std::slice::from_ref(path), cancel).await?;
             storage.delete(&gone, cancel).await?;
+        }
+        if let Some(oldest) = kept.first().and_then(|path| snapshot_in(path)) {
+            LogArchive::new(storage, cancel).expire(oldest).await?;
         }
         Ok(())
     }
@@ -354,19 +331,14 @@ fn is_no_later(path: &str, than: Timestamp) -> bool {
     snapshot_in(path).is_none_or(|snapshot| snapshot <= than)
 }
 
-fn is_missing(error: &StorageError) -> bool {
-    matches!(
-        error,
-        StorageError::Storage {
-            kind: StorageErrorKind::NotFound,
-            ..
-        }
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::document::BEGIN;
+
+    fn decode(data: &[u8]) -> Result<Manifest> {
+        document::decode(data, MANIFEST, FORMAT)
+    }
 
     #[test]
     fn corrupt_or_truncated_manifest_is_rejected() {
@@ -375,22 +347,23 @@ mod tests {
             databases: Vec::new(),
             runs: Vec::new(),
             settings: Vec::new(),
+            log_archive: None,
         };
         let whole = manifest.encode().unwrap().to_vec();
-        assert_eq!(Manifest::decode(&whole).unwrap(), manifest);
+        assert_eq!(decode(&whole).unwrap(), manifest);
         for at in 0..whole.len() {
             let mut data = whole.clone();
             // The lowest bit of the version would turn it into another valid version.
             data[at] ^= if at == BEGIN.len() { 4 } else { 1 };
-            assert!(Manifest::decode(&data).is_err(), "byte {at}");
-            assert!(Manifest::decode(&whole[..at]).is_err(), "cut at {at}");
+            assert!(decode(&data).is_err(), "byte {at}");
+            assert!(decode(&whole[..at]).is_err(), "cut at {at}");
         }
     }
 
     #[test]
     fn newer_manifest_format_is_reported_with_its_version() {
         let text = format!("{BEGIN}4 0000000000000000\n{{}}");
-        let error = Manifest::decode(text.as_bytes()).unwrap_err();
+        let error = decode(text.as_bytes()).unwrap_err();
         assert!(matches!(error, Error::Newer { found: 4, known: 3 }), "{error}");
     }
 }

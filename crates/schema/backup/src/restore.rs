@@ -12,8 +12,7 @@ use ilmenite_codec::key::{
 };
 use ilmenite_codec::memcomparable::read_i64;
 use ilmenite_coprocessor::{Checksum, ChecksumStream};
-use ilmenite_objstore::ObjectStorage;
-use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, after_key, least_merge_bytes};
+use ilmenite_sort::{RunMeta, after_key};
 use ilmenite_store::{Ingest, KeyRange, KvBatch, Timestamp};
 use ilmenite_table::whole_tables;
 use ilmenite_task::{
@@ -26,6 +25,8 @@ use tokio_util::sync::CancellationToken;
 use crate::copy::parse;
 use crate::error::{Error, Result};
 use crate::jobs::{Backups, SubtaskThrottle, failed};
+use crate::log_archive::{TableCopies, is_archive_path};
+use crate::runs::RunEntries;
 use crate::{Manifest, TableIdMapping};
 
 /// A global index of a partitioned table. Its entries contain partition ids, which the restore must rewrite.
@@ -41,6 +42,8 @@ struct GlobalIndex {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RestoreMeta {
     ids: TableIdMapping,
+    #[serde(default)]
+    copies: TableCopies,
     global: Vec<GlobalIndex>,
     /// The snapshot timestamp that identifies the backup among those at the source.
     #[serde(default)]
@@ -56,48 +59,11 @@ pub(crate) struct RestoreMeta {
 
 json_codec!(RestoreMeta);
 
-/// Reads the entries of a run and verifies them against the run's digest.
-pub(crate) struct RunEntries<'a> {
-    run: &'a RunMeta,
-    merge: Merge,
-}
-
-impl<'a> RunEntries<'a> {
-    pub(crate) fn new(
-        storage: &ObjectStorage,
-        run: &'a RunMeta,
-        budget_bytes: u64,
-        cancel: &CancellationToken,
-    ) -> Result<Self> {
-        let runs = std::slice::from_ref(run);
-        let options = MergeOptions {
-            // Exceed the memory budget if necessary, because a row is read whole and every row that was
-            // backed up must be restorable.
-            budget_bytes: (budget_bytes as usize / 2).max(least_merge_bytes(runs)),
-            batch_bytes: BATCH_BYTES,
-            duplicates: DuplicatePolicy::Allow,
-        };
-        let merge = Merge::new(storage, runs, KeyRange::default(), &options, cancel)?;
-        Ok(RunEntries { run, merge })
-    }
-
-    /// Replaces the contents of `batch` with the next entries. Returns `false` at the end of the run, after
-    /// verifying the digest.
-    pub(crate) async fn next(&mut self, batch: &mut KvBatch) -> Result<bool> {
-        match self.merge.next_batch(batch).await? {
-            false if self.merge.emitted() != self.run.digest => Err(Error::Damaged(format!(
-                "the entries of '{}' do not match the checksum in the manifest",
-                self.run.path
-            ))),
-            more => Ok(more),
-        }
-    }
-}
-
 impl RestoreMeta {
     pub(crate) fn new(
         manifest: &Manifest,
         ids: TableIdMapping,
+        copies: TableCopies,
         is_local: bool,
         checksum: bool,
     ) -> RestoreMeta {
@@ -119,13 +85,17 @@ impl RestoreMeta {
             runs: is_local.then(|| manifest.runs.clone()),
             checksum,
             ids,
+            copies,
         }
+    }
+
+    /// Returns whether `run` is a source for the table or partition whose id in the backup is `old`.
+    fn reads(&self, run: &RunMeta, old: TableId) -> bool {
+        self.copies.ids.contains(&old) == is_archive_path(&run.path)
     }
 }
 
 pub(crate) struct RestoreKind(pub Arc<Backups>);
-
-const BATCH_BYTES: usize = 1 << 20;
 
 impl RestoreKind {
     pub(crate) const NAME: &'static str = "restore";
@@ -264,7 +234,7 @@ impl<'a> RunIngester<'a> {
         let len = partition_prefix_len(key).ok_or_else(strange)?;
         self.prefix = key[..len].to_vec();
         let old = decode_table_id(key).ok_or_else(strange)?;
-        let Some(new) = self.meta.ids.of(old) else {
+        let Some(new) = self.meta.ids.of(old).filter(|_| self.meta.reads(self.run, old)) else {
             return Ok(());
         };
         let moved = |key: &[u8]| [&table_prefix(new)[..], &key[TABLE_PREFIX_LEN..]].concat();
@@ -351,11 +321,12 @@ impl TaskKind for RestoreKind {
     /// Returns the runs that contain keys of the tables being restored.
     async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
         let meta = input.task.meta.parsed::<RestoreMeta>()?;
-        let runs = self.runs(input.task, &meta).await.map_err(failed)?;
+        let mut runs = self.runs(input.task, &meta).await.map_err(failed)?;
+        runs.extend_from_slice(&meta.copies.runs);
         let is_wanted = |run: &RunMeta| {
             meta.ids.all_old().any(|id| {
                 let (start, end) = table_range(id);
-                run.intersects(&start, &end)
+                run.intersects(&start, &end) && meta.reads(run, id)
             })
         };
         let runs: Vec<RunMeta> = runs.into_iter().filter(is_wanted).collect();

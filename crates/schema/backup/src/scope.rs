@@ -17,6 +17,21 @@ pub enum BackupScope {
     Tables(Vec<(String, String)>),
 }
 
+impl std::fmt::Display for BackupScope {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            BackupScope::Everything => f.write_str("DATABASE *"),
+            BackupScope::Databases(names) => write!(f, "DATABASE {}", names.join(", ")),
+            BackupScope::Tables(tables) => {
+                let names = tables
+                    .iter()
+                    .map(|(database, table)| format!("{database}.{table}"));
+                write!(f, "TABLE {}", names.collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}
+
 impl BackupScope {
     pub fn has_database(&self, name: &str) -> bool {
         match self {
@@ -35,6 +50,19 @@ impl BackupScope {
         match self {
             BackupScope::Tables(tables) => tables.iter().any(|(d, t)| d == database && t == name),
             _ => self.has_database(database),
+        }
+    }
+
+    /// Returns whether this scope selects everything that `other` selects.
+    pub(crate) fn covers(&self, other: &BackupScope) -> bool {
+        match other {
+            BackupScope::Everything => self == other,
+            BackupScope::Databases(names) => {
+                self.has_whole_databases() && names.iter().all(|name| self.has_database(name))
+            }
+            BackupScope::Tables(tables) => tables
+                .iter()
+                .all(|(database, table)| self.has_table(database, table)),
         }
     }
 

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The id of the GC hold at the binary log's checkpoint. It also delays the deletion of dropped key ranges.
 pub const BINARY_LOG_HOLD: &str = "binlog";
+/// The id of the same kind of hold at the checkpoint of the binary log's archive.
+pub const LOG_ARCHIVE_HOLD: &str = "binlog-archive";
 
 /// The identity of the cluster's binary log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

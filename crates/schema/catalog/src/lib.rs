@@ -56,12 +56,13 @@ mod role;
 mod schema_sync;
 mod sequences;
 mod settings;
+pub mod stored_counters;
 mod temporary_tables;
 mod user_locks;
 mod view;
 mod wake;
 
-pub use binary_log::{BINARY_LOG_HOLD, BinaryLogInfo};
+pub use binary_log::{BINARY_LOG_HOLD, BinaryLogInfo, LOG_ARCHIVE_HOLD};
 pub use bootstrap::{InitialSettings, bootstrap_with};
 pub use catalog::{Catalog, CatalogConfig};
 pub use clock::{Clock, SystemClock};

@@ -135,7 +135,7 @@ impl SchemaDiff {
 
     /// Returns the (schema id, table id) pairs to reload, possibly with duplicates. Table id 0 means the
     /// database and all its tables.
-    pub(crate) fn touched(&self) -> impl Iterator<Item = (SchemaId, TableId)> + '_ {
+    pub fn touched(&self) -> impl Iterator<Item = (SchemaId, TableId)> + '_ {
         let or = |old, new| if old == 0 { new } else { old };
         self.tables()
             .flat_map(move |t| {

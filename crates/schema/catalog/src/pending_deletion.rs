@@ -8,8 +8,8 @@
 //! first sets its GC hold and then checks for pending deletions. At least one side sees the other, so either
 //! the deletion waits or the snapshot is refused.
 //!
-//! The deletion also waits until the binary log has passed it, because the log still has to read the range's
-//! last changes.
+//! The deletion also waits until the binary log and its archive have passed it, because they still have to
+//! read the range.
 
 use bytes::Bytes;
 use ilmenite_base::json_codec;
@@ -17,7 +17,7 @@ use ilmenite_store::rows::{self, ConditionalWrite, RowError, StoredMetadataRow, 
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::BINARY_LOG_HOLD;
+use crate::{BINARY_LOG_HOLD, LOG_ARCHIVE_HOLD};
 
 const PREFIX: &[u8] = b"i/doomed/";
 /// The id prefix of the garbage collection holds that backups and exports set. These holds also delay the
@@ -60,7 +60,9 @@ pub async fn may_delete(store: &StoreRef, ranges: &[(&[u8], &KeyRange)]) -> Resu
     if is_any_new {
         let _ = change.commit(store, CommitOptions::default()).await?;
     }
-    let oldest = oldest_hold(store, |id| id.starts_with(HOLD_PREFIX) || id == BINARY_LOG_HOLD).await?;
+    let is_reader =
+        |id: &str| id.starts_with(HOLD_PREFIX) || [BINARY_LOG_HOLD, LOG_ARCHIVE_HOLD].contains(&id);
+    let oldest = oldest_hold(store, is_reader).await?;
     let is_unread = |since: Timestamp| oldest.is_none_or(|ts| ts > since);
     Ok(times.into_iter().map(is_unread).collect())
 }

@@ -3,15 +3,18 @@
 //! The data is copied by a task of `ilmenite_backup`. This module resolves names, checks privileges and,
 //! after all data is restored, submits the schema change that makes the tables visible.
 
+pub(crate) mod logs;
 mod programs;
 mod rename;
+mod source;
 
 use std::collections::BTreeSet;
 
 use ilmenite_alter::{AdoptTable, AdoptTables, DdlStatement, NewDatabase};
+use ilmenite_backup::log_archive::LogArchive;
 use ilmenite_backup::{
     BackupJobRequest, BackupOperation, BackupScope, BackupSpec, Backups, Error as BackupError, Manifest,
-    TableBackup, TableIdMapping, back_up_log, pinned,
+    TableBackup, TableIdMapping,
 };
 use ilmenite_catalog::{ForeignKey, Name, SchemaView, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
@@ -21,7 +24,6 @@ use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
 use ilmenite_session::rowset::{RowSet, datetime_column, maybe_datetime, text_column, uint_column};
-use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_store::Timestamp;
 use ilmenite_task::Task;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, Time, TimeKind};
@@ -29,6 +31,7 @@ use ilmenite_types::{DateFlags, Datum, FieldFlags, Time, TimeKind};
 use crate::ddl_translate::{check_definer, submit_and_wait};
 use crate::storage::{StorageAccess, open_storage};
 use rename::{free_constraint_names, rename};
+use source::RestoreSource;
 
 pub(crate) async fn run(
     ctx: &mut SessionContext,
@@ -192,6 +195,10 @@ async fn back_up(
         ctx.statement.cancel.clone(),
     );
     let done = async {
+        let archive = LogArchive::new(&storage, &cancel);
+        archive
+            .check_writer(&ctx.engine.store, &ctx.engine.node.cluster_id)
+            .await?;
         let former = match &backup.former {
             None => Backups::check_free(&storage, &cancel).await.map(|()| None)?,
             Some(_) => follows(&storage, former, snapshot, &cancel).await?,
@@ -271,20 +278,8 @@ async fn restore(
     let scope = scope(ctx, &backup.of)?;
     let storage = open_storage(ctx, &backup.uri, StorageAccess::Read, Error::restore_failed).await?;
     check_may_have_settings(ctx, backup)?;
-    let (at, cancel) = (
-        timestamp_of(ctx, &backup.until.clone().or(backup.snapshot.clone())).await?,
-        &ctx.statement.cancel,
-    );
-    let scratch = backup
-        .until
-        .as_ref()
-        .map(|_| StatementTempDir::new(&ctx.engine.spill_dir))
-        .transpose()?;
-    let manifest = match &scratch {
-        Some(scratch) => back_up_log(&storage, at, &scope, scratch.path(), cancel).await,
-        None => Manifest::read(&storage, at, cancel).await,
-    };
-    let chosen = manifest.and_then(|manifest| choose(manifest, &scope, backup.with_settings));
+    let (manifest, source) = RestoreSource::open(ctx, backup, &storage, &scope).await?;
+    let chosen = choose(manifest, &scope, backup.with_settings);
     let mut manifest = chosen.map_err(|error| failed(ctx, Transfer::Restore, error))?;
     rename(ctx, backup, &mut manifest)?;
     check_restorable(ctx, &manifest)?;
@@ -293,22 +288,10 @@ async fn restore(
     free_constraint_names(ctx, &mut manifest);
     programs::free_trigger_names(ctx, &mut manifest);
 
-    let old = TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info));
-    let claimed = ctx.claim_tables(old.len()).await?;
-    let ids = TableIdMapping::new(old, claimed.ids.start);
-    let work = BackupOperation::Restore {
-        manifest: manifest.clone(),
-        ids: ids.clone(),
-        is_local: scratch.is_some(),
-        checksum: backup.checksum,
-    };
-    let uri = scratch.as_ref().map_or(&backup.uri, |scratch| &scratch.uri);
-    let restoring = wait_for(ctx, request(ctx, backup, uri, work));
-    let done = match scratch {
-        Some(_) => restoring.await,
-        None => pinned(&storage, manifest.snapshot, restoring).await,
-    };
-    let done = done.map_err(|error| failed(ctx, Transfer::Restore, error));
+    let (claimed, ids) = source.claim_ids(ctx, &manifest).await?;
+    let done = source
+        .load(ctx, backup, &storage, &mut manifest, (&claimed, &ids))
+        .await;
     let task = match done {
         Ok(task) => {
             let adopt = adopt(ctx, &manifest, &ids);

@@ -425,6 +425,7 @@ impl Session {
                 ctx.txn.commit().await?;
                 backup::run(ctx, statement, sink).boxed().await
             }
+            Statement::BackupLogs(statement) => backup::logs::run(ctx, statement, sink).boxed().await,
             Statement::Export(export) => export::run(ctx, export, sink).boxed().await,
             Statement::Show(show) => show::run(ctx, show, sink).await,
             Statement::Admin(it) => Box::pin(admin::run(ctx, it, Arc::new(InternalSessions), sink)).await,

@@ -33,7 +33,7 @@ fn command_of(statement: &Statement) -> Counter {
         Statement::LoadData(_) => Counter::Com_load,
         Statement::ImportInto(_) => Counter::Com_import,
         Statement::Export(_) => Counter::Com_export,
-        Statement::Backup(_) => Counter::Com_backup,
+        Statement::Backup(_) | Statement::BackupLogs(_) => Counter::Com_backup,
         Statement::Explain(_) => Counter::Com_explain,
         Statement::Ddl(ddl) => command_of_ddl(ddl),
         Statement::Show(show) => command_of_show(&show.what),

@@ -42,6 +42,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
         | Statement::CancelImport(_)
         | Statement::Account(_)
         | Statement::Backup(_)
+        | Statement::BackupLogs(_)
         | Statement::Export(_)
         | Statement::Kill { .. }
         | Statement::Shutdown

@@ -20,3 +20,8 @@ pub fn failed(ctx: &SessionContext, what: Transfer, error: BackupError) -> Error
     };
     said.with_class(class)
 }
+
+/// Converts an error of the archived binary log, and keeps its class and its message.
+pub fn archive_error(error: BackupError) -> Error {
+    Error::other(error.class(), error.to_string())
+}

@@ -30,6 +30,17 @@ pub struct Backup {
     pub with_settings: bool,
 }
 
+/// A statement about the archive of the binary log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupLogs {
+    /// BACKUP LOGS TO 'uri'.
+    Start(String),
+    /// STOP BACKUP LOGS.
+    Stop,
+    /// SHOW BACKUP LOGS METADATA FROM 'uri'.
+    ShowMetadata(String),
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PointInTimeSpec {
     /// A timestamp from the storage engine's clock, as used for MVCC snapshots.

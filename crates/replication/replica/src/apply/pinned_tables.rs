@@ -22,7 +22,11 @@ const LOCK_WAIT: Duration = Duration::from_secs(10);
 
 /// The compiled tables, which outlive a batch.
 #[derive(Default)]
-pub(super) struct TargetCache(Mutex<AHashMap<TableId, CachedTarget>>);
+pub(super) struct TargetCache {
+    public: Mutex<AHashMap<TableId, CachedTarget>>,
+    /// The private tables of a restore, by their ids in the events. They need no metadata locks.
+    private: Mutex<AHashMap<TableId, CachedTarget>>,
+}
 
 struct CachedTarget {
     table: Arc<TargetTable>,
@@ -30,9 +34,22 @@ struct CachedTarget {
     decoder: Option<(Arc<TableMap>, Arc<RowDecoder>)>,
 }
 
+impl CachedTarget {
+    fn decoder(&mut self, map: &Arc<TableMap>) -> Result<Arc<RowDecoder>> {
+        if let Some((known, decoder)) = &self.decoder
+            && known == map
+        {
+            return Ok(decoder.clone());
+        }
+        let decoder = Arc::new(row_decoder(&self.table, map)?);
+        self.decoder = Some((map.clone(), decoder.clone()));
+        Ok(decoder)
+    }
+}
+
 impl TargetCache {
     fn table(&self, view: &SchemaView, info: &TableRef) -> Result<Arc<TargetTable>> {
-        let mut cache = self.0.lock();
+        let mut cache = self.public.lock();
         if let Some(cached) = cache.get(&info.id)
             && Arc::ptr_eq(cached.table.writer.table(), info)
         {
@@ -53,17 +70,20 @@ impl TargetCache {
 
     /// Returns the decoder for a table that `table` has just returned.
     fn decoder(&self, table: &TargetTable, map: &Arc<TableMap>) -> Result<Arc<RowDecoder>> {
-        let mut cache = self.0.lock();
+        let mut cache = self.public.lock();
         let missing = || Error::bug("a followed table left the cache while it was in use");
         let cached = cache.get_mut(&table.info().id).ok_or_else(missing)?;
-        if let Some((known, decoder)) = &cached.decoder
-            && known == map
-        {
-            return Ok(decoder.clone());
-        }
-        let decoder = Arc::new(row_decoder(table, map)?);
-        cached.decoder = Some((map.clone(), decoder.clone()));
-        Ok(decoder)
+        cached.decoder(map)
+    }
+
+    pub(super) fn redirect(&self, source: TableId, table: TargetTable) {
+        self.private.lock().insert(
+            source,
+            CachedTarget {
+                table: Arc::new(table),
+                decoder: None,
+            },
+        );
     }
 }
 
@@ -108,6 +128,9 @@ impl PinnedTables {
         &mut self,
         map: &Arc<TableMap>,
     ) -> Result<(Arc<TargetTable>, Arc<RowDecoder>)> {
+        if let Some(private) = self.cache.private.lock().get_mut(&(map.table_id as TableId)) {
+            return Ok((private.table.clone(), private.decoder(map)?));
+        }
         let resolve = |view: &SchemaView| match view.table(&map.database, &map.table) {
             Some(table) if table.has_rows() => Ok(table.id),
             Some(_) => {

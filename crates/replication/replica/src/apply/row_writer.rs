@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ilmenite_base::ErrorClass;
@@ -54,11 +55,11 @@ impl RowWriter {
     ) -> Result<Option<Conflict>> {
         let mut first_id = None;
         if let HandleMaker::Generated(_) = table.handles {
-            let ids = self
-                .tables
-                .catalog
-                .alloc_row_ids(table.info().id, rows.len() as u64);
-            first_id = Some(ids.await?);
+            let count = rows.len() as u64;
+            first_id = Some(match &table.private_row_id {
+                Some(last) => last.fetch_add(count, Ordering::Relaxed) as i64 + 1,
+                None => self.tables.catalog.alloc_row_ids(table.info().id, count).await?,
+            });
         }
         let mut handles = Vec::with_capacity(rows.len());
         for (at, datums) in rows.iter().enumerate() {

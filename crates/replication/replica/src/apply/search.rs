@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use ahash::AHashMap;
 use bytes::Bytes;
+use ilmenite_binlog::encode_json;
 use ilmenite_catalog::TableId;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
 use ilmenite_codec::record_prefix;
@@ -171,6 +172,11 @@ fn fingerprint(table: &TargetTable, datums: &[Datum], columns: &[usize]) -> Vec<
             // Adding zero turns -0 into 0, as storing the value does.
             Datum::Float(value) => bytes.extend((value + 0.0).to_be_bytes()),
             Datum::Double(value) => bytes.extend((value + 0.0).to_be_bytes()),
+            // A restored table never went through SQL text, so 1 and 1.0 remain different documents. One
+            // that the log cannot encode matches no image.
+            Datum::Json(document) if table.private_row_id.is_some() => {
+                _ = encode_json(document.root(), &mut bytes)
+            }
             value @ Datum::Json(_) => bytes.extend(json_key(&table.info().columns[*at].field_type, value)),
             Datum::Enum(value) | Datum::Set(value) => bytes.extend(value.to_be_bytes()),
             value => _ = value.write_text(&table.info().columns[*at].field_type, &mut bytes),

@@ -1,6 +1,7 @@
 //! Compiles one version of a followed table: its writer, its row decoder and the keys that find its rows.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, IndexId, IndexInfo, SchemaState, TableId, TableInfo, TableRef};
@@ -27,6 +28,8 @@ pub(super) struct TargetTable {
     /// The indexes whose keys can be computed from a row's stored columns.
     pub indexes: Vec<TargetIndex>,
     pub auto_increment: Option<usize>,
+    /// The last hidden row id, if this is a private table of a restore, which has no stored counters.
+    pub private_row_id: Option<Arc<AtomicU64>>,
     partitioner: Option<Arc<Partitioner>>,
     decoder: RowDecoder,
     /// Whether writing a row needs generated values that the source does not supply.
@@ -118,6 +121,7 @@ impl TargetTable {
             primary_key,
             indexes,
             auto_increment: table.public_columns().position(is_auto),
+            private_row_id: None,
             partitioner: Partitioner::of(table)?,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             derives: table.columns.iter().any(is_derived),

@@ -146,7 +146,7 @@ pub(super) fn offset_at(zone: &TimeZone, instant: Timestamp) -> String {
 }
 
 /// Returns whether the statement could give existing rows other values on MySQL. `zone` is the job's zone.
-pub(super) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str) -> bool {
+pub(crate) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str) -> bool {
     let is_new = |column: &ColumnInfo| old.public_columns().all(|was| was.lineage() != column.lineage());
     let numbers_rows = new
         .public_columns()

@@ -354,6 +354,7 @@ async fn restore_is_reported_finished_only_after_its_tables_are_published() {
         work: BackupOperation::Restore {
             manifest,
             ids: TableIdMapping::new(old, claimed.ids.start),
+            copies: Default::default(),
             is_local: false,
             checksum: false,
         },

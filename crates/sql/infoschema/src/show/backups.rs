@@ -1,11 +1,14 @@
 //! Implements SHOW BACKUPS, SHOW RESTORES, SHOW EXPORTS and SHOW BACKUP LOGS STATUS.
 
+use std::time::Duration;
+
 use ilmenite_backup::JobStatus;
+use ilmenite_backup::log_archive::{ArchiveState, Coverage, RestorableRange};
 use ilmenite_error::Result;
 use ilmenite_parser::Transfer;
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
-use ilmenite_session::backup_error::failed;
+use ilmenite_session::backup_error::{archive_error, failed};
 use ilmenite_session::rowset::{
     RowSet, datetime_column, int_column, maybe_datetime, text_column, uint_column,
 };
@@ -13,12 +16,15 @@ use ilmenite_store::Timestamp;
 use ilmenite_task::TaskState;
 use ilmenite_types::Datum;
 
-/// Executes SHOW BACKUP LOGS STATUS. Returns no row if this process does not archive its log.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Executes SHOW BACKUP LOGS STATUS. Returns a row if this process ships the log of its store, and a row if the
+/// cluster archives its binary log.
 pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
     ctx.check(Privilege::BackupAdmin, "", "")?;
     let mut shown = RowSet::new(vec![
         text_column("Destination", 255),
-        text_column("Mode", 5),
+        text_column("Mode", 6),
         text_column("State", 12),
         uint_column("Epoch"),
         datetime_column("Restorable_from"),
@@ -29,6 +35,7 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
         text_column("Message", 1024),
     ]);
     let Some(log) = ctx.engine.store.shipping() else {
+        shown.rows.extend(ctx.interruptible(binary_log_row(ctx)).await?);
         return Ok(shown);
     };
     let at = |ts: Timestamp| maybe_datetime(Some(ts).filter(|ts| *ts > Timestamp::ZERO), &ctx.vars.time_zone);
@@ -51,7 +58,63 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
         Datum::UInt(log.waiting_bytes),
         Datum::text(log.error.or(log.gap).unwrap_or_default()),
     ]);
+    match ctx.interruptible(binary_log_row(ctx)).await {
+        Ok(row) => shown.rows.extend(row),
+        Err(error) => tracing::warn!(%error, "cannot read the state of the archived binary log"),
+    }
     Ok(shown)
+}
+
+/// Describes the archive of the binary log. The restorable range comes from a listing of the destination, so
+/// that it reflects lost objects.
+async fn binary_log_row(ctx: &SessionContext) -> Result<Option<Vec<Datum>>> {
+    let Some(state) = ArchiveState::read(&ctx.engine.store)
+        .await
+        .map_err(archive_error)?
+        .map(|row| row.value)
+    else {
+        return Ok(None);
+    };
+    let listing = async { state.open(&ctx.statement.cancel)?.coverage().await };
+    let coverage = match tokio::time::timeout(LISTING_TIMEOUT, listing).await {
+        Ok(coverage) => coverage.map_err(|error| error.to_string()),
+        Err(_) => Err(format!(
+            "cannot list the destination within {} seconds",
+            LISTING_TIMEOUT.as_secs()
+        )),
+    };
+    let range = coverage.as_ref().ok().and_then(Coverage::current_range);
+    let is_off = ctx.engine.catalog.view().binary_log().is_none();
+    let (status, message) = match (&state.error, &coverage) {
+        _ if is_off => (
+            "Failing",
+            "the binary log is off; start the SQL nodes with --log-bin",
+        ),
+        (Some(error), _) | (_, Err(error)) => ("Failing", error.as_str()),
+        (_, Ok(coverage)) if range.is_some() => ("Shipping", coverage.last_gap().unwrap_or_default()),
+        (_, Ok(coverage)) => (
+            "Needs backup",
+            coverage
+                .last_gap()
+                .unwrap_or("the destination has no backup that was taken after BACKUP LOGS"),
+        ),
+    };
+    let until = coverage.as_ref().map_or(state.head.until, |coverage| {
+        coverage.head.until.min(state.head.until)
+    });
+    let now = ctx.engine.store.timestamp().await?;
+    Ok(Some(vec![
+        Datum::text(&state.destination),
+        Datum::text("binlog"),
+        Datum::text(status),
+        Datum::Null,
+        maybe_datetime(range.map(|range| range.from), &ctx.vars.time_zone)?,
+        maybe_datetime(range.map(RestorableRange::last_time), &ctx.vars.time_zone)?,
+        Datum::UInt(until.0),
+        Datum::Int(now.millis().saturating_sub(until.millis()) as i64),
+        Datum::Null,
+        Datum::text(message),
+    ]))
 }
 
 /// Executes SHOW BACKUPS, SHOW RESTORES and SHOW EXPORTS.

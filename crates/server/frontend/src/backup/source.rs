@@ -1,0 +1,190 @@
+//! Finds out what kind of source a RESTORE statement names, and loads its data into private tables.
+
+use std::sync::Arc;
+
+use ilmenite_backup::log_archive::{ArchiveHead, ArchiveState, LogArchive, RecoveryPlan, TableCopies};
+use ilmenite_backup::{
+    BackupOperation, BackupScope, Backups, Error as BackupError, Manifest, TableIdMapping, back_up_log,
+    pinned,
+};
+use ilmenite_catalog::{DatabaseProgram, EventSchedule, EventStatus};
+use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_objstore::ObjectStorage;
+use ilmenite_parser::{Backup, Transfer};
+use ilmenite_replica::{RecoveryOptions, roll_forward};
+use ilmenite_session::SessionContext;
+use ilmenite_session::backup_error::{archive_error, failed};
+use ilmenite_session::scratch::StatementTempDir;
+use ilmenite_session::temporary_tables::ClaimedTables;
+use ilmenite_source::BinaryLog;
+use ilmenite_store::Timestamp;
+use ilmenite_task::Task;
+
+use super::{request, timestamp_of, wait_for};
+
+pub(super) enum RestoreSource {
+    Backup,
+    /// A backup in a temporary directory, which was built from the log that a store has shipped.
+    ShippedLog(StatementTempDir),
+    /// A backup that is rolled forward through the archived binary log.
+    BinaryLog(Box<RecoveryPlan>),
+}
+
+impl RestoreSource {
+    /// Returns the source, and a manifest with the definitions at the time that the statement selects.
+    pub(super) async fn open(
+        ctx: &mut SessionContext,
+        backup: &Backup,
+        storage: &ObjectStorage,
+        scope: &BackupScope,
+    ) -> Result<(Manifest, RestoreSource)> {
+        let at = timestamp_of(ctx, &backup.until.clone().or(backup.snapshot.clone())).await?;
+        let (cancel, refused) = (&ctx.statement.cancel, |error| {
+            failed(ctx, Transfer::Restore, error)
+        });
+        if backup.until.is_none() {
+            return Ok((
+                Manifest::read(storage, at, cancel).await.map_err(refused)?,
+                RestoreSource::Backup,
+            ));
+        }
+        let archive = LogArchive::new(storage, cancel);
+        let Some(head) = archive.head().await.map_err(refused)? else {
+            let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
+            return match back_up_log(storage, at, scope, scratch.path(), cancel).await {
+                Ok(manifest) => Ok((manifest, RestoreSource::ShippedLog(scratch))),
+                Err(error) => Err(refused(match Backups::check_free(storage, cancel).await {
+                    Err(BackupError::Exists) => BackupError::Refused(format!(
+                        "{error}; the location has a backup but no archived binary log (see BACKUP LOGS), so omit \
+                         UNTIL to restore the backup"
+                    )),
+                    _ => error,
+                })),
+            };
+        };
+        let caught_up = ctx.interruptible(catch_up(ctx, &head, at)).await;
+        ctx.statement.check()?;
+        let (mut manifest, mut plan) = archive.plan_recovery(at, scope).await.map_err(refused)?;
+        let mut warnings = std::mem::take(&mut plan.warnings);
+        if let Err(error) = caught_up {
+            warnings.push(format!(
+                "the latest commits are not archived yet: {}",
+                error.message
+            ));
+        }
+        if backup.with_settings {
+            warnings.push(format!(
+                "accounts, global variables and plan bindings are restored as of the backup at timestamp {}, \
+                 because the binary log does not record them",
+                manifest.snapshot
+            ));
+        }
+        disable_past_events(&mut manifest, plan.until, &mut warnings);
+        for warning in warnings {
+            ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);
+        }
+        Ok((manifest, RestoreSource::BinaryLog(Box::new(plan))))
+    }
+
+    /// Reserves the private ids for the tables of `manifest`. A recovery also gets the id before those, for its
+    /// progress.
+    pub(super) async fn claim_ids(
+        &self,
+        ctx: &SessionContext,
+        manifest: &Manifest,
+    ) -> Result<(ClaimedTables, TableIdMapping)> {
+        let (old, extra) = match self {
+            RestoreSource::BinaryLog(plan) => (plan.ids(), 1),
+            _ => (
+                TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info)),
+                0,
+            ),
+        };
+        let claimed = ctx.claim_tables(extra + old.len()).await?;
+        let ids = TableIdMapping::new(old, claimed.ids.start + extra as i64);
+        Ok((claimed, ids))
+    }
+
+    /// Fills the private tables. Afterwards, `manifest` has the counters and the timestamp of their contents.
+    pub(super) async fn load(
+        &self,
+        ctx: &SessionContext,
+        backup: &Backup,
+        storage: &ObjectStorage,
+        manifest: &mut Manifest,
+        (claimed, ids): (&ClaimedTables, &TableIdMapping),
+    ) -> Result<Task> {
+        let (start, copies) = match self {
+            RestoreSource::BinaryLog(plan) => plan.starting_rows(manifest),
+            _ => (manifest.clone(), TableCopies::default()),
+        };
+        let (uri, is_local) = match self {
+            RestoreSource::ShippedLog(scratch) => (&scratch.uri, true),
+            _ => (&backup.uri, false),
+        };
+        let (snapshot, checksum) = (start.snapshot, backup.checksum);
+        let work = BackupOperation::Restore {
+            manifest: start,
+            ids: ids.clone(),
+            copies,
+            is_local,
+            checksum,
+        };
+        let loading = async {
+            let task = wait_for(ctx, request(ctx, backup, uri, work)).await;
+            let task = task.map_err(|error| failed(ctx, Transfer::Restore, error))?;
+            if let RestoreSource::BinaryLog(plan) = self {
+                let options = RecoveryOptions {
+                    ids,
+                    progress_table: claimed.ids.start,
+                    bytes_per_second: backup.bytes_per_second,
+                    checksum,
+                    cancel: &ctx.statement.cancel,
+                };
+                let applied = ctx
+                    .interruptible(roll_forward(&ctx.engine, plan, manifest, &options))
+                    .await;
+                ctx.statement.check()?;
+                applied.map_err(|error| Error::restore_failed(&error.message).with_class(error.class()))?;
+                manifest.snapshot = plan.until;
+            }
+            Ok(task)
+        };
+        match is_local {
+            true => loading.await,
+            false => pinned(storage, snapshot, loading).await,
+        }
+    }
+}
+
+/// If this cluster writes the archive, waits until the archive reaches `until` or the current time.
+async fn catch_up(ctx: &SessionContext, head: &ArchiveHead, until: Option<Timestamp>) -> Result<()> {
+    let store = &ctx.engine.store;
+    let target = store.timestamp().await?.min(until.unwrap_or(Timestamp::MAX));
+    let state = ArchiveState::read(store).await.map_err(archive_error)?;
+    let is_own = state.is_some_and(|state| state.value.head.since == head.since);
+    match BinaryLog::of(&ctx.engine.catalog) {
+        Some(log) if is_own && head.until < target => log.wait_for_archive(target).await,
+        _ => Ok(()),
+    }
+}
+
+/// Disables the one-time events that were due at `until`, because the archive does not record whether they had
+/// started.
+fn disable_past_events(manifest: &mut Manifest, until: Timestamp, warnings: &mut Vec<String>) {
+    for database in &mut manifest.databases {
+        for program in &mut database.programs {
+            if let DatabaseProgram::Event(event) = program
+                && let EventSchedule::Once { at_seconds } = event.schedule
+                && at_seconds <= (until.millis() / 1000) as i64
+                && event.status == EventStatus::Enabled
+            {
+                Arc::make_mut(event).status = EventStatus::Disabled;
+                warnings.push(format!(
+                    "event {}.{} was disabled, because it was due and may already have run",
+                    database.info.name, event.name
+                ));
+            }
+        }
+    }
+}
