@@ -44,6 +44,7 @@ const MAX_STALL: Duration = Duration::from_secs(3600);
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 const LOG_ENDED: &str = "the binary log was turned off or reset";
+const STATE_CHANGED: &str = "a statement or another node changed the state of the archive";
 
 type StateRow = StoredMetadataRow<ArchiveState>;
 
@@ -109,7 +110,7 @@ impl ArchiveOwner<'_> {
         tokio::select! {
             biased;
             changed = self.supervise(&state.uri) => changed,
-            never = self.keep_archiving(&log) => match never {},
+            never = self.keep_archiving(&log, &state.uri) => match never {},
             never = check_periodically(&state) => match never {},
         }
     }
@@ -138,17 +139,25 @@ impl ArchiveOwner<'_> {
         }
     }
 
-    async fn keep_archiving(self, log: &BinaryLog) -> Infallible {
+    async fn keep_archiving(self, log: &BinaryLog, uri: &str) -> Infallible {
         let mut requested = self.resources.archive_requested.subscribe();
         let mut failures = 0;
         loop {
             let Err(error) = Box::pin(archiver::archive(self, log, &mut failures)).await;
-            tracing::warn!(%error, "cannot archive the binary log; retrying");
-            if let Err(error) = self.update(|state| state.error = Some(error.message)).await {
-                tracing::debug!(%error, "cannot store the error of the archive");
+            if error.message != STATE_CHANGED {
+                self.report(uri, error).await;
             }
             failures += 1;
             let _ = timeout(RETRY.delay(failures), requested.notified()).await;
+        }
+    }
+
+    /// Stores the error of an attempt to archive to `uri`, unless the credentials have been replaced since.
+    async fn report(self, uri: &str, error: Error) {
+        tracing::warn!(%error, "cannot archive the binary log; retrying");
+        let stored = self.update(|state| state.error = Some(error.message).filter(|_| state.uri == uri));
+        if let Err(error) = stored.await {
+            tracing::debug!(%error, "cannot store the error of the archive");
         }
     }
 
@@ -200,10 +209,7 @@ impl ArchiveOwner<'_> {
 }
 
 fn state_changed() -> Error {
-    Error::other(
-        ErrorClass::Transient,
-        "a statement or another node changed the state of the archive",
-    )
+    Error::other(ErrorClass::Transient, STATE_CHANGED)
 }
 
 /// Opens the archive for work that is cancelled by dropping its future.
@@ -213,12 +219,16 @@ fn open(state: &ArchiveState) -> Result<LogArchive> {
 
 /// Reports whether the end of the archive can be restored, which it cannot after a gap or a lost object.
 async fn check_periodically(state: &ArchiveState) -> Infallible {
+    let mut due = Instant::now();
     loop {
         sleep(RECHECK_INTERVAL).await;
+        if Instant::now() < due && ARCHIVE_METRICS.needs_backup.get() == 0 {
+            continue;
+        }
         match async { open(state)?.coverage().await.map_err(archive_error) }.await {
             Ok(coverage) if coverage.current_range().is_some() => {
                 ARCHIVE_METRICS.needs_backup.set(0);
-                sleep(CHECK_INTERVAL - RECHECK_INTERVAL).await;
+                due = Instant::now() + CHECK_INTERVAL;
             }
             Ok(coverage) => {
                 ARCHIVE_METRICS.needs_backup.set(1);

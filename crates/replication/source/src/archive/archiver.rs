@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 
 use ilmenite_backup::log_archive::{ArchiveHead, LogArchive, Record, SegmentWriter};
+use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{LOG_ARCHIVE_HOLD, SchemaView};
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_session::backup_error::archive_error;
 use ilmenite_store::{GcHold, Timestamp};
 use tokio::time::{Instant, timeout_at};
@@ -21,6 +22,8 @@ use super::{ArchiveOwner, INTERVAL, LOG_ENDED, StateRow, open, read_state, state
 use crate::log::BinaryLog;
 use crate::metrics::ARCHIVE_METRICS;
 use crate::schema_change::{SchemaChange, read_diffs};
+
+const HOLD_RELEASED: &str = "the archive's garbage collection hold was released";
 
 /// Archives the log until an error occurs. A new call continues from the stored state. Each success resets
 /// `failures`.
@@ -71,14 +74,11 @@ impl Archiver<'_> {
     async fn resume(&mut self) -> Result<()> {
         let (store, until) = (self.owner.store, self.head().until);
         let (_, files) = self.log.oldest_files(1).await?;
-        let is_protected = |hold: &GcHold| hold.id == LOG_ARCHIVE_HOLD && hold.ts <= until;
         let reason = match &self.state.value.interruption {
             Some(reason) => reason.as_str(),
             None if self.state.value.log != self.log.info().since => LOG_ENDED,
             None if files.iter().any(|first| first.since > until) => "the binary log was purged",
-            None if !store.gc_holds().await?.iter().any(is_protected) => {
-                "its garbage collection hold was released"
-            }
+            None if !self.is_protected().await? => HOLD_RELEASED,
             None => return self.publish().await,
         };
         let reason = reason.to_owned();
@@ -136,6 +136,10 @@ impl Archiver<'_> {
             }
             self.view = after;
         }
+        // A former owner can release the hold late, and a table that was then deleted would read as empty.
+        if !copied.is_empty() && !self.is_protected().await? {
+            return Err(Error::other(ErrorClass::Transient, HOLD_RELEASED));
+        }
         let mut counters = metadata.counters.into_iter().peekable();
         loop {
             let event = commits
@@ -175,6 +179,13 @@ impl Archiver<'_> {
         // The log passes only durable commits. Without this wait, a standby could lack the published state.
         self.log.catch_up().await?;
         self.archive.publish(self.head()).await.map_err(archive_error)
+    }
+
+    async fn is_protected(&self) -> Result<bool> {
+        let holds = self.owner.store.gc_holds().await?;
+        Ok(holds
+            .iter()
+            .any(|hold| hold.id == LOG_ARCHIVE_HOLD && hold.ts <= self.head().until))
     }
 
     /// Protects the definitions and the tables that the changes after `ts` need.

@@ -66,11 +66,15 @@ impl BinaryLog {
                 .map(|error| error.message),
             None => Some("the binary log is off".into()),
         };
-        ArchiveState::delete(store, catalog.commit_options()?)
+        let last = ArchiveState::delete(store, catalog.commit_options()?)
             .await
             .map_err(archive_error)?;
         if let Some(log) = log {
             log.request(ARCHIVE_REQUEST).await?;
+        }
+        // The owner may still be publishing this head, and the next BACKUP LOGS must not start from an older one.
+        if let Some(last) = last.filter(|_| failure.is_none()) {
+            open(&last)?.publish(&last.head).await.map_err(archive_error)?;
         }
         Ok(failure.map(|reason| format!("the latest commits were not archived: {reason}")))
     }
@@ -78,7 +82,7 @@ impl BinaryLog {
     /// Waits until the archive has the commits up to `ts`, or until archiving is stopped.
     pub async fn wait_for_archive(&self, ts: Timestamp) -> Result<()> {
         self.request(ARCHIVE_REQUEST).await?;
-        let started = Instant::now();
+        let (started, mut healthy_at) = (Instant::now(), Instant::now());
         while let Some(state) = read_state(self.store()).await?.map(|row| row.value) {
             if state.head.until >= ts
                 && let Ok(Ok(Some(head))) = timeout(FAILING_TIMEOUT, open(&state)?.head()).await
@@ -86,7 +90,10 @@ impl BinaryLog {
             {
                 break;
             }
-            if started.elapsed() > state.error.as_ref().map_or(TIMEOUT, |_| FAILING_TIMEOUT) {
+            if state.error.is_none() {
+                healthy_at = Instant::now();
+            }
+            if started.elapsed() > TIMEOUT || healthy_at.elapsed() > FAILING_TIMEOUT {
                 let lag_ms = self
                     .store()
                     .timestamp()

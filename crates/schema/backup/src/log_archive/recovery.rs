@@ -96,6 +96,17 @@ impl RecoveryPlan {
         (manifest, copies)
     }
 
+    /// Makes `manifest` describe the finished recovery: its time, and its runs in the archive.
+    pub fn complete(&self, manifest: &mut Manifest) {
+        manifest.snapshot = self.until;
+        manifest.runs.extend_from_slice(&self.records);
+        for history in self.tables.values() {
+            if let StartingRows::Copy(runs) = &history.source {
+                manifest.runs.extend_from_slice(runs);
+            }
+        }
+    }
+
     /// Opens the records up to the target time. They include those of other tables, and can begin before the
     /// starting rows.
     pub fn records(&self) -> RecordReader {

@@ -57,9 +57,18 @@ impl ArchiveState {
         .await
     }
 
-    pub async fn delete(store: &StoreRef, options: CommitOptions) -> Result<()> {
+    /// Deletes the state, and returns its last value.
+    pub async fn delete(store: &StoreRef, options: CommitOptions) -> Result<Option<ArchiveState>> {
         run_txn(store, options, |txn| {
-            Box::pin(async move { Ok::<_, Error>(txn.delete(KEY, Check::None)?) })
+            Box::pin(async move {
+                let last = txn
+                    .get(KEY)
+                    .await?
+                    .map(|raw| rows::decode(KEY, &raw))
+                    .transpose()?;
+                txn.delete(KEY, Check::Unchanged)?;
+                Ok::<_, Error>(last)
+            })
         })
         .await
     }

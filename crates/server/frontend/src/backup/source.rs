@@ -146,7 +146,7 @@ impl RestoreSource {
                     .await;
                 ctx.statement.check()?;
                 applied.map_err(|error| Error::restore_failed(&error.message).with_class(error.class()))?;
-                manifest.snapshot = plan.until;
+                plan.complete(manifest);
             }
             Ok(task)
         };
