@@ -119,6 +119,10 @@ async fn an_outage_of_the_destination_blocks_purges_and_leaves_no_gap() {
         "SET GLOBAL ilmenite_ddl_undo_hours = 0; ALTER TABLE t MODIFY a CHAR(3)",
     )
     .await;
+    // These are more schema changes than one segment takes.
+    for number in 0..300 {
+        run(&mut conn, &format!("ALTER TABLE t COMMENT '{number}'")).await;
+    }
     let during = insert(&mut conn, 2).await;
     run_all(&mut conn, "DROP TABLE t; FLUSH BINARY LOGS").await;
     let purge = "PURGE BINARY LOGS TO 'binlog.000002'";

@@ -157,6 +157,12 @@ async fn change_schema(nodes: &[Server], destination: &Destination, steps: &str)
         run_all(&mut conn, &script).await;
         snapshots.push(Snapshot::read(&mut reader, step).await);
     }
+    let jobs = rows(&mut conn, "ADMIN SHOW DDL JOBS 100").await;
+    assert!(
+        jobs.iter()
+            .any(|job| job[2] == "half" && job[3].contains("import")),
+        "INSERT … SELECT was no bulk import: {jobs:?}"
+    );
     snapshots
 }
 
