@@ -81,7 +81,8 @@ impl Snapshot {
 
 /// Commits random transactions until `done` is set, and returns their number.
 async fn write(mut conn: Conn, done: &AtomicBool, mut rng: StdRng) -> u64 {
-    run(&mut conn, "USE shop").await;
+    // The short timeout keeps a blocked writer from delaying the schema changes.
+    run_all(&mut conn, "USE shop; SET innodb_lock_wait_timeout = 2").await;
     let mut committed = 0;
     while !done.load(Ordering::Relaxed) {
         let (id, n) = (rng.random_range(0..40), rng.random_range(0..30));
@@ -105,7 +106,7 @@ async fn write(mut conn: Conn, done: &AtomicBool, mut rng: StdRng) -> u64 {
         match transaction.await {
             Ok(()) => committed += 1,
             // The transaction has conflicted with another one, or with a schema change.
-            Err(Error::Server(error)) if [1213, 1412, 1452, 8028, 9007].contains(&error.code) => {
+            Err(Error::Server(error)) if [1205, 1213, 1412, 1452, 8028, 9007].contains(&error.code) => {
                 run(&mut conn, "ROLLBACK").await
             }
             Err(error) => panic!("{:?}: {error}", &statements[..2]),

@@ -6,8 +6,10 @@
 //! |---|---|
 //! | `records/…` | Runs of `records`: row events and counter values |
 //! | `copy-N/…` | The runs of one table, as in a backup |
-//! | `manifest-BYTES` | The `Segment`. It is written last. BYTES is the size of the other objects, so a listing reveals a missing one. |
+//! | `manifest-BYTES` | The `Segment`, which is written last |
 //! | `gap` | Instead of all others: the reason why the changes of this period are not archived |
+//!
+//! BYTES is the size of the other objects, so that a listing reveals a missing one.
 
 use ilmenite_base::rng;
 use ilmenite_catalog::{DatabaseProgram, ProgramId, SchemaId, SchemaInfo, TableId, TableInfo};

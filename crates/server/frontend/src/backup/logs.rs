@@ -53,7 +53,7 @@ async fn start(ctx: &SessionContext, uri: &str) -> Result<Option<String>> {
         .coverage()
         .await
         .map_err(|error| failed(ctx, Transfer::Backup, error))?;
-    let warning = "point-in-time recovery is possible from the next BACKUP to this destination on";
+    let warning = "point-in-time recovery needs a new backup; run BACKUP to this destination";
     Ok(coverage.current_range().is_none().then(|| warning.to_owned()))
 }
 
