@@ -17,12 +17,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use ilmenite_backup::log_archive::{Record, RecoveryPlan, TableHistory};
 use ilmenite_backup::{Manifest, TableIdMapping};
-use ilmenite_base::RetryPolicy;
+use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{TableId, TableInfo, TableRef, stored_counters};
 use ilmenite_error::{Error, Result};
 use ilmenite_session::NodeServices;
 use ilmenite_session::backup_error::archive_error;
-use ilmenite_store::Timestamp;
+use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
+use ilmenite_table::has_misplaced_row;
 use tokio_util::sync::CancellationToken;
 
 use batches::EventBatches;
@@ -42,7 +43,7 @@ pub struct RecoveryOptions<'a> {
     pub progress_table: TableId,
     /// The limit on the size of the applied events. 0 means unlimited.
     pub bytes_per_second: u64,
-    /// Whether to compare the rebuilt indexes with their tables.
+    /// Whether to verify the rebuilt indexes, and the partitions of the changed tables.
     pub checksum: bool,
     pub cancel: &'a CancellationToken,
 }
@@ -71,6 +72,7 @@ pub fn roll_forward<'a>(
                 .await?;
             recovery.batches.flush().await?;
             if options.checksum && table.has_rebuilt_indexes {
+                table.check_partitions(&engine.store, options).await?;
                 indexes::verify(&engine.store, &table.definition, options.cancel).await?;
             }
             if restored.info.sequence.is_some() {
@@ -115,6 +117,7 @@ impl<'a> Recovery<'a> {
                     applied_changes: 0,
                     is_redirected: false,
                     has_rebuilt_indexes: false,
+                    has_checked_partitions: false,
                     last_row_id: Arc::new(AtomicU64::new(history.start.1.row_id)),
                     counter: None,
                 };
@@ -146,6 +149,9 @@ impl<'a> Recovery<'a> {
                 {
                     table.advance(commit_ts, &mut self.batches, self.options).await?;
                     if !std::mem::replace(&mut table.is_redirected, true) {
+                        table
+                            .check_partitions(&self.batches.engine.store, self.options)
+                            .await?;
                         let applier = &mut self.batches.applier;
                         applier.redirect(
                             id,
@@ -171,12 +177,41 @@ struct RecoveredTable<'a> {
     /// Whether the applier has `definition`.
     is_redirected: bool,
     has_rebuilt_indexes: bool,
+    has_checked_partitions: bool,
     last_row_id: Arc<AtomicU64>,
     /// The AUTO_INCREMENT or sequence counter, if it has changed since the last definition.
     counter: Option<u64>,
 }
 
 impl RecoveredTable<'_> {
+    /// Fails if a starting row is in the wrong partition. An event does not name its partition, so the applier could
+    /// change an equal row in the right partition instead.
+    async fn check_partitions(&mut self, store: &StoreRef, options: &RecoveryOptions<'_>) -> Result<()> {
+        if !options.checksum || std::mem::replace(&mut self.has_checked_partitions, true) {
+            return Ok(());
+        }
+        let table = &self.definition;
+        for partition in table.partition.as_ref().map_or(&[][..], |of| &of.definitions) {
+            // The open transaction protects the snapshot from garbage collection.
+            let txn = Transaction::begin(store, TxnMode::Optimistic).await?;
+            let ids = (partition.id, partition.id);
+            if has_misplaced_row(store, table, ids, txn.start_ts(), || {
+                options.cancel.is_cancelled()
+            })
+            .await?
+            {
+                let message = format!(
+                    "partition {} of table {}.{} has a row that belongs in another partition, so later changes \
+                     may be applied to the wrong row; add CHECKSUM = FALSE to accept that",
+                    partition.name, self.database, table.name
+                );
+                return Err(Error::other(ErrorClass::User, message));
+            }
+            txn.rollback().await?;
+        }
+        Ok(())
+    }
+
     /// Moves to the definition under which the log has the rows of the commit at `commit_ts`. A definition
     /// from the same commit applies only after those rows.
     async fn advance(

@@ -17,6 +17,7 @@ mod recovery;
 mod segment;
 mod state;
 
+use ilmenite_base::json_codec;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::{StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,19 @@ pub struct ArchiveHead {
     pub until: Timestamp,
 }
 
+impl ArchiveHead {
+    fn empty(cluster: &str, since: Timestamp) -> ArchiveHead {
+        ArchiveHead {
+            cluster: cluster.to_owned(),
+            since,
+            segments_until: since,
+            until: since,
+        }
+    }
+}
+
+json_codec!(ArchiveHead);
+
 /// A handle to the archive at one backup destination.
 #[derive(Clone)]
 pub struct LogArchive {
@@ -74,24 +88,20 @@ impl LogArchive {
         document::read(&self.storage, HEAD, FORMAT, &self.cancel).await
     }
 
-    /// Returns the head of the archive of `cluster`, and creates an empty archive at `now` if there is none.
-    pub async fn open_or_create(&self, cluster: &str, now: Timestamp) -> Result<ArchiveHead> {
-        if let Some(head) = self.head().await? {
-            return (head.cluster == cluster)
-                .then_some(head)
-                .ok_or_else(other_cluster);
-        }
-        if !self.storage.list(DIRECTORY, &self.cancel).await?.is_empty() {
+    /// Returns whether the destination has any object of an archive.
+    pub async fn exists(&self) -> Result<bool> {
+        Ok(matches!(self.head().await, Ok(Some(_)))
+            || !self.storage.list(DIRECTORY, &self.cancel).await?.is_empty())
+    }
+
+    /// Creates an empty archive for `cluster` at `now`, and returns its head.
+    pub async fn create(&self, cluster: &str, now: Timestamp) -> Result<ArchiveHead> {
+        if self.exists().await? {
             return Err(Error::Refused(format!(
-                "the destination has objects under '{DIRECTORY}/', but no '{HEAD}'; choose another destination"
+                "the destination already has objects under '{DIRECTORY}/'; choose another destination"
             )));
         }
-        let head = ArchiveHead {
-            cluster: cluster.to_owned(),
-            since: now,
-            segments_until: now,
-            until: now,
-        };
+        let head = ArchiveHead::empty(cluster, now);
         let created = self
             .storage
             .create(HEAD, document::encode(&head, FORMAT)?, &self.cancel);
@@ -104,7 +114,18 @@ impl LogArchive {
         match self.head().await? {
             Some(stored) if stored == *head => return Ok(()),
             Some(stored) => check_precedes(&stored, head)?,
-            None => {}
+            // Only a lost head is replaced. A directory without the last segment may be an unmounted share.
+            None if self
+                .list_segments()
+                .await?
+                .keys()
+                .any(|name| name.until == head.segments_until) => {}
+            None => {
+                return Err(Error::Refused(format!(
+                    "the archive has disappeared from the destination ('{HEAD}' not found); bring it back, or run \
+                     STOP BACKUP LOGS and start a new one"
+                )));
+            }
         }
         Ok(self
             .storage
@@ -112,19 +133,24 @@ impl LogArchive {
             .await?)
     }
 
-    /// Fails if the destination has the archive of another cluster, or of a copy of this cluster's store.
-    pub async fn check_writer(&self, store: &StoreRef, cluster: &str) -> Result<()> {
+    /// Returns the head that this cluster has recorded for the destination's archive, if there is an archive. Fails
+    /// if it belongs to another cluster, or to a copy of this cluster's store.
+    pub async fn own_head(&self, store: &StoreRef, cluster: &str) -> Result<Option<ArchiveHead>> {
         let Some(stored) = self.head().await? else {
-            return Ok(());
+            return Ok(None);
         };
         // The state is read after the head, because it is written before it.
-        match ArchiveState::read(store).await? {
-            _ if stored.cluster != cluster => Err(other_cluster()),
-            Some(state) if state.value.head.since == stored.since => {
-                check_precedes(&stored, &state.value.head)
-            }
-            _ => Ok(()),
-        }
+        let own = ArchiveState::last_head(store, stored.since)
+            .await?
+            .unwrap_or_else(|| ArchiveHead::empty(cluster, stored.since));
+        check_precedes(
+            &stored,
+            &ArchiveHead {
+                cluster: cluster.to_owned(),
+                ..own.clone()
+            },
+        )?;
+        Ok(Some(own))
     }
 
     /// Deletes the segments that end at or before `oldest_backup`.

@@ -127,6 +127,13 @@ impl Manifest {
         self.databases.iter().flat_map(|database| &database.tables)
     }
 
+    /// Returns whether the archive that was created at `since` continues this backup.
+    pub fn is_continued_by(&self, since: Timestamp) -> bool {
+        self.log_archive
+            .as_ref()
+            .is_some_and(|link| link.archive == since)
+    }
+
     /// Returns the total stored size of the backup's runs, in bytes.
     pub fn stored_bytes(&self) -> u64 {
         self.runs.iter().map(|run| run.stored_bytes).sum()

@@ -58,7 +58,7 @@ pub(crate) async fn timestamp_of(
             now.millis().saturating_sub(seconds.saturating_mul(1000))
         }
         Some(PointInTimeSpec::Time(text)) => {
-            let parsed = Time::parse(text.as_bytes(), TimeKind::DateTime, 3, DateFlags::ZEROS).ok();
+            let parsed = Time::parse(text.as_bytes(), TimeKind::DateTime, 6, DateFlags::ZEROS).ok();
             let micros = parsed.filter(|parsed| !parsed.truncated).and_then(|parsed| {
                 let offset = parsed
                     .offset_seconds
@@ -196,8 +196,8 @@ async fn back_up(
     );
     let done = async {
         let archive = LogArchive::new(&storage, &cancel);
-        archive
-            .check_writer(&ctx.engine.store, &ctx.engine.node.cluster_id)
+        let head = archive
+            .own_head(&ctx.engine.store, &ctx.engine.node.cluster_id)
             .await?;
         let former = match &backup.former {
             None => Backups::check_free(&storage, &cancel).await.map(|()| None)?,
@@ -219,9 +219,14 @@ async fn back_up(
             request(ctx, backup, &backup.uri, BackupOperation::Backup(spec)),
         )
         .await?;
-        Ok((task, Manifest::read(&storage, None, &cancel).await?))
+        Ok((task, Manifest::read(&storage, None, &cancel).await?, head))
     };
-    let (task, manifest) = done.await.map_err(|error| failed(ctx, Transfer::Backup, error))?;
+    let (task, manifest, head) = done.await.map_err(|error| failed(ctx, Transfer::Backup, error))?;
+    if head.is_some_and(|head| !manifest.is_continued_by(head.since)) {
+        let warning = "this backup cannot start a point-in-time recovery, because the binary log was not being \
+                       archived to its destination; see SHOW BACKUP LOGS STATUS";
+        ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);
+    }
     summary(ctx, storage.redacted_uri(), &manifest, &task)?
         .send(sink)
         .await

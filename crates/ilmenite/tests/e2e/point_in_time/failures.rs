@@ -41,7 +41,10 @@ async fn times_after_a_gap_are_refused_until_the_next_backup() {
         let before = insert(&mut conn, 2).await;
         run(&mut conn, &start).await;
         match cause {
-            "reset" => run(&mut conn, "RESET BINARY LOGS AND GTIDS").await,
+            "reset" => {
+                run(&mut conn, "RESET BINARY LOGS AND GTIDS").await;
+                assert!(rows(&mut conn, "SHOW WARNINGS").await[0][2].contains("new backup"));
+            }
             "stop" => run(&mut conn, "STOP BACKUP LOGS").await,
             _ => {
                 for args in [&[][..], &["--log-bin"]] {
@@ -75,15 +78,28 @@ async fn times_after_a_gap_are_refused_until_the_next_backup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_and_corrupt_objects_are_detected() {
-    let (_server, mut conn, destination) = archiving_server().await;
+    let (server, mut conn, destination) = archiving_server().await;
     insert(&mut conn, 2).await;
     run(&mut conn, &format!("BACKUP LOGS TO {}", destination.uri)).await;
     insert(&mut conn, 3).await;
     run(&mut conn, "STOP BACKUP LOGS").await;
+    // A round that the owner has begun could still write the head.
+    drop(server);
+    let server = Server::start().await;
+    let mut conn = server.connect().await;
     let (last, restore) = (
         destination.record_files().pop().unwrap(),
         destination.restore_sql("END"),
     );
+    let head = destination.dir.path().join("binlog/head");
+    let intact = fs::read(&head).unwrap();
+    fs::write(&head, "").unwrap();
+    assert_eq!(destination.values_at(&mut conn, "END").await, "1,2,3");
+    fs::remove_file(&head).unwrap();
+    run(&mut conn, &restore).await;
+    assert!(rows(&mut conn, "SHOW WARNINGS").await[0][2].contains("binlog/head"));
+    run(&mut conn, "DROP TABLE restored").await;
+    fs::write(&head, intact).unwrap();
     let mut bytes = fs::read(&last).unwrap();
     bytes[20] ^= 1;
     fs::write(&last, bytes).unwrap();
@@ -111,7 +127,6 @@ async fn an_outage_of_the_destination_blocks_purges_and_leaves_no_gap() {
     );
     server.kill();
     fs::rename(&archive, &moved).unwrap();
-    fs::write(&archive, "not a directory").unwrap();
     server.restart().await;
     let mut conn = server.connect().await;
     run_all(
@@ -129,7 +144,6 @@ async fn an_outage_of_the_destination_blocks_purges_and_leaves_no_gap() {
     assert_refused(&mut conn, purge, "before it is archived").await;
     assert_eq!(status(&mut conn).await["State"], "Failing");
     server.kill();
-    fs::remove_file(&archive).unwrap();
     fs::rename(&moved, &archive).unwrap();
     server.restart().await;
     let mut conn = server.connect().await;
@@ -162,6 +176,10 @@ async fn neither_another_cluster_nor_a_copy_of_the_store_writes_to_the_destinati
     copy.restart().await;
     let mut on_copy = copy.connect().await;
     insert(&mut on_copy, 99).await;
+    for sql in [&start, &backup] {
+        assert_refused(&mut on_copy, sql, "ahead of this cluster").await;
+    }
+    run(&mut on_copy, "STOP BACKUP LOGS").await;
     for sql in [&start, &backup] {
         assert_refused(&mut on_copy, sql, "ahead of this cluster").await;
     }

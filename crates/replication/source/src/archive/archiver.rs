@@ -107,6 +107,7 @@ impl Archiver<'_> {
     async fn extend(&mut self, feed: &mut MetadataFeed, target: Timestamp) -> Result<()> {
         let commits = LoggedCommits::find(self.log, self.head().until, target).await?;
         let metadata = feed.read_until(commits.until).await?;
+        self.check_destination().await?;
         let mut segment = self.archive.begin_segment(self.head(), metadata.until);
         if let Err(error) = self.fill(&mut segment, commits, metadata).await {
             segment.discard().await;
@@ -164,6 +165,7 @@ impl Archiver<'_> {
     }
 
     async fn advance(&mut self, head: ArchiveHead) -> Result<()> {
+        self.check_destination().await?;
         let log = self.log.info().since;
         self.owner
             .replace(&mut self.state, |state| {
@@ -173,6 +175,12 @@ impl Archiver<'_> {
             .await?;
         self.publish().await?;
         self.hold(self.head().until).await
+    }
+
+    /// Fails unless the destination still has this cluster's archive, so that no segment is committed that was
+    /// written elsewhere. The current head has been published before.
+    async fn check_destination(&self) -> Result<()> {
+        self.archive.publish(self.head()).await.map_err(archive_error)
     }
 
     async fn publish(&self) -> Result<()> {

@@ -25,17 +25,25 @@ impl BinaryLog {
     /// can start a recovery.
     pub async fn start_archive(&self, archive: &LogArchive, uri: &str, cluster: &str) -> Result<()> {
         let store = self.store();
-        if let Some(state) = read_state(store).await? {
+        let running = read_state(store).await?;
+        if let Some(state) = &running {
             state
                 .value
                 .check_destination(archive.destination())
                 .map_err(archive_error)?;
         }
-        let head = archive.open_or_create(cluster, store.timestamp().await?).await;
+        let own = archive.own_head(store, cluster).await.map_err(archive_error)?;
+        let head = match own.or(running.map(|state| state.value.head)) {
+            Some(head) => head,
+            None => archive
+                .create(cluster, store.timestamp().await?)
+                .await
+                .map_err(archive_error)?,
+        };
         let state = ArchiveState {
             uri: uri.to_owned(),
             destination: archive.destination().to_owned(),
-            head: head.map_err(archive_error)?,
+            head,
             log: self.info().since,
             interruption: Some("BACKUP LOGS was not in effect".into()),
             error: None,
@@ -66,15 +74,11 @@ impl BinaryLog {
                 .map(|error| error.message),
             None => Some("the binary log is off".into()),
         };
-        let last = ArchiveState::delete(store, catalog.commit_options()?)
+        ArchiveState::delete(store, catalog.commit_options()?)
             .await
             .map_err(archive_error)?;
         if let Some(log) = log {
             log.request(ARCHIVE_REQUEST).await?;
-        }
-        // The owner may still be publishing this head, and the next BACKUP LOGS must not start from an older one.
-        if let Some(last) = last.filter(|_| failure.is_none()) {
-            open(&last)?.publish(&last.head).await.map_err(archive_error)?;
         }
         Ok(failure.map(|reason| format!("the latest commits were not archived: {reason}")))
     }
@@ -107,6 +111,21 @@ impl BinaryLog {
             sleep(POLL).await;
         }
         Ok(())
+    }
+
+    /// Gives the archive a short time to reach the commits so far, because a reset deletes them. Returns whether
+    /// the log is being archived.
+    pub async fn archive_before_reset(&self) -> Result<bool> {
+        if read_state(self.store()).await?.is_none() {
+            return Ok(false);
+        }
+        // A failure only lengthens the gap, and a reset must also repair a log that is stuck.
+        let _ = timeout(
+            FAILING_TIMEOUT,
+            self.wait_for_archive(self.store().timestamp().await?),
+        )
+        .await;
+        Ok(true)
     }
 
     /// Returns the time up to which the archive does not need the log's files.

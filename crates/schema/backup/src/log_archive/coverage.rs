@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ilmenite_base::ErrorClass;
 use ilmenite_store::Timestamp;
 
 use super::segment::{GAP, MANIFEST_PREFIX, SegmentName, parse_path};
@@ -13,6 +14,8 @@ use crate::scope::BackupScope;
 /// The contents of a destination.
 pub struct Coverage {
     pub head: ArchiveHead,
+    /// The descriptions of the damaged objects that a recovery can do without.
+    pub damage: Vec<String>,
     /// For each backup that the archive continues, the times that it can be rolled forward to. The oldest
     /// backup comes first.
     pub ranges: Vec<RestorableRange>,
@@ -40,7 +43,7 @@ struct Gap {
 
 /// The objects of one segment in a listing.
 #[derive(Default)]
-struct ListedSegment {
+pub(super) struct ListedSegment {
     /// The size of the data objects according to the name of the manifest, if there is one.
     expected_bytes: Option<u64>,
     data_bytes: u64,
@@ -55,9 +58,27 @@ impl LogArchive {
                 "archived binary log at this location ('{HEAD}' not found)"
             ))
         };
-        let head = self.head().await?.ok_or_else(missing)?;
+        let mut head_error = None;
+        let (head, damage) = match self.head().await.and_then(|head| head.ok_or_else(missing)) {
+            Ok(head) => (head, Vec::new()),
+            Err(error) if error.class() == ErrorClass::Transient || matches!(error, Error::Newer { .. }) => {
+                return Err(error);
+            }
+            Err(error) => {
+                let head = self.infer_head().await.ok_or_else(|| error.clone())?;
+                head_error = Some(error);
+                let end = time_text(head.until);
+                (
+                    head,
+                    vec![format!(
+                        "'{HEAD}' is missing or damaged, so any commits after {end} are unknown"
+                    )],
+                )
+            }
+        };
         let mut coverage = Coverage {
             head,
+            damage,
             ranges: Vec::new(),
             newest_backup: Timestamp::ZERO,
             segments: Vec::new(),
@@ -66,8 +87,9 @@ impl LogArchive {
         let gaps = self.follow_chain(&mut coverage).await?;
         for path in Manifest::paths(&self.storage, &self.cancel).await? {
             let manifest = match Manifest::read_object(&self.storage, &path, &self.cancel).await {
-                Err(error @ (Error::Missing | Error::Damaged(_))) => {
-                    tracing::warn!(%error, path, "skipping a backup that cannot start a point-in-time recovery");
+                Err(Error::Missing) => continue,
+                Err(error @ Error::Damaged(_)) => {
+                    coverage.damage.push(format!("skipped a {error}"));
                     continue;
                 }
                 manifest => manifest?,
@@ -93,7 +115,23 @@ impl LogArchive {
                 });
             }
         }
-        Ok(coverage)
+        // If no backup is readable either, the likely cause is a wrong encryption key.
+        match head_error {
+            Some(error) if coverage.ranges.is_empty() => Err(error),
+            _ => Ok(coverage),
+        }
+    }
+
+    /// Derives a lost head from the last finished segment.
+    async fn infer_head(&self) -> Option<ArchiveHead> {
+        let mut segments = self.list_segments().await.ok()?.into_iter();
+        let (last, _) = segments.rfind(|(_, listed)| listed.is_gap || listed.expected_bytes.is_some())?;
+        Some(ArchiveHead {
+            cluster: String::new(),
+            since: last.archive,
+            segments_until: last.until,
+            until: last.until,
+        })
     }
 
     /// Follows the chain backwards from the head. Adds the segments to `coverage`, and returns the gaps,
@@ -107,7 +145,7 @@ impl LogArchive {
         };
         for (name, listed) in self.list_segments().await?.into_iter().rev() {
             let is_complete = listed.is_gap || listed.expected_bytes == Some(listed.data_bytes);
-            if name.until > end || !is_complete {
+            if name.until > end || name.archive != coverage.head.since || !is_complete {
                 continue;
             }
             if name.until < end {
@@ -134,7 +172,7 @@ impl LogArchive {
         Ok(gaps)
     }
 
-    async fn list_segments(&self) -> Result<BTreeMap<SegmentName, ListedSegment>> {
+    pub(super) async fn list_segments(&self) -> Result<BTreeMap<SegmentName, ListedSegment>> {
         let mut segments = BTreeMap::<SegmentName, ListedSegment>::new();
         for entry in self.storage.list(DIRECTORY, &self.cancel).await? {
             let Some((name, object)) = parse_path(&entry.path) else {
@@ -155,6 +193,21 @@ impl Coverage {
     /// Returns the longest range that reaches the end of the archive.
     pub fn current_range(&self) -> Option<&RestorableRange> {
         self.ranges.iter().find(|range| range.gap.is_none())
+    }
+
+    /// Describes everything that limits a recovery: the newest gap, damaged objects, and partial backups.
+    pub fn limitations(&self) -> String {
+        let mut notes = Vec::from_iter(self.last_gap().map(str::to_owned));
+        notes.extend_from_slice(&self.damage);
+        match self.current_range().map(|range| &range.scope) {
+            Some(BackupScope::Everything) => {}
+            Some(scope) => notes.push(format!("the range starts with a backup of only {scope}")),
+            None if notes.is_empty() => {
+                notes.push("the destination has no backup that was taken after BACKUP LOGS".into())
+            }
+            None => {}
+        }
+        notes.join("; ")
     }
 
     /// Describes the newest gap that follows a backup.

@@ -122,7 +122,8 @@ impl LogArchive {
         until: Option<Timestamp>,
         scope: &BackupScope,
     ) -> Result<(Manifest, RecoveryPlan)> {
-        let (coverage, mut warnings) = (self.coverage().await?, Vec::new());
+        let coverage = self.coverage().await?;
+        let mut warnings = coverage.damage.clone();
         let ends = coverage.ranges.iter().filter(|range| range.scope.covers(scope));
         let end = ends.map(|range| range.until).fold(coverage.head.until, Ord::max);
         if until.is_none() && coverage.newest_backup > end {

@@ -1,6 +1,6 @@
 //! Defines and writes the segments of the archive.
 //!
-//! A segment is the directory `binlog/UNTIL-AFTER-ATTEMPT`, with these objects:
+//! A segment is the directory `binlog/UNTIL-AFTER-ARCHIVE-ATTEMPT`, with these objects:
 //!
 //! | Object | Contents |
 //! |---|---|
@@ -59,23 +59,26 @@ pub enum DefinitionChange {
 pub(super) struct SegmentName {
     pub until: Timestamp,
     pub after: Timestamp,
+    /// The `ArchiveHead::since` of the archive, from which a lost head can be derived.
+    pub archive: Timestamp,
     /// A random id, which keeps a former DDL owner from overwriting its successor's objects.
     attempt: String,
 }
 
 impl SegmentName {
-    fn new(after: Timestamp, until: Timestamp) -> SegmentName {
+    fn new(head: &ArchiveHead, after: Timestamp, until: Timestamp) -> SegmentName {
         SegmentName {
             until,
             after,
+            archive: head.since,
             attempt: rng::hex_id(),
         }
     }
 
     pub(super) fn path(&self, object: &str) -> String {
         format!(
-            "{DIRECTORY}/{:020}-{:020}-{}/{object}",
-            self.until.0, self.after.0, self.attempt
+            "{DIRECTORY}/{:020}-{:020}-{}-{}/{object}",
+            self.until.0, self.after.0, self.archive.0, self.attempt
         )
     }
 }
@@ -87,6 +90,7 @@ pub(super) fn parse_path(path: &str) -> Option<(SegmentName, &str)> {
     let name = SegmentName {
         until: Timestamp(parts.next()?.parse().ok()?),
         after: Timestamp(parts.next()?.parse().ok()?),
+        archive: Timestamp(parts.next()?.parse().ok()?),
         attempt: parts.next()?.to_owned(),
     };
     Some((name, object))
@@ -95,7 +99,7 @@ pub(super) fn parse_path(path: &str) -> Option<(SegmentName, &str)> {
 impl LogArchive {
     /// Starts the segment that extends the archive from `head` to `until`.
     pub fn begin_segment(&self, head: &ArchiveHead, until: Timestamp) -> SegmentWriter {
-        let name = SegmentName::new(head.segments_until, until);
+        let name = SegmentName::new(head, head.segments_until, until);
         SegmentWriter {
             archive: self.clone(),
             head: ArchiveHead {
@@ -113,11 +117,11 @@ impl LogArchive {
     /// Records that the changes between `head` and `until` are not archived, and returns the new head.
     pub async fn write_gap(&self, head: &ArchiveHead, until: Timestamp, reason: &str) -> Result<ArchiveHead> {
         if head.segments_until < head.until {
-            let idle = SegmentName::new(head.segments_until, head.until);
+            let idle = SegmentName::new(head, head.segments_until, head.until);
             self.put(&idle.path(&format!("{MANIFEST_PREFIX}0")), &Segment::default())
                 .await?;
         }
-        self.put(&SegmentName::new(head.until, until).path(GAP), &reason)
+        self.put(&SegmentName::new(head, head.until, until).path(GAP), &reason)
             .await?;
         Ok(ArchiveHead {
             segments_until: until,

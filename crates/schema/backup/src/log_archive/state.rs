@@ -57,20 +57,27 @@ impl ArchiveState {
         .await
     }
 
-    /// Deletes the state, and returns its last value.
-    pub async fn delete(store: &StoreRef, options: CommitOptions) -> Result<Option<ArchiveState>> {
+    /// Deletes the state. Its head is retained, because it proves that this store may continue the archive.
+    pub async fn delete(store: &StoreRef, options: CommitOptions) -> Result<()> {
         run_txn(store, options, |txn| {
             Box::pin(async move {
-                let last = txn
-                    .get(KEY)
-                    .await?
-                    .map(|raw| rows::decode(KEY, &raw))
-                    .transpose()?;
-                txn.delete(KEY, Check::Unchanged)?;
-                Ok::<_, Error>(last)
+                if let Some(raw) = txn.get(KEY).await? {
+                    let head = rows::decode::<ArchiveState>(KEY, &raw)?.head;
+                    txn.put(stopped_key(head.since), rows::encode(&head)?, Check::None)?;
+                    txn.delete(KEY, Check::Unchanged)?;
+                }
+                Ok::<_, Error>(())
             })
         })
         .await
+    }
+
+    /// Returns the last head that this store has recorded for the archive that was created at `since`.
+    pub(super) async fn last_head(store: &StoreRef, since: Timestamp) -> Result<Option<ArchiveHead>> {
+        match ArchiveState::read(store).await? {
+            Some(state) if state.value.head.since == since => Ok(Some(state.value.head)),
+            _ => Ok(rows::read(store, stopped_key(since)).await?.map(|row| row.value)),
+        }
     }
 
     /// Fails unless `destination` is the location of this archive.
@@ -92,6 +99,10 @@ impl ArchiveState {
     pub fn open(&self, cancel: &CancellationToken) -> Result<LogArchive> {
         Ok(LogArchive::new(&ObjectStorage::from_uri(&self.uri)?, cancel))
     }
+}
+
+fn stopped_key(since: Timestamp) -> Bytes {
+    format!("i/binlog/stopped_archive/{since}").into()
 }
 
 /// The part of a manifest that makes the backup a starting point for an archive.

@@ -58,7 +58,7 @@ async fn start(ctx: &SessionContext, uri: &str) -> Result<Option<String>> {
 }
 
 /// Lists the times to which each backup at a destination can be rolled forward.
-async fn ranges(ctx: &SessionContext, uri: &str) -> Result<RowSet> {
+async fn ranges(ctx: &mut SessionContext, uri: &str) -> Result<RowSet> {
     ctx.check(Privilege::BackupAdmin, "", "")
         .or_else(|_| ctx.check(Privilege::RestoreAdmin, "", ""))?;
     let storage = open_storage(ctx, uri, StorageAccess::Read, Error::restore_failed).await?;
@@ -71,10 +71,11 @@ async fn ranges(ctx: &SessionContext, uri: &str) -> Result<RowSet> {
         text_column("Contents", 1024),
         text_column("Message", 1024),
     ]);
-    for range in coverage
-        .map_err(|error| failed(ctx, Transfer::Restore, error))?
-        .ranges
-    {
+    let coverage = coverage.map_err(|error| failed(ctx, Transfer::Restore, error))?;
+    for damage in coverage.damage {
+        ctx.warnings.push(WarningLevel::Warning, code::unknown, damage);
+    }
+    for range in coverage.ranges {
         shown.rows.push(vec![
             datetime(range.from, &ctx.vars.time_zone)?,
             datetime(range.last_time(), &ctx.vars.time_zone)?,

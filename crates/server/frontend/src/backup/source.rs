@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_backup::log_archive::{ArchiveHead, ArchiveState, LogArchive, RecoveryPlan, TableCopies};
+use ilmenite_backup::log_archive::{ArchiveState, LogArchive, RecoveryPlan, TableCopies};
 use ilmenite_backup::{
     BackupOperation, BackupScope, Backups, Error as BackupError, Manifest, TableIdMapping, back_up_log,
     pinned,
@@ -49,7 +49,7 @@ impl RestoreSource {
             ));
         }
         let archive = LogArchive::new(storage, cancel);
-        let Some(head) = archive.head().await.map_err(refused)? else {
+        if !archive.exists().await.map_err(refused)? {
             let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
             return match back_up_log(storage, at, scope, scratch.path(), cancel).await {
                 Ok(manifest) => Ok((manifest, RestoreSource::ShippedLog(scratch))),
@@ -61,8 +61,8 @@ impl RestoreSource {
                     _ => error,
                 })),
             };
-        };
-        let caught_up = ctx.interruptible(catch_up(ctx, &head, at)).await;
+        }
+        let caught_up = ctx.interruptible(catch_up(ctx, &archive, at)).await;
         ctx.statement.check()?;
         let (mut manifest, mut plan) = archive.plan_recovery(at, scope).await.map_err(refused)?;
         let mut warnings = std::mem::take(&mut plan.warnings);
@@ -158,7 +158,11 @@ impl RestoreSource {
 }
 
 /// If this cluster writes the archive, waits until the archive reaches `until` or the current time.
-async fn catch_up(ctx: &SessionContext, head: &ArchiveHead, until: Option<Timestamp>) -> Result<()> {
+async fn catch_up(ctx: &SessionContext, archive: &LogArchive, until: Option<Timestamp>) -> Result<()> {
+    // Planning the recovery reports a head that cannot be read.
+    let Ok(Some(head)) = archive.head().await else {
+        return Ok(());
+    };
     let store = &ctx.engine.store;
     let target = store.timestamp().await?.min(until.unwrap_or(Timestamp::MAX));
     let state = ArchiveState::read(store).await.map_err(archive_error)?;

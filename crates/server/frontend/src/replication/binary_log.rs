@@ -1,6 +1,6 @@
 //! The statements that read or manage this server's binary log.
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::value::to_time;
 use ilmenite_infoschema::show::apply_filter;
@@ -54,10 +54,16 @@ pub(crate) async fn reset(ctx: &mut SessionContext, first_file: Option<u32>) -> 
     ctx.check(Privilege::Reload, "", "")?;
     ctx.txn.commit().await?;
     Channel::new(&ctx.engine).reset_gtids().await?;
-    match BinaryLog::of(&ctx.engine.catalog) {
-        Some(log) => ctx.interruptible(log.reset(first_file)).await,
-        None => Ok(()),
+    let Some(log) = BinaryLog::of(&ctx.engine.catalog) else {
+        return Ok(());
+    };
+    let is_archived = ctx.interruptible(log.archive_before_reset()).await?;
+    ctx.interruptible(log.reset(first_file)).await?;
+    if is_archived {
+        let warning = "the archived binary log now has a gap, so point-in-time recovery needs a new backup";
+        ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);
     }
+    Ok(())
 }
 
 /// Returns whether `SET sql_log_bin = 0` takes effect. The log has every commit, so the assignment is refused

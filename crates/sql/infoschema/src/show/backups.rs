@@ -88,16 +88,11 @@ async fn binary_log_row(ctx: &SessionContext) -> Result<Option<Vec<Datum>>> {
     let (status, message) = match (&state.error, &coverage) {
         _ if is_off => (
             "Failing",
-            "the binary log is off; start the SQL nodes with --log-bin",
+            "the binary log is off; start the SQL nodes with --log-bin".to_owned(),
         ),
-        (Some(error), _) | (_, Err(error)) => ("Failing", error.as_str()),
-        (_, Ok(coverage)) if range.is_some() => ("Shipping", coverage.last_gap().unwrap_or_default()),
-        (_, Ok(coverage)) => (
-            "Needs backup",
-            coverage
-                .last_gap()
-                .unwrap_or("the destination has no backup that was taken after BACKUP LOGS"),
-        ),
+        (Some(error), _) | (_, Err(error)) => ("Failing", error.clone()),
+        (_, Ok(coverage)) if range.is_some() => ("Shipping", coverage.limitations()),
+        (_, Ok(coverage)) => ("Needs backup", coverage.limitations()),
     };
     let until = coverage.as_ref().map_or(state.head.until, |coverage| {
         coverage.head.until.min(state.head.until)
