@@ -88,8 +88,8 @@ async fn a_table_is_selected_by_its_name_at_the_target_time_and_needs_starting_r
     assert_refused(&mut conn, &other, "no backup of DATABASE other").await;
     assert_refused(
         &mut conn,
-        &destination.restore_sql("TIMESTAMP '2999-01-01 00:00:00'"),
-        "ends at",
+        &destination.restore_sql("TIMESTAMP '2999-01-01 00:00:00.9607'"),
+        ".960 UTC",
     )
     .await;
 }
@@ -173,4 +173,36 @@ async fn credentials_are_renewed_without_a_gap_and_never_shown() {
     );
     // The last word of the secret is the same with and without URI escapes.
     assert!(!output.contains(SECRET.rsplit('=').next().unwrap()), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_to_a_table_with_a_misplaced_row_are_refused() {
+    let (_server, mut conn, destination) = archiving_server().await;
+    run_all(
+        &mut conn,
+        "ALTER TABLE t PARTITION BY HASH (a) PARTITIONS 2; CREATE TABLE x (a INT); INSERT INTO x VALUES (1);
+         ALTER TABLE t EXCHANGE PARTITION p0 WITH TABLE x WITHOUT VALIDATION",
+    )
+    .await;
+    assert_eq!(destination.values_at(&mut conn, "END").await, "1,1");
+    run(&mut conn, "DELETE FROM t PARTITION (p0)").await;
+    assert_refused(
+        &mut conn,
+        &destination.restore_sql("END"),
+        "belongs in another partition",
+    )
+    .await;
+    assert_eq!(
+        destination.values_at(&mut conn, "END CHECKSUM = FALSE").await,
+        "1"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_with_a_named_check_is_restored_next_to_its_original() {
+    let (_server, mut conn, destination) = archiving_server().await;
+    run(&mut conn, "ALTER TABLE t ADD CONSTRAINT positive CHECK (a > 0)").await;
+    run(&mut conn, &destination.restore_sql("END")).await;
+    assert!(rows(&mut conn, "SHOW WARNINGS").await[0][2].contains("renamed"));
+    assert_refused(&mut conn, "INSERT INTO restored VALUES (0)", "restored_chk_1").await;
 }

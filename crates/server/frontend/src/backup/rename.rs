@@ -76,36 +76,89 @@ pub(super) fn mentions_database(text: &str, database: &Name) -> bool {
     text.contains(&format!("{}.", database.lower))
 }
 
-/// Gives a generated name to each restored foreign key whose name an existing table already uses. Foreign key
-/// names must be unique within a database.
+/// A kind of constraint whose names must be unique within a database.
+struct ConstraintKind {
+    description: &'static str,
+    /// The part of a generated name between the table's name and the number.
+    infix: &'static str,
+    names: fn(&TableInfo) -> Vec<String>,
+    names_mut: fn(&mut TableInfo) -> Vec<&mut Name>,
+}
+
+const FOREIGN_KEYS: ConstraintKind = ConstraintKind {
+    description: "foreign key",
+    infix: "ibfk",
+    names: |table| {
+        table
+            .foreign_keys
+            .own
+            .iter()
+            .map(|key| key.name.lower.clone())
+            .collect()
+    },
+    names_mut: |table| {
+        table
+            .foreign_keys
+            .own
+            .iter_mut()
+            .map(|key| &mut key.name)
+            .collect()
+    },
+};
+
+const CHECKS: ConstraintKind = ConstraintKind {
+    description: "CHECK constraint",
+    infix: "chk",
+    names: |table| {
+        table
+            .checks
+            .list
+            .iter()
+            .map(|check| check.name.lower.clone())
+            .collect()
+    },
+    names_mut: |table| {
+        table
+            .checks
+            .list
+            .iter_mut()
+            .map(|check| &mut check.name)
+            .collect()
+    },
+};
+
+/// Gives a generated name to each restored constraint whose name an existing table already uses. The names of
+/// CHECK constraints must be unique only while the binary log is on.
 pub(super) fn free_constraint_names(ctx: &mut SessionContext, manifest: &mut Manifest) {
+    free_names(ctx, manifest, &FOREIGN_KEYS);
+    if ctx.engine.catalog.view().binary_log().is_some() {
+        free_names(ctx, manifest, &CHECKS);
+    }
+}
+
+fn free_names(ctx: &mut SessionContext, manifest: &mut Manifest, kind: &ConstraintKind) {
     let view = ctx.engine.catalog.view();
     for database in &mut manifest.databases {
         let Some(schema) = view.schema(&database.info.name.lower) else {
             continue;
         };
-        let names = |table: &TableInfo| -> Vec<String> {
-            table
-                .foreign_keys
-                .own
-                .iter()
-                .map(|key| key.name.lower.clone())
-                .collect()
-        };
-        let taken: BTreeSet<String> = view.tables_of(schema.id).flat_map(|table| names(table)).collect();
+        let taken: BTreeSet<String> = view
+            .tables_of(schema.id)
+            .flat_map(|table| (kind.names)(table))
+            .collect();
         for table in database.tables.iter_mut().map(|table| &mut table.info) {
-            let own = names(table);
-            let made = (1..).map(|number| Name::new(format!("{}_ibfk_{number}", table.name)));
+            let (own, table_name) = ((kind.names)(table), table.name.clone());
+            let made = (1..).map(|number| Name::new(format!("{table_name}_{}_{number}", kind.infix)));
             let free = made.filter(|name| !taken.contains(&name.lower) && !own.contains(&name.lower));
-            let keys = table.foreign_keys.own.iter_mut();
-            for (key, name) in keys.filter(|key| taken.contains(&key.name.lower)).zip(free) {
-                let said = format!(
-                    "foreign key {} of table {} was renamed to {name}, because its name is already used in \
+            let names = (kind.names_mut)(table).into_iter();
+            for (old, new) in names.filter(|name| taken.contains(&name.lower)).zip(free) {
+                let message = format!(
+                    "{} {old} of table {table_name} was renamed to {new}, because its name is already used in \
                      the database",
-                    key.name, table.name
+                    kind.description
                 );
-                ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
-                key.name = name;
+                ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
+                *old = new;
             }
         }
     }
