@@ -26,7 +26,15 @@ from .jobs import JobRunner
 from .model import Model
 from .process import ClusterError, Process
 from .sql import STATEMENT_SECONDS
-from .tables import IDS, JOB_TABLES, create_tables, key_prefixes, row_key
+from .tables import (
+    IDS,
+    JOB_TABLES,
+    PLAIN,
+    create_tables,
+    key_prefixes,
+    restore_clustered_key,
+    row_key,
+)
 from .writers import Writer
 
 WRITERS_PER_NODE = 2
@@ -114,6 +122,8 @@ class Nemesis:
         )
         self._report.event(f"SET {assignments}")
         self._deployment.query(f"SET {assignments}")
+        if self._rng.random() < 0.25:
+            restore_clustered_key(self._deployment, PLAIN)
         prefixes = key_prefixes(self._deployment)
         # PD refuses to split a region that already has an operator.
         with contextlib.suppress(OSError):

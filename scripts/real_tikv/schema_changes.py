@@ -42,11 +42,6 @@ def _common(table: str) -> dict[str, SchemaChange]:
             "CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci",
             "CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
         ),
-        "primary key": SchemaChange(
-            "PRIMARY KEY (`id`,`code`)",
-            "DROP PRIMARY KEY, ADD PRIMARY KEY (id, code)",
-            "DROP PRIMARY KEY, ADD PRIMARY KEY (id)",
-        ),
     }
 
 
@@ -56,6 +51,14 @@ SCHEMA_CHANGES: dict[str, dict[str, list[SchemaChange]]] = {
         **{name: [change] for name, change in _common(PLAIN).items()},
         "unique index": [SchemaChange("`by_code`", "ADD UNIQUE by_code (code)", "DROP INDEX by_code")],
         "fulltext index": [SchemaChange("FULLTEXT", "ADD FULLTEXT words (note)", "DROP INDEX words")],
+        # The clustered primary key of a partitioned table cannot be changed (error 8200).
+        "primary key": [
+            SchemaChange(
+                "PRIMARY KEY (`id`,`code`)",
+                "DROP PRIMARY KEY, ADD PRIMARY KEY (id, code)",
+                "DROP PRIMARY KEY, ADD PRIMARY KEY (id)",
+            )
+        ],
         "foreign key": [
             SchemaChange(
                 "FOREIGN KEY",

@@ -30,6 +30,20 @@ def create_tables(deployment: Deployment) -> None:
     deployment.query(f"INSERT IGNORE INTO {PARENT} VALUES {', '.join(f'({row_id})' for row_id in IDS)}")
 
 
+def restore_clustered_key(deployment: Deployment, table: str) -> None:
+    """Replaces an idle table with a copy, if a change of its primary key has left it nonclustered."""
+    if "NONCLUSTERED" not in show_definition(deployment, table):
+        return
+    deployment.report.event(f"recreating {table}")
+    try:
+        deployment.query(definition("shop.new"))
+        deployment.query(f"REPLACE INTO shop.new SELECT {COLUMN_LIST} FROM {table}")
+        with deployment.session() as session:
+            session.execute(f"RENAME TABLE {table} TO shop.old, shop.new TO {table}")
+    finally:
+        deployment.query("DROP TABLE IF EXISTS shop.old, shop.new")
+
+
 def read_rows(deployment: Deployment, table: str, source: str | None = None) -> dict[Key, Row]:
     """Returns rows under the keys of `table`. `source` replaces the table's name in the `FROM` clause."""
     result = deployment.query(f"SELECT {COLUMN_LIST} FROM {source or table}")
