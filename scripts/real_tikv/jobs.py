@@ -23,7 +23,7 @@ from .sql import STATEMENT_SECONDS, Rows, SqlError, result_error
 from .tables import COLUMN_LIST, IDS, PLAIN, show_definition
 from .writers import upsert
 
-PAUSE_SECONDS = 10
+PAUSE_SECONDS = 15
 
 
 class JobRunner:

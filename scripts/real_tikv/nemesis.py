@@ -38,7 +38,7 @@ from .tables import (
 from .writers import Writer
 
 WRITERS_PER_NODE = 2
-ROUNDS_PER_LARGE_TRANSACTION = 5
+ROUNDS_PER_LARGE_TRANSACTION = 4
 # The durations range from less than a Raft election to more than a node's lease.
 OVERLAP_SECONDS = [3, 8, 14, 20, 30, 55]
 MAX_CONSECUTIVE_ABORTED_ROUNDS = 3
@@ -63,6 +63,7 @@ class Nemesis:
         self._model = Model(self._report)
         self._checker = Checker(deployment, self._model)
         self._runners = [JobRunner(deployment, self._model, table, self._new_rng()) for table in JOB_TABLES]
+        self._burst = threading.Event()
         self._threads: list[threading.Thread] = []
 
     def run(self, minutes: float) -> None:
@@ -90,13 +91,11 @@ class Nemesis:
         stop = threading.Event()
         try:
             for node in self._deployment.nodes * WRITERS_PER_NODE:
-                self._spawn(functools.partial(self._writer(node).run, stop))
+                self._spawn(functools.partial(self._writer(node).run, stop, self._burst))
             time.sleep(2)
             for runner in self._runners:
                 self._spawn(functools.partial(runner.run, stop))
-            if is_large:
-                self._spawn(self._writer(self._rng.choice(self._deployment.nodes)).run_large_transaction)
-            self._inject(kinds, faults)
+            self._inject(kinds, faults, self._rng.choice(faults) if is_large else None)
             for fault in faults:
                 fault.recover()
             self._deployment.wait_until_healthy()
@@ -132,14 +131,21 @@ class Nemesis:
             )
         return prefixes
 
-    def _inject(self, kinds: tuple[str, str], faults: list[Fault]) -> None:
+    def _inject(self, kinds: tuple[str, str], faults: list[Fault], during_large: Fault | None) -> None:
+        """Begins and ends the faults. A large transaction starts just before the fault `during_large`."""
         active: dict[Fault, str] = {}
         # The longer delays let the second fault hit a job that started after the first fault's failover.
         delays = [self._rng.choice([0, 3, 15, 22]), self._rng.choice(OVERLAP_SECONDS)]
         try:
             for kind, fault, delay in zip(kinds, faults, delays, strict=True):
                 self._wake_runners()
-                time.sleep(self._rng.uniform(0.2, 3))
+                time.sleep(self._rng.uniform(0, 1.5))
+                if fault is during_large:
+                    self._spawn(self._writer(self._rng.choice(self._deployment.nodes)).run_large_transaction)
+                # A burst of writes makes it likely that the fault interrupts a commit.
+                self._burst.set()
+                time.sleep(self._rng.uniform(0.2, 1.5))
+                self._burst.clear()
                 self._deployment.restart_crashed()
                 active[fault] = f"{kind} {fault.target.name}" if fault.target else kind
                 self._report.faults.append(kind)

@@ -12,7 +12,7 @@ from .report import Report
 from .sql import Session, SqlError
 from .tables import BULK, BULK_IDS, COLUMN_LIST, IDS, JOB_TABLES, TABLES
 
-MEAN_PAUSE_SECONDS = 0.8
+MEAN_PAUSE_SECONDS = 1.2
 # This size exceeds the threshold at which a node spills a transaction.
 LARGE_TRANSACTION_BYTES = NODE_MEMORY_BYTES // 56
 
@@ -54,10 +54,12 @@ class Writer:
             changes = [upsert(self._model, key, None, self._rng) for key in rows]
             self._commit(changes, insert_statement(table, changes))
 
-    def run(self, stop: threading.Event) -> None:
+    def run(self, stop: threading.Event, burst: threading.Event) -> None:
+        """Runs transactions until `stop` is set. There are no pauses while `burst` is set."""
         actions: list[Callable[[], None]] = [self._autocommit, self._transfer, self._lock, self._read_total]
         with self._session:
-            while not stop.wait(self._rng.uniform(0, 2 * MEAN_PAUSE_SECONDS)):
+            while not stop.wait(0.01):
+                burst.wait(self._rng.uniform(0, 2 * MEAN_PAUSE_SECONDS))
                 # The session has already reported the error.
                 with contextlib.suppress(SqlError):
                     self._session.execute("SET innodb_lock_wait_timeout = 20")
