@@ -6,6 +6,7 @@ import shutil
 import sys
 import time
 import urllib.request
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from .process import ClusterError, Process, free_port, wait_until
 
 REGION_BYTES = 8 << 20
 CACHE_BYTES = 256 << 20
-PREWRITTEN_KEYS = re.compile(rb'tikv_scheduler_kv_command_key_write_sum\{type="prewrite"\} (\d+)')
+WRITTEN_KEYS = re.compile(r'tikv_scheduler_kv_command_key_write_sum\{type="(\w+)"\} (\d+)')
 CONFIGURATION = """\
 # By default the limit follows from the block cache, and a store with a small cache rejects Raft messages.
 memory-usage-limit = "{memory}MiB"
@@ -96,15 +97,17 @@ class Cluster:
     def is_ready(self) -> bool:
         return all(store.is_listening() for store in self.stores) and self.api.is_replicated()
 
-    def prewritten_keys(self) -> int:
-        """Returns the number of keys that the running stores have prewritten since they started."""
+    def written_keys(self) -> Counter[str]:
+        """Returns the number of keys that the running stores have written, by command, such as `prewrite`."""
         without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        total = 0
+        total: Counter[str] = Counter()
         for store in filter(Process.is_listening, self.stores):
             with without_proxy.open(
                 f"http://{HOST}:{self._status_ports[store]}/metrics", timeout=60
             ) as metrics:
-                total += sum(map(int, PREWRITTEN_KEYS.findall(metrics.read())))
+                total.update(
+                    {command: int(keys) for command, keys in WRITTEN_KEYS.findall(metrics.read().decode())}
+                )
         return total
 
     def serve(self) -> None:

@@ -7,6 +7,7 @@ import contextlib
 import itertools
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -24,6 +25,9 @@ ABSENCE_SECONDS = 65
 FREEZE_SECONDS = 30
 # A job that writes nothing for this long is waiting for the missing store.
 STALL_SECONDS = 120
+# This number exceeds the keys of one-phase transactions, which have a prewrite but no commit.
+MIN_LOCKED_KEYS = 1_000
+CLIENTS = 4
 ADD_INDEX = "ADD INDEX by_note (note)"
 
 
@@ -35,7 +39,7 @@ class Scenario:
         self._report = deployment.report
         self._rows = [Row(number, number, number % 100, 0, f"note {number:08}") for number in range(rows)]
         self._stopped_store: Process | None = None
-        self._prewritten_keys = 0
+        self._keys_before_attempt: Counter[str] = Counter()
         deployment.start(nodes)
         deployment.query("SET GLOBAL tidb_enable_auto_analyze = OFF")
         deployment.query("CREATE DATABASE IF NOT EXISTS shop")
@@ -51,32 +55,48 @@ class Scenario:
         self._report.faults.append("kill-store")
         # This query waits for the election of any leader that the store had.
         self._deployment.query(f"SELECT COUNT(*) FROM {PLAIN}")
-        self._prewritten_keys = self._deployment.cluster.prewritten_keys()
+        self._keys_before_attempt = self._deployment.cluster.written_keys()
         with self._deployment.session() as session:
             session.execute("SET ilmenite_ddl_async = ON")
             session.execute(f"ALTER TABLE {PLAIN} {clause}")
 
-    def kill_during_ingest(self, node: Process, share: float) -> None:
+    def kill_during_ingest(self, node: Process, share: float, *, with_locks: bool = False) -> None:
         """Kills a node when the job's current attempt has written this share of the rows.
 
         The progress comes from TiKV's metrics, because a job reports its rows before it has written them.
         """
-        target = self._prewritten_keys + share * ROWS
-        cluster = self._deployment.cluster
         try:
             wait_until(
-                lambda: cluster.prewritten_keys() >= target, "the ingest", STALL_SECONDS, interval=0.05
+                lambda: self._written_keys()["prewrite"] >= share * ROWS,
+                "the ingest",
+                STALL_SECONDS,
+                interval=0.05,
             )
+            if with_locks:
+                wait_until(lambda: self._freeze_with_locks(node), "the ingest's locks", 60, interval=0.05)
         except ClusterError:
             if not (jobs := self._deployment.unfinished_jobs()):
                 raise ClusterError("the job ended before the node could be killed") from None
             self._report.event(f"the job is waiting: {jobs}", show=True)
         node.kill()
         self._report.faults.append("kill-node")
-        self._report.event(f"killed {node.name}")
+        self._report.event(f"killed {node.name} after {dict(self._written_keys())}")
+
+    def _written_keys(self) -> Counter[str]:
+        return self._deployment.cluster.written_keys() - self._keys_before_attempt
+
+    def _freeze_with_locks(self, node: Process) -> bool:
+        """Freezes the node, and thaws it again unless a batch stays locked after its requests have ended."""
+        node.freeze()
+        time.sleep(3)
+        keys = self._written_keys()
+        if keys["prewrite"] - keys["commit"] >= MIN_LOCKED_KEYS:
+            return True
+        node.thaw()
+        return False
 
     def restart(self, node: Process) -> None:
-        self._prewritten_keys = self._deployment.cluster.prewritten_keys()
+        self._keys_before_attempt = self._deployment.cluster.written_keys()
         node.start()
         wait_until(node.is_listening, node.name, interval=0.1)
 
@@ -90,8 +110,14 @@ class Scenario:
 
     def update_everywhere(self, node: Process, seconds: float) -> None:
         """Updates rows all over the table, starting with the first. Every statement must succeed."""
-        for number in paced(seconds):
-            self.update(node, number * 3517 % ROWS)
+
+        def run_client(client: int) -> None:
+            for number in paced(seconds):
+                # The clients write different rows, because an id modulo `CLIENTS` is the client's number.
+                self.update(node, (number * 877 * CLIENTS + client * (ROWS // CLIENTS + 1)) % ROWS)
+
+        with ThreadPoolExecutor(CLIENTS) as clients:
+            list(clients.map(run_client, range(CLIENTS)))
 
     def finish(self, marker: str) -> None:
         """Restarts the store, and checks the rows and that the table's definition contains `marker`."""
@@ -132,7 +158,7 @@ def expired_ingest_locks(deployment: Deployment) -> None:
     scenario = Scenario(deployment, nodes=1)
     node = deployment.nodes[0]
     scenario.alter_with_store_down(ADD_INDEX)
-    scenario.kill_during_ingest(node, share=0.8)
+    scenario.kill_during_ingest(node, share=0.1, with_locks=True)
     time.sleep(ABSENCE_SECONDS)
     scenario.restart(node)
     scenario.update_everywhere(node, seconds=45)
@@ -147,7 +173,7 @@ def read_during_rewrite(deployment: Deployment) -> None:
     owner = deployment.ddl_owner()
     survivor = next(node for node in deployment.nodes if node is not owner)
     scenario.alter_with_store_down("MODIFY qty VARCHAR(12)")
-    scenario.kill_during_ingest(owner, share=0.1)
+    scenario.kill_during_ingest(owner, share=0.05, with_locks=True)
     with deployment.session(survivor) as session:
         for _ in paced(30, interval=2):
             if (count := session.execute(f"SELECT COUNT(*) FROM {PLAIN}")[0][0]) != ROWS:
@@ -168,14 +194,19 @@ def frozen_store(deployment: Deployment) -> None:
             session.execute(f"{update}{number}")
             deployment.report.count("statements", "UPDATE")
 
-    store = deployment.lease_leader()
-    store.freeze()
-    deployment.report.faults.append("freeze-store")
-    threading.Timer(FREEZE_SECONDS, store.thaw).start()
-    # Each statement has its own thread, because a blocked client could miss the time without a lease.
-    with ThreadPoolExecutor(max_workers=100) as clients:
-        list(clients.map(run_statement, paced(FREEZE_SECONDS + 15, interval=1)))
-    deployment.query(f"{update}0")
+    # The freeze is repeated, because an election takes a random time and a short one hides the bug.
+    for _ in range(3):
+        deployment.wait_until(deployment.lease_leader, "a leader")
+        store = deployment.lease_leader()
+        store.freeze()
+        deployment.report.faults = ["freeze-store"]
+        threading.Timer(FREEZE_SECONDS, store.thaw).start()
+        # Each statement has its own thread, because a blocked client could miss the time without a lease.
+        with ThreadPoolExecutor(max_workers=100) as clients:
+            list(clients.map(run_statement, paced(FREEZE_SECONDS + 5, interval=1)))
+        deployment.query(f"{update}0")
+    if "lost its lease" in deployment.nodes[0].log.read_text(errors="replace"):
+        deployment.report.finding("lost lease", f"see {deployment.nodes[0].log}")
 
 
 REGRESSIONS: dict[str, Callable[[Deployment], None]] = {
