@@ -38,12 +38,16 @@ class Deployment:
 
     def start(self, nodes: int, workers: int = 0) -> None:
         self.cluster.start()
-        for number in range(1, nodes + 1):
-            options = ["server", "--log-bin", "--status-port=0"]
-            self.nodes.append(self._start_ilmenite(f"node-{number}", options, "--port"))
+        for _ in range(nodes):
+            self.add_node()
             self.wait_until_healthy()
         for number in range(1, workers + 1):
             self.workers.append(self._start_ilmenite(f"worker-{number}", ["worker"], "--status-port"))
+
+    def add_node(self) -> Process:
+        options = ["server", "--log-bin", "--status-port=0"]
+        self.nodes.append(self._start_ilmenite(f"node-{len(self.nodes) + 1}", options, "--port"))
+        return self.nodes[-1]
 
     def _start_ilmenite(self, name: str, options: list[str], port_option: str) -> Process:
         port = free_port()

@@ -34,13 +34,13 @@ ADD_INDEX = "ADD INDEX by_note (note)"
 class Scenario:
     """A table with known rows, and the steps that the regressions share."""
 
-    def __init__(self, deployment: Deployment, nodes: int, rows: int = ROWS) -> None:
+    def __init__(self, deployment: Deployment, rows: int = ROWS) -> None:
         self._deployment = deployment
         self._report = deployment.report
         self._rows = [Row(number, number, number % 100, 0, f"note {number:08}") for number in range(rows)]
         self._stopped_store: Process | None = None
         self._keys_before_attempt: Counter[str] = Counter()
-        deployment.start(nodes)
+        deployment.start(nodes=1)
         deployment.query("SET GLOBAL tidb_enable_auto_analyze = OFF")
         deployment.query("CREATE DATABASE IF NOT EXISTS shop")
         deployment.query(definition(PLAIN))
@@ -141,7 +141,7 @@ def paced(seconds: float, interval: float = 0.1) -> Iterator[int]:
 
 def repeated_ingest(deployment: Deployment) -> None:
     """A second attempt leaves locks on keys that the first has committed. Rolling one back panics TiKV."""
-    scenario = Scenario(deployment, nodes=1)
+    scenario = Scenario(deployment)
     node = deployment.nodes[0]
     scenario.alter_with_store_down(ADD_INDEX)
     scenario.kill_during_ingest(node, share=0.8)
@@ -155,26 +155,29 @@ def repeated_ingest(deployment: Deployment) -> None:
 
 def expired_ingest_locks(deployment: Deployment) -> None:
     """Updates meet the expired locks of one attempt, and then the live locks of the next."""
-    scenario = Scenario(deployment, nodes=1)
+    scenario = Scenario(deployment)
     node = deployment.nodes[0]
     scenario.alter_with_store_down(ADD_INDEX)
     scenario.kill_during_ingest(node, share=0.1, with_locks=True)
     time.sleep(ABSENCE_SECONDS)
     scenario.restart(node)
     scenario.update_everywhere(node, seconds=45)
+    # The change feed also resolves locks, so it may get the error instead of a client.
+    if "Error(Committed" in node.log.read_text(errors="replace"):
+        deployment.report.finding("rollback of a committed key", f"see {node.log}")
     scenario.finish("`by_note`")
 
 
 def read_during_rewrite(deployment: Deployment) -> None:
     """Reads must not fail on the locks that a killed node's row rewrite has left."""
-    scenario = Scenario(deployment, nodes=2)
-    # The owner does the whole rewrite if the job has neither a shuffle nor object storage.
-    deployment.query("SET GLOBAL ilmenite_ddl_shuffle = OFF")
-    owner = deployment.ddl_owner()
-    survivor = next(node for node in deployment.nodes if node is not owner)
+    scenario = Scenario(deployment)
+    owner = deployment.nodes[0]
     scenario.alter_with_store_down("MODIFY qty VARCHAR(12)")
     scenario.kill_during_ingest(owner, share=0.05, with_locks=True)
-    with deployment.session(survivor) as session:
+    # The second node joins only now, because it could otherwise have claimed the rewrite.
+    reader = deployment.add_node()
+    wait_until(reader.is_listening, reader.name)
+    with deployment.session(reader) as session:
         for _ in paced(30, interval=2):
             if (count := session.execute(f"SELECT COUNT(*) FROM {PLAIN}")[0][0]) != ROWS:
                 deployment.report.finding("wrong read", f"{count} rows instead of {ROWS}")
@@ -185,7 +188,7 @@ def read_during_rewrite(deployment: Deployment) -> None:
 
 def frozen_store(deployment: Deployment) -> None:
     """A node must keep its lease while the store that leads the lease's region is frozen."""
-    Scenario(deployment, nodes=1, rows=100)
+    Scenario(deployment, rows=100)
     update = f"UPDATE {PLAIN} SET version = version + 1 WHERE id = "
 
     def run_statement(number: int) -> None:
