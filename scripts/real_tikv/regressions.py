@@ -26,7 +26,8 @@ FREEZE_SECONDS = 30
 # A job that writes nothing for this long is waiting for the missing store.
 STALL_SECONDS = 120
 # This number exceeds the keys of one-phase transactions, which have a prewrite but no commit.
-MIN_LOCKED_KEYS = 1_000
+# TiKV publishes its metrics late, so those keys can include the last batch of the initial rows.
+MIN_LOCKED_KEYS = BATCH_ROWS + 1_000
 CLIENTS = 4
 ADD_INDEX = "ADD INDEX by_note (note)"
 
@@ -173,7 +174,7 @@ def read_during_rewrite(deployment: Deployment) -> None:
     scenario = Scenario(deployment)
     owner = deployment.nodes[0]
     scenario.alter_with_store_down("MODIFY qty VARCHAR(12)")
-    scenario.kill_during_ingest(owner, share=0.05, with_locks=True)
+    scenario.kill_during_ingest(owner, share=0.25, with_locks=True)
     # The second node joins only now, because it could otherwise have claimed the rewrite.
     reader = deployment.add_node()
     wait_until(reader.is_listening, reader.name)
