@@ -77,6 +77,12 @@ pub struct CatalogConfig {
 impl CatalogConfig {
     pub const DEFAULT_LEASE: Duration = Duration::from_secs(15);
 
+    /// Returns the time between two lease renewals. A lease that is longer than the default is renewed just as
+    /// often, so that all of its extra time is available during an outage of the store.
+    pub(crate) fn renewal_interval(&self) -> Duration {
+        self.lease.min(Self::DEFAULT_LEASE) / 3
+    }
+
     pub fn new(store: StoreRef) -> Self {
         CatalogConfig {
             store,
@@ -232,8 +238,7 @@ impl Catalog {
     }
 
     fn start(self: &Arc<Self>) {
-        let lease = self.config.lease;
-        self.spawn(self.renew_now.clone(), lease / 3, |c| {
+        self.spawn(self.renew_now.clone(), self.config.renewal_interval(), |c| {
             Box::pin(async { Pause::of(c.keep_lease().await) })
         });
         self.spawn(self.campaign_now.clone(), self.campaign_interval(), |c| {
@@ -338,7 +343,7 @@ impl Catalog {
         // triggers one immediately.
         const MANY_PEERS: usize = 32;
         match self.peer_addresses().len() < MANY_PEERS {
-            true => Pause::of(self.config.lease / 3),
+            true => Pause::of(self.config.renewal_interval()),
             false => Pause::of(self.config.lease),
         }
     }

@@ -440,14 +440,14 @@ impl Catalog {
     /// Runs one round of the lease task, which renews the lease or rejoins the cluster. Returns the delay
     /// before the next round.
     pub(crate) async fn keep_lease(&self) -> Duration {
-        let lease = self.config.lease;
+        let interval = self.config.renewal_interval();
         let failed = if self.is_live() {
             let began = tokio::time::Instant::now();
             match self.renew().await {
                 Ok(()) => {
                     self.health.lock().store_micros = Some(began.elapsed().as_micros() as u64);
                     self.waking.shown();
-                    return lease / 3;
+                    return interval;
                 }
                 Err(e) => {
                     METRICS.lease_renewals_failed.inc();
@@ -459,7 +459,7 @@ impl Catalog {
         };
         if !matches!(failed, Error::LeaseLost) {
             tracing::warn!(error = %failed, node = %self.local.node_id, "failed to renew the node's lease; retrying");
-            return lease / 12;
+            return interval / 4;
         }
         self.local.lease.lost();
         self.owner.silence();
@@ -472,11 +472,11 @@ impl Catalog {
                 self.wake_others(Topic::Nodes);
                 self.is_lease_loss_reported.store(false, Ordering::Relaxed);
                 tracing::info!(node = %self.local.node_id, "this node rejoined the cluster");
-                lease / 3
+                interval
             }
             Err(e) => {
                 tracing::warn!(error = %e, node = %self.local.node_id, "failed to rejoin the cluster; retrying");
-                lease / 12
+                interval / 4
             }
         }
     }

@@ -109,9 +109,9 @@ impl Catalog {
                     }
                 }
                 if !open.is_empty() && began.elapsed() >= if_overdue {
-                    // Stop waiting for nodes that are late in renewing their lease. A healthy node renews after a
-                    // third of its lease, so a node with less than half left is late.
-                    let ahead = ts.plus(self.config.lease / 2);
+                    // Stop waiting for nodes that are late in renewing their lease. A node is late after one and
+                    // a half renewal intervals.
+                    let ahead = ts.plus(self.config.lease - self.config.renewal_interval() * 3 / 2);
                     let known = nodes_at(&self.store, ts).await?;
                     open.retain(|id, _| known.iter().any(|node| node.id == *id && node.is_live_at(ahead)));
                 }
