@@ -1,6 +1,6 @@
 //! The server options and the state that all gRPC services share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,7 +34,7 @@ pub struct ServerOptions {
     /// The server's certificate and key, or `None` to disable TLS. If a CA is also given, clients must
     /// present a certificate signed by it.
     pub tls: Option<PemFiles>,
-    /// Enables testing mode, which allows fault injection.
+    /// Enables testing mode, which allows fault injection and enforces TiKV's assertions.
     pub testing: bool,
     /// The number of stores that the server simulates, from 1 to 3, all at the same address. Values above 1
     /// are only for tests.
@@ -65,6 +65,8 @@ pub(crate) struct Cluster {
     pub faults: Faults,
     pub files: PendingFiles,
     pub lock_records: LockRecordModel,
+    /// The first request on which a real TiKV would have panicked. It is set only in testing mode.
+    pub failed_assertion: Arc<OnceLock<&'static str>>,
     pub options: ServerOptions,
     pub cluster_id: u64,
     started: i64,
@@ -104,6 +106,7 @@ impl Cluster {
             regions,
             ids,
             faults: Faults::default(),
+            failed_assertion: Arc::default(),
             files: PendingFiles::default(),
             lock_records: LockRecordModel::new(options.testing),
             options,

@@ -19,6 +19,7 @@ use crate::convert::RegionResult;
 use crate::import_files::PendingFile;
 use crate::pd::status;
 use crate::region_request::{target, with_faults};
+use crate::regions::RegionInfo;
 
 /// The approximate size of the batches passed to the engine.
 const BATCH_BYTES: usize = 256 << 10;
@@ -32,6 +33,7 @@ impl ImportService {
     async fn write_all(
         &self,
         meta: SstMeta,
+        store: Option<u64>,
         mut requests: Streaming<WriteRequest>,
     ) -> Result<Vec<SstMeta>, Status> {
         let region = self.0.regions.get(meta.region_id);
@@ -66,7 +68,7 @@ impl ImportService {
                 "cannot write an import file without pairs",
             ));
         }
-        self.0.files.put(&meta.uuid, PendingFile::new(ingests))?;
+        self.0.files.put(&meta.uuid, PendingFile::new(ingests, store))?;
         Ok(vec![SstMeta {
             cf_name: "write".into(),
             length: bytes,
@@ -76,7 +78,7 @@ impl ImportService {
         }])
     }
 
-    async fn ingest_all(&self, ssts: Vec<SstMeta>) -> RegionResult<()> {
+    async fn ingest_all(&self, region: &RegionInfo, ssts: Vec<SstMeta>) -> RegionResult<()> {
         for sst in ssts {
             let Some(file) = self.0.files.take(&sst.uuid) else {
                 // The file may have been ingested already or lost in a restart.
@@ -88,6 +90,15 @@ impl ImportService {
                     ..Default::default()
                 }));
             };
+            let is_everywhere = region
+                .meta
+                .peers
+                .iter()
+                .all(|peer| file.stores.contains(&peer.store_id));
+            self.0.tikv_asserts(
+                is_everywhere || file.stores.is_empty(),
+                "the ingest of a file that one of the replicas has not received",
+            )?;
             for ingest in file.ingests {
                 ingest.finish().await.map_err(|e| {
                     Box::new(errorpb::Error {
@@ -113,7 +124,7 @@ impl ImportService {
                 return answer(None);
             }
             let done = match self.0.regions.check(context.as_ref(), true) {
-                Ok(_) => self.ingest_all(ssts).await,
+                Ok(region) => self.ingest_all(&region, ssts).await,
                 Err(e) => Err(e),
             };
             answer(done.err())
@@ -232,7 +243,8 @@ impl ImportSst for ImportService {
             })
         };
         let work = async {
-            let metas = self.write_all(meta, requests).await?;
+            let store = context.and_then(|c| c.peer).map(|peer| peer.store_id);
+            let metas = self.write_all(meta, store, requests).await?;
             Ok(WriteResponse { error: None, metas })
         };
         with_faults(&self.0, target, refuse, work)

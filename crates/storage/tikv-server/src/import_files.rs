@@ -19,13 +19,15 @@ const FILE_LIFE: Duration = Duration::from_secs(15 * 60);
 pub(crate) struct PendingFiles(Mutex<HashMap<Bytes, PendingFile, RandomState>>);
 
 impl PendingFiles {
-    pub(crate) fn put(&self, uuid: &[u8], file: PendingFile) -> Result<(), Status> {
+    pub(crate) fn put(&self, uuid: &[u8], mut file: PendingFile) -> Result<(), Status> {
         let mut files = self.0.lock();
         if files.len() >= MAX_FILES {
             return Err(Status::resource_exhausted(
                 "too many import files are waiting to be ingested",
             ));
         }
+        file.stores
+            .extend(files.get(uuid).iter().flat_map(|copy| &copy.stores));
         files.insert(Bytes::copy_from_slice(uuid), file);
         Ok(())
     }
@@ -44,13 +46,16 @@ impl PendingFiles {
 /// (the rows of one table, or one index) that the call touched.
 pub(crate) struct PendingFile {
     pub ingests: Vec<Box<dyn Ingest>>,
+    /// The simulated stores to which the file was written, if the client named them.
+    pub stores: Vec<u64>,
     written: Instant,
 }
 
 impl PendingFile {
-    pub(crate) fn new(ingests: Vec<Box<dyn Ingest>>) -> Self {
+    pub(crate) fn new(ingests: Vec<Box<dyn Ingest>>, store: Option<u64>) -> Self {
         PendingFile {
             ingests,
+            stores: Vec::from_iter(store),
             written: Instant::now(),
         }
     }

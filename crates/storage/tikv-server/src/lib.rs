@@ -15,7 +15,9 @@
 //! - `cluster`, `regions` and `ids`: the shared state, the region map and the ID allocator.
 //! - `incoming`: connection setup and TLS.
 //! - `faults` and `lock_records`: simulated failures for tests.
+//! - `assertions`: the requests on which a real TiKV panics.
 
+mod assertions;
 mod change_feed;
 mod cluster;
 mod convert;
@@ -35,7 +37,7 @@ mod tikv;
 use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -90,6 +92,7 @@ pub struct Server {
     address: SocketAddr,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
+    failed_assertion: Arc<OnceLock<&'static str>>,
     _background: BackgroundRuntime,
 }
 
@@ -137,12 +140,13 @@ impl Server {
                 background
                     .handle()
                     .spawn(serve(cluster.clone(), for_background, stopped.clone())),
-                tokio::spawn(keep_up(cluster, stopped)),
+                tokio::spawn(keep_up(cluster.clone(), stopped)),
             ];
             Ok(Server {
                 address,
                 stop,
                 tasks,
+                failed_assertion: cluster.failed_assertion.clone(),
                 _background: background,
             })
         })
@@ -172,6 +176,11 @@ impl Drop for Server {
         self.stop.send_replace(true);
         for task in &self.tasks {
             task.abort();
+        }
+        if let Some(violation) = self.failed_assertion.get()
+            && !std::thread::panicking()
+        {
+            panic!("a real TiKV would panic on {violation}");
         }
     }
 }

@@ -110,6 +110,11 @@ pub(crate) async fn with_faults<T>(
     refuse: impl FnOnce(Box<errorpb::Error>) -> T,
     work: impl Future<Output = T>,
 ) -> Result<T, Status> {
+    if let Some(violation) = cluster.failed_assertion.get() {
+        return Err(Status::unavailable(format!(
+            "the store has stopped, because a real TiKV would panic on {violation}"
+        )));
+    }
     let struck = || Status::unavailable(format!("injected fault: {} failed", target.method));
     match cluster.faults.strike(target) {
         None => Ok(work.await),

@@ -140,6 +140,14 @@ impl Drop for StoreProcess {
             );
         }
         self.kill();
+        if !std::thread::panicking() {
+            assert_eq!(
+                self.log()
+                    .lines()
+                    .find(|line| line.contains("a real TiKV would panic")),
+                None
+            );
+        }
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) async fn lock(
     for m in &request.mutations {
         region.check_key(&m.key)?;
     }
+    s.0.assert_operations(&request.mutations, true)?;
     let keys: Vec<Bytes> = request.mutations.iter().map(|m| own(&m.key)).collect();
     let force = request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock && keys.len() == 1;
     let only_if_exists = request.lock_only_if_exists && request.return_values;
@@ -53,7 +54,12 @@ pub(super) async fn lock(
         is_shared: request.mutations.iter().any(is_shared),
     };
     let mut answer = PessimisticLockResponse::default();
-    let is_invalid = |m: &Mutation| force || !is_shared(m) || m.key == request.primary_lock;
+    let is_shared_primary = |m: &Mutation| is_shared(m) && m.key == request.primary_lock;
+    s.0.tikv_asserts(
+        !request.mutations.iter().any(is_shared_primary),
+        "the rollback of a shared lock that is its own primary lock",
+    )?;
+    let is_invalid = |m: &Mutation| force || !is_shared(m) || is_shared_primary(m);
     let locked = match lock.is_shared && request.mutations.iter().any(is_invalid) {
         true => Err(TxnError::Aborted(
             "a shared lock cannot be forced, be the primary lock, or be mixed with exclusive locks".into(),

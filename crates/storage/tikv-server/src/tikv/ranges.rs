@@ -44,11 +44,9 @@ pub(super) async fn destroy(
     s: &TikvService,
     request: UnsafeDestroyRangeRequest,
 ) -> Result<UnsafeDestroyRangeResponse, Status> {
-    if s.0.options.testing && (request.start_key.is_empty() || request.end_key.is_empty()) {
-        return Err(Status::invalid_argument(
-            "UnsafeDestroyRange requires non-empty range bounds; a real TiKV would panic",
-        ));
-    }
+    let is_bounded = !request.start_key.is_empty() && !request.end_key.is_empty();
+    s.0.tikv_asserts(is_bounded, "an UnsafeDestroyRange with an empty bound")
+        .map_err(|e| Status::invalid_argument(e.message))?;
     let target = FaultTarget {
         method: "UnsafeDestroyRange",
         ..target("", request.context.as_ref())

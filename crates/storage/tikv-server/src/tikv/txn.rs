@@ -1,5 +1,6 @@
 //! Handlers for prewrite, flush, commit, rollback, transaction status checks and lock resolution.
 
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,10 +22,18 @@ pub(super) async fn prewrite(
     for m in &request.mutations {
         region.check_key(&m.key)?;
     }
-    let done = match convert::prewrite(&request) {
-        Ok(prewrite) => s.0.txns.prewrite(&prewrite).await,
-        Err(e) => Err(e),
+    s.0.assert_operations(&request.mutations, false)?;
+    let source = request.context.as_ref().map_or(0, |context| context.txn_source);
+    let prewrite = async {
+        let prewrite = convert::prewrite(&request)?;
+        // Like TiKV, take the source from the prewrite, because any client may commit the locks. A backfill
+        // commits directly after its start timestamp.
+        if source & BACKFILL_SOURCES != 0 {
+            s.0.store.mark_as_ingest(prewrite.start_ts.next()).await?;
+        }
+        s.0.txns.prewrite(&prewrite).await
     };
+    let done = prewrite.await;
     if let Ok(Ok(_)) = done {
         s.0.lock_records.prewritten(&request);
     }
@@ -61,6 +70,7 @@ pub(super) async fn flush(
     for m in &request.mutations {
         region.check_key(&m.key)?;
     }
+    s.0.assert_operations(&request.mutations, false)?;
     let done = match convert::flush(&request) {
         Ok(flush) => s.0.txns.prewrite(&flush).await,
         Err(e) => Err(e),
@@ -85,14 +95,7 @@ pub(super) async fn commit(
     }
     let start_ts = Timestamp(request.start_version);
     let commit_ts = Timestamp(request.commit_version);
-    let source = request.context.as_ref().map_or(0, |context| context.txn_source);
-    let commit = async {
-        if source & BACKFILL_SOURCES != 0 {
-            s.0.store.mark_as_ingest(commit_ts).await?;
-        }
-        s.0.txns.commit(start_ts, &request.keys, commit_ts).await
-    };
-    Ok(match commit.await {
+    Ok(match s.0.txns.commit(start_ts, &request.keys, commit_ts).await {
         Ok(committed) => {
             s.0.lock_records.committed(request.start_version, committed.0);
             CommitResponse {
@@ -115,6 +118,7 @@ pub(super) async fn rollback(
     for key in &request.keys {
         region.check_key(key)?;
     }
+    s.0.assert_may_roll_back(Timestamp(request.start_version), &request.keys, None)?;
     s.0.lock_records.released(request.start_version, &request.keys);
     let done =
         s.0.txns
@@ -141,6 +145,7 @@ pub(super) async fn check_status(
         resolving_pessimistic: request.resolving_pessimistic_lock,
         verify_is_primary: request.verify_is_primary,
     };
+    s.0.assert_may_roll_back(check.start_ts, from_ref(&check.primary), Some(check.now))?;
     let mut answer = CheckTxnStatusResponse::default();
     let action = match s.0.txns.check_status(&check).await {
         Ok(TxnStatus::Locked { lock, pushed }) => {
@@ -200,19 +205,31 @@ pub(super) async fn resolve(
         region.check_key(key)?;
     }
     let keys: Option<&[Bytes]> = (!request.keys.is_empty()).then_some(&request.keys);
+    s.0.tikv_asserts(
+        keys.is_none() || request.start_version > 0,
+        "resolving keys without a start timestamp",
+    )?;
     let one = TxnInfo {
         txn: request.start_version,
         status: request.commit_version,
     };
     let several = &request.txn_infos[..];
     let all = if several.is_empty() {
-        std::slice::from_ref(&one)
+        from_ref(&one)
     } else {
         several
     };
     for txn in all {
         let decided = match txn.status {
-            0 => FinalStatus::RolledBack,
+            0 => {
+                match keys {
+                    Some(keys) => s.0.assert_may_roll_back(Timestamp(txn.txn), keys, None)?,
+                    None => {
+                        s.0.assert_may_roll_back_range(Timestamp(txn.txn), &region.range)?
+                    }
+                }
+                FinalStatus::RolledBack
+            }
             ts => FinalStatus::Committed(Timestamp(ts)),
         };
         let resolved = s.0.txns.resolve(Timestamp(txn.txn), decided, &region.range, keys);
@@ -234,6 +251,7 @@ pub(super) async fn clean_up(
     region.check_key(&request.key)?;
     let now = (request.current_ts > 0).then_some(Timestamp(request.current_ts));
     let start_ts = Timestamp(request.start_version);
+    s.0.assert_may_roll_back(start_ts, from_ref(&request.key), now)?;
     Ok(match s.0.txns.clean_up(&own(&request.key), start_ts, now).await {
         Ok(committed) => CleanupResponse {
             commit_version: committed.map_or(0, |c| c.0.0),

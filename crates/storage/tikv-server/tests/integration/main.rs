@@ -1,5 +1,6 @@
 //! Tests the store server through its gRPC services.
 
+mod assertions;
 mod bank;
 mod flush;
 mod import;
