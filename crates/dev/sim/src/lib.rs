@@ -18,6 +18,7 @@
 //! - `check.rs` checks the invariants, and `mutation.rs` defines deliberate bugs that the checks must detect.
 //! - `scale.rs` simulates one very large build. `data_model.rs` and `modelled_keys.rs` replace its data, and
 //!   `heap.rs` measures each node's memory.
+//! - `tikv.rs` simulates the layer below the nodes: real TiKV clients on a fake TiKV cluster.
 //!
 //! Determinism relies on these rules:
 //! - Everything runs on one thread, with Tokio's paused clock, which advances to the next timer whenever all
@@ -53,5 +54,6 @@ pub mod store;
 pub mod store_state;
 pub mod table;
 pub mod task_kinds;
+pub mod tikv;
 mod trace_format;
 pub mod world;

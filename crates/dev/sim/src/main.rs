@@ -43,6 +43,18 @@ struct Arguments {
     /// With --seed, print every event as it happens, along with the logs of the code under test.
     #[arg(long)]
     trace: bool,
+    /// Simulate TiKV clients on a cluster whose stores fail, instead of nodes that change schemas.
+    #[arg(long, conflicts_with = "mutation")]
+    tikv: bool,
+}
+
+impl Arguments {
+    fn run(&self, seed: u64, trace: Trace) -> Report {
+        match self.tikv {
+            true => ilmenite_sim::tikv::run_seed(seed, trace),
+            false => run_seed(seed, self.mutation, trace),
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -118,14 +130,14 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
     }
     let trace = if arguments.trace { Trace::Echo } else { Trace::Keep };
     let began = Instant::now();
-    let report = run_seed(seed, arguments.mutation, trace);
+    let report = arguments.run(seed, trace);
     let took = began.elapsed();
     if !arguments.trace && !report.passed() {
         report.lines.iter().for_each(|line| eprintln!("{line}"));
     }
     // Ignore write errors, because the output may be piped into a program that has exited.
     let _ = writeln!(std::io::stdout(), "{report}  {took:.1?}");
-    let again = run_seed(seed, arguments.mutation, Trace::No);
+    let again = arguments.run(seed, Trace::No);
     if again.hash != report.hash {
         println!(
             "  NOT DETERMINISTIC: the second run has event hash {:016x}",
@@ -173,7 +185,7 @@ fn many(arguments: &Arguments) -> ExitCode {
                     if seed >= to {
                         return;
                     }
-                    let report = run_seed(seed, arguments.mutation, Trace::No);
+                    let report = arguments.run(seed, Trace::No);
                     ran.fetch_add(1, Ordering::Relaxed);
                     virtual_ms.fetch_add(report.virtual_ms, Ordering::Relaxed);
                     commits.fetch_add(report.commits, Ordering::Relaxed);
@@ -202,8 +214,9 @@ fn many(arguments: &Arguments) -> ExitCode {
     );
     for report in &failed {
         println!(
-            "reproduce with: cargo run --release -p ilmenite-sim -- --seed {}",
-            report.seed
+            "reproduce with: cargo run --release -p ilmenite-sim -- --seed {}{}",
+            report.seed,
+            if arguments.tikv { " --tikv" } else { "" }
         );
     }
     exit(failed.is_empty())

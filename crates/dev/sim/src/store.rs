@@ -52,6 +52,17 @@ fn unavailable(what: &str) -> Error {
 }
 
 impl SimStore {
+    /// Checks that only ingests use reserved timestamps. TiKV takes an ingested version for the commit record
+    /// of a transaction with that start timestamp, and panics when it rolls back that transaction's lock.
+    fn check_reservation(&self, ts: Timestamp, is_ingest: bool) {
+        let is_reserved = self.world.core.lock().ingest_timestamps.contains(&ts);
+        if is_reserved != is_ingest {
+            self.world.violation(format!(
+                "TiKV can panic, because an ingest and a transaction may share the timestamp {ts}"
+            ));
+        }
+    }
+
     fn now_ms(&self) -> u64 {
         self.world.log.now_ms()
     }
@@ -286,6 +297,7 @@ impl Store for SimStore {
     }
 
     async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
+        self.check_reservation(request.start_ts, false);
         self.send(Op::Lock).await?;
         let deadline = Instant::now() + request.wait;
         let me = request.start_ts;
@@ -364,6 +376,7 @@ impl Store for SimStore {
     }
 
     async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
+        self.check_reservation(request.start_ts, false);
         self.send(Op::Commit).await?;
         let (start_ts, slow) = (request.start_ts, self.world.rates().slow);
         let mishap = match self.quiet {
@@ -414,7 +427,14 @@ impl Store for SimStore {
         .await
     }
 
+    async fn ingest_timestamp(&self) -> Result<Timestamp> {
+        let ts = self.timestamp().await?;
+        self.world.core.lock().ingest_timestamps.insert(ts);
+        Ok(ts)
+    }
+
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
+        self.check_reservation(ts, true);
         self.send(Op::IngestBegin).await?;
         Ok(Box::new(SimIngest {
             store: self.clone(),

@@ -59,6 +59,8 @@ pub struct SimStoreState {
     pub waits: BTreeMap<Timestamp, Timestamp>,
     pub holds: BTreeMap<String, GcHold>,
     pub safe_point: Timestamp,
+    /// The timestamps that have been reserved for ingests.
+    pub ingest_timestamps: BTreeSet<Timestamp>,
     /// The start keys of all regions except the first.
     pub boundaries: BTreeSet<Bytes>,
     /// The size in bytes that every region reports. The build planner treats it as accurate.

@@ -41,6 +41,8 @@ pub struct Context {
     pub txn_source: u64,
     #[prost(message, optional, tag = "28")]
     pub resource_control_context: ::core::option::Option<ResourceControlContext>,
+    #[prost(enumeration = "RequestOrigin", tag = "29")]
+    pub request_origin: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResourceControlContext {
@@ -1074,6 +1076,32 @@ impl ApiVersion {
             "V1" => Some(Self::V1),
             "V1TTL" => Some(Self::V1ttl),
             "V2" => Some(Self::V2),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RequestOrigin {
+    Unknown = 0,
+    TiDb = 1,
+}
+impl RequestOrigin {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "RequestOriginUnknown",
+            Self::TiDb => "RequestOriginTiDB",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RequestOriginUnknown" => Some(Self::Unknown),
+            "RequestOriginTiDB" => Some(Self::TiDb),
             _ => None,
         }
     }

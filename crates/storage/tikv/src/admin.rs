@@ -19,7 +19,8 @@ use crate::backoff::BackoffReason;
 use crate::cluster::Cluster;
 use crate::resolve::{LockResolution, is_pessimistic};
 use crate::store_connections::is_row_store;
-use crate::{key, region};
+use crate::store_message::readable;
+use crate::{ingest_lock, key, region};
 
 /// The maximum row count of a region whose exact size is requested. TiKV scans the whole region to compute
 /// the exact size.
@@ -142,7 +143,7 @@ impl Cluster {
         loop {
             let answer = self.by_key(key, &request, &mut backoff).await?;
             if !answer.error.is_empty() {
-                return Err(Error::Unavailable(answer.error));
+                return Err(Error::Unavailable(readable(&answer.error)));
             }
             let info = answer.info.unwrap_or_default();
             if let Some(lock) = blocking_lock(&info, &request.key)
@@ -171,8 +172,10 @@ impl Cluster {
         let goes = |key: &[u8]| ranges.iter().any(|range| range.contains(key));
         let loses_its_primary =
             |lock: &LockInfo| !is_pessimistic(lock) && goes(&lock.primary_lock) && !goes(&lock.key);
-        self.resolve_left(self.timestamp().await?, loses_its_primary)
-            .await?;
+        // A change feed does not notice the deletion of a lock, and would wait for it indefinitely.
+        let is_deleted_ingest = |lock: &LockInfo| ingest_lock::commit_ts(lock).is_some() && goes(&lock.key);
+        let wanted = |lock: &LockInfo| loses_its_primary(lock) || is_deleted_ingest(lock);
+        self.resolve_left(self.timestamp().await?, wanted).await?;
         for range in ranges {
             self.destroy_range(range).await?;
         }
@@ -233,8 +236,8 @@ impl Cluster {
         };
         match (answer.region_error, answer.error) {
             (None, error) if error.is_empty() => Ok(()),
-            (None, error) => Err(error),
-            (Some(e), _) => Err(e.message),
+            (None, error) => Err(readable(&error)),
+            (Some(e), _) => Err(readable(&e.message)),
         }
     }
 }

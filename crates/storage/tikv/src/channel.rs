@@ -16,9 +16,13 @@ use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Endpoint, Uri};
 use tonic::{ConnectError, Status};
 use tower::{Service, service_fn};
+
+use crate::options::TikvOptions;
+use crate::store_message::readable;
+use crate::transport::{Channel, InProcessTransport};
 
 /// The maximum size of a sent or received message. TiKV limits a Raft entry to 8 MiB, and scans and batches
 /// are split far below this limit.
@@ -47,6 +51,7 @@ pub(crate) struct Dialer {
     /// background thread or a short-lived runtime.
     usual: Handle,
     background: Arc<BackgroundRuntime>,
+    in_process: Option<Arc<dyn InProcessTransport>>,
 }
 
 fn connector(files: &PemFiles) -> std::result::Result<TlsConnector, String> {
@@ -77,8 +82,12 @@ async fn connect_secured(
 impl Dialer {
     /// Creates a dialer. Fails if TLS files are given and cannot be loaded, or if the background threads
     /// cannot be started.
-    pub(crate) fn new(tls: Option<PemFiles>) -> Result<Self> {
-        let tls = tls.map(|files| ReloadableTls::new(files, connector)).transpose();
+    pub(crate) fn new(options: &TikvOptions) -> Result<Self> {
+        let tls = options
+            .tls
+            .clone()
+            .map(|files| ReloadableTls::new(files, connector))
+            .transpose();
         let tls =
             tls.map_err(|e| Error::Invalid(format!("cannot set up TLS for cluster connections: {e}")))?;
 
@@ -90,6 +99,7 @@ impl Dialer {
             tls,
             usual: Handle::current(),
             background: Arc::new(background),
+            in_process: options.transport.clone(),
         })
     }
 
@@ -106,6 +116,9 @@ impl Dialer {
     }
 
     fn connect_with(&self, address: &str, stream_window_bytes: u32, runtime: &Handle) -> Result<Channel> {
+        if let Some(transport) = &self.in_process {
+            return Ok(Channel::InProcess(transport.clone(), bare(address).into()));
+        }
         let _served_there = runtime.enter();
         if address.starts_with("https://") && self.tls.is_none() {
             return Err(Error::Invalid(format!(
@@ -124,7 +137,9 @@ impl Dialer {
             .initial_stream_window_size(stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let Some(tls) = self.tls.clone() else {
-            return Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy());
+            return Ok(Channel::Network(
+                endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy(),
+            ));
         };
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
@@ -132,7 +147,9 @@ impl Dialer {
         tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let connect = move |to| connect_secured(tls.clone(), tcp.clone(), to);
-        Ok(endpoint.connect_with_connector_lazy(service_fn(connect)))
+        Ok(Channel::Network(
+            endpoint.connect_with_connector_lazy(service_fn(connect)),
+        ))
     }
 }
 
@@ -160,6 +177,7 @@ pub(crate) fn text(status: &Status) -> String {
     match status.message() {
         "" if cause.is_empty() => status.code().to_string(),
         "" => cause,
+        message if cause.is_empty() => readable(message),
         message if message.contains(&cause) => message.to_owned(),
         message => format!("{message}: {cause}"),
     }
@@ -171,7 +189,9 @@ fn connections_do_not_run_on_the_first_callers_runtime() {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all();
     let (own, other) = (builder.build().unwrap(), builder.build().unwrap());
-    let dialer = own.block_on(async { Dialer::new(None) }).unwrap();
+    let dialer = own
+        .block_on(async { Dialer::new(&TikvOptions::default()) })
+        .unwrap();
     let _asking = other.enter();
     let _usual = dialer.connect_lazy("127.0.0.1:1").unwrap();
     let _for_rows = dialer.connect_background("127.0.0.1:1").unwrap();

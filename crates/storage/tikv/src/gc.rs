@@ -117,10 +117,12 @@ impl Gc {
         let stop = self.cluster().stop.clone();
         loop {
             tokio::select! {
+                biased;
                 _ = stop.cancelled() => break,
                 _ = tokio::time::sleep(interval) => {}
             }
             tokio::select! {
+                biased;
                 _ = stop.cancelled() => break,
                 _ = self.once() => {}
             }

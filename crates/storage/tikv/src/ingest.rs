@@ -21,6 +21,7 @@ use async_trait::async_trait;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, StallCallback, Timestamp};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::cluster::Cluster;
 use crate::key::check_key;
 use crate::lock::Engine;
 use crate::metrics::METRICS;
@@ -42,6 +43,19 @@ struct IngestGcGuard {
 impl Drop for IngestGcGuard {
     fn drop(&mut self) {
         self.registry.end_ingest(self.id);
+    }
+}
+
+impl Cluster {
+    /// Fails if garbage collection has passed `ts`. It may then have removed a newer deletion of a key, which
+    /// the ingest would undo. The check is repeated for each region and batch, because a node's service safe
+    /// point expires while the node is frozen.
+    async fn check_may_ingest(&self, ts: Timestamp) -> Result<()> {
+        let safe_point = self.pd.gc_safe_point().await?;
+        if ts < safe_point {
+            return Err(Error::SnapshotTooOld { ts, safe_point });
+        }
+        Ok(())
     }
 }
 
@@ -76,10 +90,7 @@ impl TikvIngest {
                 "the ingest timestamp {ts} is in the future"
             )));
         }
-        let safe_point = engine.cluster.pd.gc_safe_point().await?;
-        if ts < safe_point {
-            return Err(Error::SnapshotTooOld { ts, safe_point });
-        }
+        engine.cluster.check_may_ingest(ts).await?;
         Ok(TikvIngest {
             engine,
             range,

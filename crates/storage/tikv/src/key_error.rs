@@ -7,10 +7,29 @@ use ilmenite_proto::kvrpcpb::{Deadlock, KeyError};
 use ilmenite_store::{Error, LockWait, Timestamp};
 
 use crate::metrics::METRICS;
+use crate::store_message::readable;
 
 /// The message prefixes of the errors that `ilmenite store` returns when its in-memory locks exceed a size
 /// limit.
 const KEPT_IN_MEMORY: [&str; 2] = ["a transaction's locks", "the lock table"];
+const SNAPSHOT_TOO_OLD: &str = "the snapshot at ";
+
+/// The names of the errors that mean that the transaction no longer holds a lock.
+const LOST_LOCK: [&str; 3] = [
+    "PessimisticLockNotFound",
+    "TxnLockNotFound",
+    "PessimisticLockRolledBack",
+];
+
+/// Returns whether the store refused a write before proposing it to Raft. That is true of all errors of its
+/// transaction checks. Any other error arrives as `abort`, and may be a failure of the write itself.
+pub(crate) fn is_rejection(e: &KeyError) -> bool {
+    let mut checks = LOST_LOCK
+        .iter()
+        .chain(&KEPT_IN_MEMORY)
+        .chain(&["KeyTooLarge", SNAPSHOT_TOO_OLD]);
+    e.abort.is_empty() || checks.any(|name| e.abort.contains(name))
+}
 
 /// Converts a TiKV key error to a `Store` error. `seen_at` is the requesting transaction's timestamp, for use
 /// in a write conflict error. If the error reports a lock, the caller should try to resolve the lock first.
@@ -76,23 +95,24 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
             &failed.key[..]
         ));
     }
-    if let Some(mismatch) = e.primary_mismatch {
-        return Error::Bug(format!(
-            "the key is not the transaction's primary key: {mismatch:?}"
+    if e.primary_mismatch.is_some() {
+        return Error::Bug("a lock points to a key that is not its transaction's primary key".into());
+    }
+    if let Some(expired) = e.commit_ts_expired {
+        return Error::Unavailable(format!(
+            "a reader has pushed the commit timestamp of transaction {} forward",
+            expired.start_ts
         ));
     }
     let text = if e.abort.is_empty() { e.retryable } else { e.abort };
     // The protocol has no dedicated field for these errors, so they are recognized by their text.
-    if text.contains("PessimisticLockNotFound")
-        || text.contains("TxnLockNotFound")
-        || text.contains("PessimisticLockRolledBack")
-    {
+    if LOST_LOCK.iter().any(|name| text.contains(name)) {
         count("locks_lost");
-        return Error::LocksLost(text);
+        return Error::LocksLost(readable(&text));
     }
     // This "snapshot too old" message comes from an `ilmenite store` server, which collects garbage as soon
     // as the safe point advances.
-    if let Some(rest) = text.strip_prefix("the snapshot at ") {
+    if let Some(rest) = text.strip_prefix(SNAPSHOT_TOO_OLD) {
         let number = |word: Option<&str>| Timestamp(word.and_then(|w| w.parse().ok()).unwrap_or_default());
         return Error::SnapshotTooOld {
             ts: number(rest.split(' ').next()),
@@ -108,9 +128,9 @@ pub(crate) fn to_error(e: KeyError, seen_at: Timestamp) -> Error {
         }
     }
     if text.contains("KeyTooLarge") {
-        return Error::Invalid(text);
+        return Error::Invalid(readable(&text));
     }
-    Error::Unavailable(text)
+    Error::Unavailable(readable(&text))
 }
 
 /// Returns the waits of a deadlock, starting with the victim's, which TiKV lists last.
@@ -162,7 +182,7 @@ mod tests {
             assert!(matches!(abort(&own.to_string()), Error::TooLarge { .. }));
         }
         let lost = abort("Error(Txn(Error(Mvcc(Error(PessimisticLockNotFound { start_ts: 1, key: [] })))))");
-        assert!(matches!(lost, Error::LocksLost(_)));
+        assert!(matches!(lost, Error::LocksLost(why) if !why.contains("Mvcc")));
         assert!(matches!(abort("something else"), Error::Unavailable(_)));
     }
 }

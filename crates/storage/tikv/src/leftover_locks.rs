@@ -52,8 +52,8 @@ impl Cluster {
     /// Prepares `range` for an ingest at `ts`. After this call, no lock in the range can commit at a
     /// timestamp older than `ts`.
     pub(crate) async fn resolve_under(&self, range: KeyRange, ts: Timestamp) -> Result<()> {
-        // Exclude the ingest's own locks, which start at `ts - 1` when it writes through the Raft log.
-        let began = ts.prev().prev();
+        // This includes the locks that an earlier attempt has left while writing through the Raft log.
+        let began = ts.prev();
         let mut rest = Some(range);
         while let Some(range) = rest {
             let mut locks;

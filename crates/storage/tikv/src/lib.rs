@@ -2,7 +2,7 @@
 //! PD and TiKV, for a TiKV cluster (8.5 or later) or an `ilmenite store` server.
 //!
 //! The lower layers route requests:
-//! - `channel`: gRPC connections, with or without TLS.
+//! - `channel`: gRPC connections, with or without TLS. `transport`: their replacement in a simulation.
 //! - `pd`: timestamps, and the locations of regions and stores.
 //! - `store_connections`: the connections to each store.
 //! - `region`: the region cache.
@@ -10,7 +10,8 @@
 //!   failure.
 //! - `cluster`: requests routed by key, with retries.
 //! - `resolve` and `outcome`: resolution of other transactions' locks, and a cache of those transactions'
-//!   outcomes. `lock_scan`: the locks in a key range.
+//!   outcomes. `lock_scan`: the locks in a key range. `ingest_lock`: the locks that are always committed.
+//! - `key_error` and `store_message`: the conversion of the stores' errors.
 //!
 //! The upper layers implement the trait:
 //! - `read` and `scan`: snapshot reads. `coprocessor`: requests that the stores evaluate.
@@ -32,6 +33,7 @@ mod commit;
 mod coprocessor;
 mod gc;
 mod ingest;
+mod ingest_lock;
 mod key;
 mod key_error;
 mod leader_change;
@@ -51,7 +53,10 @@ mod retry_policy;
 mod scan;
 mod store;
 mod store_connections;
+mod store_message;
+mod transport;
 mod version;
 
 pub use options::TikvOptions;
 pub use store::TikvStore;
+pub use transport::InProcessTransport;

@@ -16,11 +16,11 @@ mod spill;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
 
 use ahash::RandomState;
 use bytes::Bytes;
 use ilmenite_store::{Error, HeldLock, LockKind, LockRequest, LockedKeys, Result, Timestamp};
+use tokio::time::Instant;
 
 use acquire::{LockAcquisition, LockParams};
 use attempt::PendingLocks;

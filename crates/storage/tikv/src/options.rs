@@ -1,14 +1,19 @@
 //! The engine's options, and the parser for `tikv://` cluster URLs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_store::{Error, Result};
 use ilmenite_tls::PemFiles;
 
+use crate::transport::InProcessTransport;
+
 #[derive(Debug, Clone)]
 pub struct TikvOptions {
     /// The CA certificate and client identity for TLS connections to PD and the stores.
     pub tls: Option<PemFiles>,
+    /// Replaces the network in a simulation.
+    pub transport: Option<Arc<dyn InProcessTransport>>,
     /// The TiKV resource group that index builds are charged to. An empty name means `default`.
     pub build_resource_group: String,
     /// The time for which `connect` keeps trying to reach PD.
@@ -60,6 +65,7 @@ impl Default for TikvOptions {
     fn default() -> Self {
         TikvOptions {
             tls: None,
+            transport: None,
             build_resource_group: String::new(),
             connect_timeout: Duration::from_secs(10),
             call_timeout: Duration::from_secs(10),

@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ilmenite_base::rng;
 use ilmenite_proto::kvrpcpb;
 use ilmenite_proto::metapb::{self, Peer, RegionEpoch};
 use ilmenite_store::{Error, Result};
@@ -28,15 +29,22 @@ pub(crate) struct Region {
 }
 
 impl Region {
-    /// Builds a region from its metadata. Returns `None` if the leader or epoch is missing, because requests
-    /// need both.
+    /// Builds a region from its metadata. Returns `None` if it has no epoch or no peers.
+    ///
+    /// A restarted PD knows no leader until the region's next heartbeat, which can take a minute. Any peer can
+    /// name the leader, so one is tried. It is chosen at random, because its store may be down.
     fn new(meta: metapb::Region, leader: Option<Peer>) -> Option<Self> {
+        let any_peer = || {
+            meta.peers
+                .get((rng::fraction() * meta.peers.len() as f64) as usize)
+                .copied()
+        };
         Some(Region {
             id: meta.id,
             epoch: meta.region_epoch?,
             start: key::decode_bound(&meta.start_key),
             end: key::decode_bound(&meta.end_key),
-            leader: leader?,
+            leader: leader.or_else(any_peer)?,
             peers: meta.peers,
         })
     }
@@ -58,6 +66,10 @@ impl Region {
             region_epoch: Some(self.epoch),
             peer: Some(self.leader),
             request_source: OF_STATEMENTS.into(),
+            // TiKV distinguishes only TiDB from all other clients. For the others, each lock scan or status check
+            // with a fresh timestamp logs a warning and blocks a thread while it asks PD. Ilmenite takes its
+            // timestamps from PD as TiDB does, so it selects the same check, which allows a minute of drift.
+            request_origin: kvrpcpb::RequestOrigin::TiDb.into(),
             ..kvrpcpb::Context::default()
         }
     }
@@ -194,7 +206,7 @@ impl RegionCache {
     }
 
     async fn wait_for_pd(&self, key: &[u8], backoff: &mut Backoff) -> Result<()> {
-        let why = Error::Unavailable(format!("PD reports no region with a leader for key {key:02x?}"));
+        let why = Error::Unavailable(format!("PD reports no region for key {key:02x?}"));
         backoff.wait(BackoffReason::Settle, "no_region", why).await
     }
 
@@ -210,8 +222,7 @@ impl RegionCache {
     pub(crate) fn learn_current(&self, regions: Vec<metapb::Region>, leader_store: u64) {
         let mut map = self.map.write();
         for meta in regions {
-            let leader = meta.peers.iter().find(|p| p.store_id == leader_store);
-            let leader = leader.or(meta.peers.first()).cloned();
+            let leader = meta.peers.iter().find(|p| p.store_id == leader_store).copied();
             if let Some(region) = Region::new(meta, leader) {
                 map.insert(Arc::new(region));
             }
@@ -272,10 +283,7 @@ impl RegionCache {
                     .await?;
                 let mut came_on = false;
                 for found in page {
-                    // A region without a leader is still usable for planning. The next request to it waits
-                    // for a leader.
-                    let leader = found.leader.or(found.meta.peers.first().cloned());
-                    let Some(region) = Region::new(found.meta, leader) else {
+                    let Some(region) = Region::new(found.meta, found.leader) else {
                         continue;
                     };
                     let fits = if regions.is_empty() {

@@ -4,8 +4,9 @@ use std::future::Future;
 
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
 use ilmenite_proto::{coprocessor, errorpb, kvrpcpb};
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+
+use crate::transport::Channel;
 
 /// The default request source, used for requests from SQL statements.
 pub(crate) const OF_STATEMENTS: &str = "ilmenite";

@@ -1,10 +1,10 @@
 //! Resolves other transactions' locks that reads and writes encounter. The status of a lock's owner is read
 //! from its primary key, and the locks are removed once the owner has ended.
 //!
-//! A reader does not wait for the locks of a committed or rolled-back transaction to be removed, unless they
-//! belong to an ingest. It tells the store to return the values in those locks or to ignore them, and the
-//! locks are removed in the background. A lock whose owner has sent no heartbeat within the lock's TTL is
-//! rolled back.
+//! A reader does not wait for the locks of a committed or rolled-back transaction to be removed. It tells the
+//! store to return the values in those locks or to ignore them, and the locks are removed in the background. A
+//! lock whose owner has sent no heartbeat within the lock's TTL is rolled back. The locks of an ingest have
+//! their own rules (see `ingest_lock`).
 //!
 //! A reader normally passes the lock of a live transaction by pushing that transaction's commit timestamp
 //! past its own. A transaction that validates its reads must then validate them again, and would never commit
@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::{
@@ -21,9 +21,11 @@ use ilmenite_proto::kvrpcpb::{
     PessimisticRollbackRequest, ResolveLockRequest,
 };
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
+use tokio::time::Instant;
 
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
+use crate::ingest_lock;
 use crate::lock_scan::{holders, is_shared};
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
@@ -31,6 +33,11 @@ use crate::outcome::Outcome;
 /// The transaction size, in keys per region, below which locks are resolved key by key instead of by scanning
 /// the region.
 const LITE_KEYS: u64 = 64;
+/// A `txn_size` that makes clients resolve the transaction's locks for the whole region.
+pub(crate) const UNKNOWN_TXN_SIZE: u64 = u32::MAX as u64;
+/// The number of times that resolving an ingest's locks is repeated. It fails if an SST file of another
+/// attempt replaces a commit record during the request.
+const INGEST_RETRIES: u32 = 8;
 /// The maximum total size of the keys in one request.
 const BATCH_BYTES: usize = 64 << 10;
 /// A flag in a lock's `txn_size`, which TiKV only stores. It marks a transaction that validates its reads.
@@ -135,7 +142,10 @@ impl Cluster {
         force: bool,
         backoff: &mut Backoff,
     ) -> Result<LockOwnerStatus> {
-        if let Some(outcome) = self.outcomes.get(lock.lock_version) {
+        if let Some(commit_ts) = ingest_lock::commit_ts(lock) {
+            return Ok(LockOwnerStatus::Ended(Outcome::Committed(commit_ts)));
+        }
+        if let Some(outcome) = self.outcomes.get(lock.lock_version, &lock.primary_lock) {
             return Ok(LockOwnerStatus::Ended(outcome));
         }
         let pessimistic = is_pessimistic(lock);
@@ -190,7 +200,7 @@ impl Cluster {
             if answer.lock_ttl == 0 {
                 let (outcome, for_good) = ended(&answer);
                 if for_good {
-                    self.outcomes.put(lock.lock_version, outcome);
+                    self.outcomes.put(lock.lock_version, &lock.primary_lock, outcome);
                 }
                 return Ok(LockOwnerStatus::Ended(outcome));
             }
@@ -199,7 +209,7 @@ impl Cluster {
             if let Some(primary) = primary.filter(|p| p.use_async_commit && (left.is_zero() || force)) {
                 match self.async_commit_outcome(&primary, backoff).await? {
                     Some(outcome) => {
-                        self.outcomes.put(lock.lock_version, outcome);
+                        self.outcomes.put(lock.lock_version, &lock.primary_lock, outcome);
                         return Ok(LockOwnerStatus::Ended(outcome));
                     }
                     // One of the locks is not an async commit lock, so the transaction fell back to two-phase
@@ -240,13 +250,12 @@ impl Cluster {
             (None, 0) => Outcome::RolledBack,
             (None, ts) => Outcome::Committed(Timestamp(ts)),
         };
-        self.outcomes.put(lock.lock_version, outcome);
+        self.outcomes.put(lock.lock_version, &lock.primary_lock, outcome);
         Ok(Some(outcome))
     }
 
-    /// Determines the outcome of this node's own commit when that outcome is unknown. Checks the primary key
-    /// and rolls the transaction back if it has not committed. An error means that the outcome is still
-    /// unknown.
+    /// Determines the outcome of this node's own commit after a failure. Checks the primary key and rolls the
+    /// transaction back if it has not committed. An error means that the outcome is still unknown.
     pub(crate) async fn decide(&self, primary: &Bytes, start_ts: Timestamp) -> Result<Outcome> {
         let own = LockInfo {
             primary_lock: primary.clone(),
@@ -354,6 +363,7 @@ impl Cluster {
                 Outcome::Committed(ts) => ts.0,
                 Outcome::RolledBack => 0,
             };
+            let mut retries = 0..ingest_lock::commit_ts(first).map_or(0, |_| INGEST_RETRIES);
             self.by_keys(
                 written,
                 BATCH_BYTES,
@@ -364,8 +374,9 @@ impl Cluster {
                     keys: if lite { keys.to_vec() } else { Vec::new() },
                     ..ResolveLockRequest::default()
                 },
-                |_, answer| {
+                |keys, answer| {
                     std::future::ready(match answer.error {
+                        Some(_) if retries.next().is_some() => Ok(keys),
                         Some(e) => Err(crate::key_error::to_error(*e, Timestamp::ZERO)),
                         None => Ok(Vec::new()),
                     })
@@ -421,6 +432,10 @@ impl Cluster {
             let Some(first) = locks.first().cloned() else {
                 continue;
             };
+            if ingest_lock::commit_ts(&first).is_some() && !view.knows(start_ts) {
+                view.resolved.push(start_ts);
+                continue;
+            }
             let waits = view.waits_for(&first, ts);
             let reader = if waits { Timestamp::ZERO } else { ts };
             let status = self.txn_status(&first, reader, false, backoff).await?;
@@ -428,8 +443,8 @@ impl Cluster {
             let again = view.knows(start_ts);
             match status {
                 LockOwnerStatus::Ended(outcome) => {
-                    // A transaction that committed at `start_ts + 1` may be an ingest (see
-                    // `ingest::raft_log`). Its locks may be older than committed versions of the same keys,
+                    // A transaction that committed at `start_ts + 1` may be an ingest of an earlier release,
+                    // whose locks have no marker. They may be older than committed versions of the same keys,
                     // so the reader must not take the values in those locks as the newest.
                     let may_be_ingest = outcome == Outcome::Committed(Timestamp(start_ts).next());
                     if !again && !may_be_ingest {

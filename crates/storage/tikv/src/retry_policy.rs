@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 use crate::backoff::BackoffReason;
 use crate::channel::text;
 use crate::key::MAX_ENTRY_BYTES;
+use crate::store_message::readable;
 
 /// The reason why a request to a region failed.
 #[derive(Debug)]
@@ -54,9 +55,7 @@ impl RequestFailure {
     /// Returns whether the request may have been executed despite the failure.
     pub(crate) fn outcome_unknown(&self) -> bool {
         match self {
-            // A former leader that receives a snapshot reports all of its pending proposals as stale,
-            // including those that the new leader has committed.
-            RequestFailure::Region(e) => e.undetermined_result.is_some() || e.stale_command.is_some(),
+            RequestFailure::Region(e) => !is_rejection(e),
             RequestFailure::Call(status) => status.code() != Code::Unimplemented,
             RequestFailure::NotSent(_) => false,
             RequestFailure::Peer { failure, .. } => failure.outcome_unknown(),
@@ -111,6 +110,43 @@ impl RequestFailure {
     }
 }
 
+/// Returns whether a region error proves that a write was not executed. The pattern lists every field, so that
+/// a new one must be classified. An error without a known field proves nothing.
+fn is_rejection(e: &errorpb::Error) -> bool {
+    !matches!(
+        e,
+        errorpb::Error {
+            // TiKV reports these before it proposes the write to Raft.
+            not_leader: None,
+            store_not_match: None,
+            mismatch_peer_id: None,
+            region_not_initialized: None,
+            server_is_busy: None,
+            disk_full: None,
+            raft_entry_too_large: None,
+            max_timestamp_not_synced: None,
+            read_index_not_ready: None,
+            data_is_not_ready: None,
+            proposal_in_merging_mode: None,
+            recovery_in_progress: None,
+            is_witness: None,
+            bucket_version_not_match: None,
+            // It also checks for these when it applies the write, and all replicas then skip the write.
+            epoch_not_match: None,
+            key_not_in_region: None,
+            flashback_in_progress: None,
+            flashback_not_prepared: None,
+            // A peer that is destroyed or receives a snapshot fails all of its pending proposals with one of
+            // these, including the proposals that a new leader has committed.
+            region_not_found: _,
+            stale_command: _,
+            // TiKV reports a shutdown with only a message.
+            message: _,
+            undetermined_result: _,
+        }
+    )
+}
+
 /// The update to apply to the cached region after a failure.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum RegionCacheUpdate {
@@ -162,6 +198,7 @@ fn fail(reason: &'static str, error: Error) -> FailureAction {
     }
 }
 
+const OTHER_ERROR: &str = "other_region_error";
 /// The upper limit on the backoff that a busy store can request.
 const LONGEST_BUSY: Duration = Duration::from_secs(5);
 
@@ -291,7 +328,7 @@ fn plan_region(e: &errorpb::Error) -> FailureAction {
         // was based on.
         fail(
             "flashback_in_progress",
-            Error::Unavailable(format!("a flashback is in progress on the region: {}", e.message)),
+            Error::Unavailable("a flashback is in progress on the region".into()),
         )
     } else if e.undetermined_result.is_some() {
         retry(
@@ -300,23 +337,19 @@ fn plan_region(e: &errorpb::Error) -> FailureAction {
             BackoffReason::Settle,
         )
     } else {
-        retry(
-            "other_region_error",
-            RegionCacheUpdate::Forget,
-            BackoffReason::Settle,
-        )
+        retry(OTHER_ERROR, RegionCacheUpdate::Forget, BackoffReason::Settle)
     }
 }
 
-/// Describes a region error in text, omitting the region metadata that it carries.
+/// Describes a region error. Its message is shown only if it has no known field, because the message otherwise
+/// repeats that field as debug output.
 fn describe(e: &errorpb::Error) -> String {
     let reason = plan_region(e).reason;
-    let detail = match (&e.server_is_busy, e.message.is_empty()) {
-        (Some(busy), _) if !busy.reason.is_empty() => busy.reason.as_str(),
-        (_, false) => e.message.as_str(),
-        _ => return reason.to_owned(),
-    };
-    format!("{reason}: {detail}")
+    match &e.server_is_busy {
+        Some(busy) if !busy.reason.is_empty() => format!("{reason}: {}", readable(&busy.reason)),
+        _ if reason == OTHER_ERROR && !e.message.is_empty() => readable(&e.message),
+        _ => reason.to_owned(),
+    }
 }
 
 #[cfg(test)]

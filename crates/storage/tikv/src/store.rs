@@ -35,6 +35,7 @@ pub struct TikvStore {
     engine: Arc<Engine>,
     gc: Arc<Gc>,
     has_coprocessor: Arc<AtomicBool>,
+    is_replicated: bool,
 }
 
 impl TikvStore {
@@ -49,7 +50,7 @@ impl TikvStore {
         // binary.
         Box::pin(async move {
             let endpoints = parse_url(url)?;
-            let dialer = Dialer::new(options.tls.clone())?;
+            let dialer = Dialer::new(&options)?;
             let options = Arc::new(options);
             let pd = Pd::connect(endpoints, dialer.clone(), options.clone()).await?;
             let stores = pd.stores().await?;
@@ -70,8 +71,15 @@ impl TikvStore {
                 engine,
                 gc,
                 has_coprocessor,
+                is_replicated: stores.windows(2).any(|pair| pair[0].address != pair[1].address),
             })
         })
+    }
+
+    /// Returns whether the cluster had several store processes when this client connected. Such a cluster
+    /// survives the failure of a store, but its regions are unavailable until they have elected new leaders.
+    pub fn is_replicated(&self) -> bool {
+        self.is_replicated
     }
 
     fn cluster(&self) -> &Arc<Cluster> {

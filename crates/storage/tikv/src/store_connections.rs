@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
 
 use ilmenite_base::background;
 use ilmenite_proto::cdcpb::change_data_client::ChangeDataClient;
@@ -14,11 +13,12 @@ use ilmenite_proto::tikvpb::tikv_client::TikvClient;
 use ilmenite_store::{Error, Result};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tonic::transport::Channel;
+use tokio::time::Instant;
 
 use crate::channel::{Dialer, MAX_MESSAGE_BYTES};
 use crate::options::TikvOptions;
 use crate::pd::Pd;
+use crate::transport::Channel;
 
 /// The address of one store and the connections to it.
 pub(crate) struct StoreConnection {

@@ -8,6 +8,7 @@ mod scale;
 mod scenarios;
 mod seeds;
 mod shuffle;
+mod tikv;
 mod workers;
 
 use ilmenite_sim::heap::MeteredAllocator;

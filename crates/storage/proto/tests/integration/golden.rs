@@ -120,12 +120,13 @@ fn context_with_resolved_and_committed_locks() {
             committed_locks: vec![7],
             request_source: "ddl".into(),
             txn_source: 1,
+            request_origin: kvrpcpb::RequestOrigin::TiDb.into(),
             resource_control_context: Some(kvrpcpb::ResourceControlContext {
                 resource_group_name: "rg".into(),
             }),
             ..Default::default()
         },
-        "3002 3801 4001 6a0301ac02 7014 920101 74 980101 a00101 b2010107 c20103 64646c c80101 e20104 0a02 7267",
+        "3002 3801 4001 6a0301ac02 7014 920101 74 980101 a00101 b2010107 c20103 64646c c80101 e20104 0a02 7267 e80101",
     );
 }
 

@@ -313,7 +313,7 @@ impl RangeFeed {
     /// Handles the error with which a store has ended a registration.
     fn react(&mut self, region: &Region, error: cdcpb::Error) -> Result<()> {
         let store_id = region.leader.store_id;
-        let reason = format!("region {} on store {store_id}: {error:?}", region.id);
+        let reason = format!("region {} on store {store_id}: {}", region.id, describe(&error));
         if error.compatibility.is_some() || error.cluster_id_mismatch.is_some() {
             return Err(Error::Invalid(format!(
                 "a store refuses the change feed: {reason}"
@@ -367,5 +367,19 @@ impl RangeFeed {
                 }
             });
         }
+    }
+}
+
+fn describe(error: &cdcpb::Error) -> &'static str {
+    if error.compatibility.is_some() {
+        "the store requires a newer client"
+    } else if error.cluster_id_mismatch.is_some() {
+        "the store belongs to another cluster"
+    } else if error.server_is_busy.is_some() || error.congested.is_some() {
+        "the store is overloaded"
+    } else if error.duplicate_request.is_some() {
+        "the region is already registered"
+    } else {
+        "the region or its leader has changed"
     }
 }

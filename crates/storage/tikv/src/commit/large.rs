@@ -267,7 +267,7 @@ impl Engine {
                 }
             }
         };
-        self.cluster.outcomes.put(start_ts.0, outcome);
+        self.cluster.outcomes.put(start_ts.0, &primary, outcome);
         let (cluster, spans) = (self.cluster.clone(), commit.spans);
         let work = async move {
             if let Err(e) = cluster.resolve_spans(start_ts, outcome, spans).await {

@@ -1,10 +1,11 @@
 //! Handles other transactions' locks that block a prewrite. Waits are bounded because two writers can
 //! each hold a lock that the other needs.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ilmenite_proto::kvrpcpb::LockInfo;
 use ilmenite_store::{Error, Result, Timestamp};
+use tokio::time::Instant;
 
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;

@@ -18,14 +18,14 @@ use super::plan::{CommitPlan, PlannedWrite};
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key::MAX_ENTRY_BYTES;
-use crate::key_error::to_error;
+use crate::key_error::{is_rejection, to_error};
 use crate::lock::Engine;
 use crate::lock_scan::holders;
 use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 use crate::region::RegionBatch;
 use crate::registry::Txn;
-use crate::resolve::VALIDATING;
+use crate::resolve::{UNKNOWN_TXN_SIZE, VALIDATING};
 
 /// The maximum size of one prewrite request, and therefore of a one-phase commit.
 const PREWRITE_BYTES: usize = 256 << 10;
@@ -34,9 +34,6 @@ const KEYS_BYTES: usize = 64 << 10;
 /// The maximum number of commit timestamps to try. Readers can invalidate a commit timestamp by pushing the
 /// lock's `min_commit_ts` past it.
 const COMMIT_TIMESTAMPS: u32 = 20;
-/// The `txn_size` reported for a large batch. It makes other clients resolve the transaction's locks for the
-/// whole region instead of key by key.
-const UNKNOWN_TXN_SIZE: u64 = u32::MAX as u64;
 
 pub(super) struct CommitPhases {
     engine: Arc<Engine>,
@@ -261,6 +258,10 @@ impl CommitPhases {
             let mut writes = batch.items;
             match sent {
                 Ok(answer) => {
+                    if !answer.errors.iter().all(is_rejection) {
+                        self.unanswered = true;
+                        self.unknown |= one_phase;
+                    }
                     let locks = self.prewritten(&writes, &answer)?;
                     if answer.one_pc_commit_ts > 0 {
                         return Ok(Some(Timestamp(answer.one_pc_commit_ts)));
@@ -373,9 +374,11 @@ impl CommitPhases {
                 Ok(answer) => match answer.error {
                     None => return Ok(PrimaryCommitResult::Committed(keys)),
                     Some(e) if e.commit_ts_expired.is_some() => return Ok(PrimaryCommitResult::Pushed),
-                    // The primary lock is gone and was not committed, so another transaction rolled this
-                    // transaction back.
-                    Some(e) => return Err(to_error(*e, self.txn.start_ts)),
+                    Some(e) if is_rejection(&e) => return Err(to_error(*e, self.txn.start_ts)),
+                    Some(e) => {
+                        unknown = true;
+                        break to_error(*e, self.txn.start_ts);
+                    }
                 },
                 Err(failure) => {
                     unknown |= failure.outcome_unknown();
@@ -479,8 +482,17 @@ impl CommitPhases {
             .map(|i| self.plan.writes[i].key.clone())
             .collect();
         let cluster = self.engine.cluster.clone();
-        let start_version = self.txn.start_ts.0;
+        let (start_version, primary) = (self.txn.start_ts.0, self.plan.primary.clone());
         let work = async move {
+            // Only the primary key proves that the transaction has not committed and never will.
+            let outcome = cluster.decide(&primary, Timestamp(start_version)).await;
+            if !matches!(outcome, Ok(Outcome::RolledBack)) {
+                return tracing::warn!(
+                    ?outcome,
+                    start_ts = start_version,
+                    "the primary key was not rolled back; later readers and writers will resolve the transaction's locks"
+                );
+            }
             let mut backoff = cluster.backoff("rollback");
             let make = |keys: &[Bytes]| BatchRollbackRequest {
                 start_version,

@@ -73,6 +73,7 @@ pub(super) async fn run(
     let mut at = (0, 0);
     while at.0 < job.pieces.len() {
         job.cluster.check_open()?;
+        job.cluster.check_may_ingest(ts).await?;
         let first = job.key(at);
         let mut region = job.cluster.regions.locate(&first, &mut backoff).await?;
         if placed.region_id == region.id && placed.bytes >= job.cluster.options.ingest_region_bytes {
@@ -263,6 +264,11 @@ impl IngestJob {
         let range = KeyRange::new(self.key(from), key::after(last));
         self.cluster
             .resolve_under(range, self.ts)
+            .await
+            .map_err(RequestFailure::NotSent)?;
+        // Writing the files can take minutes.
+        self.cluster
+            .check_may_ingest(self.ts)
             .await
             .map_err(RequestFailure::NotSent)?;
         self.take_in(region, metas, backoff).await

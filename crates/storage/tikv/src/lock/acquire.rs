@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -11,6 +11,7 @@ use ilmenite_proto::kvrpcpb::{
     KeyError, LockInfo, Mutation, Op, PessimisticLockRequest, PessimisticLockResponse,
 };
 use ilmenite_store::{Error, LockKind, LockRequest, Result, Timestamp};
+use tokio::time::Instant;
 
 use super::{Engine, PendingLocks, Values, anchor_key};
 use crate::backoff::{Backoff, BackoffReason};

@@ -79,6 +79,7 @@ impl Drop for PendingLocks {
             engine.release_unheld(&txn, for_update_ts, &keys).await;
             // Release again, because an abandoned request may still be waiting in the store.
             tokio::select! {
+                biased;
                 _ = engine.cluster.stop.cancelled() => {}
                 _ = tokio::time::sleep(delay) => engine.release_unheld(&txn, for_update_ts, &keys).await,
             }

@@ -31,6 +31,7 @@ impl Engine {
         let (engine, txn) = (self.clone(), txn.clone());
         self.cluster.background.spawn(async move {
             tokio::select! {
+                biased;
                 _ = token.cancelled() => {}
                 _ = engine.keep_alive(&txn) => {}
             }

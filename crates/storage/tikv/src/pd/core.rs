@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use ilmenite_base::RetryPolicy;
@@ -11,7 +11,7 @@ use ilmenite_proto::pdpb::pd_client::PdClient;
 use ilmenite_proto::pdpb::{self, ErrorType, GetMembersRequest, RequestHeader};
 use ilmenite_store::{Error, Result};
 use parking_lot::Mutex;
-use tonic::transport::Channel;
+use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
 
 use super::message::{PdRequest, PdResponse};
@@ -19,6 +19,7 @@ use crate::backoff::{Backoff, BackoffReason};
 use crate::channel::{Dialer, MAX_MESSAGE_BYTES, bare, text};
 use crate::metrics::METRICS;
 use crate::options::TikvOptions;
+use crate::transport::Channel;
 
 /// The timeout of one call to a PD member. A healthy member responds within milliseconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);

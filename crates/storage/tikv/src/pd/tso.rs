@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ilmenite_base::RetryPolicy;
 use ilmenite_proto::pdpb::pd_client::PdClient;
@@ -11,6 +11,7 @@ use ilmenite_proto::pdpb::{ErrorType, TsoRequest, TsoResponse};
 use ilmenite_store::{Error, Result, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 

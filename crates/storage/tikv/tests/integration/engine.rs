@@ -4,7 +4,6 @@ mod commit_outcomes;
 mod coprocessor;
 mod error_context;
 mod failover;
-mod fake;
 mod gc;
 mod ingest;
 mod late_requests;
@@ -14,11 +13,12 @@ mod long_commits;
 mod pd;
 mod primary_key;
 mod region_errors;
+mod repeated_ingest;
+mod unknown_outcomes;
 
 mod rules {
+    use ilmenite_fake_tikv::FakeCluster;
     use ilmenite_store::StoreRef;
-
-    use crate::engine::fake::FakeCluster;
 
     /// The `Store` conformance tests with one region on one store.
     mod whole {

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ilmenite_fake_tikv::mvcc::{Lock, Write};
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::errorpb;
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_store::conformance::{b, mutation, pairs, scan_all, write};
@@ -14,8 +16,6 @@ use ilmenite_testkit::assert_time_limit;
 use ilmenite_tikv::TikvStore;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::fake::mvcc::{Lock, Write};
-use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use crate::engine::ingest::until_called;
 
 async fn cut() -> FakeCluster {
@@ -436,7 +436,7 @@ async fn commit_without_writes_reports_lost_locks() {
     let s = fake.connect().await;
     let start_ts = s.begin_timestamp().await.unwrap();
     lock(&s, start_ts, "a").await.unwrap();
-    fake.world.lock().mvcc.rollback(start_ts.0, &[b("a")]);
+    fake.world.lock().mvcc.rollback(start_ts.0, &[b("a")]).unwrap();
     let lost = s
         .commit(CommitRequest {
             start_ts,
@@ -454,7 +454,7 @@ async fn heartbeat_detects_lost_locks() {
     let s = fake.connect().await;
     let one = s.begin_timestamp().await.unwrap();
     lock(&s, one, "a").await.unwrap();
-    fake.world.lock().mvcc.rollback(one.0, &[b("a")]);
+    fake.world.lock().mvcc.rollback(one.0, &[b("a")]).unwrap();
     let deadline = Instant::now() + Duration::from_secs(60);
     while lock(&s, one, "c").await.is_ok() {
         assert!(Instant::now() < deadline, "the lost lock is not detected");

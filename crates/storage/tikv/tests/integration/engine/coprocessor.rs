@@ -1,10 +1,9 @@
 //! Tests the fallback for a store without a coprocessor, such as the fake and `ilmenite store` 0.1.0.
 
 use ilmenite_coprocessor::{Checksum, ChecksumStream};
+use ilmenite_fake_tikv::FakeCluster;
 use ilmenite_store::conformance::write;
 use ilmenite_store::{KeyRange, StoreRef};
-
-use crate::engine::fake::FakeCluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_without_a_coprocessor_is_scanned() {

@@ -1,13 +1,13 @@
-//! Tests failover from a store that stops responding without closing its connections.
+//! Tests failover from a store that stops responding without closing its connections, and after a restart of PD.
 
 use std::time::{Duration, Instant};
 
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, options};
 use ilmenite_store::Store;
 use ilmenite_store::conformance::{b, write};
 use ilmenite_testkit::assert_time_limit;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::fake::{FakeCluster, FakeFault, options};
 use crate::engine::ingest::until_called;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -44,4 +44,15 @@ async fn a_request_to_a_slow_leader_is_not_repeated() {
     };
     tokio::join!(write(&*s, &[("a", Some("1"))]), followers_are_asked);
     assert_eq!(fake.calls("KvPrewrite"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_is_found_after_a_restart_of_pd_while_a_store_is_down() {
+    let fake = FakeCluster::start(3).await;
+    fake.world.lock().lead(b"a", 3);
+    fake.world.lock().hides_leaders = true;
+    fake.kill_store(1);
+    let s = fake.connect().await;
+    let ts = write(&*s, &[("a", Some("1"))]).await;
+    assert_eq!(s.get(b"a", ts).await.unwrap(), Some(b("1")));
 }

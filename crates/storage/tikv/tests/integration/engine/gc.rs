@@ -3,11 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use ilmenite_fake_tikv::mvcc::Lock;
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, options};
 use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, GcHold, LockRequest, Store, Timestamp};
-
-use crate::engine::fake::mvcc::Lock;
-use crate::engine::fake::{FakeCluster, FakeFault, options};
 
 fn eager() -> ilmenite_tikv::TikvOptions {
     let mut eager = options();

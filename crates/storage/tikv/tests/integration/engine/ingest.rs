@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::errorpb;
 use ilmenite_store::conformance::{b, scan_all, write};
 use ilmenite_store::{
@@ -13,8 +14,6 @@ use ilmenite_store::{
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use parking_lot::Mutex;
 
-use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
-
 fn small() -> TikvOptions {
     let mut small = options();
     small.ingest_job_bytes = 4 << 10;
@@ -22,14 +21,14 @@ fn small() -> TikvOptions {
     small
 }
 
-fn rows(n: usize) -> Vec<(String, String)> {
+pub(crate) fn rows(n: usize) -> Vec<(String, String)> {
     // Some values are too long to be inlined in a write record.
     (0..n)
         .map(|i| (format!("i{i:05}"), "v".repeat(1 + i % 7 * 50)))
         .collect()
 }
 
-async fn ingest(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) -> Result<()> {
+pub(crate) async fn ingest(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) -> Result<()> {
     ingest_telling(s, ts, rows).await.map(drop)
 }
 
@@ -56,7 +55,7 @@ async fn ingest_telling(s: &TikvStore, ts: Timestamp, rows: &[(String, String)])
     Ok(told)
 }
 
-async fn check(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) {
+pub(crate) async fn check(s: &TikvStore, ts: Timestamp, rows: &[(String, String)]) {
     let read = scan_all(s, KeyRange::prefix(b"i"), ts, ScanOptions::default()).await;
     assert_eq!(read, rows);
     let before = scan_all(s, KeyRange::prefix(b"i"), ts.prev(), ScanOptions::default()).await;
@@ -167,7 +166,7 @@ async fn past_a_store_that_is_away(patience: Duration) {
 
 /// Starts three stores and kills one, with a `store_timeout` so short that it is treated as down almost
 /// immediately.
-async fn without_a_store() -> (FakeCluster, Arc<TikvStore>) {
+pub(crate) async fn without_a_store() -> (FakeCluster, Arc<TikvStore>) {
     let fake = FakeCluster::start(3).await;
     let options = TikvOptions {
         store_timeout: Duration::from_millis(1),
@@ -205,10 +204,10 @@ async fn raft_log_ingest_commits_each_batch_separately() {
     assert_eq!(read, rows);
 }
 
-/// A pessimistic transaction locks its row but not the row's index entries. Its commit must wait instead of
-/// aborting when an older ingest transaction holds a lock on one of those entries.
+/// A pessimistic transaction locks its row but not the row's index entries. Its commit must not abort
+/// when an older ingest transaction holds a lock on one of those entries.
 #[tokio::test(flavor = "multi_thread")]
-async fn pessimistic_commit_waits_for_a_raft_log_ingest() {
+async fn pessimistic_commit_succeeds_during_a_raft_log_ingest() {
     let (fake, s) = without_a_store().await;
     fake.world.lock().split(b"r");
     let (rows, ts) = (rows(10), s.ingest_timestamp().await.unwrap());
@@ -240,7 +239,7 @@ async fn pessimistic_commit_waits_for_a_raft_log_ingest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn build_requests_carry_their_source_and_resource_group() {
     let fake = FakeCluster::start(1).await;
-    let mut options = crate::engine::fake::options();
+    let mut options = ilmenite_fake_tikv::options();
     options.build_resource_group = "night".into();
     let s = fake.connect_with(options).await;
     let ts = s.ingest_timestamp().await.unwrap();

@@ -1,9 +1,8 @@
 //! Tests requests that reach the store after the client has abandoned them.
 
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_store::conformance::mutation;
 use ilmenite_store::{Check, CommitRequest, Error, Store};
-
-use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 
 /// No commit may take effect after `unlock` has succeeded, because the node then stops blocking schema
 /// changes. A row committed later would be missing from a new index.

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
+use ilmenite_fake_tikv::mvcc::Lock;
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_store::conformance::{b, ingest, write};
 use ilmenite_store::{Error, KeyRange, Store, Timestamp};
 use ilmenite_tikv::{TikvOptions, TikvStore};
-
-use crate::engine::fake::mvcc::Lock;
-use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 
 fn eager() -> TikvOptions {
     TikvOptions {
@@ -26,7 +25,7 @@ fn leave(fake: &FakeCluster, op: Op, start_ts: Timestamp, key: &str, primary: &s
         value: b("written"),
         ttl_ms: 1,
         for_update_ts: start_ts.0,
-        min_commit_ts: 0,
+        min_commit_ts: start_ts.0 + 1,
         txn_size: 2,
     });
 }
@@ -45,7 +44,8 @@ async fn half_committed(fake: &FakeCluster, s: &TikvStore) -> Timestamp {
     fake.world
         .lock()
         .mvcc
-        .resolve(start_ts.0, commit_ts.0, primary, &[]);
+        .resolve(start_ts.0, commit_ts.0, primary, &[])
+        .unwrap();
     tokio::time::sleep(Duration::from_millis(5)).await;
     start_ts
 }
@@ -148,7 +148,11 @@ async fn raft_log_ingest_lock_does_not_hide_a_newer_version() {
         leave(&fake, Op::Put, ts.prev(), key, "d");
     }
     let primary = |key: &[u8]| key == b"d";
-    fake.world.lock().mvcc.resolve(ts.prev().0, ts.0, primary, &[]);
+    fake.world
+        .lock()
+        .mvcc
+        .resolve(ts.prev().0, ts.0, primary, &[])
+        .unwrap();
     fake.plan(
         "KvResolveLock",
         usize::MAX,

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use ilmenite_fake_tikv::FakeCluster;
 use ilmenite_store::conformance::{b, write};
 use ilmenite_store::{Error, LockRequest, LockedKeys, Result, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
-
-use crate::engine::fake::FakeCluster;
 
 async fn lock(s: &TikvStore, start_ts: Timestamp, request: LockRequest) -> Result<LockedKeys> {
     s.lock(LockRequest { start_ts, ..request }).await

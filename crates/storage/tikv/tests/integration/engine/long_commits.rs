@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ilmenite_fake_tikv::FakeCluster;
+use ilmenite_fake_tikv::mvcc::Lock;
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_store::conformance::{b, mutation};
 use ilmenite_store::{Check, CommitRequest, Error, LeaseEnd, Result, Store, Timestamp};
-
-use crate::engine::fake::FakeCluster;
-use crate::engine::fake::mvcc::Lock;
 
 /// Commits `keys` under a lease of 200 ms, while a dead transaction's lock on `a` takes a second to expire.
 async fn commit_after_waiting(keys: &[&str], renewed: Option<Timestamp>) -> Result<Timestamp> {

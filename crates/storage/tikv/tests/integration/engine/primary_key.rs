@@ -1,13 +1,13 @@
 //! Tests that the state of the primary key decides a commit, also when keys skip the write conflict check.
 
 use bytes::Bytes;
+use ilmenite_fake_tikv::mvcc::Lock;
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::kvrpcpb::Op;
 use ilmenite_store::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
 
-use crate::engine::fake::mvcc::Lock;
-use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use crate::engine::ingest::until_called;
 
 /// Returns a request that writes `a` without a check, and `z` with `check`.
@@ -57,9 +57,9 @@ async fn commit_is_atomic_if_it_is_rolled_back_while_its_first_key_is_blocked() 
             let mvcc = &mut fake.world.lock().mvcc;
             // Act as a client that finds the lock on `z` expired.
             if let Some(lock) = mvcc.keys.get(&b("z")).and_then(|key| key.lock.clone()) {
-                mvcc.rollback(start_ts.0, &[lock.primary, b("z")]);
+                mvcc.rollback(start_ts.0, &[lock.primary, b("z")]).unwrap();
             }
-            mvcc.rollback(blocker.0, &[b("a")]);
+            mvcc.rollback(blocker.0, &[b("a")]).unwrap();
         };
         let (committed, ()) = tokio::join!(s.commit(request(start_ts, check)), resolve);
         let expected = committed.is_ok().then(|| b("new"));
@@ -89,16 +89,6 @@ async fn one_phase_commit_cannot_take_effect_after_it_was_reported_as_failed() {
         );
         assert_eq!(values(&late).await, [None, None]);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn commit_that_took_effect_despite_stale_command_is_reported_as_committed() {
-    let fake = FakeCluster::start(1).await;
-    let s = impatient_client(&fake).await;
-    fake.plan("KvPrewrite", usize::MAX, FakeFault::StaleAfterExecution);
-    let start_ts = s.begin_timestamp().await.unwrap();
-    s.commit(request(start_ts, Check::Unchanged)).await.unwrap();
-    assert_eq!(values(&s).await, vec![Some(b("new")); 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,12 +4,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
+use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME};
 use ilmenite_proto::errorpb::{self, EpochNotMatch, KeyNotInRegion, NotLeader, ServerIsBusy};
 use ilmenite_store::conformance::{b, write};
 use ilmenite_store::{Check, CommitRequest, Error, Mutation, Store};
 use ilmenite_testkit::assert_time_limit;
-
-use crate::engine::fake::{FakeCluster, FakeFault, SHORT_RETRY_TIME};
 
 /// Returns a client that has written the row `a` and cached its region.
 async fn warm(fake: &FakeCluster) -> std::sync::Arc<ilmenite_tikv::TikvStore> {
@@ -231,7 +230,7 @@ async fn prewrite_too_large_for_a_raft_entry_is_split() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_are_bounded_and_end_with_the_last_error() {
     let fake = FakeCluster::start(1).await;
-    let mut options = crate::engine::fake::options();
+    let mut options = ilmenite_fake_tikv::options();
     options.retry_time = SHORT_RETRY_TIME;
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("1"))]).await;
@@ -285,7 +284,7 @@ async fn store_restarted_at_a_new_address_is_found() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unanswered_request_times_out_and_is_retried() {
     let fake = FakeCluster::start(1).await;
-    let mut options = crate::engine::fake::options();
+    let mut options = ilmenite_fake_tikv::options();
     options.call_timeout = Duration::from_secs(1);
     let s = fake.connect_with(options).await;
     write(&*s, &[("a", Some("1"))]).await;

@@ -9,7 +9,7 @@ use ilmenite_store::Timestamp;
 use ilmenite_store::lock_records::{LockRecords, NewestChange};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Lock {
+pub struct Lock {
     pub op: Op,
     pub start_ts: u64,
     pub primary: Bytes,
@@ -21,7 +21,7 @@ pub(crate) struct Lock {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Write {
+pub struct Write {
     pub op: Op,
     pub start_ts: u64,
     pub commit_ts: u64,
@@ -29,14 +29,14 @@ pub(crate) struct Write {
 }
 
 #[derive(Default, Debug)]
-pub(crate) struct Key {
+pub struct Key {
     pub lock: Option<Lock>,
     /// The write records, newest first.
     pub writes: Vec<Write>,
 }
 
 #[derive(Default)]
-pub(crate) struct Mvcc {
+pub struct Mvcc {
     pub keys: BTreeMap<Bytes, Key>,
     pub max_ts: u64,
     pub lock_records: LockRecords,
@@ -44,7 +44,7 @@ pub(crate) struct Mvcc {
     pub waits: HashMap<u64, u64>,
 }
 
-fn info(key: &Bytes, lock: &Lock) -> pb::LockInfo {
+pub(crate) fn info(key: &Bytes, lock: &Lock) -> pb::LockInfo {
     pb::LockInfo {
         primary_lock: lock.primary.clone(),
         lock_version: lock.start_ts,
@@ -79,9 +79,9 @@ fn conflict(key: &Bytes, start_ts: u64, write: &Write, reason: pb::write_conflic
     }
 }
 
-fn abort(text: &str) -> KeyError {
+pub(crate) fn abort(text: &str) -> KeyError {
     KeyError {
-        abort: text.into(),
+        abort: format!("Error(Txn({text}))"),
         ..Default::default()
     }
 }
@@ -92,7 +92,7 @@ impl Key {
         self.writes.iter().find(|w| matches!(w.op, Op::Put | Op::Del))
     }
 
-    pub(crate) fn value(&self) -> Option<Bytes> {
+    pub fn value(&self) -> Option<Bytes> {
         self.newest().filter(|w| w.op == Op::Put).map(|w| w.value.clone())
     }
 
@@ -113,7 +113,16 @@ impl Key {
         }
     }
 
-    fn add(&mut self, write: Write) {
+    /// Returns the timestamp at which the transaction `start_ts` has committed this key.
+    fn commit_ts_of(&self, start_ts: u64) -> Option<u64> {
+        let own = self.writes.iter().find(|w| w.start_ts == start_ts)?;
+        (own.op != Op::Rollback).then_some(own.commit_ts)
+    }
+
+    /// Adds a record. It replaces a version with the same timestamp, but can overlap with a rollback.
+    pub(crate) fn add(&mut self, write: Write) {
+        self.writes
+            .retain(|old| old.commit_ts != write.commit_ts || [old.op, write.op].contains(&Op::Rollback));
         self.writes.push(write);
         self.writes.sort_by_key(|w| std::cmp::Reverse(w.commit_ts));
     }
@@ -124,7 +133,7 @@ impl Mvcc {
         self.keys.entry(key.clone()).or_default()
     }
 
-    pub(crate) fn get(&mut self, ctx: &pb::Context, key: &Bytes, ts: u64) -> Result<Option<Bytes>, KeyError> {
+    pub fn get(&mut self, ctx: &pb::Context, key: &Bytes, ts: u64) -> Result<Option<Bytes>, KeyError> {
         let newest = ts == u64::MAX;
         if !newest {
             self.max_ts = self.max_ts.max(ts);
@@ -234,29 +243,40 @@ impl Mvcc {
         Ok(())
     }
 
-    pub(crate) fn prewrite(&mut self, r: pb::PrewriteRequest) -> pb::PrewriteResponse {
+    pub fn prewrite(&mut self, r: pb::PrewriteRequest) -> pb::PrewriteResponse {
         let mut answer = pb::PrewriteResponse::default();
-        // This is a retry of a one-phase commit that already succeeded.
-        if r.try_one_pc
-            && let Some(done) = self.keys.get(&r.primary_lock)
-            && let Some(w) = done
-                .writes
-                .iter()
-                .find(|w| w.start_ts == r.start_version && w.op != Op::Rollback)
-            && r.context.as_ref().is_some_and(|c| c.is_retry_request)
-        {
-            answer.one_pc_commit_ts = w.commit_ts;
-            return answer;
+        for (i, m) in r.mutations.iter().enumerate() {
+            assert!(
+                matches!(m.op(), Op::Put | Op::Del | Op::Lock | Op::Insert),
+                "a prewrite of {:?}",
+                m.op()
+            );
+            let Err(e) = self.check_prewrite(&r, i) else {
+                continue;
+            };
+            // TiKV takes the whole request for a duplicate if the transaction has committed a refused key.
+            if let Some(commit_ts) = self.key(&m.key).commit_ts_of(r.start_version) {
+                return pb::PrewriteResponse {
+                    one_pc_commit_ts: if r.try_one_pc { commit_ts } else { 0 },
+                    ..Default::default()
+                };
+            }
+            answer.errors.push(e);
         }
-        answer.errors = (0..r.mutations.len())
-            .filter_map(|i| self.check_prewrite(&r, i).err())
-            .collect();
         if !answer.errors.is_empty() {
             return answer;
         }
         let commit_ts = self.max_ts.max(r.start_version).max(r.for_update_ts) + 1;
         let commit_ts = commit_ts.max(r.min_commit_ts);
-        let one_phase = r.try_one_pc && (r.max_commit_ts == 0 || commit_ts <= r.max_commit_ts);
+        let is_prewritten = |m: &pb::Mutation| {
+            self.key(&m.key)
+                .lock
+                .as_ref()
+                .is_some_and(|l| l.op != Op::PessimisticLock)
+        };
+        let one_phase = r.try_one_pc
+            && !r.mutations.iter().any(is_prewritten)
+            && (r.max_commit_ts == 0 || commit_ts <= r.max_commit_ts);
         for m in &r.mutations {
             let op = if m.op() == Op::Insert { Op::Put } else { m.op() };
             match op {
@@ -293,7 +313,7 @@ impl Mvcc {
         answer
     }
 
-    pub(crate) fn commit(&mut self, start_ts: u64, keys: &[Bytes], commit_ts: u64) -> Result<(), KeyError> {
+    pub fn commit(&mut self, start_ts: u64, keys: &[Bytes], commit_ts: u64) -> Result<(), KeyError> {
         for key in keys {
             let state = self.key(key);
             match &state.lock {
@@ -309,23 +329,21 @@ impl Mvcc {
                             ..Default::default()
                         });
                     }
-                    let lock = state.lock.take().unwrap();
-                    state.add(Write {
-                        op: lock.op,
-                        start_ts,
-                        commit_ts,
-                        value: lock.value,
-                    });
                 }
-                _ => {
-                    let own = state.writes.iter().find(|w| w.start_ts == start_ts);
-                    if own.is_none_or(|w| w.op == Op::Rollback) {
-                        return Err(KeyError {
-                            txn_lock_not_found: Some(pb::TxnLockNotFound { key: key.clone() }),
-                            ..Default::default()
-                        });
-                    }
-                }
+                _ if state.commit_ts_of(start_ts).is_some() => {}
+                _ => return Err(abort("TxnLockNotFound")),
+            }
+        }
+        for key in keys {
+            let state = self.key(key);
+            let own = state.lock.take_if(|l| l.start_ts == start_ts);
+            if let Some(Lock { op, value, .. }) = own.filter(|l| l.op != Op::PessimisticLock) {
+                state.add(Write {
+                    op,
+                    start_ts,
+                    commit_ts,
+                    value,
+                });
             }
         }
         self.lock_records
@@ -333,7 +351,17 @@ impl Mvcc {
         Ok(())
     }
 
-    pub(crate) fn rollback(&mut self, start_ts: u64, keys: &[Bytes]) {
+    pub fn rollback(&mut self, start_ts: u64, keys: &[Bytes]) -> Result<(), KeyError> {
+        for key in keys {
+            let state = self.key(key);
+            if state.commit_ts_of(start_ts).is_some() {
+                assert!(
+                    state.lock.as_ref().is_none_or(|l| l.start_ts != start_ts),
+                    "a rollback of the lock on {key:?}, which the same transaction has committed"
+                );
+                return Err(abort("Committed"));
+            }
+        }
         for key in keys {
             self.lock_records.release(key, Timestamp(start_ts));
             let state = self.key(key);
@@ -349,9 +377,10 @@ impl Mvcc {
                 });
             }
         }
+        Ok(())
     }
 
-    pub(crate) fn pessimistic_rollback(&mut self, start_ts: u64, for_update_ts: u64, keys: &[Bytes]) {
+    pub fn pessimistic_rollback(&mut self, start_ts: u64, for_update_ts: u64, keys: &[Bytes]) {
         for key in keys {
             let state = self.key(key);
             let own = |l: &Lock| {
@@ -365,11 +394,12 @@ impl Mvcc {
     }
 
     /// Locks all keys or none. After a `locked` error, the caller may wait and retry.
-    pub(crate) fn pessimistic_lock(
+    pub fn pessimistic_lock(
         &mut self,
         r: &pb::PessimisticLockRequest,
     ) -> Result<Vec<Option<Bytes>>, KeyError> {
         for m in &r.mutations {
+            assert_eq!(m.op(), Op::PessimisticLock);
             let Some(state) = self.keys.get(&m.key) else {
                 continue;
             };
@@ -377,6 +407,13 @@ impl Mvcc {
                 Some(lock) if lock.start_ts != r.start_version => return Err(locked(&m.key, lock)),
                 Some(_) => continue,
                 None => {}
+            }
+            if state
+                .writes
+                .iter()
+                .any(|w| w.start_ts == r.start_version && w.op == Op::Rollback)
+            {
+                return Err(abort("PessimisticLockRolledBack"));
             }
             if let Some(w) = state
                 .writes
@@ -419,7 +456,7 @@ impl Mvcc {
 
     /// Returns the error that a waiter receives once the lock that it waited for is gone. TiKV never hands
     /// the lock to the waiter. The conflict has no commit timestamp if the holder rolled back.
-    pub(crate) fn wake_up(&self, r: &pb::PessimisticLockRequest, lock: &pb::LockInfo) -> Option<KeyError> {
+    pub fn wake_up(&self, r: &pb::PessimisticLockRequest, lock: &pb::LockInfo) -> Option<KeyError> {
         let state = self.keys.get(&lock.key)?;
         if state
             .lock
@@ -444,7 +481,7 @@ impl Mvcc {
     }
 
     /// Records a lock wait, or returns a deadlock error if the wait would close a cycle.
-    pub(crate) fn wait_for(&mut self, waiter: u64, lock: &pb::LockInfo) -> Result<(), KeyError> {
+    pub fn wait_for(&mut self, waiter: u64, lock: &pb::LockInfo) -> Result<(), KeyError> {
         let mut at = lock.lock_version;
         while let Some(next) = self.waits.get(&at) {
             if *next == waiter {
@@ -463,9 +500,15 @@ impl Mvcc {
         Ok(())
     }
 
-    pub(crate) fn check_txn_status(&mut self, r: &pb::CheckTxnStatusRequest) -> pb::CheckTxnStatusResponse {
+    pub fn check_txn_status(&mut self, r: &pb::CheckTxnStatusRequest) -> pb::CheckTxnStatusResponse {
         let mut answer = pb::CheckTxnStatusResponse::default();
         let state = self.keys.entry(r.primary_key.clone()).or_default();
+        if r.verify_is_primary && !r.resolving_pessimistic_lock {
+            // A pessimistic lock that points to a former primary key is stale.
+            state.lock.take_if(|l| {
+                l.start_ts == r.lock_ts && l.op == Op::PessimisticLock && l.primary != r.primary_key
+            });
+        }
         if let Some(lock) = state.lock.as_mut().filter(|l| l.start_ts == r.lock_ts) {
             if r.verify_is_primary && lock.primary != r.primary_key {
                 answer.error = Some(Box::new(KeyError {
@@ -482,12 +525,13 @@ impl Mvcc {
                     state.lock = None;
                     answer.action = Action::TtlExpirePessimisticRollback as i32;
                 } else {
-                    self.rollback(r.lock_ts, std::slice::from_ref(&r.primary_key));
+                    self.rollback(r.lock_ts, std::slice::from_ref(&r.primary_key))
+                        .unwrap();
                     answer.action = Action::TtlExpireRollback as i32;
                 }
                 return answer;
             }
-            if r.caller_start_ts > 0 && lock.op != Op::PessimisticLock {
+            if r.caller_start_ts > 0 && lock.min_commit_ts > 0 && lock.op != Op::PessimisticLock {
                 // A read at the maximum timestamp does not push the lock's `min_commit_ts`.
                 if r.caller_start_ts < u64::MAX {
                     lock.min_commit_ts = lock.min_commit_ts.max(r.caller_start_ts + 1);
@@ -505,7 +549,8 @@ impl Mvcc {
                 if r.resolving_pessimistic_lock {
                     answer.action = Action::LockNotExistDoNothing as i32;
                 } else {
-                    self.rollback(r.lock_ts, std::slice::from_ref(&r.primary_key));
+                    self.rollback(r.lock_ts, std::slice::from_ref(&r.primary_key))
+                        .unwrap();
                     answer.action = Action::LockNotExistRollback as i32;
                 }
             }
@@ -522,28 +567,29 @@ impl Mvcc {
         answer
     }
 
-    pub(crate) fn resolve(
+    pub fn resolve(
         &mut self,
         start_ts: u64,
         commit_ts: u64,
         within: impl Fn(&[u8]) -> bool,
         keys: &[Bytes],
-    ) {
-        let found: Vec<Bytes> = self
-            .keys
-            .iter()
-            .filter(|(k, s)| within(k) && s.lock.as_ref().is_some_and(|l| l.start_ts == start_ts))
-            .filter(|(k, _)| keys.is_empty() || keys.contains(k))
-            .map(|(k, _)| k.clone())
-            .collect();
-        if commit_ts == 0 {
-            self.rollback(start_ts, &found);
-        } else {
-            let _ = self.commit(start_ts, &found, commit_ts);
+    ) -> Result<(), KeyError> {
+        assert_ne!(start_ts, 0);
+        let mut keys = keys.to_vec();
+        if keys.is_empty() {
+            let own = self
+                .keys
+                .iter()
+                .filter(|(k, s)| within(k) && s.lock.as_ref().is_some_and(|l| l.start_ts == start_ts));
+            keys.extend(own.map(|(k, _)| k.clone()));
+        }
+        match commit_ts {
+            0 => self.rollback(start_ts, &keys),
+            _ => self.commit(start_ts, &keys, commit_ts),
         }
     }
 
-    pub(crate) fn mvcc_info(&self, key: &Bytes) -> pb::MvccInfo {
+    pub fn mvcc_info(&self, key: &Bytes) -> pb::MvccInfo {
         let Some(state) = self.keys.get(key) else {
             return pb::MvccInfo::default();
         };
@@ -584,7 +630,7 @@ impl Mvcc {
         }
     }
 
-    pub(crate) fn locks(&self) -> usize {
+    pub fn locks(&self) -> usize {
         self.keys.values().filter(|k| k.lock.is_some()).count()
     }
 }

@@ -1,10 +1,13 @@
-//! An in-process fake cluster of PD members and stores on real sockets. It can inject region errors, lost
-//! responses and delays.
+//! An in-memory fake of a cluster of PD members and TiKV stores, for testing the TiKV client. It can inject
+//! region errors, lost responses and delays.
+//!
+//! `FakeCluster` serves it on sockets. The simulator calls `pd_routes` and `store_routes` directly. A store
+//! panics on the requests on which TiKV panics, and that fails the test even if the client's retry succeeds.
 
 mod import;
 // The functions return the protocol's own error types, which are large.
 #[allow(clippy::result_large_err)]
-pub(crate) mod mvcc;
+pub mod mvcc;
 mod pd;
 mod services;
 
@@ -20,14 +23,17 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use mvcc::Mvcc;
+pub use pd::pd_routes;
+pub use services::store_routes;
 
-pub(crate) const CLUSTER: u64 = 77;
+pub const CLUSTER: u64 = 77;
 
 #[derive(Clone, Debug)]
-pub(crate) struct FakeRegion {
+pub struct FakeRegion {
     pub id: u64,
     pub start: Bytes,
     pub end: Bytes,
@@ -36,11 +42,11 @@ pub(crate) struct FakeRegion {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum FakeFault {
+pub enum FakeFault {
     /// Returns this region error without executing the request.
     Refuse(Box<errorpb::Error>),
-    /// Executes the request, then returns the region error `stale_command`, like a leader that was replaced.
-    StaleAfterExecution,
+    /// Executes the request, then returns this region error, like a leader that was replaced or removed.
+    RefuseAfterExecution(Box<errorpb::Error>),
     /// Executes the request, then fails the call.
     LoseReply,
     /// Fails the call without executing the request.
@@ -61,7 +67,7 @@ struct PlannedFault {
 }
 
 #[derive(Default)]
-pub(crate) struct FakeClusterState {
+pub struct FakeClusterState {
     pub mvcc: Mvcc,
     pub regions: Vec<FakeRegion>,
     /// The store addresses, indexed by store ID minus one.
@@ -80,10 +86,54 @@ pub(crate) struct FakeClusterState {
     pub files: HashMap<Bytes, Vec<(Bytes, Bytes, u64)>>,
     /// The number of upcoming `ScanRegions` responses that omit a region.
     pub holes: usize,
+    /// Whether PD omits the leader of a single region, as it does after a restart.
+    pub hides_leaders: bool,
+    /// The number of upcoming prewrites and commits that report a failure of the storage engine after they have
+    /// been executed.
+    pub engine_failures: usize,
+    /// The method in which a store first panicked.
+    pub panicked: Option<&'static str>,
 }
 
+pub type SharedClusterState = Arc<Mutex<FakeClusterState>>;
+
 impl FakeClusterState {
-    pub(crate) fn timestamp(&mut self) -> u64 {
+    pub fn with_one_region() -> SharedClusterState {
+        Arc::new(Mutex::new(FakeClusterState {
+            regions: vec![FakeRegion {
+                id: 1,
+                start: Bytes::new(),
+                end: Bytes::new(),
+                epoch: RegionEpoch {
+                    conf_ver: 1,
+                    version: 1,
+                },
+                leader: 1,
+            }],
+            ..FakeClusterState::default()
+        }))
+    }
+
+    /// Injects a fault into the next `times` calls of `method`, after the faults that are already pending.
+    pub fn plan(&mut self, method: &'static str, times: usize, trouble: FakeFault) {
+        self.planned.push(PlannedFault {
+            method,
+            trouble,
+            times,
+        });
+    }
+
+    pub fn calm(&mut self) {
+        self.planned.clear();
+        self.engine_failures = 0;
+    }
+
+    fn engine_failure(&mut self) -> Option<pb::KeyError> {
+        self.engine_failures = self.engine_failures.checked_sub(1)?;
+        Some(mvcc::abort("Engine(Error(Timeout(5s)))"))
+    }
+
+    pub fn timestamp(&mut self) -> u64 {
         let now = ilmenite_base::clock::wall_ms();
         self.last_ts = (now << 18).max(self.last_ts + 1);
         self.last_ts
@@ -94,11 +144,11 @@ impl FakeClusterState {
         self.next_id + 100
     }
 
-    pub(crate) fn region_of(&self, key: &[u8]) -> &FakeRegion {
+    pub fn region_of(&self, key: &[u8]) -> &FakeRegion {
         self.regions.iter().find(|r| r.contains(key)).unwrap()
     }
 
-    pub(crate) fn split(&mut self, at: &[u8]) {
+    pub fn split(&mut self, at: &[u8]) {
         let id = self.id();
         let i = self.regions.iter().position(|r| r.contains(at)).unwrap();
         if self.regions[i].start == at {
@@ -114,7 +164,7 @@ impl FakeClusterState {
     }
 
     /// Merges the region that starts at `at` into the preceding region.
-    pub(crate) fn merge(&mut self, at: &[u8]) {
+    pub fn merge(&mut self, at: &[u8]) {
         let i = self.regions.iter().position(|r| r.start == at).unwrap();
         let gone = self.regions.remove(i);
         let into = &mut self.regions[i - 1];
@@ -122,7 +172,7 @@ impl FakeClusterState {
         into.epoch.version = into.epoch.version.max(gone.epoch.version) + 1;
     }
 
-    pub(crate) fn lead(&mut self, key: &[u8], store: u64) {
+    pub fn lead(&mut self, key: &[u8], store: u64) {
         let i = self.regions.iter().position(|r| r.contains(key)).unwrap();
         self.regions[i].leader = store;
     }
@@ -143,7 +193,7 @@ impl FakeClusterState {
         Some(planned.trouble.clone())
     }
 
-    pub(crate) fn meta(&self, region: &FakeRegion) -> metapb::Region {
+    pub fn meta(&self, region: &FakeRegion) -> metapb::Region {
         metapb::Region {
             id: region.id,
             start_key: encode(&region.start),
@@ -187,7 +237,7 @@ impl FakeClusterState {
 }
 
 impl FakeRegion {
-    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+    pub fn contains(&self, key: &[u8]) -> bool {
         key >= &self.start[..] && (self.end.is_empty() || key < &self.end[..])
     }
 }
@@ -200,7 +250,7 @@ fn peer(region: u64, store: u64) -> Peer {
     }
 }
 
-pub(crate) fn encode(raw: &[u8]) -> Bytes {
+pub fn encode(raw: &[u8]) -> Bytes {
     let mut out = Vec::new();
     if !raw.is_empty() {
         encode_bytes(raw, &mut out);
@@ -209,8 +259,8 @@ pub(crate) fn encode(raw: &[u8]) -> Bytes {
 }
 
 /// The fake cluster. Dropping it closes its sockets.
-pub(crate) struct FakeCluster {
-    pub world: Arc<Mutex<FakeClusterState>>,
+pub struct FakeCluster {
+    pub world: SharedClusterState,
     stops: Vec<CancellationToken>,
     pd_stops: Vec<CancellationToken>,
 }
@@ -220,13 +270,14 @@ impl Drop for FakeCluster {
         for stop in self.stops.iter().chain(&self.pd_stops) {
             stop.cancel();
         }
+        if !std::thread::panicking() {
+            assert_eq!(self.world.lock().panicked, None, "a store has panicked");
+        }
     }
 }
 
 /// Runs a server on its own runtime, so that stopping it closes all of its connections.
-fn serve<F: Future<Output = ()>>(
-    run: impl FnOnce(TcpListenerStream, CancellationToken) -> F + Send + 'static,
-) -> (String, CancellationToken) {
+fn serve(routes: Routes) -> (String, CancellationToken) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -239,31 +290,22 @@ fn serve<F: Future<Output = ()>>(
             .unwrap();
         runtime.block_on(async {
             let listener = TcpListener::from_std(listener).unwrap();
-            run(TcpListenerStream::new(listener), stopped).await;
+            let serving = tonic::transport::Server::builder()
+                .add_routes(routes)
+                .serve_with_incoming(TcpListenerStream::new(listener));
+            stopped.run_until_cancelled(serving).await.transpose().unwrap();
         });
     });
     (address, stop)
 }
 
 impl FakeCluster {
-    pub(crate) async fn start(stores: usize) -> Self {
+    pub async fn start(stores: usize) -> Self {
         Self::start_with(stores, 1).await
     }
 
-    pub(crate) async fn start_with(stores: usize, pds: usize) -> Self {
-        let world = Arc::new(Mutex::new(FakeClusterState {
-            regions: vec![FakeRegion {
-                id: 1,
-                start: Bytes::new(),
-                end: Bytes::new(),
-                epoch: RegionEpoch {
-                    conf_ver: 1,
-                    version: 1,
-                },
-                leader: 1,
-            }],
-            ..FakeClusterState::default()
-        }));
+    pub async fn start_with(stores: usize, pds: usize) -> Self {
+        let world = FakeClusterState::with_one_region();
         let mut fake = FakeCluster {
             world: world.clone(),
             stops: Vec::new(),
@@ -273,78 +315,71 @@ impl FakeCluster {
             fake.start_store(store);
         }
         for pd in 0..pds {
-            let served = world.clone();
-            let (address, stop) = serve(move |listener, stop| pd::serve_pd(served, pd, listener, stop));
+            let (address, stop) = serve(pd_routes(world.clone(), pd));
             world.lock().pds.push(address);
             fake.pd_stops.push(stop);
         }
         fake
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("tikv://{}", self.world.lock().pds.join(","))
     }
 
-    pub(crate) async fn connect(&self) -> Arc<TikvStore> {
+    pub async fn connect(&self) -> Arc<TikvStore> {
         self.connect_with(options()).await
     }
 
-    pub(crate) async fn connect_with(&self, options: TikvOptions) -> Arc<TikvStore> {
+    pub async fn connect_with(&self, options: TikvOptions) -> Arc<TikvStore> {
         Arc::new(TikvStore::connect(&self.url(), options).await.unwrap())
     }
 
-    pub(crate) fn plan(&self, method: &'static str, times: usize, trouble: FakeFault) {
-        self.world.lock().planned.push(PlannedFault {
-            method,
-            trouble,
-            times,
-        });
+    pub fn plan(&self, method: &'static str, times: usize, trouble: FakeFault) {
+        self.world.lock().plan(method, times, trouble);
     }
 
-    pub(crate) fn refuse(&self, method: &'static str, times: usize, fill: impl FnOnce(&mut errorpb::Error)) {
+    pub fn refuse(&self, method: &'static str, times: usize, fill: impl FnOnce(&mut errorpb::Error)) {
         let mut e = Box::<errorpb::Error>::default();
         fill(&mut e);
         self.plan(method, times, FakeFault::Refuse(e));
     }
 
     /// Lets each pending fault trigger at most `times` more times.
-    pub(crate) fn limit_faults(&self, times: usize) {
+    pub fn limit_faults(&self, times: usize) {
         for planned in &mut self.world.lock().planned {
             planned.times = planned.times.min(times);
         }
     }
 
     /// Clears all pending injected faults.
-    pub(crate) fn calm(&self) {
-        self.world.lock().planned.clear();
+    pub fn calm(&self) {
+        self.world.lock().calm();
     }
 
     /// Returns the number of injected faults that have not been triggered yet.
-    pub(crate) fn planned(&self) -> usize {
+    pub fn planned(&self) -> usize {
         self.world.lock().planned.iter().map(|p| p.times).sum()
     }
 
-    pub(crate) fn calls(&self, method: &'static str) -> usize {
+    pub fn calls(&self, method: &'static str) -> usize {
         self.world.lock().calls.get(method).copied().unwrap_or_default()
     }
 
-    pub(crate) fn all_calls(&self) -> usize {
+    pub fn all_calls(&self) -> usize {
         self.world.lock().calls.values().sum()
     }
 
     /// Closes the store's listener and open connections. `revive_store` restarts it at a different address.
-    pub(crate) fn kill_store(&self, store: u64) {
+    pub fn kill_store(&self, store: u64) {
         self.stops[store as usize - 1].cancel();
     }
 
-    pub(crate) fn revive_store(&mut self, store: u64) {
+    pub fn revive_store(&mut self, store: u64) {
         self.start_store(store);
     }
 
     fn start_store(&mut self, store: u64) {
-        let world = self.world.clone();
-        let (address, stop) =
-            serve(move |listener, stop| services::serve_store(world, store, listener, stop));
+        let (address, stop) = serve(store_routes(self.world.clone(), store));
         let (i, mut world) = (store as usize - 1, self.world.lock());
         world.stores.truncate(self.stops.len());
         if i == world.stores.len() {
@@ -356,12 +391,12 @@ impl FakeCluster {
         }
     }
 
-    pub(crate) fn kill_pd(&self, pd: usize) {
+    pub fn kill_pd(&self, pd: usize) {
         self.pd_stops[pd].cancel();
     }
 }
 
-pub(crate) fn options() -> TikvOptions {
+pub fn options() -> TikvOptions {
     TikvOptions {
         connect_timeout: Duration::from_secs(60),
         call_timeout: Duration::from_secs(60),
@@ -376,4 +411,4 @@ pub(crate) fn options() -> TikvOptions {
 
 /// The `retry_time` of a test that exhausts it. It also limits the requests that must succeed, so it allows
 /// for a busy machine.
-pub(crate) const SHORT_RETRY_TIME: Duration = Duration::from_secs(2);
+pub const SHORT_RETRY_TIME: Duration = Duration::from_secs(2);

@@ -4,26 +4,16 @@ use ilmenite_proto::metapb;
 use ilmenite_proto::pdpb::pd_server::{Pd, PdServer};
 use ilmenite_proto::pdpb::*;
 use tokio_stream::StreamExt;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
-use tokio_util::sync::CancellationToken;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::services::{Answer, BoxStream, SharedClusterState, no, raw};
-use super::{CLUSTER, FakeClusterState, FakeFault, FakeRegion, peer};
+use crate::services::{Answer, BoxStream, no, raw};
+use crate::{CLUSTER, FakeClusterState, FakeFault, FakeRegion, SharedClusterState, peer};
 
-pub(super) async fn serve_pd(
-    world: SharedClusterState,
-    id: usize,
-    listener: TcpListenerStream,
-    stop: CancellationToken,
-) {
-    let serving = tonic::transport::Server::builder()
-        .add_service(PdServer::new(FakePd { world, id }))
-        .serve_with_incoming(listener);
-    tokio::select! {
-        _ = stop.cancelled() => {}
-        served = serving => served.unwrap(),
-    }
+/// Returns the service of the PD member with the index `id`.
+pub fn pd_routes(world: SharedClusterState, id: usize) -> Routes {
+    Routes::new(PdServer::new(FakePd { world, id })).prepare()
 }
 
 struct FakePd {
@@ -64,7 +54,9 @@ fn region_response(world: &FakeClusterState, region: Option<&FakeRegion>) -> Get
     GetRegionResponse {
         header: header(),
         region: region.map(|r| world.meta(r)),
-        leader: region.map(|r| peer(r.id, r.leader)),
+        leader: region
+            .filter(|_| !world.hides_leaders)
+            .map(|r| peer(r.id, r.leader)),
         ..Default::default()
     }
 }

@@ -8,9 +8,9 @@ use ilmenite_proto::kvrpcpb::Op;
 use tokio_stream::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::FakeFault;
-use super::mvcc::Write;
-use super::services::{Answer, BoxStream, Store, no};
+use crate::FakeFault;
+use crate::mvcc::Write;
+use crate::services::{Answer, BoxStream, PanicRecorder, Store, no};
 
 fn import_error(e: Box<errorpb::Error>) -> sst::WriteResponse {
     sst::WriteResponse {
@@ -29,6 +29,7 @@ impl ImportSst for Store {
     }
 
     async fn write(&self, r: Request<Streaming<sst::WriteRequest>>) -> Answer<sst::WriteResponse> {
+        let _recorder = PanicRecorder(self, "Write");
         let mut stream = r.into_inner();
         let mut meta = sst::SstMeta::default();
         let mut pairs = Vec::new();
@@ -64,10 +65,18 @@ impl ImportSst for Store {
         let Some(region) = region.filter(|r| Some(r.epoch) == meta.region_epoch) else {
             return Err(Status::unknown("RequestTooOld"));
         };
-        assert!(pairs.is_sorted_by(|a, b| a.0 < b.0) && !pairs.is_empty());
         let range = meta.range.clone().unwrap();
-        assert_eq!(range.start, super::encode(&pairs[0].0));
-        assert_eq!(range.end, super::encode(&pairs[pairs.len() - 1].0));
+        // A stream that the client cancels looks like one that has ended.
+        if pairs
+            .last()
+            .is_none_or(|last| crate::encode(&last.0) != range.end)
+        {
+            return Err(Status::cancelled(
+                "the file does not end with the last key of its range",
+            ));
+        }
+        assert!(pairs.is_sorted_by(|a, b| a.0 < b.0));
+        assert_eq!(range.start, crate::encode(&pairs[0].0));
         assert!(
             pairs.iter().all(|p| region.contains(&p.0)),
             "a key of another region"
@@ -89,30 +98,27 @@ impl ImportSst for Store {
         let refused = |e| sst::IngestResponse { error: Some(e) };
         self.on("MultiIngest", r.context, refused, |w, region, _| {
             for meta in &r.ssts {
-                // The SST files must have been written to every store.
-                let mut pairs = Vec::new();
-                for store in 1..=w.stores.len() as u64 {
-                    let name = [&meta.uuid[..], &store.to_be_bytes()].concat();
-                    match w.files.remove(&Bytes::from(name)) {
-                        Some(found) => pairs = found,
-                        None => {
-                            let mut e = Box::<errorpb::Error>::default();
-                            e.stale_command = Some(Default::default());
-                            return refused(e);
-                        }
-                    }
+                let name = |store: u64| Bytes::from([&meta.uuid[..], &store.to_be_bytes()].concat());
+                let Some(pairs) = w.files.remove(&name(self.id)) else {
+                    let mut e = Box::<errorpb::Error>::default();
+                    e.stale_command = Some(Default::default());
+                    return refused(e);
+                };
+                for follower in (1..=w.stores.len() as u64).filter(|store| *store != self.id) {
+                    assert!(
+                        w.files.remove(&name(follower)).is_some(),
+                        "store {follower} must ingest a file that it has not received"
+                    );
                 }
                 assert!(meta.region_epoch == Some(region.epoch));
                 for (key, value, ts) in pairs {
                     let state = w.mvcc.keys.entry(key).or_default();
-                    state.writes.retain(|old| old.commit_ts != ts);
-                    state.writes.push(Write {
+                    state.add(Write {
                         op: Op::Put,
                         start_ts: ts,
                         commit_ts: ts,
                         value,
                     });
-                    state.writes.sort_by_key(|w| std::cmp::Reverse(w.commit_ts));
                 }
             }
             sst::IngestResponse::default()

@@ -1,8 +1,7 @@
 //! The transactional and debug gRPC services of a fake store, backed by the shared cluster state.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_codec::memcomparable::decode_bytes;
@@ -13,43 +12,43 @@ use ilmenite_proto::kvrpcpb::{self as pb, KeyError};
 use ilmenite_proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use ilmenite_proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use ilmenite_proto::{coprocessor, errorpb};
-use parking_lot::Mutex;
+use tokio::time::Instant;
 use tokio_stream::Stream;
-use tokio_stream::wrappers::TcpListenerStream;
-use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{FakeClusterState, FakeFault, FakeRegion};
+use crate::{FakeClusterState, FakeFault, FakeRegion, SharedClusterState, mvcc};
 
-pub(super) type SharedClusterState = Arc<Mutex<FakeClusterState>>;
-pub(super) type Answer<T> = Result<Response<T>, Status>;
-pub(super) type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(crate) type Answer<T> = Result<Response<T>, Status>;
+pub(crate) type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-pub(super) async fn serve_store(
-    world: SharedClusterState,
-    id: u64,
-    listener: TcpListenerStream,
-    stop: CancellationToken,
-) {
+/// Returns the services of the store `id`.
+pub fn store_routes(world: SharedClusterState, id: u64) -> Routes {
     let store = Store { world, id };
-    let serving = tonic::transport::Server::builder()
-        .add_service(TikvServer::new(store.clone()).max_decoding_message_size(64 << 20))
+    Routes::new(TikvServer::new(store.clone()).max_decoding_message_size(64 << 20))
         .add_service(DebugServer::new(store.clone()))
         .add_service(ImportSstServer::new(store).max_decoding_message_size(64 << 20))
-        .serve_with_incoming(listener);
-    tokio::select! {
-        _ = stop.cancelled() => {}
-        served = serving => served.unwrap(),
+        .prepare()
+}
+
+/// Records a panic in the named method. The client would otherwise see only a failed call, and retry it.
+pub(crate) struct PanicRecorder<'s>(pub &'s Store, pub &'static str);
+
+impl Drop for PanicRecorder<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.world.lock().panicked.get_or_insert(self.1);
+        }
     }
 }
 
 #[derive(Clone)]
-pub(super) struct Store {
-    pub(super) world: SharedClusterState,
-    pub(super) id: u64,
+pub(crate) struct Store {
+    pub(crate) world: SharedClusterState,
+    pub(crate) id: u64,
 }
 
-pub(super) fn raw(encoded: &[u8]) -> Bytes {
+pub(crate) fn raw(encoded: &[u8]) -> Bytes {
     let mut out = Vec::new();
     if !encoded.is_empty() && decode_bytes(encoded, &mut out).is_err() {
         return Bytes::from_static(&[0xff; 64]);
@@ -59,7 +58,7 @@ pub(super) fn raw(encoded: &[u8]) -> Bytes {
 
 impl Store {
     /// Handles a request by applying any injected fault, checking the region, and then running `work`.
-    pub(super) async fn on<R: Default>(
+    pub(crate) async fn on<R: Default>(
         &self,
         method: &'static str,
         ctx: Option<pb::Context>,
@@ -75,19 +74,24 @@ impl Store {
             _ => {}
         }
         let answer = {
+            let _recorder = PanicRecorder(self, method);
             let mut world = self.world.lock();
             let ctx = ctx.unwrap_or_default();
             world.note_source(method, &ctx);
+            if matches!(method, "KvCheckTxnStatus" | "KvScanLock") {
+                assert_eq!(
+                    ctx.request_origin(),
+                    pb::RequestOrigin::TiDb,
+                    "TiKV would ask PD to confirm the timestamp"
+                );
+            }
             match world.check(self.id, &ctx) {
                 Ok(region) => work(&mut world, &region, &ctx),
                 Err(e) => return Ok(Response::new(refused(e))),
             }
         };
         match trouble {
-            Some(FakeFault::StaleAfterExecution) => Ok(Response::new(refused(Box::new(errorpb::Error {
-                stale_command: Some(Default::default()),
-                ..Default::default()
-            })))),
+            Some(FakeFault::RefuseAfterExecution(e)) => Ok(Response::new(refused(e))),
             Some(FakeFault::LoseReply) => Err(Status::unavailable("planned: reply lost")),
             _ => Ok(Response::new(answer)),
         }
@@ -103,7 +107,7 @@ macro_rules! refused {
     };
 }
 
-pub(super) fn no<T>() -> Answer<T> {
+pub(crate) fn no<T>() -> Answer<T> {
     Err(Status::unimplemented("not in the fake"))
 }
 
@@ -200,7 +204,11 @@ impl Tikv for Store {
                 r.mutations.iter().all(|m| region.contains(&m.key)),
                 "a key of another region"
             );
-            w.mvcc.prewrite(r)
+            let answer = w.mvcc.prewrite(r);
+            w.engine_failure().map_or(answer, |e| pb::PrewriteResponse {
+                errors: vec![e],
+                ..Default::default()
+            })
         })
         .await
     }
@@ -214,7 +222,7 @@ impl Tikv for Store {
             );
             let done = w.mvcc.commit(r.start_version, &r.keys, r.commit_version);
             pb::CommitResponse {
-                error: done.err().and_then(boxed),
+                error: w.engine_failure().or(done.err()).and_then(boxed),
                 commit_version: r.commit_version,
                 region_error: None,
             }
@@ -231,9 +239,9 @@ impl Tikv for Store {
             "KvBatchRollback",
             r.context,
             refused!(BatchRollbackResponse),
-            |w, _, _| {
-                w.mvcc.rollback(r.start_version, &r.keys);
-                Default::default()
+            |w, _, _| pb::BatchRollbackResponse {
+                error: w.mvcc.rollback(r.start_version, &r.keys).err().and_then(boxed),
+                region_error: None,
             },
         )
         .await
@@ -386,14 +394,7 @@ impl Tikv for Store {
                     };
                     let is_in_range = key >= &r.start_key && (r.end_key.is_empty() || key < &r.end_key);
                     if region.contains(key) && is_in_range && answer.locks.len() < r.limit as usize {
-                        answer.locks.push(pb::LockInfo {
-                            primary_lock: lock.primary.clone(),
-                            lock_version: lock.start_ts,
-                            key: key.clone(),
-                            lock_ttl: lock.ttl_ms,
-                            lock_type: lock.op as i32,
-                            ..Default::default()
-                        });
+                        answer.locks.push(mvcc::info(key, lock));
                     }
                 }
                 answer
@@ -409,9 +410,13 @@ impl Tikv for Store {
             r.context,
             refused!(ResolveLockResponse),
             |w, region, _| {
-                w.mvcc
+                let done = w
+                    .mvcc
                     .resolve(r.start_version, r.commit_version, |k| region.contains(k), &r.keys);
-                Default::default()
+                pb::ResolveLockResponse {
+                    error: done.err().and_then(boxed),
+                    region_error: None,
+                }
             },
         )
         .await
@@ -449,6 +454,7 @@ impl Tikv for Store {
         r: Request<pb::UnsafeDestroyRangeRequest>,
     ) -> Answer<pb::UnsafeDestroyRangeResponse> {
         let r = r.into_inner();
+        let _recorder = PanicRecorder(self, "UnsafeDestroyRange");
         let mut world = self.world.lock();
         if let Some(FakeFault::Fail) = world.trouble("UnsafeDestroyRange") {
             return Err(Status::unavailable("planned: failed"));
