@@ -261,7 +261,7 @@ pub(crate) struct ServerArgs {
     #[serde(skip)]
     pub drain_ms: Option<u64>,
 
-    /// For tests: the duration of the node's lease [default: 15000]
+    /// For tests: the duration of the node's lease [default: 15000, or 45000 on a replicated TiKV cluster]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1000..=600_000))]
     #[arg(hide = true)]
     #[serde(skip)]

@@ -14,7 +14,7 @@ use ilmenite_frontend::{EventScheduler, Session};
 use ilmenite_server::{Server, ServerConfig};
 use ilmenite_session::NodeServices;
 use ilmenite_store::StoreRef;
-use ilmenite_tikv::TikvOptions;
+use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio::runtime::Runtime;
 
 use crate::config::{ServerArgs, Switch};
@@ -126,9 +126,13 @@ impl Node {
         startup::prepare_process(args);
         let inputs = CheckedInputs::read(args).await?;
         let url = args.store();
-        let mut own = None;
+        let (mut own, mut is_replicated) = (None, false);
         let (store, data_dir): (StoreRef, PathBuf) = match url.split_once("://") {
-            Some(("tikv", _)) => connect(url, args).await?,
+            Some(("tikv", _)) => {
+                let (store, data_dir) = connect(url, args).await?;
+                is_replicated = store.is_replicated();
+                (store, data_dir)
+            }
             Some((scheme, _)) => {
                 return Err(format!(
                     "store {url}: unsupported scheme '{scheme}'; specify a directory or tikv://HOST:PORT"
@@ -145,8 +149,15 @@ impl Node {
             }
         };
         let started = async {
-            let engine =
-                startup::open_engine(args, NodeRole::Sql, &inputs.listen, store.clone(), data_dir).await?;
+            let engine = startup::open_engine(
+                args,
+                NodeRole::Sql,
+                &inputs.listen,
+                store.clone(),
+                is_replicated,
+                data_dir,
+            )
+            .await?;
             if let Some(own) = &own {
                 let namer = crate::partition_names::namer(Some(&engine.catalog));
                 own.store.name_partitions_with(namer);
@@ -251,7 +262,7 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBu
 }
 
 /// Connects to a shared `tikv://` store. Returns the store and this node's directory for temporary files.
-async fn connect(url: &str, args: &ServerArgs) -> Result<(StoreRef, PathBuf), String> {
+async fn connect(url: &str, args: &ServerArgs) -> Result<(Arc<TikvStore>, PathBuf), String> {
     if args.sync.is_some()
         || args.cache_bytes.is_some()
         || args.reserve_bytes.is_some()

@@ -22,6 +22,9 @@ pub(crate) const STOP: Duration = Duration::from_secs(9);
 /// The default memory limit, as a percentage of the machine's or cgroup's memory. The rest is left for the
 /// page cache and for allocator overhead.
 const MEMORY_PERCENT: u64 = 80;
+/// A node's lease on a replicated store. The lease cannot be renewed while its region has no leader, and a
+/// round of a Raft election takes up to 20 seconds with TiKV's defaults.
+const REPLICATED_LEASE: Duration = Duration::from_secs(45);
 
 /// Installs handlers for SIGTERM and SIGINT, and returns a future that completes when either signal arrives.
 pub(crate) fn shutdown_signal() -> Result<impl Future<Output = ()>, String> {
@@ -76,7 +79,7 @@ impl CheckedInputs {
 }
 
 /// Connects to the `tikv://` store of `args`. The connection settings of `args` override those of `options`.
-pub(crate) async fn connect(args: &ServerArgs, options: TikvOptions) -> Result<StoreRef, String> {
+pub(crate) async fn connect(args: &ServerArgs, options: TikvOptions) -> Result<Arc<TikvStore>, String> {
     let options = TikvOptions {
         tls: args.security.files()?,
         build_resource_group: args.build_resource_group.clone().unwrap_or_default(),
@@ -92,6 +95,7 @@ pub(crate) async fn open_engine(
     role: NodeRole,
     listen: &ListenConfig,
     store: StoreRef,
+    is_replicated: bool,
     data_dir: PathBuf,
 ) -> Result<Arc<NodeServices>, String> {
     if let Some(collation) = args.default_collation {
@@ -113,6 +117,9 @@ pub(crate) async fn open_engine(
         .own_files
         .extend((!url.contains("://")).then(|| url.into()));
     config.service_scope = args.service_scope.clone().unwrap_or_default();
+    if is_replicated {
+        config.lease = REPLICATED_LEASE;
+    }
     config.lease = args.node_lease_ms.map_or(config.lease, Duration::from_millis);
     if let Some(slots) = args.slots {
         config.slots = slots;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ilmenite_catalog::NodeRole;
 use ilmenite_server::{WorkerServer, WorkerServerConfig};
 use ilmenite_session::NodeServices;
+use ilmenite_store::StoreRef;
 use ilmenite_tikv::TikvOptions;
 
 use crate::config::{ServerArgs, WorkerSettings};
@@ -71,9 +72,11 @@ impl Worker {
             ..TikvOptions::default()
         };
         let store = startup::connect(args, options).await?;
+        let (is_replicated, store): (_, StoreRef) = (store.is_replicated(), store);
         let started = async {
             let (listen, role) = (inputs.listen, NodeRole::Worker);
-            let engine = startup::open_engine(args, role, &listen, store.clone(), directory).await?;
+            let engine =
+                startup::open_engine(args, role, &listen, store.clone(), is_replicated, directory).await?;
             let config = WorkerServerConfig {
                 host: listen.host,
                 status_port: listen.status_port,

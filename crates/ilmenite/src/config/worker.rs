@@ -108,7 +108,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "ILMENITE_LOG_FORMAT", value_enum, help_heading = "Logging")]
     pub log_format: Option<LogFormat>,
 
-    /// For tests: the duration of the node's lease [default: 15000]
+    /// For tests: the duration of the node's lease [default: 15000, or 45000 on a replicated TiKV cluster]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1000..=600_000))]
     #[arg(hide = true)]
     #[serde(skip)]
