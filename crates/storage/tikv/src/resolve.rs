@@ -11,6 +11,7 @@
 //! on a frequently read key. Readers therefore first wait for such a transaction. Two validating transactions
 //! cannot wait for each other, because the older one always pushes. This affects only progress, not results.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,11 +34,6 @@ use crate::outcome::Outcome;
 /// The transaction size, in keys per region, below which locks are resolved key by key instead of by scanning
 /// the region.
 const LITE_KEYS: u64 = 64;
-/// A `txn_size` that makes clients resolve the transaction's locks for the whole region.
-pub(crate) const UNKNOWN_TXN_SIZE: u64 = u32::MAX as u64;
-/// The number of times that resolving an ingest's locks is repeated. It fails if an SST file of another
-/// attempt replaces a commit record during the request.
-const INGEST_RETRIES: u32 = 8;
 /// The maximum total size of the keys in one request.
 const BATCH_BYTES: usize = 64 << 10;
 /// A flag in a lock's `txn_size`, which TiKV only stores. It marks a transaction that validates its reads.
@@ -337,6 +333,40 @@ impl Cluster {
         outcome: Outcome,
         backoff: &mut Backoff,
     ) -> Result<()> {
+        let mut locks = Cow::Borrowed(locks);
+        loop {
+            match self.send_resolutions(&locks, outcome, backoff).await {
+                // Another client has committed one of the locks, and an SST file has replaced its commit record.
+                Err(Error::LocksLost(why)) if ingest_lock::commit_ts(&locks[0]).is_some() => {
+                    backoff
+                        .wait(BackoffReason::Lock, "lock", Error::Unavailable(why))
+                        .await?;
+                    let keys = locks.iter().map(|lock| lock.key.clone()).collect();
+                    locks = Cow::Owned(self.locks_of_same_owner(&locks[0], keys).await?);
+                }
+                cleared => return cleared,
+            }
+        }
+    }
+
+    /// Returns the current locks on `keys` that have the same owner as `lock`.
+    pub(crate) async fn locks_of_same_owner(
+        &self,
+        lock: &LockInfo,
+        mut keys: Vec<Bytes>,
+    ) -> Result<Vec<LockInfo>> {
+        keys.sort_unstable();
+        let mut locks = Box::pin(self.locks_on(&keys, Timestamp(lock.lock_version))).await?;
+        locks.retain(|other| has_same_owner(lock, other));
+        Ok(locks)
+    }
+
+    async fn send_resolutions(
+        &self,
+        locks: &[LockInfo],
+        outcome: Outcome,
+        backoff: &mut Backoff,
+    ) -> Result<()> {
         let Some(first) = locks.first() else {
             return Ok(());
         };
@@ -363,7 +393,6 @@ impl Cluster {
                 Outcome::Committed(ts) => ts.0,
                 Outcome::RolledBack => 0,
             };
-            let mut retries = 0..ingest_lock::commit_ts(first).map_or(0, |_| INGEST_RETRIES);
             self.by_keys(
                 written,
                 BATCH_BYTES,
@@ -374,9 +403,8 @@ impl Cluster {
                     keys: if lite { keys.to_vec() } else { Vec::new() },
                     ..ResolveLockRequest::default()
                 },
-                |keys, answer| {
+                |_, answer| {
                     std::future::ready(match answer.error {
-                        Some(_) if retries.next().is_some() => Ok(keys),
                         Some(e) => Err(crate::key_error::to_error(*e, Timestamp::ZERO)),
                         None => Ok(Vec::new()),
                     })

@@ -25,7 +25,7 @@ use crate::metrics::METRICS;
 use crate::outcome::Outcome;
 use crate::region::RegionBatch;
 use crate::registry::Txn;
-use crate::resolve::{UNKNOWN_TXN_SIZE, VALIDATING};
+use crate::resolve::VALIDATING;
 
 /// The maximum size of one prewrite request, and therefore of a one-phase commit.
 const PREWRITE_BYTES: usize = 256 << 10;
@@ -34,6 +34,9 @@ const KEYS_BYTES: usize = 64 << 10;
 /// The maximum number of commit timestamps to try. Readers can invalidate a commit timestamp by pushing the
 /// lock's `min_commit_ts` past it.
 const COMMIT_TIMESTAMPS: u32 = 20;
+/// The `txn_size` reported for a large batch. It makes other clients resolve the transaction's locks for the
+/// whole region instead of key by key.
+const UNKNOWN_TXN_SIZE: u64 = u32::MAX as u64;
 
 pub(super) struct CommitPhases {
     engine: Arc<Engine>,

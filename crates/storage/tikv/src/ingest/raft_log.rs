@@ -24,7 +24,7 @@ use crate::backoff::{Backoff, BackoffReason};
 use crate::ingest_lock;
 use crate::key_error::to_error;
 use crate::lock_scan::holders;
-use crate::resolve::{UNKNOWN_TXN_SIZE, has_same_owner};
+use crate::resolve::has_same_owner;
 
 /// The maximum size of the pairs (`PAIRS_BYTES`) and of the keys (`KEYS_BYTES`) in one Raft log entry.
 const PAIRS_BYTES: usize = 256 << 10;
@@ -115,7 +115,9 @@ impl IngestJob {
             primary_lock: Bytes::from_static(ingest_lock::PRIMARY),
             start_version: self.ts.prev().0,
             lock_ttl: ingest_lock::TTL_MS,
-            txn_size: UNKNOWN_TXN_SIZE,
+            // A small size makes writers resolve only the keys that they need. Resolving a whole region can
+            // take as long as the ingest keeps adding locks to it.
+            txn_size: 1,
             // Skip the write conflict check, because newer versions of a key are expected. They keep
             // precedence over the ingested version.
             skip_constraint_check: true,

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::{Engine, PendingLocks, Values, anchor_key};
 use crate::backoff::{Backoff, BackoffReason};
+use crate::ingest_lock;
 use crate::key_error::to_error;
 use crate::lock_scan::{holders, is_shared};
 use crate::metrics::METRICS;
@@ -319,6 +320,14 @@ impl<'e> LockAcquisition<'e> {
         let conflict = conflict.map(|c| Timestamp(c.conflict_commit_ts));
         let wants_latest = self.params.for_update_ts == Timestamp::MAX;
         match (error.locked.take(), conflict) {
+            // The store reports only one lock after each wait, but an ingest is likely to hold all the keys.
+            (Some(lock), _) if keys.len() > 1 && ingest_lock::commit_ts(&lock).is_some() => {
+                let cluster = &self.engine.cluster;
+                let locks = cluster.locks_of_same_owner(&lock, keys.clone()).await?;
+                if !locks.is_empty() {
+                    cluster.meet_all_for_write(&locks, &mut self.backoff).await?;
+                }
+            }
             (Some(lock), _) => self.meet(lock).await?,
             // The awaited lock was released without a newer version. TiKV does not pass it to a waiter.
             (None, Some(commit_ts)) if commit_ts <= sent_at => {}

@@ -26,12 +26,16 @@ async fn with_locks_on_committed_keys() -> (FakeCluster, Arc<TikvStore>, Timesta
     (fake, s, ts)
 }
 
-async fn lock_without_waiting(s: &Arc<TikvStore>, key: &str) -> Transaction {
+async fn lock_without_waiting(s: &Arc<TikvStore>, keys: &[&str]) -> Transaction {
     let store: StoreRef = s.clone();
     let mut txn = Transaction::begin(&store, TxnMode::Pessimistic).await.unwrap();
-    txn.lock(vec![b(key)], Timestamp::MAX, Duration::ZERO)
-        .await
-        .unwrap();
+    txn.lock(
+        keys.iter().copied().map(b).collect(),
+        Timestamp::MAX,
+        Duration::ZERO,
+    )
+    .await
+    .unwrap();
     txn
 }
 
@@ -50,7 +54,11 @@ async fn writer_commits_the_expired_locks_of_a_repeated_attempt() {
     }
     let now = write(&*s, &[("i00003", Some("new"))]).await;
     assert_eq!(s.get(b"i00003", now).await.unwrap(), Some(b("new")));
-    assert_eq!(fake.world.lock().mvcc.locks(), 0);
+    assert_eq!(
+        fake.world.lock().mvcc.locks(),
+        9,
+        "a writer resolves only its own keys"
+    );
     check(&s, ts, &rows(10)).await;
 }
 
@@ -59,7 +67,8 @@ async fn abandoned_locks_block_neither_readers_nor_nowait() {
     let (fake, s, ts) = with_locks_on_committed_keys().await;
     check(&s, ts, &rows(10)).await;
     assert_eq!(fake.calls("KvResolveLock"), 0);
-    lock_without_waiting(&s, "i00003").await.rollback().await.unwrap();
+    let _holder = lock_without_waiting(&s, &["i00003", "i00004", "i00005", "i00007"]).await;
+    assert!(fake.calls("KvResolveLock") <= 2, "the keys are resolved together");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,6 +89,8 @@ async fn garbage_collection_commits_abandoned_locks() {
             ..options()
         })
         .await;
+    // The safe point has a precision of one millisecond.
+    tokio::time::sleep(Duration::from_millis(2)).await;
     assert!(s.run_gc().await.unwrap() > Some(ts));
     assert!(fake.world.lock().mvcc.keys[&b("i00003")].lock.is_none());
 }
@@ -107,7 +118,7 @@ async fn repeated_attempt_passes_a_committed_key_that_a_client_has_locked() {
     let (_fake, s) = without_a_store().await;
     let ts = s.ingest_timestamp().await.unwrap();
     ingest(&s, ts, &rows(5)).await.unwrap();
-    let _holder = lock_without_waiting(&s, "i00003").await;
+    let _holder = lock_without_waiting(&s, &["i00003"]).await;
     ingest(&s, ts, &rows(20)).await.unwrap();
     check(&s, ts, &rows(20)).await;
 }
@@ -116,7 +127,7 @@ async fn repeated_attempt_passes_a_committed_key_that_a_client_has_locked() {
 async fn locked_key_does_not_delay_the_rest_of_its_batch() {
     let (fake, s) = without_a_store().await;
     let (rows, ts) = (rows(10), s.ingest_timestamp().await.unwrap());
-    let holder = lock_without_waiting(&s, "i00003").await;
+    let holder = lock_without_waiting(&s, &["i00003"]).await;
     let release = async {
         until_called(&fake, "KvCommit", 0).await;
         holder.rollback().await
