@@ -108,22 +108,26 @@ impl Clients {
         let mode = [TxnMode::Optimistic, TxnMode::Pessimistic][below(2) as usize];
         let mut txn = Transaction::begin(store, mode).await?;
         let start_ts = txn.start_ts();
-        for key in keys.iter().copied().map(key) {
-            if mode == TxnMode::Pessimistic && below(3) > 0 {
-                txn.lock(vec![key.clone()], Timestamp::MAX, PAUSE).await?;
+        let mut unchecked = BTreeSet::new();
+        for &number in &keys {
+            let is_locked = mode == TxnMode::Pessimistic && below(3) > 0;
+            if is_locked {
+                txn.lock(vec![key(number)], Timestamp::MAX, PAUSE).await?;
             }
-            txn.put(
-                key,
-                value_of(start_ts),
-                [Check::Unchanged, Check::None][below(2) as usize],
-            )?;
+            let check = [Check::Unchanged, Check::None][below(2) as usize];
+            unchecked.extend((!is_locked && check == Check::None).then_some(number));
+            txn.put(key(number), value_of(start_ts), check)?;
         }
         let record = |outcome| {
-            let keys = keys.clone();
-            self.history
-                .borrow_mut()
-                .writes
-                .insert(start_ts, Write { keys, outcome });
+            let (keys, unchecked) = (keys.clone(), unchecked.clone());
+            self.history.borrow_mut().writes.insert(
+                start_ts,
+                Write {
+                    keys,
+                    unchecked,
+                    outcome,
+                },
+            );
         };
         record(WriteOutcome::Unknown);
         let result = txn.commit(CommitOptions::default()).await;

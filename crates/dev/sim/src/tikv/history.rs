@@ -25,6 +25,8 @@ pub(super) enum WriteOutcome {
 #[derive(Debug)]
 pub(super) struct Write {
     pub keys: BTreeSet<u64>,
+    /// The keys that were written without a lock or a conflict check.
+    pub unchecked: BTreeSet<u64>,
     pub outcome: WriteOutcome,
 }
 
@@ -61,9 +63,13 @@ impl History {
             let expected = match write.outcome {
                 WriteOutcome::Committed(ts) => Some(ts),
                 WriteOutcome::Failed => None,
-                WriteOutcome::Unknown => stored[0].first().copied(),
+                WriteOutcome::Unknown => stored.iter().flatten().next().copied(),
             };
-            if stored.iter().any(|commits| commits != expected.as_slice()) {
+            let is_right = |(key, commits): (&u64, &Vec<Timestamp>)| match expected {
+                Some(ts) if commits.is_empty() => self.is_replaced(*key, &keys[*key as usize], ts),
+                _ => commits == expected.as_slice(),
+            };
+            if !write.keys.iter().zip(&stored).all(is_right) {
                 found.push(format!(
                     "transaction {start_ts} is {write:?}, but is stored at {stored:?}"
                 ));
@@ -85,6 +91,14 @@ impl History {
             }
         }
         found
+    }
+
+    /// Returns whether the key's version at `ts` is an unchecked write. Concurrent one-phase commits get the same
+    /// timestamp if no read separates them, and such a write then replaces the earlier commit's version.
+    fn is_replaced(&self, key: u64, versions: &Versions, ts: Timestamp) -> bool {
+        self.writes.iter().any(|(start_ts, write)| {
+            write.unchecked.contains(&key) && versions.contains(&(ts, Some(value_of(*start_ts))))
+        })
     }
 
     fn may_read(&self, read: &Read, versions: &Versions, seen: &Option<Bytes>) -> bool {
