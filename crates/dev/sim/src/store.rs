@@ -1,14 +1,16 @@
 //! A node's client for the simulated key-value store. It implements the `Store` trait with simulated latency
 //! and injected faults.
 
+mod ingest;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, ChangeSorter, ChangeSource, CommitRequest, Error, FallibleIter, GcHold,
-    Ingest, IngestSummary, KeyChange, KeyRange, KvBatch, LockRequest, LockedKeys, OrderedFeed, Region,
-    Result, Scan, ScanOptions, Store, Timestamp,
+    Ingest, KeyChange, KeyRange, KvBatch, LockRequest, LockedKeys, OrderedFeed, Region, Result, Scan,
+    ScanOptions, Store, Timestamp,
 };
 use tokio::time::Instant;
 
@@ -16,6 +18,7 @@ use crate::link::{Link, Target};
 use crate::store_state::{LOCK_TTL, SimLockOutcome, copied};
 use crate::trace_format::{shown, value_shown};
 use crate::world::{SimCommitFault, World};
+use ingest::SimIngest;
 
 #[derive(Clone)]
 pub struct SimStore {
@@ -575,59 +578,5 @@ impl Scan for SimScan {
             _ => self.ended = true,
         }
         Ok(!batch.is_empty())
-    }
-}
-
-struct SimIngest {
-    store: SimStore,
-    range: KeyRange,
-    ts: Timestamp,
-    pairs: Vec<(Bytes, Bytes)>,
-    bytes: u64,
-}
-
-#[async_trait]
-impl Ingest for SimIngest {
-    async fn write(&mut self, batch: &KvBatch) -> Result<()> {
-        for (key, value) in batch.iter() {
-            let ascending = self.pairs.last().is_none_or(|(last, _)| &last[..] < key);
-            if !ascending || !self.range.contains(key) {
-                return Err(Error::IngestOrder(format!("key {}", shown(key))));
-            }
-            self.bytes += (key.len() + value.len()) as u64;
-            self.pairs
-                .push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-        }
-        self.store.send(Op::Ingest).await
-    }
-
-    async fn finish(self: Box<Self>) -> Result<IngestSummary> {
-        self.store.send(Op::Ingest).await?;
-        let world = &self.store.world;
-        let summary = IngestSummary {
-            entries: self.pairs.len() as u64,
-            bytes: self.bytes,
-        };
-        let rates = world.rates();
-        let partial = world.draw(rates.partial_ingest);
-        let taken = if partial {
-            self.pairs.len() / 2
-        } else {
-            self.pairs.len()
-        };
-        {
-            let mut core = world.core.lock();
-            for (key, value) in self.pairs.into_iter().take(taken) {
-                core.memory.put(key, self.ts, Some(value));
-            }
-        }
-        self.store.event(Op::Ingest, taken as u64, || {
-            let (start, end) = (shown(&self.range.start), shown(&self.range.end));
-            format!("{taken} of {} at {}: {start} .. {end}", summary.entries, self.ts)
-        });
-        if partial || !self.store.answer(Op::Ingest).await {
-            return Err(unavailable("the ingest was interrupted"));
-        }
-        Ok(summary)
     }
 }
