@@ -11,7 +11,9 @@ impl Key {
     /// Checks a prewrite with `SkipPessimisticCheck`. TiKV checks only a retried request, and reads the
     /// records only down to the first one that is not newer than `for_update_ts`.
     fn check_unlocked_write(&self, key: &Bytes, r: &pb::PrewriteRequest) -> Result<(), KeyError> {
-        if !r.context.as_ref().is_some_and(|c| c.is_retry_request) {
+        // TiKV caches recent commits, and treats a prewrite that arrives after its commit as a retry.
+        let is_late = self.commit_ts_of(r.start_version).is_some();
+        if !is_late && !r.context.as_ref().is_some_and(|c| c.is_retry_request) {
             return Ok(());
         }
         let is_skipped = |w: &Write| w.op == Op::Rollback && w.commit_ts > r.for_update_ts;
