@@ -68,6 +68,10 @@ impl Pd for FakePd {
     }
 
     async fn get_members(&self, _: Request<GetMembersRequest>) -> Answer<GetMembersResponse> {
+        let trouble = self.world.lock().trouble("GetMembers");
+        if let Some(FakeFault::Hold(release)) = trouble {
+            release.cancelled().await;
+        }
         let world = self.world.lock();
         let member = |(id, url): (usize, &String)| Member {
             member_id: id as u64,

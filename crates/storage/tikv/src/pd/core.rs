@@ -181,7 +181,17 @@ impl PdCore {
     }
 
     /// Rediscovers the PD leader. Callers that arrive during a discovery share its result.
-    pub(super) async fn rediscover(&self) {
+    ///
+    /// The discovery has its own task, because a caller may stop polling one request while it awaits another.
+    /// If the first one held the `search` lock, both would wait indefinitely.
+    pub(super) async fn rediscover(self: &Arc<Self>) {
+        let core = self.clone();
+        if let Err(e) = tokio::spawn(async move { core.discover().await }).await {
+            tracing::debug!(error = %e, "the discovery of the PD leader ended unexpectedly");
+        }
+    }
+
+    async fn discover(&self) {
         let came = Instant::now();
         let mut last = self.search.lock().await;
         if last.is_some_and(|at| at > came || at.elapsed() < REDISCOVER_INTERVAL) {
@@ -207,7 +217,12 @@ impl PdCore {
     }
 
     /// Sends a call to the PD leader, retrying after transient errors within the retry budget.
-    pub(super) async fn call<Q, R, F, Fut>(&self, name: &'static str, mut request: Q, call: F) -> Result<R>
+    pub(super) async fn call<Q, R, F, Fut>(
+        self: &Arc<Self>,
+        name: &'static str,
+        mut request: Q,
+        call: F,
+    ) -> Result<R>
     where
         Q: PdRequest,
         R: PdResponse,

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, options};
-use ilmenite_store::Store;
 use ilmenite_store::conformance::{b, write};
+use ilmenite_store::{KeyRange, Store};
 use ilmenite_testkit::assert_time_limit;
 use tokio_util::sync::CancellationToken;
 
@@ -55,4 +55,25 @@ async fn leader_is_found_after_a_restart_of_pd_while_a_store_is_down() {
     let s = fake.connect().await;
     let ts = write(&*s, &[("a", Some("1"))]).await;
     assert_eq!(s.get(b"a", ts).await.unwrap(), Some(b("1")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_that_is_not_polled_does_not_block_the_discovery_of_pd() {
+    let fake = FakeCluster::start(1).await;
+    let s = fake.connect().await;
+    let (all, release, discoveries) = (
+        KeyRange::default(),
+        CancellationToken::new(),
+        fake.calls("GetMembers"),
+    );
+    fake.plan("ScanRegions", 2, FakeFault::Fail);
+    fake.plan("GetMembers", 1, FakeFault::Hold(release.clone()));
+    let mut suspended = s.regions(&all);
+    tokio::select! {
+            biased;
+            () = until_called(&fake, "GetMembers", discoveries) => release.cancel(),
+            _ = &mut suspended => panic!("the request did not wait for the discovery"),
+    }
+    let regions = tokio::time::timeout(Duration::from_secs(60), s.regions(&all)).await;
+    assert_eq!(regions.expect("no deadlock").unwrap().len(), 1);
 }
