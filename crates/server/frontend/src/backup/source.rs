@@ -1,4 +1,4 @@
-//! Finds out what kind of source a RESTORE statement names, and loads its data into private tables.
+//! Identifies the source of a RESTORE statement, and loads its data into private tables.
 
 use std::sync::Arc;
 
