@@ -27,6 +27,7 @@ mod logins;
 mod manual;
 #[cfg(target_os = "linux")]
 mod memory;
+mod migration;
 mod monitoring;
 mod object_stores;
 mod online;

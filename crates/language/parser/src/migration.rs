@@ -24,7 +24,15 @@ pub(crate) fn migration(c: &mut Cursor) -> Parse<Option<MigrationStatement>> {
     } else if c.words(&["VERIFY", "MIGRATION"]) {
         MigrationStatement::Verify(job_id(c)?)
     } else if c.words(&["CANCEL", "MIGRATION"]) {
-        MigrationStatement::Cancel(job_id(c)?)
+        let id = job_id(c)?;
+        match c.word("OPERATION") {
+            true => MigrationStatement::CancelOperation(id),
+            false => MigrationStatement::Cancel(id),
+        }
+    } else if c.words(&["RECOPY", "MIGRATION"]) {
+        let id = job_id(c)?;
+        c.expect_word("TABLES")?;
+        MigrationStatement::Recopy(id, c.table_names()?)
     } else if c.words(&["CUT", "OVER", "MIGRATION"]) {
         MigrationStatement::CutOver(job_id(c)?, switch_options(c, true)?)
     } else if c.words(&["FALL", "BACK", "MIGRATION"]) {
@@ -93,6 +101,7 @@ fn switch_options(c: &mut Cursor, is_cut_over: bool) -> Parse<SwitchOptions> {
         match option.name.as_str() {
             "advertise" if is_cut_over => switch.advertise = Some(option.text(1..)?),
             "no_reverse" if is_cut_over => switch.no_reverse = option.flag()?,
+            "trusted_accounts" if is_cut_over => switch.trusted_accounts = Some(option.text(1..)?),
             "timeout" => switch.timeout_seconds = Some(option.number(1)?.unsigned_abs()),
             "dry_run" => switch.dry_run = option.flag()?,
             _ => return Err(unknown(option)),

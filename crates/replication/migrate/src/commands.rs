@@ -1,6 +1,8 @@
 //! Implements the ADMIN statements for migration jobs. A statement only changes the job's row and returns;
 //! the owner's runner then does the work.
 
+mod switch;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +10,7 @@ use futures::future::BoxFuture;
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::Catalog;
 use ilmenite_error::Result;
-use ilmenite_parser::{CreateMigration, MigrationStatement, SwitchOptions};
+use ilmenite_parser::{CreateMigration, MigrationStatement};
 use ilmenite_plan::Privilege;
 use ilmenite_session::rowset::{RowSet, uint_column};
 use ilmenite_session::{NodeServices, SessionContext};
@@ -16,21 +18,17 @@ use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Transaction, TxnMode};
 use ilmenite_types::Datum;
 
-use crate::context::{JobContext, SessionFactory};
+use crate::context::SessionFactory;
 use crate::job::{MigrationJob, MigrationRequest, Phase, Submitter, Switch, SwitchStep, refused};
 use crate::records::{self, job_key, object_key, url_key};
 use crate::source_server::SourceServer;
-use crate::switch::plan::{self, SwitchPlan};
 use crate::{relay, status};
+use switch::switch;
 
 const DEFAULT_THREADS: u64 = 4;
 const MAX_THREADS: u64 = 256;
-const DEFAULT_TIMEOUT_SECONDS: u64 = 60;
-const MAX_TIMEOUT_SECONDS: u64 = 86_400;
 /// The number of ended jobs that are retained.
 const HISTORY_JOBS: usize = 10;
-/// The number of obstacles that an error message lists.
-const SHOWN_OBSTACLES: usize = 5;
 /// The retries of a statement's write, which conflicts with the runner's progress reports.
 const CONFLICTS: RetryPolicy = RetryPolicy {
     max_attempts: 100,
@@ -63,6 +61,12 @@ pub fn execute<'a>(
             MigrationStatement::Cancel(id) => change(services, find(ctx, *id).await?.id, &cancel)
                 .await
                 .map(id_row),
+            MigrationStatement::CancelOperation(id) => {
+                change(services, find(ctx, *id).await?.id, &cancel_operation)
+                    .await
+                    .map(id_row)
+            }
+            MigrationStatement::Recopy(..) => Err(refused("tables cannot be copied again")),
             MigrationStatement::CutOver(id, options) => {
                 switch(ctx, &sessions, *id, Phase::CuttingOver, options).await
             }
@@ -341,88 +345,14 @@ fn cancel(job: &mut MigrationJob) -> Result<()> {
     Ok(())
 }
 
-/// Parses `host:port`, where an IPv6 address may be in brackets.
-fn parse_address(address: &str) -> Result<(String, u16)> {
-    let parts = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-    let parsed =
-        parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?)));
-    parsed.ok_or_else(|| {
-        refused(format!(
-            "the address '{address}' does not have the form HOST:PORT"
-        ))
-    })
-}
-
-/// Plans a cut-over or fall-back, and starts it unless this is a dry run. Returns the plan.
-async fn switch(
-    ctx: &SessionContext,
-    sessions: &Arc<dyn SessionFactory>,
-    id: Option<u64>,
-    phase: Phase,
-    options: &SwitchOptions,
-) -> Result<RowSet> {
-    let (services, job) = (&ctx.engine, find(ctx, id).await?);
-    let timeout_seconds = options
-        .timeout_seconds
-        .unwrap_or(DEFAULT_TIMEOUT_SECONDS)
-        .min(MAX_TIMEOUT_SECONDS);
-    let is_cut_over = phase == Phase::CuttingOver;
-    let before = if is_cut_over {
-        Phase::Following
-    } else {
-        Phase::CutOver
-    };
-    let own_address = services.catalog.node_info().address;
-    let reverse = match is_cut_over && !options.no_reverse {
-        true => Some(parse_address(options.advertise.as_ref().unwrap_or(&own_address))?),
-        false => None,
-    };
-    let plan = if job.phase == phase {
-        SwitchPlan {
-            findings: Vec::new(),
-            actions: vec!["Continue the switch that is in progress.".into()],
-        }
-    } else if job.phase != before {
-        return Err(wrong_state(&job, before));
-    } else {
-        let url = records::url(&services.store, job.id).await?;
-        let context = JobContext::new(services, sessions, &job, &url)?;
-        match is_cut_over {
-            true => plan::cut_over(&context, &job, reverse.as_ref()).await?,
-            false => plan::fall_back(&context, &job).await?,
-        }
-    };
-    let rows = status::findings(&plan.findings, &plan.actions);
-    if options.dry_run {
-        return Ok(rows);
+/// Cancels the running verification, cut-over or fall-back. Fails if it has ended meanwhile.
+fn cancel_operation(job: &mut MigrationJob) -> Result<()> {
+    cancel(job)?;
+    match job.is_cancelling {
+        true => Err(refused(format!(
+            "migration {} has no running verification or switch, so nothing was cancelled",
+            job.id
+        ))),
+        false => Ok(()),
     }
-    let obstacles: Vec<String> = plan
-        .obstacles()
-        .take(SHOWN_OBSTACLES)
-        .map(ToString::to_string)
-        .collect();
-    if !obstacles.is_empty() {
-        return Err(refused(format!(
-            "nothing was changed, because of obstacles: {}",
-            obstacles.join("; ")
-        )));
-    }
-    let begin = |stored: &mut MigrationJob| {
-        if stored.phase == phase {
-            stored.is_stopped = false;
-            return Ok(());
-        }
-        // The plan is valid only if no other statement has changed the job since.
-        if stored.phase != before || stored.is_cancelling || stored.generation != job.generation {
-            return Err(wrong_state(stored, before));
-        }
-        stored.enter(phase);
-        (stored.switch.step, stored.switch.timeout_seconds) = (SwitchStep::Draining, timeout_seconds);
-        if is_cut_over {
-            stored.switch.reverse = reverse.clone();
-        }
-        Ok(())
-    };
-    change(services, job.id, &begin).await?;
-    Ok(rows)
 }

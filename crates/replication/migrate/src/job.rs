@@ -1,5 +1,7 @@
 //! The stored state of a migration job.
 
+mod switch;
+
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::source_server::Flavor;
 use crate::sql_text::name;
+pub(crate) use switch::*;
 
 /// The options with which a job was created.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -73,47 +76,6 @@ impl Phase {
     pub(crate) fn is_final(self) -> bool {
         self >= Phase::Finished
     }
-}
-
-/// The durable steps of a cut-over or fall-back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum SwitchStep {
-    /// Writes are being stopped and drained. The new primary takes no writes yet.
-    #[default]
-    Draining,
-    /// The new primary has every write and may already take more, so the switch can only be completed.
-    Opening,
-    /// The switch has failed or was cancelled, and the former primary is being reopened.
-    Reverting,
-}
-
-/// The values of `read_only` and `super_read_only` on the old server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WriteMode {
-    pub read_only: bool,
-    pub super_read_only: bool,
-}
-
-/// The state of the latest cut-over or fall-back.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub(crate) struct Switch {
-    pub step: SwitchStep,
-    pub timeout_seconds: u64,
-    /// The host and port at which the old server reaches this one, or `None` without a reverse stream.
-    pub reverse: Option<(String, u16)>,
-    /// The old server's mode before the cut-over. It is stored before the mode is changed.
-    pub former_mode: Option<WriteMode>,
-    /// Whether the old server may have been configured as a replica of this one.
-    pub is_reversed: bool,
-    /// The lag of the old server in seconds, while it is a replica of this one.
-    pub reverse_lag: Option<u64>,
-    /// Whether the old server's `event_scheduler` was on before the cut-over. It is stored before the change.
-    #[serde(default)]
-    pub had_scheduler: bool,
-    /// The events that ran on the former primary, which the new one must enable.
-    #[serde(default)]
-    pub events: Vec<ObjectName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -1,5 +1,7 @@
 //! Syntax trees for the ADMIN statements that control migration jobs.
 
+use super::TableName;
+
 /// A statement about migration jobs. Where the job's id is optional, it defaults to the job that uses
 /// replication, or else to the newest job.
 #[derive(Debug, Clone, PartialEq)]
@@ -9,7 +11,11 @@ pub enum MigrationStatement {
     ShowObjects(Option<u64>),
     ShowFindings(Option<u64>),
     Verify(Option<u64>),
+    /// Copies the tables again.
+    Recopy(Option<u64>, Vec<TableName>),
     Cancel(Option<u64>),
+    /// Cancels the running verification or switch, but never the whole job.
+    CancelOperation(Option<u64>),
     CutOver(Option<u64>, SwitchOptions),
     FallBack(Option<u64>, SwitchOptions),
     Relay(RelayStatement),
@@ -32,7 +38,7 @@ impl MigrationStatement {
         use MigrationStatement::*;
         matches!(
             self,
-            Create(_) | Verify(_) | Cancel(_) | CutOver(..) | FallBack(..)
+            Create(_) | Verify(_) | Recopy(..) | Cancel(_) | CancelOperation(_) | CutOver(..) | FallBack(..)
         )
     }
 }
@@ -59,6 +65,9 @@ pub struct SwitchOptions {
     pub advertise: Option<String>,
     /// Whether a cut-over leaves the old server without a reverse stream.
     pub no_reverse: bool,
+    /// The accounts that could write to the read-only old server, but that the user trusts not to. They have
+    /// the form `user@host`, and are separated by commas.
+    pub trusted_accounts: Option<String>,
     pub timeout_seconds: Option<u64>,
     pub dry_run: bool,
 }

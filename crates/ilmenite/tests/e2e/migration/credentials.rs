@@ -1,0 +1,1 @@
+//! Tests how the source's password and certificate are handled.

@@ -1,0 +1,1 @@
+//! Tests that values and definitions arrive unchanged.

@@ -1,0 +1,1 @@
+//! Runs migrations from random source servers.

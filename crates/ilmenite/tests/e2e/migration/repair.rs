@@ -1,0 +1,1 @@
+//! Tests that tables are copied again, on request and automatically.

@@ -1,0 +1,1 @@
+//! Tests that a stopped stream is shown as stopped.

@@ -1,0 +1,1 @@
+//! Tests cut-overs and fall-backs.

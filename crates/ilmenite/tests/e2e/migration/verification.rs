@@ -1,0 +1,1 @@
+//! Tests that verification finds planted differences.

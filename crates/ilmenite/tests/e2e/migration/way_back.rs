@@ -1,0 +1,1 @@
+//! Tests that the old server can keep following after a cut-over.
