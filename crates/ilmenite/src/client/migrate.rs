@@ -3,30 +3,32 @@
 //! Each command sends one ADMIN statement, and then uses `watch` to follow the job until that statement has
 //! had its effect. Interrupting a command does not affect the job.
 
+mod cancel;
 mod relay;
+mod status;
 mod watch;
 
 use std::collections::HashSet;
-use std::io::{IsTerminal, Write};
-use std::time::Duration;
+use std::io::IsTerminal;
 
 use clap::{Args, Subcommand};
 use mysql_async::Row;
 
 use super::ClientArgs;
-use super::grid::{cell, grid, object};
-use super::transfer::{name, quoted};
+use super::grid::cell;
+use super::transfer::{name, path, quoted};
 use relay::Relay;
-use watch::{JobWatcher, progress};
+use status::stream_fault;
+use watch::JobWatcher;
 
-const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// The states of a job that has not finished its first copy.
-const COPY_STATES: [&str; 6] = [
+/// The states of a job that has not finished its copy.
+const COPY_STATES: [&str; 7] = [
     "checking",
     "preparing",
     "copying",
     "catching up",
     "indexing",
+    "recopying",
     "cancelling",
 ];
 
@@ -68,7 +70,8 @@ pub(crate) struct StartArgs {
     #[arg(long)]
     accounts: bool,
 
-    /// Only report what would prevent or limit the migration
+    /// Only report what would prevent or limit the migration. With --follow, an obstacle to the cut-over also
+    /// makes the exit code 1
     #[arg(long)]
     check: bool,
 
@@ -93,6 +96,8 @@ pub(crate) struct StartArgs {
 #[derive(Debug, Clone, Subcommand)]
 enum Action {
     /// Show the state, progress and lag of migrations
+    ///
+    /// Exits with code 1 if a migration has stopped, or if its replication is stopped or disconnected.
     Status {
         /// Print the list again whenever it changes, until interrupted
         #[arg(long)]
@@ -105,14 +110,25 @@ enum Action {
         #[command(flatten)]
         server: ClientArgs,
     },
-    /// Compare every followed table with the source, without pausing either server
+    /// Compare the rows and definitions on both servers, without pausing either of them
     ///
-    /// Exits with code 1 if a table differs.
+    /// Works before and after a cut-over. Exits with code 1 if an object differs or is missing.
     Verify(JobArgs),
+    /// Copy tables from the source again, while the other tables keep following it
+    ///
+    /// Exits with code 1 if a table cannot be copied, or if replication is stopped afterwards.
+    Recopy {
+        /// Tables to copy again
+        #[arg(value_name = "DB.TABLE", required = true, value_parser = qualified_table)]
+        tables: Vec<String>,
+
+        #[command(flatten)]
+        job: JobArgs,
+    },
     /// Move the writes from the source to this server, and make the source its replica
     ///
     /// Makes the whole source server read-only. Asks before it changes anything, and refuses while there are
-    /// obstacles.
+    /// obstacles. If no verification has passed, runs one first; --timeout does not include that time.
     CutOver {
         /// The address at which the source reaches this server [default: the server's advertised address]
         #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_reverse")]
@@ -122,6 +138,10 @@ enum Action {
         #[arg(long)]
         no_reverse: bool,
 
+        /// Accounts that could write to the read-only source, but that you trust not to
+        #[arg(long, value_name = "USER@HOST,...", value_delimiter = ',')]
+        trust_accounts: Vec<String>,
+
         #[command(flatten)]
         switch: SwitchArgs,
     },
@@ -130,8 +150,8 @@ enum Action {
     /// Cancel the running verification, cut-over or fall-back, or else end the migration
     ///
     /// Ending a migration stops replication and makes its tables writable. Tables whose copy is incomplete
-    /// are dropped.
-    Cancel(JobArgs),
+    /// are dropped. In a terminal, the command describes its effect and asks first.
+    Cancel(cancel::CancelArgs),
 }
 
 #[derive(Debug, Clone, Args)]
@@ -162,19 +182,24 @@ struct SwitchArgs {
 pub(crate) async fn run(args: MigrateArgs) -> Result<(), String> {
     match args.action {
         None => start(args.start).await,
-        Some(Action::Status { watch, json, server }) => status(server, watch, json).await,
+        Some(Action::Status { watch, json, server }) => status::run(server, watch, json).await,
         Some(Action::Verify(job)) => verify(job).await,
+        Some(Action::Recopy { tables, job }) => recopy(job, &tables).await,
         Some(Action::CutOver {
             advertise,
             no_reverse,
+            trust_accounts,
             switch: args,
         }) => {
             let advertise = advertise.map(|address| format!(", advertise = {}", quoted(&address)));
-            let options = advertise.unwrap_or_default() + if no_reverse { ", no_reverse" } else { "" };
+            let mut options = advertise.unwrap_or_default() + if no_reverse { ", no_reverse" } else { "" };
+            if !trust_accounts.is_empty() {
+                options += &format!(", trusted_accounts = {}", quoted(&trust_accounts.join(",")));
+            }
             switch(args, Direction::CutOver, &options).await
         }
         Some(Action::FallBack(args)) => switch(args, Direction::FallBack, "").await,
-        Some(Action::Cancel(job)) => cancel(job).await,
+        Some(Action::Cancel(args)) => cancel::run(args).await,
     }
 }
 
@@ -215,6 +240,7 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
     let mut watcher = JobWatcher::connect(args.server).await?;
     let id = watcher.submit(&sql).await?;
     let (mut printed, mut shows_findings) = (HashSet::new(), args.follow || args.check);
+    let mut obstacles = 0;
     let job = loop {
         let job = watcher.poll(id).await?;
         let state = cell(&job, "STATE");
@@ -224,14 +250,12 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
                 .await?;
             // The errors are in the job's error message.
             findings.retain(|finding| cell(finding, "KIND") != "error");
+            obstacles = findings.iter().filter(is_obstacle).count();
             findings
                 .iter()
                 .for_each(|finding| watcher.print(&finding_line(finding)));
         }
-        for object in watcher
-            .query(&format!("ADMIN SHOW MIGRATION {id} OBJECTS"))
-            .await?
-        {
+        for object in watcher.objects(id).await? {
             let line = result_line(&object);
             if !cell(&object, "RESULT").is_empty() && printed.insert(line.clone()) {
                 watcher.print(&line);
@@ -246,16 +270,52 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
         "failed" => return Err(cell(&job, "ERROR")),
         "cancelled" => return Err(format!("migration {id} was cancelled")),
         "stopped" => return Err(stopped(&job)),
+        "finished" if args.check && obstacles > 0 => {
+            let verdict = format!("the copy is possible, but {obstacles} obstacles would prevent a cut-over");
+            if args.follow {
+                return Err(verdict);
+            }
+            watcher.print(&format!("warning: {verdict}"));
+        }
         "finished" if args.check => watcher.print("Nothing prevents the copy."),
         "finished" => {}
+        _ if stream_fault(&job).is_some() => return conclude(&mut watcher, &job),
         _ => watcher.print(&summary(&job)),
     }
-    match cell(&job, "PROBLEMS").as_str() {
-        "0" => Ok(()),
-        count => Err(format!(
+    check_problems(cell(&job, "PROBLEMS").parse().unwrap_or(0))
+}
+
+fn check_problems(count: usize) -> Result<(), String> {
+    match count {
+        0 => Ok(()),
+        _ => Err(format!(
             "{count} objects were not migrated or differ from the source"
         )),
     }
+}
+
+/// Fails if the job or its replication has an error.
+fn check_error(job: &Row) -> Result<(), String> {
+    match (cell(job, "STATE").as_str(), cell(job, "ERROR")) {
+        ("stopped", _) => Err(stopped(job)),
+        ("cancelling" | "cancelled", _) => Err(format!("migration {} was cancelled", cell(job, "JOB_ID"))),
+        (_, error) if error.is_empty() => Ok(()),
+        (_, error) => Err(error),
+    }
+}
+
+/// Prints the job's state, and fails if it has an error.
+fn conclude(watcher: &mut JobWatcher, job: &Row) -> Result<(), String> {
+    watcher.print(&summary(job));
+    check_error(job)
+}
+
+fn is_obstacle(finding: &&Row) -> bool {
+    ["error", "obstacle"].contains(&cell(finding, "KIND").as_str())
+}
+
+fn is_problem(object: &Row) -> bool {
+    ["different", "not migrated"].contains(&cell(object, "STATE").as_str())
 }
 
 fn result_line(object: &Row) -> String {
@@ -278,6 +338,12 @@ fn stopped(job: &Row) -> String {
 fn summary(job: &Row) -> String {
     let (id, source) = (cell(job, "JOB_ID"), cell(job, "SOURCE"));
     match (cell(job, "STATE").as_str(), cell(job, "LAG_SECONDS")) {
+        ("following", _) if stream_fault(job).is_some() => {
+            format!("Migration {id} is not following {source}")
+        }
+        ("cut over", _) if stream_fault(job).is_some() => {
+            format!("Migration {id} has cut over: this server takes writes, but {source} does not follow it")
+        }
         ("following", lag) if lag.is_empty() => format!("Migration {id} is following {source}"),
         ("following", lag) => format!("Migration {id} is following {source} (lag {lag} s)"),
         ("cut over", _) => {
@@ -285,45 +351,6 @@ fn summary(job: &Row) -> String {
         }
         (state, _) => format!("Migration {id} is {state}"),
     }
-}
-
-async fn status(server: ClientArgs, watch: bool, json: bool) -> Result<(), String> {
-    let (mut watcher, mut shown) = (JobWatcher::connect(server).await?, String::new());
-    loop {
-        let jobs = watcher.query("ADMIN SHOW MIGRATIONS").await?;
-        let list = match (json, jobs.is_empty()) {
-            (true, _) => serde_json::Value::Array(jobs.into_iter().map(object).collect()).to_string() + "\n",
-            (false, true) => "No migrations found.\n".to_owned(),
-            (false, false) => {
-                let head = ["JOB", "SOURCE", "DATABASES", "STATE", "PROGRESS", "LAG", ""];
-                grid(&head, &jobs.iter().map(status_line).collect::<Vec<_>>())
-            }
-        };
-        // A write error means that the reader has closed the pipe, which is a normal way to stop.
-        if (list != shown && std::io::stdout().write_all(list.as_bytes()).is_err()) || !watch {
-            return Ok(());
-        }
-        shown = list;
-        tokio::time::sleep(WATCH_INTERVAL).await;
-    }
-}
-
-fn status_line(job: &Row) -> Vec<String> {
-    let of = |column| cell(job, column);
-    let lag = Some(of("LAG_SECONDS")).filter(|lag| !lag.is_empty());
-    let problems = Some(of("PROBLEMS")).filter(|count| count != "0");
-    let problems = problems.map(|count| format!("{count} objects were not migrated or differ"));
-    let mut notes = vec![of("ACTIVITY"), of("ERROR"), problems.unwrap_or_default()];
-    notes.retain(|note| !note.is_empty());
-    vec![
-        of("JOB_ID"),
-        of("SOURCE"),
-        of("DATABASES"),
-        of("STATE"),
-        progress(job),
-        lag.map_or(String::new(), |lag| lag + " s"),
-        notes.join("; "),
-    ]
 }
 
 impl JobArgs {
@@ -337,44 +364,54 @@ async fn verify(args: JobArgs) -> Result<(), String> {
     let id = watcher
         .submit(&format!("ADMIN VERIFY MIGRATION {}", args.id()))
         .await?;
-    let job = watcher.wait_while(id, &["verifying"]).await?;
-    if !cell(&job, "ERROR").is_empty() {
-        return Err(cell(&job, "ERROR"));
-    }
-    let mut tables = watcher
-        .query(&format!("ADMIN SHOW MIGRATION {id} OBJECTS"))
-        .await?;
-    // Stored programs are only checked for their presence, so only the missing ones are reported.
-    tables.retain(|object| match cell(object, "KIND").as_str() {
-        "procedure" | "function" | "trigger" | "event" => cell(object, "STATE") == "not migrated",
-        kind => kind == "table",
+    let job = watcher.wait_while(id, &["verifying", "recopying"]).await?;
+    check_error(&job)?;
+    let mut objects = watcher.objects(id).await?;
+    objects.retain(|object| match cell(object, "KIND").as_str() {
+        "table" => true,
+        // The copy has reported the accounts and indexes that it omitted, and they change no query's result.
+        "account" | "index" => cell(object, "STATE") == "different",
+        _ => is_problem(object),
     });
-    tables.iter().for_each(|table| watcher.print(&result_line(table)));
-    match tables
+    objects
         .iter()
-        .filter(|table| cell(table, "STATE") != "equal")
-        .count()
-    {
-        0 => Ok(()),
-        count => Err(format!(
-            "{count} objects were not migrated or differ from the source"
-        )),
+        .for_each(|object| watcher.print(&result_line(object)));
+    objects.retain(|object| cell(object, "STATE") != "equal");
+    check_problems(objects.len())
+}
+
+fn qualified_table(table: &str) -> Result<String, String> {
+    match table.split_once('.') {
+        Some((database, name)) if !database.is_empty() && !name.is_empty() => Ok(table.to_owned()),
+        _ => Err("name the table with its database, as in shop.orders".into()),
     }
 }
 
-async fn cancel(args: JobArgs) -> Result<(), String> {
-    let mut watcher = JobWatcher::connect(args.server.clone()).await?;
-    let id = watcher
-        .submit(&format!("ADMIN CANCEL MIGRATION {}", args.id()))
+async fn recopy(args: JobArgs, tables: &[String]) -> Result<(), String> {
+    let mut watcher = JobWatcher::connect(args.server).await?;
+    let id = watcher.find(args.job).await?;
+    let before: HashSet<String> = watcher.objects(id).await?.iter().map(result_line).collect();
+    let names: Vec<String> = tables.iter().map(|table| path(table)).collect();
+    watcher
+        .execute(&format!(
+            "ADMIN RECOPY MIGRATION {id} TABLES {}",
+            names.join(", ")
+        ))
         .await?;
-    let job = watcher
-        .wait_while(id, &["cancelling", "cutting over", "falling back"])
-        .await?;
-    if cell(&job, "STATE") == "stopped" {
-        return Err(stopped(&job));
-    }
-    watcher.print(&summary(&job));
-    Ok(())
+    let job = watcher.wait_while(id, &COPY_STATES).await?;
+    let mut objects = watcher.objects(id).await?;
+    // Other objects can be copied along with the named tables, such as their triggers.
+    objects.retain(|object| {
+        let name = cell(object, "OBJECT").to_lowercase();
+        let is_named = tables.iter().any(|table| table.to_lowercase() == name);
+        !cell(object, "RESULT").is_empty() && (is_named || !before.contains(&result_line(object)))
+    });
+    objects
+        .iter()
+        .for_each(|object| watcher.print(&result_line(object)));
+    conclude(&mut watcher, &job)?;
+    objects.retain(is_problem);
+    check_problems(objects.len())
 }
 
 #[derive(Clone, Copy)]
@@ -393,41 +430,44 @@ async fn switch(args: SwitchArgs, direction: Direction, options: &str) -> Result
     // An earlier run of this command may have been interrupted after it had started the switch.
     let job = watcher.poll(id).await?;
     if cell(&job, "STATE") == done[0] {
-        watcher.print(&summary(&job));
-        return Ok(());
+        return conclude(&mut watcher, &job);
     }
     let sql = format!(
         "ADMIN {verb} MIGRATION {id} WITH timeout = {}{options}",
         args.timeout
     );
     let plan = watcher.query(&format!("{sql}, dry_run")).await?;
-    let is_obstacle = |row: &&Row| ["error", "obstacle"].contains(&cell(row, "KIND").as_str());
     let obstacles = plan.iter().filter(is_obstacle).count();
     for row in plan
         .iter()
-        .filter(|row| obstacles == 0 || cell(row, "KIND") != "action")
+        .filter(|row| obstacles == 0 || !["action", "recovery"].contains(&cell(row, "KIND").as_str()))
     {
         watcher.print(&finding_line(row));
     }
     if obstacles > 0 {
         return Err(format!("nothing was changed, because of {obstacles} obstacles"));
     }
-    if !args.yes && !confirm()? {
-        return Err("nothing was changed; answer yes, or use --yes".into());
+    if !args.yes {
+        confirm()?;
     }
     watcher.execute(&sql).await?;
-    let job = watcher.wait_while(id, &[running]).await?;
-    match cell(&job, "STATE").as_str() {
-        state if done.contains(&state) => {
-            watcher.print(&summary(&job));
-            Ok(())
-        }
-        "stopped" => Err(stopped(&job)),
-        _ => Err(cell(&job, "ERROR")),
+    let job = watcher
+        .wait_while(id, &[running, "verifying", "recopying"])
+        .await?;
+    if done.contains(&cell(&job, "STATE").as_str()) {
+        return conclude(&mut watcher, &job);
     }
+    for object in watcher.objects(id).await? {
+        if cell(&object, "STATE") == "different" {
+            watcher.print(&result_line(&object));
+        }
+    }
+    check_error(&job)?;
+    Err(format!("the switch did not complete. {}", summary(&job)))
 }
 
-fn confirm() -> Result<bool, String> {
+/// Asks whether to continue, and fails unless the answer is yes.
+fn confirm() -> Result<(), String> {
     eprint!("Continue? [yes/no] ");
     let mut answer = String::new();
     let read = std::io::stdin().read_line(&mut answer);
@@ -435,5 +475,8 @@ fn confirm() -> Result<bool, String> {
     if !std::io::stdin().is_terminal() {
         eprintln!();
     }
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err("nothing was changed; answer yes, or use --yes".into()),
+    }
 }

@@ -178,7 +178,7 @@ pub(super) fn name(name: &str) -> String {
 }
 
 /// Quotes `database.table`, or an unqualified name, as a SQL identifier.
-fn path(path: &str) -> String {
+pub(super) fn path(path: &str) -> String {
     match path.split_once('.') {
         Some((database, table)) => format!("{}.{}", name(database), name(table)),
         None => name(path),

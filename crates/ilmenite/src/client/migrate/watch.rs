@@ -49,6 +49,14 @@ pub(super) fn progress(job: &Row) -> String {
     }
 }
 
+pub(super) fn has_ended(job: &Row) -> bool {
+    ["finished", "failed", "cancelled"].contains(&cell(job, "STATE").as_str())
+}
+
+pub(super) fn uses_replication(job: &Row) -> bool {
+    !has_ended(job) && cell(job, "FOLLOW") == "YES"
+}
+
 impl JobWatcher {
     pub(super) async fn connect(server: ClientArgs) -> Result<JobWatcher, String> {
         let mut conn = server.connect(None).await?;
@@ -100,15 +108,14 @@ impl JobWatcher {
         }
     }
 
+    pub(super) async fn objects(&mut self, id: u64) -> Result<Vec<Row>, String> {
+        self.query(&format!("ADMIN SHOW MIGRATION {id} OBJECTS")).await
+    }
+
     /// Returns `id`, or else the id of the job that uses replication.
     pub(super) async fn find(&mut self, id: Option<u64>) -> Result<u64, String> {
         let jobs = self.query("ADMIN SHOW MIGRATIONS").await?;
-        let is_live =
-            |job: &&Row| !["finished", "failed", "cancelled"].contains(&cell(job, "STATE").as_str());
-        let job = jobs
-            .iter()
-            .filter(is_live)
-            .rfind(|job| cell(job, "FOLLOW") == "YES");
+        let job = jobs.iter().rfind(|job| uses_replication(job));
         let found = id.or_else(|| cell(job?, "JOB_ID").parse().ok());
         found.ok_or_else(|| "no migration follows a source; start one with --follow".into())
     }
@@ -125,7 +132,7 @@ impl JobWatcher {
             .clamp(POLL_INTERVAL.start, POLL_INTERVAL.end);
         self.delay = grown.max(began.elapsed() * 5);
         let job = jobs.into_iter().find(|job| cell(job, "JOB_ID") == id.to_string());
-        job.ok_or_else(|| format!("migration {id} no longer exists"))
+        job.ok_or_else(|| format!("migration {id} does not exist"))
     }
 
     /// Shows the job's progress while it is in one of `states`, and then returns its row.
