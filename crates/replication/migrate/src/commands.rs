@@ -313,7 +313,7 @@ fn wrong_state(job: &MigrationJob, needed: Phase) -> ilmenite_error::Error {
 fn verify(job: &mut MigrationJob) -> Result<()> {
     match job.phase {
         Phase::Verifying => {}
-        Phase::Following if !job.is_cancelling => {
+        Phase::Following | Phase::CutOver if !job.is_cancelling && !job.is_stopped => {
             job.enter(Phase::Verifying);
             job.verifications += 1;
         }
@@ -327,7 +327,7 @@ fn cancel(job: &mut MigrationJob) -> Result<()> {
     match job.phase {
         phase if phase.is_final() => return Err(refused(format!("migration {} has already ended", job.id))),
         Phase::Verifying => {
-            job.enter(Phase::Following);
+            job.enter(job.resting_phase());
             job.error = Some("the verification was cancelled".into());
         }
         Phase::CuttingOver | Phase::FallingBack if !job.is_stopped => match job.switch.step {

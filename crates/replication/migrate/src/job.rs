@@ -123,6 +123,14 @@ impl MigrationJob {
         !self.phase.is_final() && (self.is_cancelling || !is_idle)
     }
 
+    /// Returns the phase in which the job waits between operations.
+    pub(crate) fn resting_phase(&self) -> Phase {
+        match self.switch.is_reversed {
+            true => Phase::CutOver,
+            false => Phase::Following,
+        }
+    }
+
     pub(crate) fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.activity.clear();

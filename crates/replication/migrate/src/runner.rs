@@ -118,7 +118,7 @@ async fn record_failure(run: &Run, job: &MigrationJob, message: String) -> Resul
     }
     run.update(move |job| {
         match job.phase {
-            Phase::Verifying if !job.is_cancelling => job.enter(Phase::Following),
+            Phase::Verifying if !job.is_cancelling => job.enter(job.resting_phase()),
             phase if is_resumable => {
                 (job.is_stopped, job.is_cancelling) = (true, false);
                 job.activity = format!("stopped in the phase '{}'", phase.as_str());
