@@ -8,8 +8,8 @@
 //! 4. After each batch of seeds, the chain is drained, and [`contents`] compares the tables and programs of
 //!    all three. The databases are then dropped through the chain.
 
-mod contents;
-mod programs;
+pub(crate) mod contents;
+pub(crate) mod programs;
 mod topology;
 mod workload;
 

@@ -22,6 +22,13 @@ pub(crate) enum ServerEndpoint {
 }
 
 impl ServerEndpoint {
+    pub(crate) fn port(&self) -> Result<u16, String> {
+        match self {
+            ServerEndpoint::Port(address) => Ok(address.port()),
+            ServerEndpoint::Socket(path) => Err(format!("{} is not a TCP port", path.display())),
+        }
+    }
+
     /// Returns the options for connecting as root.
     pub(crate) fn options(&self) -> OptsBuilder {
         let opts = OptsBuilder::default()
@@ -38,6 +45,7 @@ impl ServerEndpoint {
 
 pub(crate) struct Client {
     place: ServerEndpoint,
+    user: &'static str,
     conn: Option<Conn>,
     /// The initialization statements that each new connection runs.
     greeting: Vec<String>,
@@ -46,11 +54,15 @@ pub(crate) struct Client {
     /// Whether the server is Ilmenite, whose result column metadata is validated. Other servers are exempt
     /// because their metadata is known to be wrong at times.
     is_ours: bool,
+    format: ValueFormat,
     /// The statement timeout.
     patience: Duration,
     /// The time spent waiting for the last statement.
     waited: Duration,
 }
+
+/// Converts a value to the text that is compared.
+type ValueFormat = fn(Value, &Column) -> Option<String>;
 
 /// A result row with each value as text, and `None` for NULL.
 pub(crate) type Row = Vec<Option<String>>;
@@ -69,14 +81,28 @@ pub(crate) enum Outcome {
     Broken(String),
 }
 
+impl Outcome {
+    /// Returns the rows of a statement that succeeded, or else its error.
+    pub(crate) fn into_rows(self) -> Result<Vec<Row>, String> {
+        match self {
+            Outcome::Rows(rows) => Ok(rows),
+            Outcome::Done { .. } => Ok(Vec::new()),
+            Outcome::Error { code, text } => Err(format!("error {code}: {text}")),
+            Outcome::Broken(problem) => Err(problem),
+        }
+    }
+}
+
 impl Client {
     pub(crate) fn new(place: ServerEndpoint) -> Client {
         Client {
             place,
+            user: "root",
             conn: None,
             greeting: Vec::new(),
             given_up: None,
             is_ours: false,
+            format: text,
             patience: PATIENCE,
             waited: Duration::ZERO,
         }
@@ -93,6 +119,19 @@ impl Client {
         Client { patience, ..self }
     }
 
+    /// Connects as `user`, who has no password, instead of as root.
+    pub(crate) fn with_user(self, user: &'static str) -> Client {
+        Client { user, ..self }
+    }
+
+    /// Keeps every bit of the floating-point numbers in the results of prepared statements.
+    pub(crate) fn with_exact_floats(self) -> Client {
+        Client {
+            format: exact_text,
+            ..self
+        }
+    }
+
     /// Sets the initialization statements for new connections, and closes the current connection.
     pub(crate) fn greet(&mut self, statements: Vec<String>) {
         self.greeting = statements;
@@ -105,7 +144,7 @@ impl Client {
     }
 
     async fn connect(&mut self) -> Result<(), Error> {
-        let mut conn = Conn::new(self.place.options()).await?;
+        let mut conn = Conn::new(self.place.options().user(Some(self.user))).await?;
         if let Some(id) = self.given_up.take() {
             // Ignore errors, because the old connection may already be closed.
             drop(conn.query_drop(format!("KILL {id}")).await);
@@ -128,8 +167,8 @@ impl Client {
     }
 
     pub(crate) async fn run(&mut self, sql: &str) -> Outcome {
-        let is_ours = self.is_ours;
-        self.outcome(async |conn| read(conn.query_iter(sql).await?, is_ours).await)
+        let (is_ours, format) = (self.is_ours, self.format);
+        self.outcome(async |conn| read(conn.query_iter(sql).await?, is_ours, format).await)
             .await
     }
 
@@ -139,17 +178,17 @@ impl Client {
             true => Params::Empty,
             false => Params::Positional(parameters),
         };
-        let is_ours = self.is_ours;
-        self.outcome(async |conn| read(conn.exec_iter(sql, parameters).await?, is_ours).await)
+        let (is_ours, format) = (self.is_ours, self.format);
+        self.outcome(async |conn| read(conn.exec_iter(sql, parameters).await?, is_ours, format).await)
             .await
     }
 
     /// Runs a statement that may return several result sets, and returns them followed by its final outcome.
     pub(crate) async fn run_with_all_results(&mut self, sql: &str, is_prepared: bool) -> Vec<Outcome> {
-        let mut results = Vec::new();
+        let (mut results, format) = (Vec::new(), self.format);
         let last = self.outcome(async |conn| match is_prepared {
-            true => read_all(conn.exec_iter(sql, ()).await?, &mut results).await,
-            false => read_all(conn.query_iter(sql).await?, &mut results).await,
+            true => read_all(conn.exec_iter(sql, ()).await?, &mut results, format).await,
+            false => read_all(conn.query_iter(sql).await?, &mut results, format).await,
         });
         let last = last.await;
         results.push(last);
@@ -187,14 +226,18 @@ impl Client {
     }
 }
 
-async fn read<P: Protocol>(mut result: QueryResult<'_, '_, P>, is_ours: bool) -> Result<Outcome, Error> {
+async fn read<P: Protocol>(
+    mut result: QueryResult<'_, '_, P>,
+    is_ours: bool,
+    format: ValueFormat,
+) -> Result<Outcome, Error> {
     let columns = result.columns().unwrap_or_default();
     if columns.is_empty() {
         let affected = result.affected_rows();
         result.drop_result().await?;
         return Ok(Outcome::Done { affected });
     }
-    let rows = read_rows(&mut result, &columns).await?;
+    let rows = read_rows(&mut result, &columns, format).await?;
     result.drop_result().await?;
     let is_wrong = |(at, column): (usize, &Column)| {
         column.flags().contains(ColumnFlags::NOT_NULL_FLAG) && rows.iter().any(|row| row[at].is_none())
@@ -209,9 +252,10 @@ async fn read<P: Protocol>(mut result: QueryResult<'_, '_, P>, is_ours: bool) ->
 async fn read_all<P: Protocol>(
     mut result: QueryResult<'_, '_, P>,
     sets: &mut Vec<Outcome>,
+    format: ValueFormat,
 ) -> Result<Outcome, Error> {
     while let Some(columns) = result.columns().filter(|columns| !columns.is_empty()) {
-        sets.push(Outcome::Rows(read_rows(&mut result, &columns).await?));
+        sets.push(Outcome::Rows(read_rows(&mut result, &columns, format).await?));
     }
     let affected = result.affected_rows();
     result.drop_result().await?;
@@ -221,13 +265,22 @@ async fn read_all<P: Protocol>(
 async fn read_rows<P: Protocol>(
     result: &mut QueryResult<'_, '_, P>,
     columns: &[Column],
+    format: ValueFormat,
 ) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
     while let Some(row) = result.next().await? {
         let cells = row.unwrap().into_iter().zip(columns);
-        rows.push(cells.map(|(value, column)| text(value, column)).collect());
+        rows.push(cells.map(|(value, column)| format(value, column)).collect());
     }
     Ok(rows)
+}
+
+fn exact_text(value: Value, column: &Column) -> Option<String> {
+    match value {
+        Value::Float(number) => Some(format!("{number:?}")),
+        Value::Double(number) => Some(format!("{number:?}")),
+        other => text(other, column),
+    }
 }
 
 /// Formats a value as the text protocol would. Doubles are rounded to nine significant digits, because

@@ -28,10 +28,11 @@ pub(crate) use query::GeneratedQuery;
 use query::Output;
 pub(crate) use schema::Table;
 pub(crate) use settings::DEFAULT_SETTINGS;
+pub(crate) use types::{CLASSES, Type};
 
 use crate::rng::OracleRng;
 use crate::tree::{Style, Tree};
-use types::{CLASSES, SqlTypeClass, literal};
+use types::{SqlTypeClass, literal};
 
 /// The server whose SQL dialect the generated statements must be valid in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,6 +11,7 @@
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
 //!   after each step.
 //! - [`chain`](mod@chain) replicates random DML and DDL through Ilmenite while it kills the servers.
+//! - [`migration`] migrates random source servers to Ilmenite and back, and compares what clients read.
 //! - [`programs`](mod@programs) runs DML on tables with random triggers, functions and procedures, and
 //!   compares every effect with MySQL.
 //! - [`fulltext`](mod@fulltext) compares the matches, relevance and errors of full-text searches with MySQL.
@@ -37,6 +38,7 @@ mod generator;
 mod history;
 mod known_differences;
 mod locking;
+mod migration;
 mod programs;
 mod reduce;
 mod rng;
@@ -54,6 +56,7 @@ pub use history::{HistorySettings, histories};
 pub use locking::{
     LockingSettings, lock_workloads, random_interleavings, record_interleavings, scripted_interleavings,
 };
+pub use migration::{MigrationSettings, migrations};
 pub use programs::{ProgramSettings, programs};
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};

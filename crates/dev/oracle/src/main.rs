@@ -56,7 +56,7 @@ struct Arguments {
     histories: Option<u64>,
     /// Replicate random DML and DDL from --source through Ilmenite to --peer for --minutes, and kill one of
     /// the servers this many times. Another Ilmenite takes the place of a server that is not specified.
-    #[arg(long, value_name = "KILLS")]
+    #[arg(long, value_name = "KILLS", group = "replication")]
     chain: Option<u32>,
     /// Run statements on tables with random triggers, functions and procedures for --minutes, and compare
     /// with --peer, or by default with a second Ilmenite. With --replay, minimize one seed's difference.
@@ -66,8 +66,17 @@ struct Arguments {
     /// a second Ilmenite.
     #[arg(long)]
     fulltext: bool,
-    /// Path of the mysqld or mariadbd at the start of the chain.
-    #[arg(long, requires = "chain")]
+    /// Run this many migrations from random databases on --source, each with a cut-over and a fall-back.
+    #[arg(
+        long,
+        value_name = "COUNT",
+        group = "replication",
+        requires = "source",
+        conflicts_with = "store"
+    )]
+    migrations: Option<u64>,
+    /// Path of the mysqld or mariadbd at the start of the chain, or of the migrations' source.
+    #[arg(long, requires = "replication")]
     source: Option<PathBuf>,
     /// The store of the server under test: embedded, process (a new `ilmenite store`), or the tikv:// URL of
     /// a test cluster. The default is process for beside-pushdown, and otherwise embedded.
@@ -149,6 +158,17 @@ async fn fulltext(settings: Settings) -> Result<Vec<String>, String> {
     .await
 }
 
+async fn migrations(settings: Settings, source: PathBuf, count: u64) -> Result<Vec<String>, String> {
+    let first = settings.seeds[0];
+    ilmenite_oracle::migrations(ilmenite_oracle::MigrationSettings {
+        server: settings.server,
+        source,
+        seeds: first..first.saturating_add(count.min(settings.rounds)),
+        verbose: settings.verbose,
+    })
+    .await
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
@@ -201,6 +221,9 @@ async fn main() -> ExitCode {
             .await?;
             found.iter().for_each(|report| println!("\n{report}"));
             return Ok(found);
+        }
+        if let (Some(count), Some(source)) = (arguments.migrations, &arguments.source) {
+            return migrations(settings, source.clone(), count).await;
         }
         if let Some(kills) = arguments.chain {
             let found = ilmenite_oracle::chain(ChainSettings {

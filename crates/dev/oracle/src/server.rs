@@ -81,9 +81,14 @@ fn spawn(program: &Path, arguments: &[String], log: &Path) -> Result<Child, Stri
 impl Server {
     /// Starts the server under test on the embedded store.
     pub(crate) async fn ilmenite(program: &Path) -> Result<Server, String> {
+        Server::ilmenite_with(program, &[]).await
+    }
+
+    pub(crate) async fn ilmenite_with(program: &Path, options: &[&str]) -> Result<Server, String> {
         let dir = directory()?;
         let data = dir.path().join("data").display().to_string();
-        Server::node(program, dir, &["--sync", "off", "--store", &data]).await
+        let options = [&["--sync", "off", "--store", &data], options].concat();
+        Server::node(program, dir, &options).await
     }
 
     /// Starts a store process and `nodes` SQL nodes. The store is the first element of the result.

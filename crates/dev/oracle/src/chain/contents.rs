@@ -111,7 +111,7 @@ async fn contents(
 }
 
 /// Returns the rows that `one` has more often than `other`.
-fn surplus<'a>(one: &'a [Row], other: &[Row]) -> Vec<&'a Row> {
+pub(crate) fn surplus<'a>(one: &'a [Row], other: &[Row]) -> Vec<&'a Row> {
     let count = |rows: &[Row], row: &Row| rows.iter().filter(|each| *each == row).count();
     let is_surplus = |row: &&Row| count(one, row) > count(other, row);
     one.iter().filter(is_surplus).collect()

@@ -15,10 +15,10 @@ const TABLES: [&str; 3] = [
 ];
 
 /// The query whose result shows the contents of the index `title`.
-pub(super) const SEARCH: &str =
+pub(crate) const SEARCH: &str =
     "WHERE MATCH (title) AGAINST ('apple caf* -melon' IN BOOLEAN MODE) ORDER BY id";
 
-pub(super) fn script(seed: u64) -> Vec<String> {
+pub(crate) fn script(seed: u64) -> Vec<String> {
     let mut chance = OracleRng::new(seed);
     let steps = (0..STEPS).map(|_| match chance.percent(45) {
         true => definition(&mut chance),

@@ -50,7 +50,7 @@ impl Topology {
             StoreKind::Cluster(url) => (Vec::new(), Some(url.clone())),
             StoreKind::Process => {
                 let store = Server::cluster(program, 0).await?;
-                let url = format!("tikv://127.0.0.1:{}", port(&store[0].place)?);
+                let url = format!("tikv://127.0.0.1:{}", store[0].place.port()?);
                 (store, Some(url))
             }
         };
@@ -128,18 +128,11 @@ impl Endpoints {
     }
 }
 
-fn port(place: &ServerEndpoint) -> Result<u16, String> {
-    match place {
-        ServerEndpoint::Port(address) => Ok(address.port()),
-        ServerEndpoint::Socket(path) => Err(format!("{} is not a TCP port", path.display())),
-    }
-}
-
 async fn follow(replica: &ServerEndpoint, source: &ServerEndpoint) -> Result<(), String> {
     let change = format!(
         "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = {}, SOURCE_USER = 'root', \
          SOURCE_AUTO_POSITION = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 86400",
-        port(source)?
+        source.port()?
     );
     rows(replica, &change).await?;
     rows(replica, "START REPLICA").await.map(drop)

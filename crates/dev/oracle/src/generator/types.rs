@@ -358,7 +358,7 @@ impl Type {
     }
 
     /// Picks a sample value uniformly, because key columns need distinct values.
-    pub(super) fn any_value(&self, chance: &mut OracleRng) -> String {
+    pub(crate) fn any_value(&self, chance: &mut OracleRng) -> String {
         chance.pick(&self.values).clone()
     }
 

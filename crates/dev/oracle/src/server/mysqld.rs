@@ -12,6 +12,15 @@ use super::{START, Server, directory, free_address, spawn};
 use crate::client::{Client, Outcome, ServerEndpoint};
 use crate::generator::Dialect;
 
+/// The options that create MySQL's data directory. They skip flushes, because the directory is temporary.
+const INITIALIZE_OPTIONS: [&str; 5] = [
+    "--initialize-insecure",
+    "--innodb-doublewrite=OFF",
+    "--innodb-flush-log-at-trx-commit=0",
+    "--innodb-flush-method=nosync",
+    "--loose-innodb-log-writer-threads=OFF",
+];
+
 /// A MySQL or MariaDB server on a loopback port. Dropping it kills the server and removes its data.
 pub struct Mysqld {
     server: Server,
@@ -62,6 +71,8 @@ pub(crate) enum PeerMode {
     ListingLocks,
     /// It listens on a loopback port, has a binary log with GTIDs, and survives SIGKILL.
     Replicating,
+    /// It runs as with `Replicating`, but has `performance_schema` and does not flush its logs at each commit.
+    MigrationSource,
 }
 
 impl Server {
@@ -83,13 +94,20 @@ impl Server {
         let (dialect, dir) = (dialect_of(program).await?, directory()?);
         let endpoint = match mode {
             PeerMode::Alone | PeerMode::ListingLocks => ServerEndpoint::Socket(socket_in(&dir)),
-            PeerMode::Replicating => ServerEndpoint::Port(free_address()?),
+            PeerMode::Replicating | PeerMode::MigrationSource => ServerEndpoint::Port(free_address()?),
         };
         let options = peer_options(&endpoint, dialect);
         let mut options: Vec<&str> = options.split_whitespace().collect();
         if matches!(mode, PeerMode::ListingLocks) {
             // The last value of an option applies. Partitioned tables need a file for each table.
             options.extend(["--performance-schema=ON", "--innodb-file-per-table=ON"]);
+        }
+        if matches!(mode, PeerMode::MigrationSource) {
+            options.extend([
+                "--performance-schema=ON",
+                "--sync-binlog=0",
+                "--innodb-flush-log-at-trx-commit=2",
+            ]);
         }
         let server = launch(program, dialect, dir, endpoint, &options).await?;
         let mut client = Client::new(server.place.clone());
@@ -151,7 +169,7 @@ async fn launch(
             find(&["mariadb-install-db"]).ok_or("cannot find mariadb-install-db")?,
             &["--auth-root-authentication-method=normal", "--skip-test-db"],
         ),
-        _ => (program.to_owned(), &["--initialize-insecure"]),
+        _ => (program.to_owned(), &INITIALIZE_OPTIONS),
     };
     let mut install = arguments.clone();
     install.extend(flags.iter().map(ToString::to_string));
