@@ -1,6 +1,8 @@
 //! Implements the ADMIN statements for migration jobs. A statement only changes the job's row and returns;
 //! the owner's runner then does the work.
 
+mod new_url;
+mod recopy;
 mod switch;
 
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use ilmenite_store::{Check, Transaction, TxnMode};
 use ilmenite_types::Datum;
 
 use crate::context::SessionFactory;
-use crate::job::{MigrationJob, MigrationRequest, Phase, Submitter, Switch, SwitchStep, refused};
+use crate::job::{MigrationJob, MigrationRequest, Phase, Recopy, Submitter, Switch, SwitchStep, refused};
 use crate::records::{self, job_key, object_key, url_key};
 use crate::source_server::SourceServer;
 use crate::{relay, status};
@@ -66,7 +68,9 @@ pub fn execute<'a>(
                     .await
                     .map(id_row)
             }
-            MigrationStatement::Recopy(..) => Err(refused("tables cannot be copied again")),
+            MigrationStatement::Recopy(id, names) => {
+                recopy::recopy(ctx, &sessions, *id, names).await.map(id_row)
+            }
             MigrationStatement::CutOver(id, options) => {
                 switch(ctx, &sessions, *id, Phase::CuttingOver, options).await
             }
@@ -201,7 +205,7 @@ fn request_of(create: &CreateMigration) -> Result<MigrationRequest> {
 }
 
 /// Creates a job. If the same migration is already in progress, returns that job, and resumes it if it has
-/// stopped.
+/// stopped. The job then uses the new URL.
 async fn create(ctx: &SessionContext, create: &CreateMigration) -> Result<u64> {
     let relay = create
         .relay
@@ -232,7 +236,7 @@ async fn create(ctx: &SessionContext, create: &CreateMigration) -> Result<u64> {
     let new = MigrationJob {
         id: 0,
         request,
-        source: source.address,
+        source: source.address.clone(),
         relay,
         flavor: source.flavor,
         version: source.version,
@@ -253,23 +257,46 @@ async fn create(ctx: &SessionContext, create: &CreateMigration) -> Result<u64> {
         copy_end: None,
         verifications: 0,
         switch: Switch::default(),
+        recopy: Recopy::default(),
     };
+    create_or_resume(ctx, new, &source, &create.url).await
+}
+
+async fn create_or_resume(
+    ctx: &SessionContext,
+    new: MigrationJob,
+    source: &SourceServer,
+    url: &str,
+) -> Result<u64> {
+    let identity = |job: &MigrationJob| {
+        (
+            job.request.databases.clone(),
+            job.request.follow,
+            job.request.accounts,
+        )
+    };
+    let is_same = |job: &MigrationJob| {
+        conflicts(job, &new) && identity(job) == identity(&new) && is_visible(ctx, job) && !job.is_cancelling
+    };
+    let mut readdressed = None;
+    if let Some(job) = visible_jobs(ctx).await?.into_iter().find(is_same)
+        && (job.is_stopped
+            || job.phase == Phase::Following
+            || !records::url(&ctx.engine.store, job.id)
+                .await
+                .is_ok_and(|stored| stored == url))
+    {
+        new_url::adopt(&ctx.engine, &job, source).await?;
+        readdressed = Some(job.id);
+    }
     let decide = |jobs: &[StoredJob]| {
         let mut others = jobs.iter().map(|row| &row.value);
         let Some(other) = others.find(|other| conflicts(other, &new)) else {
             let id = jobs.last().map_or(0, |row| row.value.id) + 1;
             return Ok(MigrationJob { id, ..new.clone() });
         };
-        let identity = |job: &MigrationJob| {
-            let request = &job.request;
-            (
-                job.source.clone(),
-                request.databases.clone(),
-                request.follow,
-                request.accounts,
-            )
-        };
-        if identity(other) != identity(&new) || !is_visible(ctx, other) || other.is_cancelling {
+        let has_new_url = readdressed == Some(other.id);
+        if !is_same(other) || (other.source != new.source && !has_new_url) {
             return Err(refused(format!(
                 "migration {} is in progress with other options or databases; wait for it, or cancel it",
                 other.id
@@ -281,13 +308,13 @@ async fn create(ctx: &SessionContext, create: &CreateMigration) -> Result<u64> {
             job.enter(job.phase);
             job.generation += 1;
         }
-        if job.relay != relay {
-            job.relay = relay;
+        if job.relay != new.relay || has_new_url {
+            (job.relay, job.source, job.version) = (new.relay, new.source.clone(), new.version);
             job.generation += 1;
         }
         Ok(job)
     };
-    write(&ctx.engine, Some(&create.url), &decide).await
+    write(&ctx.engine, Some(url), &decide).await
 }
 
 /// Returns whether two jobs need the same database or the one replication channel.

@@ -25,7 +25,7 @@ use crate::object::{MigrationObject, ObjectState, TableImport};
 use crate::run::Run;
 use ranges::TableLayout;
 use reader::TableReader;
-pub(crate) use snapshot::{Snapshot, wait_for_writers};
+pub(crate) use snapshot::{MAX_LOCK_TIME, Snapshot, has_snapshots, wait_for_writers};
 
 /// The interval at which the number of copied rows is stored.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

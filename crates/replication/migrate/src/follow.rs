@@ -1,6 +1,6 @@
 //! Copies databases that are being written to, and makes the copy consistent by replaying the source's log.
 //!
-//! 1. [`prepare`] creates the tables, reads the position G0 and starts to spool the log from there. Every
+//! 1. [`prepare`] reads the position G0, creates the tables, and starts to spool the log from G0. Every
 //!    transaction before G0 is visible to the copy.
 //! 2. [`copy()`] reads each table in short transactions, and then reads the position G1.
 //! 3. [`catch_up`] replays the log up to G1 as puts and deletes by primary key. A row that changed during the
@@ -10,27 +10,26 @@
 //! Such a replay cannot identify a row without a primary key, repeat a cascade, or tolerate a unique index.
 //! The tables concerned are copied from exact snapshots instead, and their earlier events are skipped.
 //!
-//! The replay is also wrong across a schema change, because the copy may have read the table after it. A
-//! schema change before G1 therefore restarts the copy.
+//! The replay is also wrong across a schema change, because the copy may have read the table after it. The
+//! applier therefore detaches such a table, and `recopy` takes it through the same steps again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ilmenite_catalog::TableId;
 use ilmenite_error::{Error, Result, code};
-use ilmenite_replica::{CatchUp, Filter, Position, SourceInfo, TableStart, Threads, source_info};
+use ilmenite_replica::{CatchUp, Filter, Position, SourceInfo, TableKey, TableStart, Threads, source_info};
 
 use crate::context::JobContext;
-use crate::copy::{self, Snapshot, wait_for_writers};
+use crate::copy::{self, MAX_LOCK_TIME, Snapshot, has_snapshots, wait_for_writers};
 use crate::definitions::{self, ObjectCreator, drop_object, table_hash};
 use crate::job::{MigrationJob, ObjectName, Phase, is_about_object, refused};
-use crate::object::{ACCOUNT, MigrationObject, ObjectState, TABLE, VIEW};
+use crate::object::{ACCOUNT, MigrationObject, ObjectState, VIEW};
 use crate::run::Run;
 use crate::source_server::Flavor;
 use crate::{accounts, indexes, programs};
 
-/// The number of times that schema changes on the source may restart the copy before the job stops.
-const MAX_RESTARTS: u32 = 3;
+const MISSING_OBJECT: [u16; 2] = [code::no_such_table, code::unknown_database];
 const WAIT_SLICE: Duration = Duration::from_secs(5);
 
 /// Stops following, and drops the tables, views and programs that the job has created.
@@ -50,6 +49,20 @@ pub(crate) async fn discard_copy(run: &Run) -> Result<()> {
     run.write(|job| job.copy_end = None, &[], &objects).await
 }
 
+/// Returns the filter that follows the job's databases, without the tables that were not migrated.
+pub(crate) fn filter(context: &JobContext, objects: &[MigrationObject]) -> Filter {
+    let absent = objects
+        .iter()
+        .filter(|object| object.has_rows() && object.state == ObjectState::Failed);
+    Filter {
+        do_databases: context.request.databases.clone(),
+        ignore_tables: absent
+            .map(|table| (table.name.database.clone(), table.name.name.clone()))
+            .collect(),
+        ..Filter::default()
+    }
+}
+
 /// Points the replica at the source, and makes the followed tables read-only without applying anything yet.
 pub(crate) async fn protect_tables(
     context: &JobContext,
@@ -57,19 +70,9 @@ pub(crate) async fn protect_tables(
     info: &SourceInfo,
     from: Position,
 ) -> Result<()> {
-    let absent = objects
-        .iter()
-        .filter(|object| object.has_rows() && object.state == ObjectState::Failed);
-    let filter = Filter {
-        do_databases: context.request.databases.clone(),
-        ignore_tables: absent
-            .map(|table| (table.name.database.clone(), table.name.name.clone()))
-            .collect(),
-        ..Filter::default()
-    };
     let options = context.source.channel_options(info.gtid_mode)?;
     let channel = &context.channel;
-    channel.configure(options, filter, from).await?;
+    channel.configure(options, filter(context, objects), from).await?;
     channel.protect_tables().await?;
     context.wait_for_nodes().await
 }
@@ -84,160 +87,94 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     protect_tables(context, &[], &info, Position::default()).await?;
     creator.create_databases().await?;
     accounts::copy(run).await?;
-    let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
-    run.write(|_| {}, &objects, &[]).await?;
-    for table in &mut objects {
-        if table.is_migrated_table() {
-            match create_table(&mut creator, table).await {
-                Ok(()) => {}
-                Err(error) if is_about_object(&error) => table.fail(&error.message),
-                Err(error) => return Err(error),
-            }
-        }
-    }
-    indexes::defer(context, &mut objects).await?;
-    run.write(|_| {}, &objects, &[]).await?;
-    // A view may call a function.
-    programs::copy(run, MigrationObject::is_routine).await?;
-    creator.create_views(&mut objects).await?;
-    for view in &objects {
-        if view.kind == VIEW && view.state == ObjectState::Failed {
-            indexes::record_skipped_view(context, view).await?;
-        }
-    }
     let start = context.source.position(&mut creator.source).await?;
+    // The definitions are read after G0, so the log has every later change.
+    let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
     // Only MySQL's GTID set, and any position of Ilmenite, is known to contain only visible transactions.
     let is_visible = match context.source.flavor {
         Flavor::MySql => info.gtid_mode,
         flavor => flavor == Flavor::Ilmenite,
     };
-    if !is_visible {
-        let tables = objects
-            .iter()
-            .filter(|table| table.is_migrated_table() && table.snapshot_group.is_none());
-        let tables: Vec<ObjectName> = tables.map(|table| table.name.clone()).collect();
-        wait_for_writers(&mut creator.source, &tables).await?;
-    }
-    // A schema change that precedes G0 is not in the spooled log.
-    if let Some(table) = changed_table(context, &objects, true).await? {
-        return restart(run, &changed(&table)).await;
-    }
-    // The programs are read after G0, so the log has every later change. Replaying one twice is harmless.
+    create_tables(run, &mut creator, &mut objects, is_visible).await?;
+    // A view may call a function.
+    programs::copy(run, MigrationObject::is_routine).await?;
+    create_views(context, &mut creator, &mut objects).await?;
     programs::copy(run, MigrationObject::is_program).await?;
     protect_tables(context, &objects, &info, start).await?;
     context.channel.start(Threads::Receiver).await?;
     run.enter(Phase::Copying).await
 }
 
-async fn create_table(creator: &mut ObjectCreator<'_>, table: &mut MigrationObject) -> Result<()> {
-    let definition = definitions::of_table(&mut creator.source, &table.name).await?;
-    table.definition = table_hash(&definition);
-    creator.create(table, &definition).await
-}
-
-/// Returns a table whose definition on the source is no longer the one that was copied. With `includes_new`,
-/// a table or view that has been created or dropped since counts too.
-async fn changed_table(
-    context: &JobContext,
-    objects: &[MigrationObject],
-    includes_new: bool,
-) -> Result<Option<ObjectName>> {
-    let mut conn = context.source.connect().await?;
-    if includes_new {
-        let names = |objects: &[MigrationObject]| {
-            let listed = objects
-                .iter()
-                .filter(|object| [TABLE, VIEW].contains(&object.kind.as_str()));
-            std::collections::BTreeSet::from_iter(listed.map(|object| object.name.clone()))
+/// Stores the objects, and creates the tables among them without their secondary indexes. Unless the start
+/// position `is_visible`, it also waits until readers see the transactions before that position.
+pub(crate) async fn create_tables(
+    run: &Run,
+    creator: &mut ObjectCreator<'_>,
+    objects: &mut Vec<MigrationObject>,
+    is_visible: bool,
+) -> Result<()> {
+    run.write(|_| {}, objects, &[]).await?;
+    let mut dropped = Vec::new();
+    for table in objects.iter_mut().filter(|table| table.is_migrated_table()) {
+        let read = async {
+            if !is_visible {
+                wait_for_writers(&mut creator.source, std::slice::from_ref(&table.name)).await?;
+            }
+            definitions::of_table(&mut creator.source, &table.name).await
         };
-        let now = names(&definitions::list(&mut conn, &context.request.databases).await?);
-        if let Some(table) = now.symmetric_difference(&names(objects)).next() {
-            return Ok(Some(table.clone()));
+        let created = match read.await {
+            Ok(definition) => {
+                table.definition = table_hash(&definition);
+                creator.create(table, &definition).await
+            }
+            Err(error) if error.code == code::no_such_table => {
+                dropped.push(table.clone());
+                Ok(())
+            }
+            Err(error) => Err(error),
+        };
+        match created {
+            Err(error) if is_about_object(&error) => table.fail(&error.message),
+            other => other?,
         }
     }
-    for table in objects {
-        if !table.is_migrated_table() {
-            continue;
-        }
+    objects.retain(|object| !dropped.contains(object));
+    indexes::defer(&run.context, objects).await?;
+    run.write(|_| {}, objects, &dropped).await
+}
+
+pub(crate) async fn create_views(
+    context: &JobContext,
+    creator: &mut ObjectCreator<'_>,
+    objects: &mut [MigrationObject],
+) -> Result<()> {
+    creator.create_views(objects).await?;
+    for view in objects
+        .iter()
+        .filter(|view| view.kind == VIEW && view.state == ObjectState::Failed)
+    {
+        indexes::record_skipped_view(context, view).await?;
+    }
+    Ok(())
+}
+
+/// Returns whether the definition of one of the tables is no longer the one that was copied.
+async fn has_changed(context: &JobContext, tables: &[MigrationObject]) -> Result<bool> {
+    let mut conn = context.source.connect().await?;
+    for table in tables {
         match definitions::of_table(&mut conn, &table.name).await {
             Ok(definition) if table_hash(&definition) == table.definition => {}
-            Err(error) if error.code != code::no_such_table => return Err(error),
-            _ => return Ok(Some(table.name.clone())),
+            Err(error) if !MISSING_OBJECT.contains(&error.code) => return Err(error),
+            _ => return Ok(true),
         }
     }
-    Ok(None)
-}
-
-fn changed(table: &ObjectName) -> String {
-    format!("the definition of {table} has changed on the source")
-}
-
-/// Begins the copy again because of the schema change that `reason` describes.
-async fn restart(run: &Run, reason: &str) -> Result<()> {
-    tracing::warn!(
-        migration = run.id,
-        reason,
-        "restarting the copy after a schema change"
-    );
-    let restarts = run.job().await?.restarts + 1;
-    run.update(move |job| {
-        job.enter(Phase::Preparing);
-        job.restarts = restarts;
-    })
-    .await?;
-    match restarts > MAX_RESTARTS {
-        true => Err(refused(format!(
-            "schema changes on the source have restarted the copy {restarts} times, so suspend them; the \
-             last reason was: {reason}"
-        ))),
-        false => Ok(()),
-    }
-}
-
-/// Restarts the copy if a schema change on the source explains `error`.
-async fn restart_or_fail(run: &Run, error: Error) -> Result<()> {
-    if is_about_object(&error)
-        && let Some(table) = changed_table(&run.context, &run.objects().await?, false).await?
-    {
-        return restart(run, &changed(&table)).await;
-    }
-    Err(error)
+    Ok(false)
 }
 
 pub(crate) async fn copy(run: &Run) -> Result<()> {
-    let context = &run.context;
-    context.channel.start(Threads::Receiver).await?;
-    // A unit is a group of tables that share an exact snapshot, or a single other table.
-    let mut groups: BTreeMap<TableId, Vec<MigrationObject>> = BTreeMap::new();
-    let mut units = Vec::new();
-    for table in run.objects().await? {
-        match table.snapshot_group {
-            _ if !table.is_migrated_table() || table.state == ObjectState::Copied => {}
-            Some(group) => groups.entry(group).or_default().push(table),
-            None => units.push(vec![table]),
-        }
-    }
-    units.extend(groups.into_values());
-    for mut unit in units {
-        check_receiver(context).await?;
-        if let Some(table) = changed_table(context, &unit, false).await? {
-            return restart(run, &changed(&table)).await;
-        }
-        if let Err(error) = copy_unit(run, &mut unit).await {
-            return restart_or_fail(run, error).await;
-        }
-    }
-    let end = context
-        .source
-        .position(&mut context.source.connect().await?)
-        .await?;
-    let objects = run.objects().await?;
-    if let Some(table) = changed_table(context, &objects, false).await? {
-        return restart(run, &changed(&table)).await;
-    }
-    if let Some(table) = new_exact_table(context, &objects).await? {
-        return restart(run, &format!("{table} was created on the source")).await;
-    }
+    copy_tables(run).await?;
+    let source = &run.context.source;
+    let end = source.position(&mut source.connect().await?).await?;
     run.update(move |job| {
         job.enter(Phase::CatchingUp);
         job.copy_end = Some(end);
@@ -245,25 +182,40 @@ pub(crate) async fn copy(run: &Run) -> Result<()> {
     .await
 }
 
-/// Returns a table that was created during the copy, and whose events cannot be replayed as puts and deletes.
-async fn new_exact_table(context: &JobContext, objects: &[MigrationObject]) -> Result<Option<ObjectName>> {
-    let mut conn = context.source.connect().await?;
-    for table in definitions::list(&mut conn, &context.request.databases).await? {
-        if table.kind == TABLE
-            && !objects
-                .iter()
-                .any(|known| known.name == table.name && known.kind == TABLE)
-        {
-            let definition = definitions::of_table(&mut conn, &table.name).await?;
-            let cascades = [" CASCADE", " SET NULL"]
-                .iter()
-                .any(|action| definition.contains(action));
-            if cascades || !definition.contains("PRIMARY KEY (") {
-                return Ok(Some(table.name));
-            }
+/// Fills the tables that have no rows yet. A table whose definition has changed on the source stays unfinished.
+pub(crate) async fn copy_tables(run: &Run) -> Result<()> {
+    let context = &run.context;
+    context.channel.start(Threads::Receiver).await?;
+    // A unit is a group of tables that share an exact snapshot, or a single other table.
+    let mut groups: BTreeMap<TableId, Vec<MigrationObject>> = BTreeMap::new();
+    let mut units = Vec::new();
+    for table in run
+        .objects()
+        .await?
+        .into_iter()
+        .filter(MigrationObject::lacks_rows)
+    {
+        match table.snapshot_group {
+            Some(group) => groups.entry(group).or_default().push(table),
+            None => units.push(vec![table]),
         }
     }
-    Ok(None)
+    units.extend(groups.into_values());
+    for mut unit in units {
+        check_receiver(context).await?;
+        if !has_changed(context, &unit).await? {
+            match copy_unit(run, &mut unit).await {
+                Ok(()) => continue,
+                Err(error) if !is_about_object(&error) => return Err(error),
+                // The table was truncated, rebuilt or replaced after its snapshot began.
+                Err(error) if [code::table_changed, code::no_such_table].contains(&error.code) => {}
+                Err(_) if has_changed(context, &unit).await? => {}
+                Err(error) => return Err(error),
+            }
+        }
+        copy::cancel_imports(run).await?;
+    }
+    Ok(())
 }
 
 /// Fails if the log is no longer being spooled, so that the job does not copy for hours in vain.
@@ -280,16 +232,30 @@ async fn check_receiver(context: &JobContext) -> Result<()> {
 async fn copy_unit(run: &Run, tables: &mut [MigrationObject]) -> Result<()> {
     let context = &run.context;
     let mut session = context.session().await?;
-    let exact = match tables.iter().any(|table| table.snapshot_group.is_some()) {
-        true => {
-            let names: Vec<ObjectName> = tables.iter().map(|table| table.name.clone()).collect();
-            Some(Snapshot::at_position(&context.source, &names, context.request.threads).await?)
-        }
-        false => None,
+    let names: Vec<ObjectName> = tables.iter().map(|table| table.name.clone()).collect();
+    let needs_snapshot = tables.iter().any(|table| table.snapshot_group.is_some());
+    let needs_lock =
+        needs_snapshot && !has_snapshots(&mut context.source.connect().await?, &names[0]).await?;
+    let exact = match (needs_snapshot, needs_lock) {
+        (_, true) => Some(Snapshot::under_lock(&context.source, &names).await?),
+        (true, _) => Some(Snapshot::at_position(&context.source, &names, context.request.threads).await?),
+        _ => None,
     };
     let (snapshot, position) = exact.unzip();
     for table in &mut *tables {
-        let copied = copy::copy_table(run, &mut *session, table, snapshot.as_ref()).await;
+        let limit = if needs_lock { MAX_LOCK_TIME } else { Duration::MAX };
+        let copying = copy::copy_table(run, &mut *session, table, snapshot.as_ref());
+        let copied = match tokio::time::timeout(limit, copying).await {
+            Ok(copied) => copied,
+            Err(_) => {
+                copy::cancel_imports(run).await?;
+                Err(refused(format!(
+                    "its engine has no snapshots, and its copy has blocked writers for {} s; convert it to \
+                     InnoDB or give it a primary key",
+                    limit.as_secs()
+                )))
+            }
+        };
         copied.map_err(|mut error| {
             error.message = format!("{}: {}", table.name, error.message);
             error
@@ -299,31 +265,44 @@ async fn copy_unit(run: &Run, tables: &mut [MigrationObject]) -> Result<()> {
         table.snapshot_position = position.clone();
         table.set(ObjectState::Copied, format!("{} rows copied", table.rows));
     }
+    fail::fail_point!("migrate::table_imported");
     run.write(|job| job.error = None, tables, &[]).await
 }
 
-/// Applies the log up to the end of the copy, and leaves the applier stopped there.
 pub(crate) async fn catch_up(run: &Run, job: &MigrationJob) -> Result<()> {
-    let context = &run.context;
-    let end = job
-        .copy_end
-        .clone()
-        .ok_or_else(|| Error::bug("the migration did not record the binary log position after its copy"))?;
-    let objects = run.objects().await?;
-    run.report("applying the changes that were made during the copy")
+    // The user may have named a table because its events stop the applier.
+    run.context
+        .channel
+        .detach(
+            &job.recopy.requested,
+            &filter(&run.context, &run.objects().await?),
+        )
         .await?;
-    match apply_until(context, &objects, end).await {
-        Ok(()) => run.enter(Phase::Indexing).await,
-        // The applier stops with this code at a schema change that the copy may already have seen.
-        Err(error) if error.code == code::table_changed => restart(run, &error.message).await,
-        Err(error) => Err(error),
-    }
+    replay(run, job, None).await?;
+    run.enter(Phase::Indexing).await
 }
 
-async fn apply_until(context: &JobContext, objects: &[MigrationObject], end: Position) -> Result<()> {
-    let channel = &context.channel;
-    if channel.applied().await?.has_reached(&end) {
-        return Ok(());
+/// Applies the log to the `copied` tables, or else to all, and leaves the applier stopped at the end of the
+/// copy. The tables whose copy is unfinished are detached.
+pub(crate) async fn replay(
+    run: &Run,
+    job: &MigrationJob,
+    mut copied: Option<BTreeSet<TableKey>>,
+) -> Result<()> {
+    let (channel, objects) = (&run.context.channel, run.objects().await?);
+    let end = job
+        .copy_end
+        .as_ref()
+        .ok_or_else(|| Error::bug("the migration did not record the binary log position after its copy"))?;
+    run.report("applying the changes that were made during the copy")
+        .await?;
+    let unfinished = objects.iter().filter(|table| table.lacks_rows());
+    let unfinished: BTreeSet<TableKey> = unfinished.map(|table| table.name.key()).collect();
+    channel
+        .detach(&unfinished, &filter(&run.context, &objects))
+        .await?;
+    if let Some(copied) = &mut copied {
+        copied.retain(|table| !unfinished.contains(table));
     }
     let start = |table: &MigrationObject| {
         Some(TableStart {
@@ -335,11 +314,24 @@ async fn apply_until(context: &JobContext, objects: &[MigrationObject], end: Pos
     let catch_up = CatchUp {
         idempotent_until: Some(end.clone()),
         table_starts: objects.iter().filter_map(start).collect(),
+        tables: copied,
     };
-    channel.stop(Threads::Applier).await?;
-    channel.set_catch_up(catch_up).await?;
-    channel.set_until(Some(end.clone())).await?;
-    channel.start(Threads::Both).await?;
-    while channel.wait_for(&end, WAIT_SLICE).await?.is_none() {}
+    channel.begin_catch_up(catch_up).await?;
+    fail::fail_point!("migrate::catching_up");
+    wait_for_applier(&run.context, end).await
+}
+
+pub(crate) async fn wait_for_applier(context: &JobContext, position: &Position) -> Result<()> {
+    while context
+        .channel
+        .wait_for_attached(position, WAIT_SLICE)
+        .await?
+        .is_none()
+    {}
     Ok(())
+}
+
+pub(crate) async fn build_indexes(run: &Run) -> Result<()> {
+    indexes::build(run).await?;
+    crate::recopy::enter_next_phase(run).await
 }

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use ilmenite_alter::JobId;
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_replica::{CatchUp, SkippedObject, Threads, record_skipped};
+use ilmenite_replica::{SkippedObject, record_skipped};
 
 use crate::context::{JobContext, LocalSession};
-use crate::job::{ObjectName, Phase, is_about_object};
+use crate::job::{ObjectName, is_about_object};
 use crate::object::{INDEX, MigrationObject};
 use crate::run::Run;
 use crate::sql_text::{name, split_unquoted};
@@ -119,7 +119,8 @@ async fn try_drop(
 /// indexes that it refers to.
 pub(crate) async fn build(run: &Run) -> Result<()> {
     let mut tables = run.objects().await?;
-    tables.retain(|table| !table.deferred_indexes.is_empty());
+    let detached = run.context.channel.detached_tables().await?;
+    tables.retain(|table| !table.deferred_indexes.is_empty() && !detached.contains(&table.name.key()));
     let mut session = run.context.session().await?;
     session.query("SET ilmenite_ddl_async = ON").await?;
     for table in &mut tables {
@@ -133,9 +134,8 @@ pub(crate) async fn build(run: &Run) -> Result<()> {
             }
         }
     }
-    run.context.channel.set_until(None).await?;
-    run.context.channel.set_catch_up(CatchUp::default()).await?;
-    run.context.channel.start(Threads::Both).await?;
+    fail::fail_point!("migrate::indexes_queued");
+    run.context.channel.end_catch_up().await?;
     for table in &mut tables {
         if let Some(job) = table.index_job {
             run.report(format!("building the indexes of {} in DDL job {job}", table.name))
@@ -144,7 +144,7 @@ pub(crate) async fn build(run: &Run) -> Result<()> {
             finish(run, table, built).await?;
         }
     }
-    run.enter(Phase::Following).await
+    Ok(())
 }
 
 async fn submit(session: &mut dyn LocalSession, table: &MigrationObject) -> Result<JobId> {

@@ -2,12 +2,13 @@
 
 mod switch;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 
 use ilmenite_base::{ErrorClass, json_codec};
 use ilmenite_error::Error;
-use ilmenite_replica::Position;
+use ilmenite_replica::{Position, TableKey};
 use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +46,7 @@ pub(crate) enum Phase {
     CatchingUp,
     Indexing,
     Following,
+    Recopying,
     Verifying,
     CuttingOver,
     CutOver,
@@ -63,6 +65,7 @@ impl Phase {
             Phase::CatchingUp => "catching up",
             Phase::Indexing => "indexing",
             Phase::Following => "following",
+            Phase::Recopying => "recopying",
             Phase::Verifying => "verifying",
             Phase::CuttingOver => "cutting over",
             Phase::CutOver => "cut over",
@@ -101,13 +104,15 @@ pub(crate) struct MigrationJob {
     pub is_stopped: bool,
     pub is_cancelling: bool,
     pub findings: Vec<Finding>,
-    /// The number of times that the copy has restarted because of a schema change on the source.
+    /// The number of consecutive times that a copy had to be repeated.
     pub restarts: u32,
     /// The source's position after the copy. Once it has been applied, the tables are consistent.
     pub copy_end: Option<Position>,
     /// The number of verifications that have been requested.
     pub verifications: u64,
     pub switch: Switch,
+    #[serde(default)]
+    pub recopy: Recopy,
 }
 
 json_codec!(MigrationJob);
@@ -119,8 +124,7 @@ impl MigrationJob {
     }
 
     pub(crate) fn needs_runner(&self) -> bool {
-        let is_idle = self.is_stopped || self.phase == Phase::Following;
-        !self.phase.is_final() && (self.is_cancelling || !is_idle)
+        !self.phase.is_final() && (self.is_cancelling || !self.is_stopped)
     }
 
     /// Returns the phase in which the job waits between operations.
@@ -147,6 +151,28 @@ impl MigrationJob {
     }
 }
 
+/// The durable steps in which some tables are copied again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RecopyStep {
+    #[default]
+    Preparing,
+    Copying,
+    CatchingUp,
+    Indexing,
+}
+
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub(crate) struct Recopy {
+    pub step: RecopyStep,
+    /// The tables and views of the current round.
+    pub tables: BTreeSet<TableKey>,
+    /// The objects that the user has named, and that no round has taken yet.
+    pub requested: BTreeSet<TableKey>,
+    /// The names of the programs that the user has named, which are copied after the tables.
+    pub programs: BTreeSet<TableKey>,
+}
+
 /// The name of a table or another object. An account has no database.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ObjectName {
@@ -160,6 +186,10 @@ impl ObjectName {
             database: database.into(),
             name: name.into(),
         }
+    }
+
+    pub(crate) fn key(&self) -> TableKey {
+        TableKey::new(&self.database, &self.name)
     }
 
     pub(crate) fn quoted(&self) -> String {

@@ -10,7 +10,7 @@
 //! 4. `copy` fills a table with an import job that reads key ranges from the source.
 //!    - `one_time` copies all tables from one snapshot, and compares them with it.
 //!    - `follow` copies without a common snapshot while the replica spools the log, replays the log, and then
-//!      builds the `indexes` that it deferred.
+//!      builds the `indexes` that it deferred. `recopy` repeats those steps for single tables.
 //! 5. While the job follows the source, `verification` compares the tables (`verify`), and `switch` moves the
 //!    writes from one server to the other.
 //!
@@ -32,6 +32,7 @@ mod job;
 mod object;
 mod one_time;
 mod programs;
+mod recopy;
 mod records;
 mod relay;
 mod run;

@@ -117,6 +117,11 @@ impl MigrationObject {
         self.kind == TABLE && self.state != ObjectState::Failed
     }
 
+    /// Returns whether this is a table whose copy has not finished.
+    pub(crate) fn lacks_rows(&self) -> bool {
+        self.kind == TABLE && matches!(self.state, ObjectState::Pending | ObjectState::Copying)
+    }
+
     /// Returns whether the source's log can have row events for the object.
     pub(crate) fn has_rows(&self) -> bool {
         ![VIEW, INDEX, ACCOUNT].contains(&self.kind.as_str()) && !self.is_program()

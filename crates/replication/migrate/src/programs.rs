@@ -209,10 +209,10 @@ fn with_result_collation(mut statement: String, mode: LexMode, collations: &Defa
 
 /// Copies the source's programs for which `is_wanted` holds, and drops the earlier copies of those that the
 /// source no longer has.
-pub(crate) async fn copy(run: &Run, is_wanted: fn(&MigrationObject) -> bool) -> Result<()> {
+pub(crate) async fn copy(run: &Run, is_wanted: impl Fn(&MigrationObject) -> bool + Send) -> Result<()> {
     let mut copier = ProgramCopier::open(&run.context).await?;
     let mut listed = list(&run.context, &mut copier.source).await?;
-    listed.retain(is_wanted);
+    listed.retain(&is_wanted);
     let mut gone = run.objects().await?;
     gone.retain(|object| object.is_program() && is_wanted(object));
     adopt_records(&mut listed, &mut gone);

@@ -55,9 +55,18 @@ impl Run {
         for object in stored {
             write.put(object_key(self.id, object), encode(object)?);
         }
+        let is_boundary = (job.phase, job.recopy.step) != (row.value.phase, row.value.recopy.step);
+        if is_boundary {
+            fail::fail_point!("migrate::before_phase");
+        }
         let options = services.catalog.commit_options()?;
         match write.commit(&services.store, options).await? {
-            ConditionalWriteOutcome::Written => Ok(()),
+            ConditionalWriteOutcome::Written => {
+                if is_boundary {
+                    fail::fail_point!("migrate::after_phase");
+                }
+                Ok(())
+            }
             ConditionalWriteOutcome::Changed | ConditionalWriteOutcome::Fenced => Err(interrupted(REPLACED)),
         }
     }

@@ -13,10 +13,10 @@ use ilmenite_session::NodeServices;
 use tokio::time::Instant;
 
 use crate::context::{JobContext, SessionFactory};
-use crate::job::{MigrationJob, Phase, Severity, refused};
+use crate::job::{MigrationJob, Phase, RecopyStep, Severity, refused};
 use crate::run::Run;
 use crate::source_server::SOURCE_OUTAGE;
-use crate::{check, copy, follow, one_time, records, switch, verification};
+use crate::{check, copy, follow, one_time, recopy, records, switch, verification};
 
 /// An attempt that lasts this long has made progress, so its failure starts a new series of retries.
 const PROGRESS_TIME: Duration = Duration::from_secs(120);
@@ -100,12 +100,14 @@ fn phase<'a>(run: &'a Run, job: &'a MigrationJob) -> BoxFuture<'a, Result<()>> {
         Phase::Copying if job.request.follow => follow::copy(run).boxed(),
         Phase::Copying => one_time::copy(run).boxed(),
         Phase::CatchingUp => follow::catch_up(run, job).boxed(),
-        Phase::Indexing => crate::indexes::build(run).boxed(),
+        Phase::Indexing => follow::build_indexes(run).boxed(),
+        Phase::Following => recopy::watch(run).boxed(),
+        Phase::Recopying => recopy::advance(run, job).boxed(),
         Phase::Verifying => verification::run(run, job.verifications).boxed(),
         Phase::CuttingOver => switch::cut_over(run, job).boxed(),
         Phase::CutOver => switch::monitor(run).boxed(),
         Phase::FallingBack => switch::fall_back(run, job).boxed(),
-        Phase::Following | Phase::Finished | Phase::Failed | Phase::Cancelled => async { Ok(()) }.boxed(),
+        Phase::Finished | Phase::Failed | Phase::Cancelled => async { Ok(()) }.boxed(),
     }
 }
 
@@ -115,6 +117,8 @@ async fn record_failure(run: &Run, job: &MigrationJob, message: String) -> Resul
     let is_resumable = job.uses_replication() && job.phase != Phase::Checking;
     if !is_resumable {
         copy::cancel_imports(run).await?;
+    } else if job.phase == Phase::Recopying && !job.is_cancelling && job.recopy.step != RecopyStep::Indexing {
+        recopy::abandon(run, &run.job().await?).await?;
     }
     run.update(move |job| {
         match job.phase {
@@ -162,6 +166,7 @@ async fn cancel(run: &Run, job: &MigrationJob) -> Result<()> {
     if !job.uses_replication() {
         one_time::drop_unfinished(run).await?;
     } else if job.phase >= Phase::Indexing {
+        recopy::discard(run, job).await?;
         run.context.channel.release().await?;
         if job.switch.is_reversed {
             switch::drop_reverse_account(&run.context).await?;

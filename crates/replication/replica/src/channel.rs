@@ -1,6 +1,7 @@
 //! Controls the replication channel from any node. Every operation changes the stored state, and the service
 //! on the DDL owner then acts on it. `statements` implements the SQL statements with these operations.
 
+mod recopy;
 mod statements;
 
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::filter::Filter;
 use crate::options::SourceOptions;
 use crate::position::Position;
 use crate::spool::Checkpoint;
-use crate::state::{CHANNEL_KEY, CatchUp, ChannelConfig, PROGRESS_KEY, Progress, State, Until, read_row};
+use crate::state::{CHANNEL_KEY, ChannelConfig, PROGRESS_KEY, Progress, State, read_row};
 use crate::status::Status;
 use crate::xa::chunk_key;
 
@@ -59,6 +60,7 @@ impl Channel {
                 options: options.clone(),
                 filter: filter.clone(),
                 protects_tables: config.protects_tables,
+                may_detach: true,
                 ..ChannelConfig::default()
             };
             *progress = Progress::default();
@@ -94,21 +96,20 @@ impl Channel {
         .await
     }
 
-    pub async fn set_catch_up(&self, catch_up: CatchUp) -> Result<()> {
+    /// Replaces the connection's options, and stops the receiver unless it `restarts`. The caller has checked
+    /// that the position is valid on that server.
+    pub async fn set_options(&self, options: SourceOptions, restarts: bool) -> Result<()> {
+        self.stop(Threads::Receiver).await?;
         self.update(None, &|config, _| {
             check_configured(config)?;
-            config.catch_up = catch_up.clone();
-            Ok(())
-        })
-        .await
-    }
-
-    /// Makes the applier stop without an error as soon as it has reached `until`.
-    pub async fn set_until(&self, until: Option<Position>) -> Result<()> {
-        self.update(None, &|config, _| {
-            check_configured(config)?;
-            config.until = until.clone().map(Until::Reached);
-            Ok(())
+            config.options = SourceOptions {
+                auto_position: config.options.auto_position,
+                ..options.clone()
+            };
+            match restarts {
+                true => start(config, Threads::Receiver),
+                false => Ok(()),
+            }
         })
         .await
     }
@@ -118,6 +119,7 @@ impl Channel {
         self.update(None, &|config, progress| {
             *config = ChannelConfig::default();
             forget_file_position(progress);
+            progress.detached.tables.clear();
             Ok(())
         })
         .await?;
@@ -142,8 +144,20 @@ impl Channel {
     }
 
     /// Waits until the applier has reached `target`, and returns a timestamp at which it had. Returns `None`
-    /// after `timeout`, and fails if the channel has stopped short of the target.
+    /// after `timeout`, and fails if the channel has stopped short of the target or a table is detached.
     pub async fn wait_for(&self, target: &Position, timeout: Duration) -> Result<Option<Timestamp>> {
+        let reached = self.wait_for_attached(target, timeout).await?;
+        match self.detached_tables().await?.first() {
+            Some(table) => Err(Error::other(
+                ErrorClass::User,
+                format!("the migration must first copy {table} again; retry when its state is 'following'"),
+            )),
+            None => Ok(reached),
+        }
+    }
+
+    /// Waits like [`Channel::wait_for`], but only for the tables that are not detached.
+    pub async fn wait_for_attached(&self, target: &Position, timeout: Duration) -> Result<Option<Timestamp>> {
         let began = Instant::now();
         loop {
             let ts = self.engine.store.timestamp().await?;
@@ -276,10 +290,12 @@ fn forget_file_position(progress: &mut Progress) {
     if *progress == Progress::default() {
         return;
     }
+    progress.detached.rewind_point = None;
+    let furthest = progress.detached.rewound_from.take();
     let position = Position {
         file: String::new(),
         offset: 0,
-        ..progress.applied.position.clone()
+        ..furthest.unwrap_or(progress.applied.position.clone())
     };
     progress.inherited = position.gtids.clone();
     reposition(progress, position);

@@ -8,13 +8,16 @@
 //! 5. `step` runs each step exactly once. `adapt` fits the step to the source's dialect and the current schema,
 //!    `local_indexes` moves local indexes out of its way, and `rebuild` copies the table if the change cannot
 //!    run online or would give other values than on the source. `conversion` converts the copied values.
-//!    `repeated_times` refuses the statements that give a TIMESTAMP an unknown value.
+//!    `repeated_times` refuses the statements that give a TIMESTAMP an unknown value, and `engines`
+//!    removes the foreign keys that the source ignores.
 //!
-//! A statement that cannot be followed fails, which stops the replica.
+//! A statement that cannot be followed fails. The applier then stops, or detaches the statement's `footprint`.
 
 mod adapt;
 mod classify;
 mod conversion;
+mod engines;
+mod footprint;
 mod local_indexes;
 mod programs;
 mod rebuild;
@@ -36,9 +39,12 @@ use ilmenite_parser::{Ddl, Statement as Parsed, parse_single};
 use ilmenite_session::{NodeServices, SessionContext};
 
 use crate::statement::Statement;
+pub(crate) use adapt::differs_in_case;
 use classify::{StatementKind, classify};
+pub(crate) use footprint::{Effect, Footprint};
 pub use programs::has_program;
 use settings::SourceSettings;
+pub use steps::ENGINE_OPTION;
 use text::SourceText;
 
 /// The number of characters of a statement that an error message quotes.
@@ -150,7 +156,7 @@ impl<'a> Follower<'a> {
             Ok(_) => return Err(cannot_follow("The statement is not a schema change")),
             Err(error) => return self.skip_view(error).await,
         };
-        let steps = steps::split(ddl, self.statement.filter, &self.text, &self.settings)?;
+        let steps = steps::split(ddl, self.statement, &self.text, &self.settings)?;
         let id = |number: usize| format!("{}/{number}", self.statement.id);
         // A step that had nothing to do has no receipt, and must not run again after a later step has begun.
         let mut first = steps.len().saturating_sub(1);

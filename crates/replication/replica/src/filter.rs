@@ -17,6 +17,9 @@ pub struct Filter {
     /// LIKE patterns for `database.table`.
     pub wild_do_tables: Vec<String>,
     pub wild_ignore_tables: Vec<String>,
+    /// The members of `do_databases` that match only their own spelling. The applier derives them.
+    #[serde(skip)]
+    pub exact_databases: Vec<String>,
 }
 
 impl Filter {
@@ -55,6 +58,9 @@ impl Filter {
         }
         match self.do_databases.is_empty() {
             true => !is_listed(&self.ignore_databases),
+            false if is_listed(&self.exact_databases) => {
+                self.do_databases.iter().any(|name| name == database)
+            }
             false => is_listed(&self.do_databases),
         }
     }

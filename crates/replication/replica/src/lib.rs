@@ -7,7 +7,7 @@
 //!    `framing` groups the events into whole transactions, and writes them to the owner's `spool` on disk.
 //! 4. `replay` reads the spool, and commits batches of transactions together with their position. It passes
 //!    rows to `apply`, and schema changes to `ddl`. `statement` classifies statements, and `xa` stores
-//!    prepared XA transactions.
+//!    prepared XA transactions. The events of `detached` tables wait for a migration to copy those again.
 //! 5. `status`, `show` and `metrics` report the progress, and the `errors` that stop it.
 //!
 //! `sql_connection` asks the same questions over a migration's ordinary connections. `recovery` uses the applier
@@ -20,6 +20,7 @@ mod apply;
 mod channel;
 mod connection;
 mod ddl;
+mod detached;
 mod errors;
 mod filter;
 mod framing;
@@ -42,8 +43,10 @@ mod xa;
 
 pub use channel::Channel;
 pub use ddl::{
-    SkippedObject, StatementTranslator, follow_statement, has_program, record_skipped, skipped_objects,
+    ENGINE_OPTION, SkippedObject, StatementTranslator, follow_statement, has_program, record_skipped,
+    skipped_objects,
 };
+pub use detached::{TableKey, add_connected};
 pub use filter::Filter;
 pub use ilmenite_parser::ReplicaThreads as Threads;
 pub use options::{Password, SourceOptions, TlsMode, TlsOptions};
@@ -53,6 +56,7 @@ pub use service::start;
 pub use show::status_rows;
 pub use source_info::{Flavor, SourceInfo};
 pub use sql_connection::{source_error, source_info, source_position};
-pub use state::{ApplyMode, CatchUp, ChannelConfig, ChannelError, TableStart, stop_after_restore};
+use state::ApplyMode;
+pub use state::{CatchUp, ChannelConfig, ChannelError, TableStart, stop_after_restore};
 pub use statement::Statement as SourceStatement;
 pub use status::{ReceiverState, Status};

@@ -131,7 +131,9 @@ impl Receiver {
         let mut limit = self.spool_limit();
         loop {
             if !conn.has_event() {
+                fail::fail_point!("replica::before_spool");
                 framer.flush()?;
+                fail::fail_point!("replica::after_spool");
                 self.activity.send_modify(|_| {});
                 limit = self.spool_limit();
             }

@@ -6,6 +6,7 @@
 //! effect.
 
 mod events;
+mod scope;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,16 +14,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_base::RetryPolicy;
-use ilmenite_binlog::ServerUuid;
+use ilmenite_binlog::{Query, ServerUuid};
 use ilmenite_catalog::OwnerTerm;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_session::NodeServices;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::apply::Applier;
-use crate::ddl::{self, StatementTranslator};
+use crate::ddl::{self, Effect, Footprint, StatementTranslator};
 use crate::errors::{FATAL, UNKNOWN_XID, is_retryable, permanent};
+use crate::filter::Filter;
 use crate::metrics::METRICS;
 use crate::position::TransactionId;
 use crate::spool::{
@@ -32,7 +34,8 @@ use crate::state::{State, Until};
 use crate::statement::Statement;
 use crate::status::Activity;
 use crate::xa::{PreparedReader, PreparedWriter, chunk_key};
-use events::{Action, EventReader, statement_mode};
+use events::{Action, EventReader};
+use scope::{Scope, source_filter};
 
 /// The age and the size at which a batch is committed although more transactions are waiting.
 const BATCH_TIME: Duration = Duration::from_millis(100);
@@ -127,6 +130,13 @@ impl Replay {
         }
     }
 
+    /// Releases the part of the spool that has been applied, and that no rewind will need.
+    fn release_spool(&self, state: &State) {
+        if let Some(mark) = state.progress.rewind_mark().or(state.progress.spool.as_ref()) {
+            self.spool.release(mark.offset);
+        }
+    }
+
     fn show_waiting(&self, reason: Option<String>) {
         self.activity
             .send_modify(|activity| activity.wait_reason = reason);
@@ -146,7 +156,17 @@ impl Replay {
             // The channel has changed, so the service is about to cancel this applier.
             match std::future::pending::<Infallible>().await {}
         };
-        self.spool.release(offset);
+        if let Some(table) = state.progress.detached.tables.first()
+            && !state.config.may_detach
+        {
+            return Err(permanent(
+                FATAL,
+                format!(
+                    "the table {table} lacks changes of the source, and no migration is copying it again"
+                ),
+            ));
+        }
+        self.release_spool(&state);
         let own_log = self
             .engine
             .catalog
@@ -156,6 +176,7 @@ impl Replay {
         let mut pass = Pass {
             replay: self,
             attempts,
+            filter: source_filter(&state, &self.engine.catalog.view()),
             state,
             own_uuid: own_log.and_then(|uuid| uuid.parse().ok()),
             reader: self.spool.reader(offset),
@@ -175,6 +196,8 @@ struct Pass<'a> {
     attempts: &'a mut Attempts,
     /// The channel's state. Its progress includes the whole transactions of the open batch.
     state: State,
+    /// The filter for names as the source spells them.
+    filter: Filter,
     /// The UUID of this server's own log.
     own_uuid: Option<ServerUuid>,
     reader: SpoolReader,
@@ -213,12 +236,32 @@ impl Pass<'_> {
             if let Some(mark) = &mut progress.spool {
                 mark.offset = self.reader.offset();
             }
+            progress
+                .detached
+                .rewound_from
+                .take_if(|from| progress.applied.position.has_reached(from));
+            if matches!(record, Record::Source(_)) {
+                self.refresh_filter();
+            }
             self.attempts.batched += u64::from(matches!(record, Record::End(_)));
             let age = self.batch_began.get_or_insert_with(Instant::now).elapsed();
             let is_large = self.has_rows && self.attempts.applier.batch_bytes() >= BATCH_BYTES;
             if self.attempts.single > 0 || age >= BATCH_TIME || is_large {
                 self.commit().await?;
             }
+        }
+    }
+
+    fn refresh_filter(&mut self) {
+        self.filter = source_filter(&self.state, &self.replay.engine.catalog.view());
+    }
+
+    fn scope<'a>(&'a mut self, start: &'a TransactionStart) -> Scope<'a> {
+        Scope {
+            state: &mut self.state,
+            start,
+            filter: &self.filter,
+            catalog: &self.replay.engine.catalog,
         }
     }
 
@@ -248,6 +291,7 @@ impl Pass<'_> {
             return Ok(());
         }
         let Replay { engine, term, .. } = self.replay;
+        fail::fail_point!("replica::before_commit");
         let mut write = self.state.write_progress(term.guard())?;
         write
             .writes
@@ -259,9 +303,8 @@ impl Pass<'_> {
                 .commit(&engine.store, engine.catalog.commit_options()?)
                 .await?;
         }
-        if let Some(mark) = &self.state.progress.spool {
-            self.replay.spool.release(mark.offset);
-        }
+        fail::fail_point!("replica::after_commit");
+        self.replay.release_spool(&self.state);
         let committed = std::mem::take(&mut self.attempts.batched);
         METRICS.transactions.inc_by(committed);
         self.attempts.single = self.attempts.single.saturating_sub(committed);
@@ -329,6 +372,8 @@ impl Pass<'_> {
             TransactionOutcome::CommitPrepared(xid) => self.commit_prepared(&start, xid).await?,
             TransactionOutcome::RollBackPrepared(xid) => self.forget_prepared(xid),
             TransactionOutcome::Prepare(_) => return Err(permanent(FATAL, "XA PREPARE has no XA START")),
+            // The user has skipped the transaction, or the applier could not have passed it.
+            TransactionOutcome::Fail { .. } if self.scope(&start).is_repeated() => {}
             TransactionOutcome::Fail { code, message } => return Err(permanent(*code, message)),
         }
         Ok(end)
@@ -352,7 +397,13 @@ impl Pass<'_> {
     }
 
     async fn event(&mut self, start: &TransactionStart, record: Record) -> Result<()> {
-        match self.events.read(record, start, &self.state.config)? {
+        let mut scope = Scope {
+            state: &mut self.state,
+            start,
+            filter: &self.filter,
+            catalog: &self.replay.engine.catalog,
+        };
+        match self.events.read(record, &mut scope)? {
             Action::Nothing => Ok(()),
             Action::Rows(map, rows, mode) => {
                 if !self.has_rows {
@@ -365,30 +416,56 @@ impl Pass<'_> {
                 query,
                 timestamp,
                 number,
-            } => {
-                self.commit().await?;
-                // An error now is certainly caused by this transaction.
-                self.attempts.single = self.attempts.single.max(1);
-                let State { config, progress, .. } = &self.state;
-                let name = start
-                    .id
-                    .map_or_else(|| start.position.to_string(), |id| id.to_string());
-                let Some(source) = &progress.applied.source else {
-                    return Err(Error::bug("the spool does not name its source"));
-                };
-                let statement = Statement {
-                    query: &query,
-                    timestamp,
-                    id: &format!("{}/{name}/{number}", progress.stream_id),
-                    position: &start.to_string(),
-                    filter: &config.filter,
-                    source,
-                    mode: statement_mode(config, start),
-                    fence: &self.state.fence(self.replay.term.guard()),
-                };
-                ddl::follow_statement(&self.replay.engine, &*self.replay.translator, &statement).await
-            }
+            } => self.statement(start, &query, timestamp, number).await,
         }
+    }
+
+    /// Follows a schema change, or detaches its tables so that the migration copies them again.
+    async fn statement(
+        &mut self,
+        start: &TransactionStart,
+        query: &Query,
+        timestamp: u32,
+        number: u32,
+    ) -> Result<()> {
+        self.commit().await?;
+        // An error now is certainly caused by this transaction.
+        self.attempts.single = self.attempts.single.max(1);
+        let (engine, progress) = (&self.replay.engine, &self.state.progress);
+        let name = start
+            .id
+            .map_or_else(|| start.position.to_string(), |id| id.to_string());
+        let Some(source) = progress.applied.source.clone() else {
+            return Err(Error::bug("the spool does not name its source"));
+        };
+        let statement = Statement {
+            query,
+            timestamp,
+            id: &format!("{}/{name}/{number}", progress.stream_id),
+            position: &start.to_string(),
+            filter: &self.filter.clone(),
+            source: &source,
+            fence: &self.state.fence(self.replay.term.guard()),
+        };
+        let footprint = Footprint::of(&statement, &engine.catalog.view())?;
+        if !self.scope(start).admit(&footprint) {
+            return Ok(());
+        }
+        fail::fail_point!("replica::before_statement");
+        let followed = ddl::follow_statement(engine, &*self.replay.translator, &statement).await;
+        fail::fail_point!("replica::after_statement");
+        let can_copy = self.state.config.may_detach
+            && !footprint.changed.is_empty()
+            && matches!(footprint.effect, Effect::Truncate | Effect::Other);
+        match followed {
+            Ok(()) => self.scope(start).detach_new_children(&footprint),
+            Err(error) if can_copy && !is_retryable(&error) && error.code != code::ddl_job_cancelled => {
+                self.scope(start).detach_footprint(&footprint, &error.message)
+            }
+            Err(error) => return Err(error),
+        }
+        self.refresh_filter();
+        Ok(())
     }
 
     /// Copies the events of a prepared XA transaction from the spool to the store.
@@ -411,6 +488,10 @@ impl Pass<'_> {
 
     async fn commit_prepared(&mut self, start: &TransactionStart, xid: &str) -> Result<()> {
         let Some(&chunks) = self.state.progress.prepared.get(xid) else {
+            // It was prepared before the rewind point, so the copy has waited for its locks.
+            if self.scope(start).is_repeated() {
+                return Ok(());
+            }
             let message =
                 format!("the XA transaction {xid} was prepared before the replica's starting position");
             return Err(permanent(UNKNOWN_XID, message));
@@ -424,6 +505,9 @@ impl Pass<'_> {
     }
 
     fn forget_prepared(&mut self, xid: &str) {
+        if let Some(point) = &mut self.state.progress.detached.rewind_point {
+            point.prepared.remove(xid);
+        }
         let chunks = self.state.progress.prepared.remove(xid).unwrap_or(0);
         self.obsolete_keys
             .extend((0..chunks).map(|number| chunk_key(xid, number)));

@@ -33,6 +33,9 @@ pub struct SourceInfo {
     pub lower_case_table_names: u8,
     /// The source's `SYSTEM` time zone, as a value of `time_zone`.
     pub time_zone: String,
+    /// The engine of a table whose definition names none.
+    #[serde(default)]
+    pub default_engine: Option<String>,
 }
 
 /// A connection that runs queries. The replication connection and ordinary connections implement it.
@@ -61,13 +64,15 @@ pub(crate) fn parsed<T: FromStr>(text: &str, what: &str) -> Result<T> {
 impl SourceInfo {
     pub(crate) async fn read(conn: &mut dyn Queries) -> Result<SourceInfo> {
         let query = "SELECT VERSION(), @@GLOBAL.server_id, COLLATION(CONVERT('' USING utf8mb4)), \
-                     @@GLOBAL.collation_server, @@GLOBAL.lower_case_table_names";
+                     @@GLOBAL.collation_server, @@GLOBAL.lower_case_table_names, \
+                     @@GLOBAL.default_storage_engine";
         let [
             version,
             server_id,
             utf8mb4_collation,
             server_collation,
             lower_case,
+            default_engine,
         ] = values(conn, query).await?;
         let flavor = if version.contains("MariaDB") {
             Flavor::Mariadb
@@ -97,11 +102,12 @@ impl SourceInfo {
             server_collation,
             lower_case_table_names: parsed(&lower_case, "lower_case_table_names")?,
             time_zone,
+            default_engine: Some(default_engine),
         })
     }
 
     /// Returns the name that distinguishes this server from others: its UUID, or else its server id.
-    pub(crate) fn identity(&self) -> String {
+    pub fn identity(&self) -> String {
         match self.uuid.is_empty() {
             true => self.server_id.to_string(),
             false => self.uuid.clone(),

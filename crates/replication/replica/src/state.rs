@@ -3,7 +3,7 @@
 //! They are separate rows, because statements write the first and the applier writes the second. Every commit
 //! of the applier requires that both rows and the owner's term are unchanged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ilmenite_base::{ErrorClass, JsonCodec, clock, json_codec, rng};
@@ -13,6 +13,7 @@ use ilmenite_store::rows::{self, RowError};
 use ilmenite_store::{Check, CommitOptions, Precondition, StoreRef, Timestamp, Transaction, TxnMode};
 use serde::{Deserialize, Serialize};
 
+use crate::detached::{Detached, TableKey};
 use crate::filter::Filter;
 use crate::options::SourceOptions;
 use crate::position::Position;
@@ -23,7 +24,7 @@ pub(crate) const PROGRESS_KEY: &[u8] = b"i/replica/progress";
 
 /// The way in which row events are applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ApplyMode {
+pub(crate) enum ApplyMode {
     /// The table must have the rows that the source had, and a difference stops the replica.
     Strict,
     /// The table may already have the change, because it was copied while the source was being written to.
@@ -33,9 +34,12 @@ pub enum ApplyMode {
 /// The rules for applying the log to tables that were copied after the channel's starting position.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CatchUp {
-    /// The position up to which transactions are applied with [`ApplyMode::Idempotent`].
+    /// The position up to which row events are applied as puts and deletes by primary key.
     pub idempotent_until: Option<Position>,
     pub table_starts: Vec<TableStart>,
+    /// The tables that were copied, or `None` for all tables.
+    #[serde(default)]
+    pub tables: Option<BTreeSet<TableKey>>,
 }
 
 /// A table that was copied at an exact position. Its earlier events are dropped, and later ones are strict.
@@ -88,6 +92,9 @@ pub struct ChannelConfig {
     pub(crate) until: Option<Until>,
     /// Whether the followed tables are read-only for clients.
     pub(crate) protects_tables: bool,
+    /// Whether a migration copies the tables again that the applier detaches. Otherwise the applier stops.
+    #[serde(default)]
+    pub(crate) may_detach: bool,
     /// The errors that stopped the receiver and the applier.
     pub(crate) receiver_error: Option<ChannelError>,
     pub(crate) applier_error: Option<ChannelError>,
@@ -124,9 +131,19 @@ pub(crate) struct Progress {
     pub prepared: BTreeMap<String, u32>,
     /// Whether the next transaction is to be skipped.
     pub skips_next: bool,
+    #[serde(default)]
+    pub detached: Detached,
 }
 
 json_codec!(Progress);
+
+impl Progress {
+    /// Returns the rewind point's place in the spool, unless the spool has been replaced since.
+    pub(crate) fn rewind_mark(&self) -> Option<&SpoolMark> {
+        let mark = self.detached.rewind_point.as_ref()?.spool.as_ref()?;
+        (self.spool.as_ref()?.id == mark.id).then_some(mark)
+    }
+}
 
 /// Both rows at one timestamp, with their stored bytes. A missing row has its default value.
 #[derive(Clone)]
@@ -177,7 +194,7 @@ pub async fn stop_after_restore(store: &StoreRef) -> Result<()> {
     if !config.has_source() {
         return Ok(());
     }
-    (config.receive, config.apply) = (false, false);
+    (config.receive, config.apply, config.may_detach) = (false, false, false);
     config.replica_uuid = ServerUuid(rng::bytes());
     let write = StateWrite {
         conditions: Vec::new(),

@@ -8,9 +8,8 @@ use ilmenite_store::Precondition;
 use sqlparser::ast as sql;
 
 use crate::errors::{STATEMENT_FORMAT, permanent};
-use crate::filter::Filter;
+use crate::filter::{Filter, same_name};
 use crate::source_info::SourceInfo;
-use crate::state::ApplyMode;
 
 /// A statement of the source that is neither transaction control nor DML.
 pub struct Statement<'a> {
@@ -23,7 +22,6 @@ pub struct Statement<'a> {
     pub position: &'a str,
     pub filter: &'a Filter,
     pub source: &'a SourceInfo,
-    pub mode: ApplyMode,
     /// The conditions under which this node may still apply changes.
     pub fence: &'a [Precondition],
 }
@@ -107,52 +105,79 @@ pub(crate) fn xid_name(text: &[u8]) -> String {
     String::from_utf8_lossy(text.trim_ascii()).to_uppercase()
 }
 
-/// Fails unless a statement-format DML statement provably writes only to tables that are not followed, as
-/// those of checksum and heartbeat tools do.
-pub(crate) fn check_dml(query: &Query, filter: &Filter) -> Result<()> {
-    let what = match written_tables(query) {
-        None => "a statement whose tables are unknown".to_owned(),
-        Some(tables) => match tables
-            .iter()
-            .find(|(database, table)| filter.follows(database, table))
-        {
-            Some((database, table)) => format!("a statement on {database}.{table}"),
-            None => return Ok(()),
-        },
+/// Fails if a statement-format DML statement writes to a table for which `is_followed` holds. The statements
+/// of checksum and heartbeat tools do not. With a `filter`, it also fails if the statement may write to
+/// followed tables that it does not name.
+pub(crate) fn check_dml(
+    query: &Query,
+    is_followed: &dyn Fn(&str, &str) -> bool,
+    filter: Option<&Filter>,
+) -> Result<()> {
+    let what = match dml_tables(query) {
+        None => filter.map(|_| "a statement whose tables are unknown".to_owned()),
+        Some(DmlTables { written, named }) => {
+            let direct = written
+                .iter()
+                .find(|(database, table)| is_followed(database, table));
+            // MySQL lists the databases of all tables that the statement has opened.
+            let indirect = query.status.updated_databases.iter().find(|database| {
+                filter.is_some_and(|filter| filter.follows_database(database))
+                    && !named.iter().any(|(of, _)| same_name(of, database))
+            });
+            direct
+                .map(|(database, table)| format!("a statement on {database}.{table}"))
+                .or(indirect.map(|database| {
+                    format!("a statement whose trigger, function or view uses the database {database}")
+                }))
+        }
     };
-    Err(permanent(
-        STATEMENT_FORMAT,
-        format!(
-            "the source logged {what} instead of the changed rows; set binlog_format = ROW on the source"
-        ),
-    ))
+    what.map_or(Ok(()), |what| {
+        Err(permanent(
+            STATEMENT_FORMAT,
+            format!(
+                "the source logged {what} instead of the changed rows; set binlog_format = ROW on the source"
+            ),
+        ))
+    })
 }
 
-/// Returns the tables that a statement may write to, or `None` if they cannot be determined.
-fn written_tables(query: &Query) -> Option<Vec<(String, String)>> {
-    let mut tables = Vec::new();
-    let mut add = |name: &sql::ObjectName| {
+/// The tables in a statement's text, each with its database.
+struct DmlTables {
+    written: Vec<(String, String)>,
+    named: Vec<(String, String)>,
+}
+
+/// Returns the tables of a statement, or `None` if they cannot be determined.
+fn dml_tables(query: &Query) -> Option<DmlTables> {
+    let qualified = |name: &sql::ObjectName| {
         let mut parts = name.0.iter().rev().filter_map(|part| part.as_ident());
         let table = parts.next().map(|part| part.value.clone());
         let database = parts.next().map_or(&query.database, |part| &part.value);
-        tables.push((database.clone(), table.unwrap_or_default()));
+        (database.clone(), table.unwrap_or_default())
     };
-    match parse_single(&query.text, LexMode::default()).ok()?.statement {
+    let mut named = Vec::new();
+    let written = match parse_single(&query.text, LexMode::default()).ok()?.statement {
         Parsed::LoadData(load) => {
             let database = load.table.database.as_ref().unwrap_or(&query.database);
-            return Some(vec![(database.clone(), load.table.name.clone())]);
+            vec![(database.clone(), load.table.name.clone())]
         }
-        Parsed::Query(statement) => match &*statement {
-            sql::Statement::Insert(insert) => match &insert.table {
-                sql::TableObject::TableName(name) => add(name),
+        Parsed::Query(statement) => {
+            walk_relations(&*statement, &mut |name: &sql::ObjectName| {
+                named.push(qualified(name))
+            });
+            match &*statement {
+                sql::Statement::Insert(insert) => match &insert.table {
+                    sql::TableObject::TableName(name) => vec![qualified(name)],
+                    _ => return None,
+                },
+                sql::Statement::Update(_) | sql::Statement::Delete(_) => named.clone(),
                 _ => return None,
-            },
-            sql::Statement::Update(_) | sql::Statement::Delete(_) => walk_relations(&*statement, &mut add),
-            _ => return None,
-        },
+            }
+        }
         _ => return None,
-    }
-    Some(tables).filter(|tables| !tables.is_empty())
+    };
+    named.extend(written.clone());
+    (!written.is_empty()).then_some(DmlTables { written, named })
 }
 
 #[cfg(test)]
@@ -197,7 +222,12 @@ mod tests {
                 text: text.into(),
                 ..Query::default()
             };
-            assert_eq!(check_dml(&query, &filter).is_ok(), passes, "{text}");
+            let is_followed = |database: &str, table: &str| filter.follows(database, table);
+            assert_eq!(
+                check_dml(&query, &is_followed, Some(&filter)).is_ok(),
+                passes,
+                "{text}"
+            );
         }
     }
 }

@@ -310,7 +310,7 @@ async fn migration_follows_verifies_cuts_over_and_falls_back_without_losing_a_wr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copy_survives_crashes_and_restarts_after_a_schema_change_on_the_source() {
+async fn copy_survives_crashes_and_repeats_only_a_table_whose_definition_changes() {
     let (mut source, mut target) = tokio::join!(start_source(&[]), start_source(&[]));
     let old = &mut source.connect().await;
     create_shop(old, THROTTLED_ROWS).await;
@@ -337,7 +337,7 @@ async fn copy_survives_crashes_and_restarts_after_a_schema_change_on_the_source(
     run(new, &format!("ADMIN ALTER DDL JOBS {import} MAX_WRITE_SPEED = 0")).await;
     let said = migrate(&source, &target, &["--follow", "shop"], 0).await;
     assert!(said.contains("Migration 1 is following"), "{said}");
-    assert_eq!(target.log().matches("restarting the copy after").count(), 1);
+    assert_eq!(target.log().matches("will be copied again").count(), 1);
     let resumed = format!("SELECT STATE FROM information_schema.ddl_jobs WHERE JOB_ID = {import}");
     assert_eq!(value(new, &resumed).await, "synced");
     run(old, "ALTER TABLE shop.ledger DROP INDEX f").await;

@@ -63,7 +63,7 @@ pub(crate) async fn catch_up(source: &mut Conn, replica: &mut Conn) {
 }
 
 /// Waits until the replica stops with an error, and returns the message.
-pub(super) async fn stop_reason(replica: &mut Conn) -> String {
+pub(crate) async fn stop_reason(replica: &mut Conn) -> String {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let status = replica_status(replica).await;

@@ -11,8 +11,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::job::{ObjectName, interrupted};
-use crate::source_server::{SourceServer, execute};
+use crate::source_server::{SourceServer, execute, value};
+use crate::sql_text::literal;
 
+/// The time for which the copy of a table without snapshots may block the writers of that table.
+pub(crate) const MAX_LOCK_TIME: Duration = Duration::from_secs(60);
 const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT";
 /// The source's writers queue behind a waiting lock request, so each request waits only briefly.
 const SHORT_LOCK_WAIT: &str = "SET SESSION lock_wait_timeout = 2";
@@ -77,6 +80,25 @@ impl Snapshot {
         Ok((Snapshot::new(conns), position))
     }
 
+    /// Locks `tables` against writers until the result is dropped, for engines that have no snapshots. Returns
+    /// the position too. The locking connection also reads, because another one would queue behind a writer.
+    pub(crate) async fn under_lock(
+        source: &SourceServer,
+        tables: &[ObjectName],
+    ) -> Result<(Arc<Snapshot>, Position)> {
+        let mut conn = source.connect().await?;
+        // The source ends the lock even if this server freezes.
+        let seconds = MAX_LOCK_TIME.as_secs();
+        execute(
+            &mut conn,
+            &format!("SET wait_timeout = {seconds}, net_write_timeout = {seconds}"),
+        )
+        .await?;
+        lock(&mut conn, tables).await?;
+        let position = source.position(&mut conn).await?;
+        Ok((Snapshot::new(vec![conn]), position))
+    }
+
     fn new(conns: Vec<Conn>) -> Arc<Snapshot> {
         Arc::new(Snapshot {
             permits: Semaphore::new(conns.len()),
@@ -100,6 +122,16 @@ impl Snapshot {
         });
         lease.ok_or_else(|| interrupted("a connection that held the snapshot was closed"))
     }
+}
+
+/// Returns whether a transaction reads the table from a snapshot.
+pub(crate) async fn has_snapshots(conn: &mut Conn, table: &ObjectName) -> Result<bool> {
+    let sql = format!(
+        "SELECT ENGINE FROM information_schema.TABLES WHERE TABLE_SCHEMA = {} AND TABLE_NAME = {}",
+        literal(&table.database),
+        literal(&table.name)
+    );
+    Ok(value(conn, &sql).await? == "InnoDB")
 }
 
 /// Opens up to `count` connections. Fewer suffice if the source limits the account's connections.

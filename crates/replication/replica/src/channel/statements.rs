@@ -81,7 +81,9 @@ impl Channel {
         self.update(None, &|config, progress| {
             check_stopped(config)?;
             let before = std::mem::take(config);
-            if !all {
+            if all {
+                progress.detached.tables.clear();
+            } else {
                 (config.options, config.filter) = (before.options, before.filter);
             }
             forget_file_position(progress);

@@ -10,10 +10,10 @@ use ilmenite_parser::{
 };
 use ilmenite_types::{Datum, TypeCode};
 
-use super::cannot_follow;
 use super::settings::{SourceSettings, nearest_collation};
 use super::steps::{LINEAR_OPTION, database_of, names};
 use super::text::SourceText;
+use super::{cannot_follow, engines};
 use crate::Flavor;
 
 /// Returns the statement to run for `step`, or `None` if there is nothing to do.
@@ -90,7 +90,7 @@ pub(super) fn adapt(
     Ok(Some(ddl).filter(|ddl| !matches!(ddl, Ddl::AlterTable { actions, .. } if actions.is_empty())))
 }
 
-fn differs_in_case(name: &str) -> ilmenite_error::Error {
+pub(crate) fn differs_in_case(name: &str) -> ilmenite_error::Error {
     cannot_follow(format!(
         "The source has several objects whose names differ from '{name}' only in case. Exclude the database with a replication filter, or rename one of them"
     ))
@@ -110,6 +110,7 @@ fn ignores_checks(settings: &SourceSettings) -> bool {
 }
 
 fn adapt_create(create: &mut CreateTable, settings: &SourceSettings) -> Result<()> {
+    engines::adapt_create(create);
     create.indexes.retain(is_supported);
     create.checks.retain(|_| !ignores_checks(settings));
     let mut taken: Vec<String> = create
@@ -206,6 +207,7 @@ fn adapt_alter(
     text: &SourceText,
     settings: &SourceSettings,
 ) -> Result<()> {
+    engines::adapt_alter(actions, table);
     let drops = |action: &AlterAction| {
         matches!(
             action,

@@ -19,8 +19,7 @@ use super::Follower;
 use super::adapt::adapt;
 use super::local_indexes::{affected_by, drop_index, local_indexes, make_way, obstructing};
 use super::rebuild::changes_rows;
-use super::steps::{database_of, names};
-use crate::ApplyMode;
+use super::steps::names;
 
 impl Follower<'_> {
     pub(super) async fn run_step(&self, id: &str, step: &Ddl) -> Result<()> {
@@ -28,7 +27,6 @@ impl Follower<'_> {
             self.wait_for_indexes(step).await?;
             self.engine.catalog.refresh().await?;
             let view = self.engine.catalog.view();
-            self.check_catch_up(step, &view)?;
             self.check_copied_times(step, &view).await?;
             let present = self.without_missing_tables(step, &view).await?;
             let adapted = present
@@ -95,30 +93,6 @@ impl Follower<'_> {
                     return waited;
                 }
             }
-        }
-        Ok(())
-    }
-
-    /// Fails with error 1412 if the step concerns a table whose copy may already have the step's result.
-    fn check_catch_up(&self, step: &Ddl, view: &SchemaView) -> Result<()> {
-        let is_table = |table: &TableRef| table.has_rows();
-        let changes_copy = match step {
-            Ddl::DropDatabase { name, .. } => view.tables(name).any(is_table),
-            Ddl::CreateTable(create) if create.like.is_none() => {
-                !create.if_not_exists
-                    && view
-                        .table(database_of(&create.table), &create.table.name)
-                        .is_some()
-            }
-            Ddl::AlterTable { .. } | Ddl::RenameTables(_) | Ddl::Truncate(_) => true,
-            _ => names(step)
-                .iter()
-                .any(|name| view.table(database_of(name), &name.name).is_some_and(is_table)),
-        };
-        if changes_copy && self.statement.mode == ApplyMode::Idempotent {
-            let message =
-                "The source changed a table's definition while the table was being copied".to_owned();
-            return Err(Error::kept(code::table_changed, message).with_class(ErrorClass::Permanent));
         }
         Ok(())
     }

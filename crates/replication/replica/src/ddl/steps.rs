@@ -10,12 +10,13 @@ use super::cannot_follow;
 use super::settings::SourceSettings;
 use super::text::SourceText;
 use crate::Filter;
+use crate::statement::Statement;
 
 /// The hidden table option that records that the source places the rows by LINEAR HASH, which we do not.
 pub(super) const LINEAR_OPTION: &str = "PARTITION_LINEAR";
 
 /// The hidden table option that records the source's engine, unless it is InnoDB.
-pub(super) const ENGINE_OPTION: &str = "SOURCE_ENGINE";
+pub const ENGINE_OPTION: &str = "SOURCE_ENGINE";
 
 fn other_engine(options: &TableOptions) -> Option<String> {
     let engine = options.engine.clone();
@@ -67,12 +68,12 @@ pub(super) fn database_of(name: &TableName) -> &str {
 
 pub(super) fn split(
     mut ddl: Ddl,
-    filter: &Filter,
+    statement: &Statement<'_>,
     text: &SourceText,
     settings: &SourceSettings,
 ) -> Result<Vec<Ddl>> {
     qualify(&mut ddl, settings)?;
-    if !keep_followed(&mut ddl, filter)? {
+    if !keep_followed(&mut ddl, statement.filter)? {
         return Ok(Vec::new());
     }
     let mut linear = TableOptions::default();
@@ -105,6 +106,9 @@ pub(super) fn split(
         }
         Ddl::CreateTable(mut create) => {
             create.options.kept.append(&mut linear.kept);
+            if create.like.is_none() && create.options.engine.is_none() {
+                create.options.engine.clone_from(&statement.source.default_engine);
+            }
             if let Some(engine) = other_engine(&create.options) {
                 create.options.kept.push((ENGINE_OPTION, Some(engine)));
             }
@@ -188,7 +192,7 @@ fn split_alter(table: &TableName, actions: Vec<AlterAction>, linear: TableOption
 }
 
 /// Gives every table name its database, and spells names as the source stores them.
-fn qualify(ddl: &mut Ddl, settings: &SourceSettings) -> Result<()> {
+pub(super) fn qualify(ddl: &mut Ddl, settings: &SourceSettings) -> Result<()> {
     let stored = |name: &mut String| {
         if settings.lower_case_table_names == 1 {
             *name = name.to_lowercase();

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use ilmenite_binlog::{EventBody, EventParser, Query, RowsEvent, TableMap};
 use ilmenite_error::Result;
 
+use super::scope::Scope;
 use crate::errors::{FATAL, invalid_event, permanent};
-use crate::filter::same_name;
-use crate::spool::{Record, TransactionStart, damaged};
-use crate::state::{ApplyMode, ChannelConfig};
-use crate::statement::{StatementKind, check_dml};
+use crate::spool::{Record, damaged};
+use crate::state::ApplyMode;
+use crate::statement::StatementKind;
 
 /// What the applier must do for an event.
 pub(super) enum Action {
@@ -56,12 +56,7 @@ impl EventReader {
         (self.statements, self.has_rows) = (0, false);
     }
 
-    pub(super) fn read(
-        &mut self,
-        record: Record,
-        start: &TransactionStart,
-        config: &ChannelConfig,
-    ) -> Result<Action> {
+    pub(super) fn read(&mut self, record: Record, scope: &mut Scope<'_>) -> Result<Action> {
         let event = match record {
             Record::Format(format) => {
                 if format != self.format {
@@ -77,14 +72,14 @@ impl EventReader {
         let event = event.map_err(invalid_event)?;
         match event.body {
             EventBody::TableMap(map) => {
-                let mode = table_mode(config, start, &map);
+                let mode = scope.rows_mode(&map)?;
                 self.tables.retain(|(known, _)| known.table_id != map.table_id);
                 self.tables.push((Arc::new(map), mode));
                 Ok(Action::Nothing)
             }
             EventBody::Rows(rows) => self.rows(rows),
             EventBody::Query(query) if StatementKind::of(&query.text) == StatementKind::Dml => {
-                check_dml(&query, &config.filter).map(|()| Action::Nothing)
+                scope.check_dml(&query).map(|()| Action::Nothing)
             }
             // A schema change cannot be part of the store transaction that holds the rows.
             EventBody::Query(_) if self.has_rows => Err(permanent(
@@ -122,25 +117,5 @@ impl EventReader {
             None if rows.data_len() == 0 => Ok(Action::Nothing),
             None => Err(invalid_event("a row event has no table map")),
         }
-    }
-}
-
-/// Returns the mode for the statements of a transaction, and for the tables without their own start.
-pub(super) fn statement_mode(config: &ChannelConfig, start: &TransactionStart) -> ApplyMode {
-    match &config.catch_up.idempotent_until {
-        Some(until) if until.includes(start.id, &start.position) => ApplyMode::Idempotent,
-        _ => ApplyMode::Strict,
-    }
-}
-
-/// Returns the mode for the rows of a table, or `None` if they are dropped.
-fn table_mode(config: &ChannelConfig, start: &TransactionStart, map: &TableMap) -> Option<ApplyMode> {
-    if !config.filter.follows(&map.database, &map.table) {
-        return None;
-    }
-    let mut starts = config.catch_up.table_starts.iter();
-    match starts.find(|it| same_name(&it.table, &map.table) && same_name(&it.database, &map.database)) {
-        Some(table) => (!table.position.includes(start.id, &start.position)).then_some(ApplyMode::Strict),
-        None => Some(statement_mode(config, start)),
     }
 }

@@ -2,7 +2,7 @@
 
 use ilmenite_binlog::{Query, QueryCharsets, QueryStatus, sql_mode_bits};
 use ilmenite_error::Result;
-use ilmenite_replica::{ApplyMode, Filter, Flavor, SourceInfo, SourceStatement, follow_statement};
+use ilmenite_replica::{Filter, Flavor, SourceInfo, SourceStatement, follow_statement};
 use ilmenite_session::SessionContext;
 
 use super::{ok, rows};
@@ -36,6 +36,7 @@ impl Source {
                 server_collation: collation.into(),
                 lower_case_table_names: 0,
                 time_zone: "+02:00".into(),
+                default_engine: None,
             },
             status: QueryStatus::default(),
             statements: 0,
@@ -62,7 +63,6 @@ impl Source {
             position: &id,
             filter: &Filter::default(),
             source: &self.info,
-            mode: ApplyMode::Strict,
             fence: &[],
         };
         follow_statement(&self.node.engine, &SourceTranslator, &statement).await
