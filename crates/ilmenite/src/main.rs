@@ -147,6 +147,19 @@ enum Command {
     },
 }
 
+/// Activates the failpoints that the variable `FAILPOINTS` lists. Only the tests' build of the server has any.
+/// Their action `panic` ends the process immediately, as a crash would.
+fn arm_failpoints() -> Option<fail::FailScenario<'static>> {
+    if !fail::has_failpoints() || std::env::var_os("FAILPOINTS").is_none() {
+        return None;
+    }
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("{panic}");
+        std::process::exit(101);
+    }));
+    Some(fail::FailScenario::setup())
+}
+
 fn main() -> ExitCode {
     let matches = Cli::command().try_get_matches().unwrap_or_else(|error| {
         // A usage error quotes the offending argument, which can be a storage URI with credentials.
@@ -159,6 +172,7 @@ fn main() -> ExitCode {
         std::process::exit(error.exit_code())
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
+    let _failpoints = arm_failpoints();
     file_permissions::keep_files_private();
     ilmenite_base::open_file_limit::raise_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {

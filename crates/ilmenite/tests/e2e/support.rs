@@ -15,6 +15,7 @@ pub(crate) mod sysbench;
 pub(crate) mod tidb;
 mod worker;
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::future::Future;
 use std::net::SocketAddr;
@@ -114,8 +115,8 @@ pub(crate) struct Server {
     /// Whether the process is `ilmenite worker`, which has only a status address.
     is_worker: bool,
     args: Vec<String>,
-    /// The value of `TZ`, or `None` for the machine's time zone.
-    zone: Option<String>,
+    /// Additional environment variables.
+    env: BTreeMap<&'static str, String>,
     /// The working directory of the process, or `None` to inherit it.
     working_dir: Option<PathBuf>,
     /// The value of `--port`. Zero lets the process choose a port at each start.
@@ -186,7 +187,7 @@ impl Server {
             store,
             is_worker: false,
             args,
-            zone: None,
+            env: BTreeMap::new(),
             working_dir: None,
             port: 0,
             child: None,
@@ -233,7 +234,24 @@ impl Server {
 
     /// Sets the system time zone for the next start.
     pub(crate) fn set_zone(&mut self, zone: &str) {
-        self.zone = Some(zone.to_owned());
+        self.env.insert("TZ", zone.to_owned());
+    }
+
+    /// Makes the process crash at these failpoints from the next start on.
+    pub(crate) fn set_failpoints(&mut self, names: &[&str]) {
+        self.env.insert(
+            "FAILPOINTS",
+            names
+                .iter()
+                .map(|name| format!("{name}=panic"))
+                .collect::<Vec<_>>()
+                .join(";"),
+        );
+    }
+
+    pub(crate) fn has_exited(&mut self) -> bool {
+        self.child.take_if(|child| child.try_wait().unwrap().is_some());
+        self.child.is_none()
     }
 
     /// Makes the server's temporary directory the working directory from the next start on.
@@ -294,7 +312,7 @@ impl Server {
             .arg("--secure-file-priv")
             .arg(std::env::temp_dir())
             .args(&self.args)
-            .envs(self.zone.iter().map(|zone| ("TZ", zone)));
+            .envs(&self.env);
         if let Some(dir) = &self.working_dir {
             command.current_dir(dir);
         }
