@@ -44,8 +44,10 @@ mod status;
 mod switch;
 mod verification;
 mod verify;
+mod way_back;
 
 pub use commands::execute;
 pub use context::{LocalRows, LocalSession, SessionFactory};
 pub use records::end_after_restore;
 pub use service::start;
+pub use way_back::check_on_old_server;

@@ -26,9 +26,11 @@ use ilmenite_catalog::{Name, SchemaView, TableId, TableRef};
 use ilmenite_ddl::{Job, published_job};
 use ilmenite_error::{Error, Result};
 use ilmenite_store::{StoreRef, Timestamp};
+use ilmenite_types::Collation;
 
 use crate::schema_change::{LogAction, RowSet, SchemaChange};
 pub(crate) use alter::converts_differently;
+pub use create::logged_view_query;
 
 const UTC: &str = "+00:00";
 /// The `sql_mode` of logged statements. The change has already passed Ilmenite's checks, so the replica must
@@ -79,7 +81,18 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
             let table = Located::named(after, table)?;
             log.run(&table.database, format!("TRUNCATE TABLE {}", table.quoted()));
         }
-        DdlStatement::RenameTables { renames } => rename(&mut log, renames, before),
+        DdlStatement::RenameTables { renames } => {
+            // The old server of a migration must get the renames in its databases, and no others.
+            let is_covered = |name: &TableName| {
+                before
+                    .reverse_stream()
+                    .is_some_and(|stream| stream.covers(&name.schema.original))
+            };
+            let (covered, others): (Vec<_>, Vec<_>) =
+                renames.iter().cloned().partition(|(from, _)| is_covered(from));
+            rename(&mut log, &covered, before);
+            rename(&mut log, &others, before);
+        }
         DdlStatement::AlterTable { table, .. } => {
             let (old, new) = (
                 Located::named(before, table)?,
@@ -154,6 +167,15 @@ impl Script {
             sql,
             status: Box::new(status),
         });
+    }
+
+    /// Sets `collation_connection` for the statement that was added last.
+    fn set_collation(&mut self, name: &str) {
+        if let Some(LogAction::Statement { status, .. }) = self.actions.last_mut()
+            && let Some((ids, collation)) = status.charsets.as_mut().zip(Collation::by_name(name))
+        {
+            ids.connection = collation.id();
+        }
     }
 
     /// Adds CREATE DATABASE or DROP DATABASE.
@@ -242,7 +264,8 @@ fn spelling(view: &SchemaView, database: &Name) -> String {
         .clone()
 }
 
-/// Logs DROP TABLE or DROP VIEW for those of `names` that the statement has dropped.
+/// Logs DROP TABLE or DROP VIEW for those of `names` that the statement has dropped. Each database gets its
+/// own statement, because a replica filters a statement by one database.
 fn drop_objects(log: &mut Script, kind: &str, names: &[TableName], change: &SchemaChange<'_>) {
     let mut dropped: Vec<Located> = Vec::new();
     for found in names
@@ -254,9 +277,10 @@ fn drop_objects(log: &mut Script, kind: &str, names: &[TableName], change: &Sche
             dropped.push(found);
         }
     }
-    if let Some(first) = dropped.first() {
-        let names: Vec<String> = dropped.iter().map(Located::quoted).collect();
-        log.run(&first.database, format!("DROP {kind} {}", names.join(", ")));
+    dropped.sort_by(|a, b| a.database.cmp(&b.database));
+    for group in dropped.chunk_by(|a, b| a.database == b.database) {
+        let names: Vec<String> = group.iter().map(Located::quoted).collect();
+        log.run(&group[0].database, format!("DROP {kind} {}", names.join(", ")));
     }
 }
 

@@ -153,7 +153,7 @@ pub(crate) fn file_name(number: u32) -> String {
 }
 
 /// Parses a name that `file_name` returns.
-pub(crate) fn file_number(name: &str) -> Option<u32> {
+pub fn file_number(name: &str) -> Option<u32> {
     let number = name.strip_prefix(FILE_PREFIX)?.parse().ok()?;
     (file_name(number) == name).then_some(number)
 }

@@ -10,7 +10,8 @@
 //!
 //! Any node reads the log through [`BinaryLog`] and [`LogReader`], and `serve` sends it to clients. `layout`
 //! defines the stored rows, `lifecycle` turns the log on and off, and `retention` deletes files. `archive`
-//! copies the log to a backup destination for point-in-time recovery.
+//! copies the log to a backup destination for point-in-time recovery. `reverse_stream` records the old server
+//! of a migration, and `semi_sync` makes commits wait for a replica.
 
 mod archive;
 mod ddl;
@@ -22,7 +23,9 @@ mod metrics;
 mod producer;
 mod reader;
 mod retention;
+mod reverse_stream;
 mod schema_change;
+pub mod semi_sync;
 pub mod serve;
 mod service;
 mod tables;
@@ -31,8 +34,10 @@ mod tests;
 mod transaction;
 mod writer;
 
-pub use layout::BINARY_LOG_TABLE_ID;
+pub use ddl::logged_view_query;
+pub use layout::{BINARY_LOG_TABLE_ID, file_number};
 pub use lifecycle::end_after_restore;
 pub use log::{BinaryLog, LogFile, LogPoint};
 pub use reader::{LogEvent, LogReader};
+pub use reverse_stream::update_reverse_stream;
 pub use service::{LogOptions, start};

@@ -14,6 +14,7 @@ use ilmenite_store::{Check, CommitOptions, GcHold, StoreRef, Timestamp, Transact
 
 use crate::error::row_error;
 use crate::layout::{EventStamp, FileRecord, LogState, STATE_KEY};
+use crate::reverse_stream::refusal;
 
 /// The number of earlier logs whose UUIDs are remembered.
 const RETIRED_UUIDS: usize = 16;
@@ -62,15 +63,25 @@ pub(crate) async fn reset(catalog: &Catalog, first_file: u32) -> Result<()> {
     let info = run_txn(catalog.store(), catalog.commit_options()?, |txn| {
         Box::pin(async move {
             let info = Meta::new(txn).read().binary_log().await?;
-            let server_id = info.ok_or_else(log_is_off)?.server_id;
+            let info = info.ok_or_else(log_is_off)?;
+            check_reset(&info)?;
             let earlier = state(txn).await?;
-            begin(txn, earlier, server_id, first_file, 0).await
+            begin(txn, earlier, info.server_id, first_file, 0).await
         })
     })
     .await?;
     hold(catalog.store(), info.since).await?;
     tracing::info!(uuid = info.server_uuid, "reset the binary log");
     publish(catalog).await
+}
+
+pub(crate) fn check_reset(info: &BinaryLogInfo) -> Result<()> {
+    match info.reverse_stream {
+        Some(_) => Err(refusal(
+            "the old server could not continue after a reset of the binary log",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Turns the log off. The DDL owner then deletes the files and releases the GC hold.
@@ -161,6 +172,7 @@ async fn begin(
         server_uuid: uuid.to_string(),
         server_id,
         since,
+        reverse_stream: None,
     };
     Meta::new(txn).set_binary_log(Some(&info)).await?;
     Ok(info)
@@ -173,7 +185,7 @@ async fn state(txn: &mut Transaction) -> Result<Option<LogState>> {
 }
 
 /// Makes this node load the new schema version, and wakes the other nodes.
-async fn publish(catalog: &Catalog) -> Result<()> {
+pub(crate) async fn publish(catalog: &Catalog) -> Result<()> {
     catalog.wake_others(ilmenite_catalog::Topic::Schema);
     Ok(catalog.refresh().await?)
 }

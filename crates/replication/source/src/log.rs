@@ -18,6 +18,7 @@ use crate::layout::{
 use crate::lifecycle::{self, log_is_off};
 use crate::reader::LogReader;
 use crate::retention::purge;
+use crate::reverse_stream::{needed_file, refusal};
 
 /// The time that a statement waits for the producer.
 const PRODUCER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -228,6 +229,12 @@ impl BinaryLog {
         else {
             return Ok(());
         };
+        if last.number >= needed_file(&self.catalog).await? {
+            let name = file_name(last.number);
+            return Err(refusal(&format!(
+                "the old server has not finished '{name}'; purge the file later"
+            )));
+        }
         if last.until > self.archived_until().await? {
             self.wait_for_archive(last.until).await.map_err(|mut error| {
                 error.message = format!(
@@ -239,6 +246,11 @@ impl BinaryLog {
             })?;
         }
         purge(&self.catalog, |file| file.until <= last.until && is_old(file)).await
+    }
+
+    /// Fails if `reset` would be refused, because the old server of a migration reads the log.
+    pub fn check_reset(&self) -> Result<()> {
+        lifecycle::check_reset(&self.info)
     }
 
     /// Deletes all files, and starts an empty log with a new UUID.

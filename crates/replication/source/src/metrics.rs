@@ -12,6 +12,7 @@ pub(crate) struct Metrics {
     pub transactions: IntCounter,
     pub written_bytes: IntCounter,
     pub errors: IntCounter,
+    pub semi_sync_degraded: IntGauge,
 }
 
 pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
@@ -34,6 +35,10 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     errors: counter(
         "ilmenite_binlog_errors_total",
         "Errors after which this node restarted writing the binary log from its checkpoint.",
+    ),
+    semi_sync_degraded: gauge(
+        "ilmenite_binlog_semi_sync_degraded",
+        "1 if commits no longer wait for a semisynchronous replica, because a wait has timed out.",
     ),
 });
 

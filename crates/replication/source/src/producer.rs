@@ -12,6 +12,7 @@ use ilmenite_base::Notifier;
 use ilmenite_catalog::{Catalog, OwnerTerm, SchemaView, schema_version_key};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, TableKey, decode_table_key, partition_prefix_len, table_prefix};
 use ilmenite_error::Result;
+use ilmenite_session::SEMI_SYNC_ENABLED;
 use ilmenite_store::{
     ChangeBatch, ChangeFeedRequest, FeedEvent, KeyChange, KeyRange, SpillDir, StoreRef, prefix_end,
 };
@@ -19,6 +20,7 @@ use ilmenite_types::Datum;
 use ilmenite_vars::Globals;
 use tokio::time::Instant;
 
+use crate::error::failpoint;
 use crate::layout::{ARCHIVE_REQUEST, EventStamp, REQUEST_PREFIX, ROTATE_REQUEST};
 use crate::lifecycle::hold;
 use crate::metrics::METRICS;
@@ -71,6 +73,7 @@ pub(crate) async fn produce(resources: &Resources, term: &OwnerTerm) -> Result<I
         writer,
         tables: LoggedTables::new(view),
         builder: TransactionBuilder::new(&resources.spill_dir),
+        non_transactional: TransactionBuilder::new(&resources.spill_dir),
         before: Vec::new(),
         after: Vec::new(),
         changes_schema: false,
@@ -87,6 +90,9 @@ struct Producer<'a> {
     writer: LogWriter,
     tables: LoggedTables,
     builder: TransactionBuilder,
+    /// The rows of tables that are non-transactional on a migration's old server. They get a transaction of their
+    /// own, because MySQL refuses a GTID that changes both kinds of tables.
+    non_transactional: TransactionBuilder,
     /// The buffers for the values of one row.
     before: Vec<Datum>,
     after: Vec<Datum>,
@@ -126,10 +132,11 @@ impl Producer<'_> {
                 FeedEvent::Resolved(ts) => {
                     self.writer.advance(ts);
                     METRICS.set_progress(ts);
-                    let interval = if has_commits {
-                        MIN_FLUSH_INTERVAL
-                    } else {
-                        idle_interval
+                    let interval = match has_commits {
+                        // Clients are waiting for these commits to reach a replica.
+                        true if self.resources.globals.flag(SEMI_SYNC_ENABLED) => Duration::ZERO,
+                        true => MIN_FLUSH_INTERVAL,
+                        false => idle_interval,
                     };
                     let is_due = flushed_at.elapsed() >= interval;
                     if has_commits && !is_due {
@@ -165,7 +172,9 @@ impl Producer<'_> {
             commit_ts: batch.commit_ts,
         };
         METRICS.set_progress(batch.commit_ts);
+        failpoint("source::produce")?;
         self.builder.set_stamp(stamp);
+        self.non_transactional.set_stamp(stamp);
         for change in &batch.changes {
             if change.key == self.schema_version_key {
                 self.changes_schema = true;
@@ -183,6 +192,7 @@ impl Producer<'_> {
             tokio::task::yield_now().await;
             return Ok(());
         }
+        self.non_transactional.finish(&mut self.writer).await?;
         self.builder.finish(&mut self.writer).await?;
         if std::mem::take(&mut self.changes_schema) {
             self.change_schema(stamp).await?;
@@ -210,7 +220,10 @@ impl Producer<'_> {
         }
         let before = change.old.is_some().then_some(&self.before[..]);
         let after = change.new.is_some().then_some(&self.after[..]);
-        self.builder.add(table, before, after)
+        match table.is_transactional {
+            true => self.builder.add(table, before, after),
+            false => self.non_transactional.add(table, before, after),
+        }
     }
 
     async fn change_schema(&mut self, stamp: EventStamp) -> Result<()> {
@@ -228,6 +241,7 @@ impl Producer<'_> {
                 .append(self.store, stamp, &mut self.builder, &mut self.writer)
                 .await?;
         }
+        failpoint("source::schema_change")?;
         if let Some(info) = after.binary_log() {
             self.server_id = info.server_id;
         }

@@ -41,6 +41,9 @@ pub struct LogReader {
     is_skipping: bool,
     has_skipped: bool,
     grown: Subscription,
+    /// An earlier or current end of the log, as a file and an offset, with the checkpoint at that end. It moves only
+    /// after the reader has reached it, so that a reader of a busy log also reaches one.
+    known_end: ((u32, u64), Timestamp),
 }
 
 impl LogReader {
@@ -60,6 +63,7 @@ impl LogReader {
             executed,
             is_skipping: false,
             has_skipped: false,
+            known_end: ((0, 0), Timestamp::ZERO),
             grown: catalog.notifier(Topic::BinaryLog).subscribe(),
         }
     }
@@ -76,6 +80,12 @@ impl LogReader {
 
     pub fn offset(&self) -> u64 {
         self.offset
+    }
+
+    /// Returns a timestamp up to which all commits precede the reader's position, if one is known for it.
+    pub(crate) fn checkpoint(&self) -> Option<Timestamp> {
+        let (position, checkpoint) = self.known_end;
+        (position == (self.file, self.offset)).then_some(checkpoint)
     }
 
     /// Returns the next event, or `None` at the current end of the log. Fails with error 1236 if the file has
@@ -163,6 +173,9 @@ impl LogReader {
         let Some(state) = state.filter(|state| !state.ended && state.since == self.since) else {
             return Err(Error::binlog_read("The binary log was reset or turned off"));
         };
+        if self.known_end.0 <= (self.file, self.offset) {
+            self.known_end = ((state.file.number, state.file.size), state.checkpoint);
+        }
         let file = match self.file == state.file.number {
             true => state.file,
             false => {

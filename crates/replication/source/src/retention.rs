@@ -7,6 +7,7 @@ use ilmenite_catalog::{BINARY_LOG_HOLD, Catalog};
 use ilmenite_error::{Error, Result};
 use ilmenite_store::{Check, StoreRef, Timestamp, run_txn};
 
+use crate::error::failpoint;
 use crate::layout::{FileRecord, LogKeys, first_keys, read_files, read_state};
 
 /// The number of files that one transaction purges.
@@ -29,6 +30,7 @@ pub(crate) async fn purge(catalog: &Catalog, is_old: impl Fn(&FileRecord) -> boo
         if keys.is_empty() {
             break;
         }
+        failpoint("source::purge")?;
         run_txn(store, catalog.commit_options()?, |txn| {
             let mut keys = keys.iter();
             let deleted = keys.try_for_each(|key| txn.delete(key.clone(), Check::None));
@@ -38,6 +40,7 @@ pub(crate) async fn purge(catalog: &Catalog, is_old: impl Fn(&FileRecord) -> boo
         has_purged = true;
     }
     if has_purged {
+        failpoint("source::purged")?;
         delete_unreachable(store).await?;
     }
     Ok(())

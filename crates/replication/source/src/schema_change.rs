@@ -1,6 +1,7 @@
 //! Defines what a new schema version adds to the log, and appends it. `ddl` decides on the actions.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_binlog::{Query, QueryStatus};
@@ -130,7 +131,7 @@ async fn add_differences(
             table.name
         )));
     }
-    let logged = LoggedTable::new(database, table)?;
+    let logged = Arc::new(LoggedTable::new(database, table)?);
     let (mut old, mut new) = (RowCursor::new(store, old)?, RowCursor::new(store, new)?);
     loop {
         old.fill().await?;

@@ -2,7 +2,8 @@
 //!
 //! The log belongs to the cluster. Any SQL node with the flag turns it on, and the DDL owner produces it with
 //! or without the flag. The log is turned off when no node has the flag any more: immediately on an exclusive
-//! store, and otherwise after a grace period that covers restarts.
+//! store, and otherwise after a grace period that covers restarts. It stays on while the old server of a
+//! migration reads it.
 
 use std::future::{Future, pending};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use crate::log::BinaryLog;
 use crate::metrics::METRICS;
 use crate::producer::{Resources, produce};
 use crate::writer::LogWriter;
-use crate::{archive, lifecycle, retention};
+use crate::{archive, lifecycle, retention, reverse_stream};
 
 const RETRY: RetryPolicy = RetryPolicy::endless(Duration::from_millis(50), Duration::from_secs(10));
 /// The time after which a run of the producer counts as a success, so that its error starts a new backoff.
@@ -130,9 +131,15 @@ impl Service {
         let catalog = &self.resources.catalog;
         match (self.options.log_bin, self.log()) {
             (true, _) => lifecycle::enable(catalog, self.options.server_id).await,
-            (false, Some(_)) if catalog.store().exclusive() => lifecycle::disable(catalog).await,
+            (false, Some(_)) if catalog.store().exclusive() && !self.has_reverse_stream() => {
+                lifecycle::disable(catalog).await
+            }
             (false, _) => Ok(()),
         }
+    }
+
+    fn has_reverse_stream(&self) -> bool {
+        self.resources.catalog.view().reverse_stream().is_some()
     }
 
     /// Returns the identity of the log, if it is on.
@@ -251,8 +258,9 @@ impl Service {
         if seconds > 0 {
             let now_ms = catalog.store().timestamp().await?.millis();
             let (expired_ms, archived) = (now_ms.saturating_sub(seconds * 1000), log.archived_until().await?);
+            let needed = reverse_stream::needed_file(catalog).await?;
             retention::purge(catalog, |file| {
-                file.until.millis() < expired_ms && file.until <= archived
+                file.until.millis() < expired_ms && file.until <= archived && file.number < needed
             })
             .await?;
         }
@@ -273,7 +281,7 @@ impl Service {
         while silent_leases < GRACE_LEASES {
             sleep(catalog.lease()).await;
             match catalog.store().newest(WANTED_KEY).await {
-                Ok(record) if record == last => silent_leases += 1,
+                Ok(record) if record == last && !self.has_reverse_stream() => silent_leases += 1,
                 Ok(record) => (last, silent_leases) = (record, 0),
                 Err(_) => silent_leases = 0,
             }

@@ -17,12 +17,14 @@ use crate::error::codec_error;
 pub(crate) struct LoggedTable {
     pub id: TableId,
     pub encoder: RowEncoder,
+    /// False if the old server of a migration stores the table in a non-transactional engine.
+    pub is_transactional: bool,
     /// The positions of the columns on which a primary or unique key depends.
     unique_columns: Vec<usize>,
 }
 
 impl LoggedTable {
-    pub(crate) fn new(database: &str, table: &TableInfo) -> Result<Arc<LoggedTable>> {
+    pub(crate) fn new(database: &str, table: &TableInfo) -> Result<LoggedTable> {
         let public: Vec<&ColumnInfo> = table.public_columns().collect();
         let position = |offset: usize| public.iter().position(|column| column.offset == offset);
         let handle = table.handle_column().and_then(|column| position(column.offset));
@@ -46,11 +48,12 @@ impl LoggedTable {
         });
         let (name, columns) = (&table.name.original, columns.collect::<Vec<_>>());
         let encoder = RowEncoder::new(table.id as u64, database, name, &columns, &primary_key);
-        Ok(Arc::new(LoggedTable {
+        Ok(LoggedTable {
+            is_transactional: true,
             id: table.id,
             encoder: encoder.map_err(codec_error)?,
             unique_columns: (0..public.len()).filter(is_unique).collect(),
-        }))
+        })
     }
 
     /// Returns whether an update may give the row another value in a primary or unique key.
@@ -144,7 +147,13 @@ impl LoggedTables {
             if [database.state, table.state] != [SchemaState::Public; 2] || !table.has_rows() {
                 return Ok(None);
             }
-            let logged = LoggedTable::new(&database.name.original, table)?;
+            let logged = Arc::new(LoggedTable {
+                is_transactional: self
+                    .view
+                    .reverse_stream()
+                    .is_none_or(|stream| stream.is_transactional(id)),
+                ..LoggedTable::new(&database.name.original, table)?
+            });
             self.prepared.insert(id, (logged, StoredRowDecoder::new(table)?));
         }
         Ok(self.prepared.get_mut(&id))

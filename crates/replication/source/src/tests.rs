@@ -299,7 +299,7 @@ async fn logged(fixture: &Fixture, changes: &[(Option<Values>, Option<Values>)])
         TransactionBuilder::new(&fixture.spill_dir),
     );
     let info = table();
-    let table = LoggedTable::new("test", &info).unwrap();
+    let table = Arc::new(LoggedTable::new("test", &info).unwrap());
     builder.set_stamp(fixture.stamp().await);
     for (before, after) in changes {
         let [before, after] = [before, after].map(|row| row.map(|row| row.map(Datum::Int)));

@@ -15,7 +15,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_store::rows::{ConditionalWrite, ConditionalWriteOutcome, encode};
 use ilmenite_store::{Precondition, Timestamp};
 
-use crate::error::codec_error;
+use crate::error::{codec_error, failpoint};
 use crate::layout::{
     CHUNK_BYTES, EventStamp, FileRecord, IndexEntry, LogKeys, LogState, STATE_KEY, file_name, first_keys,
     read_state,
@@ -141,6 +141,7 @@ impl LogWriter {
 
     /// Closes the active file and starts the next one. Call it directly after `advance`.
     pub(crate) fn rotate(&mut self, stamp: EventStamp) -> Result<()> {
+        failpoint("source::rotate")?;
         let number = self.state.file.number + 1;
         let mut events = stamp.writer(&mut self.tail, self.offset);
         events.rotate(&file_name(number));
@@ -171,7 +172,9 @@ impl LogWriter {
             write.put(key, Bytes::copy_from_slice(&self.index));
         }
         self.index.clear();
+        failpoint("source::store")?;
         self.commit(write).await?;
+        failpoint("source::stored")?;
         METRICS
             .written_bytes
             .inc_by(std::mem::take(&mut self.rows_bytes) as u64);

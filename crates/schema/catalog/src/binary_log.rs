@@ -5,6 +5,8 @@ use ilmenite_base::json_codec;
 use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::ReverseStream;
+
 /// The id of the GC hold at the binary log's checkpoint. It also delays the deletion of dropped key ranges.
 pub const BINARY_LOG_HOLD: &str = "binlog";
 /// The id of the same kind of hold at the checkpoint of the binary log's archive.
@@ -18,6 +20,9 @@ pub struct BinaryLogInfo {
     pub server_id: u32,
     /// The log contains the commits after this timestamp. A log that is reset or restarted gets a later one.
     pub since: Timestamp,
+    /// The old server that reads the log after a migration's cut-over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverse_stream: Option<Box<ReverseStream>>,
 }
 
 json_codec!(BinaryLogInfo);

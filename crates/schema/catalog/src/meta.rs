@@ -346,7 +346,7 @@ impl<'a> MetaReader<'a> {
         Ok(rows.into_iter().map(|row| (row.schema_id, row.program)).collect())
     }
 
-    pub(crate) async fn program(&self, id: ProgramId) -> Result<Option<(SchemaId, DatabaseProgram)>> {
+    pub async fn program(&self, id: ProgramId) -> Result<Option<(SchemaId, DatabaseProgram)>> {
         let row: Option<ProgramRow> = self.row(&program_key(id)).await?;
         Ok(row.map(|row| (row.schema_id, row.program)))
     }
@@ -517,10 +517,15 @@ impl<'a> Meta<'a> {
         self.put(string_key(READ_ONLY), encode(&read_only)?)
     }
 
+    /// Replaces the binary log's record. The caller must create a schema version with `SchemaDiff::locks`.
+    pub fn put_binary_log(&mut self, info: &BinaryLogInfo) -> Result<()> {
+        self.put(string_key(BINARY_LOG), encode(info)?)
+    }
+
     /// Turns the binary log on with the given identity, or off, in a new schema version.
     pub async fn set_binary_log(&mut self, info: Option<&BinaryLogInfo>) -> Result<()> {
         match info {
-            Some(info) => self.put(string_key(BINARY_LOG), encode(info)?)?,
+            Some(info) => self.put_binary_log(info)?,
             None => self.delete(string_key(BINARY_LOG))?,
         }
         let diff = SchemaDiff {

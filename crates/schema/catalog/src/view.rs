@@ -212,6 +212,11 @@ impl SchemaView {
         self.binary_log.as_ref()
     }
 
+    /// Returns the old server's description while a migration can fall back to that server.
+    pub fn reverse_stream(&self) -> Option<&crate::ReverseStream> {
+        self.binary_log()?.reverse_stream.as_deref()
+    }
+
     async fn load_locks(&mut self, meta: &MetaReader<'_>) -> Result<()> {
         self.locks = meta.locks().await?;
         self.read_only = meta.read_only().await?;

@@ -59,7 +59,7 @@ pub use skipped::SkippedObject;
 pub use throttle::ThrottleLimits;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::BuildWindow;
-pub use worker::binary_log::published_job;
+pub use worker::binary_log::{exceeds_innodb_page, published_job};
 pub use worker::dry_run::ChangeWorkKind;
 
 /// Declares a failpoint. The action `return` injects a transient error, like that of an unreachable store,

@@ -265,6 +265,7 @@ async fn wait_for(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     }
     // Reload the schema so that this session's next statement sees the changes.
     ctx.engine.catalog.refresh().await?;
+    ctx.txn.note_job_commit();
     Ok(job_results(results))
 }
 
@@ -282,6 +283,7 @@ async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
         }
     }
     ctx.engine.catalog.refresh().await?;
+    ctx.txn.note_job_commit();
     Ok(job_results(results))
 }
 

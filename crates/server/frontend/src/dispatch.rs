@@ -18,7 +18,8 @@ use ilmenite_parser::{
 use ilmenite_session::statement::{self, PreparedPlan, evaluate};
 use ilmenite_session::summary::{Execution, Totals};
 use ilmenite_session::txn::Characteristics;
-use ilmenite_session::{Counter, SessionContext};
+use ilmenite_session::{Counter, SEMI_SYNC_ENABLED, SessionContext};
+use ilmenite_source::semi_sync::wait_for_replica;
 use ilmenite_types::Datum;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -302,12 +303,20 @@ impl Session {
             }
             _ => self.check_command_allowed()?,
         }
-        match work {
+        let result = match work {
             StatementWork::Parsed(parsed, params) => self.dispatch(parsed, params, sink).await,
             StatementWork::Prepared(query, plan, params) => {
                 statement::run_prepared(&mut self.ctx, query, plan, params, sink).await
             }
+        };
+        if let Some(commit_ts) = self.ctx.txn.last_commit.get_mut().take()
+            && self.ctx.engine.globals.flag(SEMI_SYNC_ENABLED)
+            && self.ctx.job_origin.is_client()
+            && result.is_ok()
+        {
+            wait_for_replica(&mut self.ctx, commit_ts).boxed().await?;
         }
+        result
     }
 
     async fn conclude(
@@ -453,7 +462,9 @@ impl Session {
             Statement::Account(statement) => {
                 ctx.check_writable()?;
                 ctx.txn.commit().await?;
-                Box::pin(accounts::run_account(ctx, statement)).await
+                let outcome = Box::pin(accounts::run_account(ctx, statement)).await?;
+                binary_log::warn_about_account_change(ctx);
+                Ok(outcome)
             }
             Statement::Flush(targets) => server_control::flush(ctx, targets).boxed().await,
             Statement::Replica(it) => replica::run(ctx, it, sink).boxed().await,

@@ -61,6 +61,7 @@ mod tests;
 
 pub use ddl_keywords::SCHEMA_CHANGE_VERBS;
 pub use event_scheduler::EventScheduler;
+pub use ilmenite_source::semi_sync::SEMI_SYNC_MARKER;
 pub use ilmenite_source::serve::Dump;
 pub use prepared::PreparedInfo;
 pub use session::{ConnectionInfo, Session};

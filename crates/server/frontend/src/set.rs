@@ -11,9 +11,10 @@ use ilmenite_executor::StatementOutcome;
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::{SetExpr, SetItem, SetScope};
 use ilmenite_plan::Privilege;
-use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{evaluate, evaluate_variable};
 use ilmenite_session::txn::Characteristics;
+use ilmenite_session::{SEMI_SYNC_ENABLED, SessionContext};
+use ilmenite_source::semi_sync;
 use ilmenite_types::{Charset, Collation, Datum};
 use ilmenite_vars::{
     DATABASE_CHARSET, DATABASE_COLLATION, SetValue, TypedVars, VARIABLES, VarDef, VariableEffect,
@@ -208,6 +209,9 @@ async fn variable(
     let (at, def) = find(name)?;
     let global = scope == SetScope::Global;
     check_settable(ctx, def, global)?;
+    if def.name == SEMI_SYNC_ENABLED {
+        semi_sync::reset(&ctx.engine);
+    }
     let value = match value {
         SetExpr::Default => SetValue::Default,
         SetExpr::Word(word) if ctx.program_state.frame.find(None, word).is_some() => {
@@ -268,6 +272,9 @@ async fn variable(
     }
     if def.name == "sql_log_bin" && text == "OFF" && !accept_unlogged(ctx)? {
         return Ok(());
+    }
+    if def.name == SEMI_SYNC_ENABLED && text == "ON" {
+        semi_sync::check_available(&ctx.engine)?;
     }
     // Any session may lower its memory quota. Raising it above the global value requires the privilege to
     // change that global value.

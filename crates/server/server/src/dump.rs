@@ -1,10 +1,11 @@
 //! Sends the binary log to a replication client. Each event is one payload, after a zero byte. As in MySQL,
-//! the connection ends with the dump.
+//! the connection ends with the dump. For a semisynchronous replica, a marker and a flag that requests an
+//! acknowledgement follow the zero byte.
 
 use std::time::Duration;
 
 use ilmenite_error::Error;
-use ilmenite_frontend::{Dump, Session};
+use ilmenite_frontend::{Dump, SEMI_SYNC_MARKER, Session};
 use ilmenite_session::Counter;
 
 use crate::packet::PacketIo;
@@ -65,11 +66,19 @@ async fn send(io: &mut PacketIo, session: &mut Session, dump: &mut Dump) -> Resu
             .counters()
             .add(Counter::Bytes_sent, io.take_traffic().sent);
         if let Some(event) = dump.next_event().await? {
+            let needs_acknowledgement = dump.needs_acknowledgement();
             io.put(|out| {
-                out.reserve(1 + event.len());
+                out.reserve(3 + event.len());
                 out.push(0);
+                if let Some(flag) = needs_acknowledgement {
+                    out.extend([SEMI_SYNC_MARKER, flag.into()]);
+                }
                 out.extend_from_slice(&event);
             });
+            if needs_acknowledgement == Some(true) {
+                read_acknowledgement(io).await?;
+                dump.acknowledged()?;
+            }
             io.flush_if_large().await?;
             continue;
         }
@@ -81,6 +90,17 @@ async fn send(io: &mut PacketIo, session: &mut Session, dump: &mut Dump) -> Resu
         if !continues {
             return Ok(());
         }
+    }
+}
+
+/// Sends the buffered events, and waits up to `net_read_timeout` for the replica's answer. The answer restarts
+/// the sequence numbers of both directions.
+async fn read_acknowledgement(io: &mut PacketIo) -> Result<(), DumpEnd> {
+    io.flush().await?;
+    io.reset_sequence();
+    match io.read_next_part().await {
+        Ok(answer) if answer.first() == Some(&SEMI_SYNC_MARKER) => Ok(()),
+        _ => Err(DumpEnd::Disconnected),
     }
 }
 

@@ -50,6 +50,12 @@ fn status(ctx: &SessionContext, filter: &VirtualFilter, session: Option<&StatusC
     let mut values: Vec<(&str, String)> = numbers.map(|(name, number)| (name, number.to_string())).collect();
     let tls = ctx.tls.clone().unwrap_or_default();
     values.extend([("Ssl_cipher", tls.cipher), ("Ssl_version", tls.version.into())]);
+    let semi_sync = engine.semi_sync_status();
+    values.extend(
+        semi_sync
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.clone())),
+    );
     values.retain(|(name, _)| filter.admits("VARIABLE_NAME", name));
     values.sort_unstable();
     let rows = values.into_iter();

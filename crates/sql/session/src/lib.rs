@@ -29,6 +29,7 @@
 //! - `status` holds the counters of SHOW STATUS, and `row_locks` records row locks and their waits.
 //! - [`programs`] connects running statements to the interpreter of triggers and stored functions.
 //! - `followed` tracks the tables that follow a replication source and are therefore read-only.
+//! - `semi_sync` holds the acknowledgements of semisynchronous replicas.
 //! - `import_services` shares sequences and named locks with the expressions of import jobs.
 //! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
 
@@ -60,6 +61,7 @@ mod row_locks;
 pub mod rowset;
 pub mod scratch;
 mod security_context;
+mod semi_sync;
 mod sequences;
 pub mod statement;
 mod statement_variables;
@@ -85,5 +87,6 @@ pub use registry::{Process, SessionEntry};
 pub use roles::first_roles;
 pub use row_locks::{LockedIndex, RowLock, RowLockListing};
 pub use security_context::SecurityContext;
+pub use semi_sync::{SEMI_SYNC_ENABLED, SemiSyncState};
 pub use status::{Counter, ERROR_COUNTERS, StatusCounters};
 pub use version::SERVER_VERSION;

@@ -146,6 +146,7 @@ pub struct NodeServices {
     /// Incremented when the plan bindings change, which invalidates cached plans.
     pub(crate) bindings_generation: AtomicU64,
     pub followed: Arc<FollowedState>,
+    pub semi_sync: tokio::sync::watch::Sender<crate::SemiSyncState>,
     pub table_cache: TableCache,
     pub known_tables: TableStatsCache,
     pub written_rows: Arc<ModifiedRowCounts>,
@@ -221,6 +222,7 @@ impl NodeServices {
                 store: node.store.clone(),
                 catalog: node.catalog.clone(),
                 ddl: node.ddl.clone(),
+                semi_sync: Default::default(),
                 followed: Arc::new(FollowedState::new(node.catalog.clone(), node.ddl.clone())),
                 user_locks: shared.user_locks,
                 row_locks: RowLocks::new(node.catalog.clone(), shared.registry.clone(), globals.clone()),

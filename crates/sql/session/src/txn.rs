@@ -62,6 +62,8 @@ pub struct SessionTxn {
     written_rows: Arc<ModifiedRowCounts>,
     row_locks: Arc<ConnectionLocks>,
     user_locks: Arc<UserLockTable>,
+    /// The timestamp of the current statement's latest commit, or `Timestamp::MAX` if a job made the commit.
+    pub last_commit: Mutex<Option<Timestamp>>,
 }
 
 /// An open multi-statement transaction.
@@ -105,6 +107,7 @@ impl SessionTxn {
             written_rows,
             row_locks,
             user_locks,
+            last_commit: Mutex::new(None),
         }
     }
 
@@ -166,6 +169,11 @@ impl SessionTxn {
             return Ok(PinOutcome::Deadlocked);
         }
         Ok(pinned)
+    }
+
+    /// Records that a job has committed on behalf of the current statement.
+    pub fn note_job_commit(&self) {
+        *self.last_commit.lock() = Some(Timestamp::MAX);
     }
 
     /// Returns the ID that identifies this connection as a holder of table locks.
@@ -579,7 +587,8 @@ impl SessionTxn {
             txn.cancel_commit_if(move || cancel.is_cancelled());
         }
         match txn.commit(options).await {
-            Ok(_) => {
+            Ok(commit_ts) => {
+                *self.last_commit.lock() = Some(commit_ts);
                 self.written_rows.add(&written);
                 Ok(())
             }

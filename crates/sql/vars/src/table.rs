@@ -24,6 +24,7 @@ const AES_MODES: &[&str] = &[
     "aes-192-ofb",
     "aes-256-ofb",
 ];
+const WAIT_POINTS: VariableKind = Enum(&["AFTER_SYNC", "AFTER_COMMIT"]);
 const GIB: u64 = 1 << 30;
 const U32_MAX: u64 = u32::MAX as u64;
 /// 2^63 - 1, which MySQL uses as "unlimited" in most places.
@@ -313,6 +314,17 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("replica_net_timeout", uint(1, 31_536_000), "60"),
     global("require_secure_transport", Bool, "OFF"),
     both("resultset_metadata", Enum(&["NONE", "FULL"]), "FULL").only_default(),
+    global("rpl_semi_sync_master_enabled", Bool, "OFF").alias_of("rpl_semi_sync_source_enabled"),
+    global("rpl_semi_sync_master_timeout", uint(0, U32_MAX), "10000")
+        .alias_of("rpl_semi_sync_source_timeout"),
+    global("rpl_semi_sync_master_wait_for_slave_count", uint(1, 65535), "1")
+        .alias_of("rpl_semi_sync_source_wait_for_replica_count"),
+    global("rpl_semi_sync_master_wait_point", WAIT_POINTS, "AFTER_COMMIT")
+        .alias_of("rpl_semi_sync_source_wait_point"),
+    global("rpl_semi_sync_source_enabled", Bool, "OFF"),
+    global("rpl_semi_sync_source_timeout", uint(0, U32_MAX), "10000"),
+    global("rpl_semi_sync_source_wait_for_replica_count", uint(1, 65535), "1").only_default(),
+    global("rpl_semi_sync_source_wait_point", WAIT_POINTS, "AFTER_COMMIT").only_default(),
     fixed("secure_file_priv", Text, ""),
     global("server_id", uint(0, U32_MAX), "1"),
     fixed("server_uuid", Text, ""),

@@ -6,11 +6,11 @@
 
 use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{CheckInfo, ColumnInfo};
-use ilmenite_infoschema::show::{check_line, column_line};
+use ilmenite_infoschema::show::check_line;
 use ilmenite_types::FieldFlags;
 use jiff::tz::TimeZone;
 
-use super::mysql_table::{MysqlKey, MysqlTable};
+use super::mysql_table::{MysqlKey, MysqlTable, column_text};
 
 /// Returns the clauses for everything except partitioning. `zone` is the statement's time zone.
 pub(super) fn clauses(old: &MysqlTable, new: &MysqlTable, database: &str, zone: &TimeZone) -> Vec<String> {
@@ -31,7 +31,8 @@ pub(super) fn clauses(old: &MysqlTable, new: &MysqlTable, database: &str, zone: 
     {
         clauses.push(format!("ADD {}", key.clause(database)));
     }
-    check_clauses(&old.checks, &new.checks, &mut clauses);
+    let keyword = if new.is_on_mariadb { "CONSTRAINT" } else { "CHECK" };
+    check_clauses(&old.checks, &new.checks, keyword, &mut clauses);
     if (&old.charset, &old.collate) != (&new.charset, &new.collate) {
         clauses.push(format!("DEFAULT CHARSET={} COLLATE={}", new.charset, new.collate));
     }
@@ -61,7 +62,7 @@ fn column_clauses(old: &MysqlTable, new: &MysqlTable, zone: &TimeZone, clauses: 
         .zip(&stays)
         .all(|(was, stays)| was.is_none() || *stays);
     for (at, column) in new.columns.iter().enumerate() {
-        let (name, definition) = (identifier(&column.name.original), column_line(column, None, zone));
+        let (name, definition) = (identifier(&column.name.original), column_text(column, zone));
         let is_appended = none_moves && positions[at..].iter().all(Option::is_none);
         let place = match at.checked_sub(1) {
             _ if stays[at] || is_appended => String::new(),
@@ -77,10 +78,10 @@ fn column_clauses(old: &MysqlTable, new: &MysqlTable, zone: &TimeZone, clauses: 
                 "CHANGE COLUMN {} {definition}{place}",
                 identifier(&was.name.original)
             ));
-        } else if !stays[at] || column_line(was, None, zone) != definition {
+        } else if !stays[at] || column_text(was, zone) != definition {
             // A column definition cannot express a nullable column without a default.
             clauses.push(
-                match stays[at] && column_line(&without_default(was), None, zone) == definition {
+                match stays[at] && column_text(&without_default(was), zone) == definition {
                     true if column.field_type.flags.has(FieldFlags::NO_DEFAULT_VALUE) => {
                         format!("ALTER COLUMN {name} DROP DEFAULT")
                     }
@@ -155,13 +156,13 @@ fn key_clauses(old: &[MysqlKey], new: &[MysqlKey], clauses: &mut Vec<String>) {
     }
 }
 
-fn check_clauses(old: &[CheckInfo], new: &[CheckInfo], clauses: &mut Vec<String>) {
+fn check_clauses(old: &[CheckInfo], new: &[CheckInfo], keyword: &str, clauses: &mut Vec<String>) {
     let is_same = |a: &CheckInfo, b: &CheckInfo| a.name == b.name && a.condition == b.condition;
     for gone in old
         .iter()
         .filter(|was| !new.iter().any(|check| is_same(was, check)))
     {
-        clauses.push(format!("DROP CHECK {}", identifier(&gone.name.original)));
+        clauses.push(format!("DROP {keyword} {}", identifier(&gone.name.original)));
     }
     for check in new {
         let name = identifier(&check.name.original);

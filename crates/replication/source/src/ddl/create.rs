@@ -5,11 +5,11 @@ use std::fmt::Write;
 
 use ilmenite_auth::quote::{authorization, identifier, quoted};
 use ilmenite_catalog::{Name, SchemaState, SchemaView, ViewCheck, ViewInfo};
-use ilmenite_infoschema::show::{check_line, column_line, partition_by};
+use ilmenite_infoschema::show::{check_line, partition_by};
 use ilmenite_parser::{LexMode, SourceToken, source_tokens};
 use jiff::tz::TimeZone;
 
-use super::mysql_table::MysqlTable;
+use super::mysql_table::{MysqlTable, column_text};
 use super::{Located, Script, UTC, programs};
 use crate::schema_change::SchemaChange;
 
@@ -75,7 +75,7 @@ pub(super) fn table(log: &mut Script, new: &Located, view: &SchemaView) {
     let table = MysqlTable::of(&new.table, view);
     let columns = table.columns.iter();
     let mut lines: Vec<String> = columns
-        .map(|column| column_line(column, None, &TimeZone::UTC))
+        .map(|column| column_text(column, &TimeZone::UTC))
         .collect();
     lines.extend(table.keys.iter().map(|key| key.text.clone()));
     lines.extend(table.foreign_keys.iter().map(|key| key.clause(&new.database)));
@@ -128,7 +128,7 @@ pub(super) fn view(log: &mut Script, new: &Located, before: &SchemaView, after: 
         view.security.as_str(),
         new.quoted(),
         columns.join(","),
-        with_stored_spelling(view, after),
+        logged_view_query(view, after),
     );
     if view.check != ViewCheck::None {
         let clause = format!("WITH {} CHECK OPTION", view.check.as_str());
@@ -139,6 +139,7 @@ pub(super) fn view(log: &mut Script, new: &Located, before: &SchemaView, after: 
         };
     }
     log.run_with(&new.database, sql, view.sql_mode, UTC);
+    log.set_collation(&new.table.collate);
 }
 
 fn tokens(view: &ViewInfo) -> Vec<SourceToken> {
@@ -207,7 +208,7 @@ fn has_plain_column(view: &ViewInfo, tokens: &[SourceToken]) -> bool {
 
 /// Returns the view's query with the names of its tables and databases spelled as in the catalog. A column or
 /// alias of the same name changes its case too, which does not change the query's meaning.
-fn with_stored_spelling(view: &ViewInfo, schema: &SchemaView) -> String {
+pub fn logged_view_query(view: &ViewInfo, schema: &SchemaView) -> String {
     let mut names: Vec<&Name> = Vec::new();
     for (database, table) in view.known_columns.keys().filter_map(|name| name.split_once('.')) {
         names.extend(schema.table(database, table).map(|table| &table.name));

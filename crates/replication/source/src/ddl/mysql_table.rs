@@ -3,19 +3,21 @@
 //! The result has the same columns and admits every row that the table can have:
 //!
 //! - A partial index covers all rows, and is not unique. A local index is not unique either, because the rows
-//!   of the table's own source may violate it.
+//!   of the table's own source may violate it. It is left out after a cut-over, because the old server lacks it.
 //! - A table is not partitioned if it has a DEFAULT partition or a unique global index.
 //! - A default that calls a function that MySQL lacks, such as NEXTVAL, is left out.
-//! - A CHECK constraint that MariaDB has named is left out.
+//! - A CHECK constraint that MariaDB has named is left out, unless that MariaDB is the replica.
 //! - Clustering, AUTO_ID_CACHE and the table options that have no effect here are left out.
 
+use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{
-    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, PartitionDefinition, PartitionInfo, SchemaView,
-    TableInfo,
+    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, PartitionDefinition, PartitionInfo, ReplicaDialect,
+    SchemaView, TableInfo,
 };
-use ilmenite_infoschema::show::key_line;
+use ilmenite_infoschema::show::{column_line, key_line};
 use ilmenite_infoschema::{Key, KeyPart, keys};
 use ilmenite_parser::own_function_in;
+use jiff::tz::TimeZone;
 
 /// A table's definition as a MySQL replica has it.
 #[derive(Clone)]
@@ -28,6 +30,8 @@ pub(super) struct MysqlTable {
     pub collate: String,
     pub comment: String,
     pub partition: Option<PartitionInfo>,
+    /// Whether a migration's old server replicates the table, and is MariaDB.
+    pub is_on_mariadb: bool,
 }
 
 #[derive(Clone)]
@@ -61,7 +65,13 @@ enum KeyValue {
 impl MysqlTable {
     /// Maps `table`, whose parent tables are in `view`.
     pub(super) fn of(table: &TableInfo, view: &SchemaView) -> MysqlTable {
-        let table = table.clone().settled();
+        let mut table = table.clone().settled();
+        let database = view
+            .schema_of(table.id)
+            .map_or("", |schema| &schema.name.original);
+        let stream = view.reverse_stream().filter(|stream| stream.covers(database));
+        let is_on_mariadb = stream.is_some_and(|stream| stream.dialect == ReplicaDialect::MariaDb);
+        table.indexes.retain(|index| !index.local || stream.is_none());
         let keys = keys(&table);
         let is_portable = |partition: &&PartitionInfo| {
             !partition
@@ -84,18 +94,28 @@ impl MysqlTable {
                 .checks
                 .list
                 .iter()
-                .filter(|check| !has_mariadb_name(check))
+                .filter(|check| !has_mariadb_name(check) || (is_on_mariadb && !check.in_column))
                 .cloned()
                 .collect(),
             charset: table.charset.clone(),
             collate: table.collate.clone(),
             comment: table.comment.clone(),
             partition,
+            is_on_mariadb,
         }
     }
 
     pub(super) fn column(&self, lineage: ColumnId) -> Option<&ColumnInfo> {
         self.columns.iter().find(|column| column.lineage() == lineage)
+    }
+}
+
+/// Returns a column's definition, with the spelling of its type that MySQL 5.7 and MariaDB know too.
+pub(super) fn column_text(column: &ColumnInfo, zone: &TimeZone) -> String {
+    let (line, name) = (column_line(column, None, zone), identifier(&column.name.original));
+    match line[name.len()..].strip_prefix(" geomcollection") {
+        Some(rest) => format!("{name} geometrycollection{rest}"),
+        None => line,
     }
 }
 

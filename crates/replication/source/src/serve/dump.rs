@@ -23,6 +23,8 @@ use ilmenite_types::Datum;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::error::failpoint;
+use crate::semi_sync::SemiSyncReplica;
 use crate::{BinaryLog, LogReader};
 
 /// The offset of a file's first event.
@@ -49,6 +51,7 @@ pub struct Dump {
     /// The reason why the log lacks transactions that committed before a non-blocking dump started.
     incomplete: Option<Error>,
     active: Arc<ActiveDump>,
+    semi_sync: Option<SemiSyncReplica>,
 }
 
 /// Handles `COM_REGISTER_SLAVE`, which only lists the connection in SHOW REPLICAS.
@@ -129,7 +132,10 @@ impl Dump {
         };
         let client = identity(ctx, request.server_id);
         ctx.supersede_dumps(&client).await?;
+        let acknowledges = client_setting(ctx, ["rpl_semi_sync_replica", "rpl_semi_sync_slave"])
+            .is_some_and(|value| value != "0");
         let mut dump = Dump {
+            semi_sync: acknowledges.then(|| SemiSyncReplica::new(&ctx.engine)),
             position: position_of(&reader),
             reader,
             server_id: log.info().server_id,
@@ -171,6 +177,27 @@ impl Dump {
         Ok(self.pending.pop_front())
     }
 
+    /// Returns whether the client must acknowledge the event that `next_event` has just returned, or `None` if it
+    /// is not a semisynchronous replica. The caller must then call `acknowledged` before it takes another event.
+    pub fn needs_acknowledgement(&self) -> Option<bool> {
+        let replica = self.semi_sync.as_ref()?;
+        Some(
+            replica.is_behind
+                && self.pending.is_empty()
+                && self.reader.checkpoint().is_some()
+                && replica.is_enabled(),
+        )
+    }
+
+    /// Records that the client has all events so far.
+    pub fn acknowledged(&mut self) -> Result<()> {
+        if let Some((replica, checkpoint)) = self.semi_sync.as_mut().zip(self.reader.checkpoint()) {
+            failpoint("source::acknowledged")?;
+            replica.acknowledge(checkpoint);
+        }
+        Ok(())
+    }
+
     /// Waits until `next_event` may have more to return. Returns false if the dump ends instead, because the
     /// client asked not to wait.
     pub async fn wait(&mut self) -> Result<bool> {
@@ -195,12 +222,19 @@ impl Dump {
     async fn read(&mut self) -> Result<()> {
         let Some(event) = self.reader.next().await? else {
             let end = position_of(&self.reader);
-            if end != self.position {
+            // A heartbeat carries the request for an acknowledgement if no event is left to carry it.
+            if end != self.position || self.needs_acknowledgement() == Some(true) {
                 self.position = end;
                 self.queue_heartbeat();
+            } else if self.semi_sync.as_ref().is_some_and(|replica| !replica.is_behind) {
+                self.acknowledged()?;
             }
             return Ok(());
         };
+        failpoint("source::serve")?;
+        if let Some(replica) = &mut self.semi_sync {
+            replica.is_behind = true;
+        }
         self.idle_since = None;
         self.active.set_waiting(false);
         if event.after_skip && event.offset != self.position.offset {

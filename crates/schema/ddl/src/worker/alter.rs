@@ -35,6 +35,7 @@ impl Step<'_> {
         }
         self.delete_forgotten(&before, &table)?;
         self.check_postponable()?;
+        self.check_planned_table(&schema, &preview)?;
         let adds_index = self.job.builds_indexes();
         let adds_column = self.job.subjobs.iter().any(|s| s.added_column().is_some());
         let adds_foreign_key = self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some());

@@ -3,20 +3,30 @@
 //! The step records its job under a fixed key, from which the log's producer later derives the MySQL
 //! statements. It also refuses the definitions that MySQL cannot have. Turning the log on or off creates a
 //! schema version and therefore conflicts with the step, so the step's view of the log is exact.
+//!
+//! - `row_size` and `table_limits` find the table definitions that a MySQL server rejects.
+//! - `reverse_stream` refuses the changes that would prevent a migration's fall-back, and `references` checks
+//!   the names in SQL text for it.
+
+mod references;
+mod reverse_stream;
+mod row_size;
+mod table_limits;
 
 use bytes::Bytes;
-use ilmenite_alter::{DdlError, JobId, Result};
+use ilmenite_alter::{DdlError, JobId, JobWarning, Result};
 use ilmenite_base::json_codec;
-use ilmenite_catalog::{CheckInfo, ColumnInfo, Meta, SchemaId, SchemaVersion, TableInfo};
+use ilmenite_catalog::{CheckInfo, Meta, SchemaId, SchemaState, SchemaVersion, TableInfo};
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, StoreRef, Timestamp};
-use ilmenite_types::TypeCode;
 use serde::{Deserialize, Serialize};
 
 use super::outcome::StepAction;
 use super::step::Step;
 use super::step_catalog::StepCatalog;
 use crate::job::{Job, JobStage, JobState, job_key};
+pub use row_size::exceeds_innodb_page;
+use row_size::row_bytes;
 
 const PUBLISHED_KEY: &[u8] = b"i/ddl/published";
 /// MySQL's limit on the total size of a row's columns, in which a BLOB, TEXT or JSON counts as a pointer.
@@ -63,9 +73,12 @@ impl Step<'_> {
         let publishes = matches!(action, StepAction::Begin | StepAction::Publish)
             && (self.job.state == JobState::Done || self.job.stage == JobStage::Dropping)
             && self.names.has_changes();
-        if !publishes || !self.has_binary_log().await? {
+        if !publishes {
             return Ok(());
         }
+        let Some(log) = Meta::new(self.txn).read().binary_log().await? else {
+            return Ok(());
+        };
         // A replicated statement has already taken effect on its source, so refusing it would only stop the
         // replica.
         if !self.job.origin.is_replicated()
@@ -78,12 +91,39 @@ impl Step<'_> {
                 "{problem} while the binary log is on, because a MySQL replica could not repeat the change"
             )));
         }
+        self.keep_reverse_stream(log).await?;
+        self.warn_about_replicas();
         let published = PublishedChange {
             version: Meta::new(self.txn).read().schema_version().await? + 1,
             job: self.job.id,
         };
         Ok(self.txn.put(PUBLISHED_KEY, encode(&published)?, Check::None)?)
     }
+
+    /// Warns about the new definitions that stop some MySQL replicas. They are not refused, because other readers
+    /// of the log accept them.
+    fn warn_about_replicas(&mut self) {
+        for (schema, table) in self.names.all_written().filter(|(_, table)| table.has_rows()) {
+            let old = previous(&self.names, *schema, table);
+            if let Some(problem) = table_limits::new_mysql_problem(old, table) {
+                self.job.warnings.push(JobWarning {
+                    code: ilmenite_error::code::unsupported_ddl,
+                    message: format!(
+                        "Table '{}' can stop a MySQL 8 replica of this server, because it has {problem}",
+                        table.name
+                    ),
+                });
+            }
+        }
+    }
+}
+
+/// Returns the definition that `table` had before the step, which may have changed its name or its id.
+fn previous<'a>(names: &'a StepCatalog, schema: SchemaId, table: &TableInfo) -> Option<&'a TableInfo> {
+    let view = names.view();
+    let by_name = || view.table(&view.schema_by_id(schema)?.name.lower, &table.name.lower);
+    let old = view.table_by_id(table.id).or_else(by_name)?;
+    (old.state == SchemaState::Public).then_some(&**old)
 }
 
 /// Describes the property of `table` that MySQL would reject, unless the table already had it.
@@ -111,24 +151,4 @@ fn new_problem(names: &StepCatalog, schema: SchemaId, table: &TableInfo) -> Opti
     let mut checks = table.checks.list.iter().map(|check| &check.name);
     let check = checks.find(|check| is_new(&check.lower) && is_taken(&check.lower))?;
     Some(format!("second CHECK constraint named '{check}' in one database"))
-}
-
-/// Returns a lower bound on the size of a row as MySQL counts it.
-fn row_bytes(table: &TableInfo) -> u64 {
-    let bytes = |column: &ColumnInfo| {
-        let ty = &column.field_type;
-        let data = u64::try_from(ty.flen).unwrap_or(0) * u64::from(ty.charset().max_len);
-        match ty.tp {
-            TypeCode::Varchar | TypeCode::VarString => data + if data > 255 { 2 } else { 1 },
-            TypeCode::String => data,
-            TypeCode::LongLong | TypeCode::Double => 8,
-            TypeCode::Long | TypeCode::Float | TypeCode::Timestamp => 4,
-            _ if ty.is_blob() || ty.tp == TypeCode::Json => 9,
-            _ => 1,
-        }
-    };
-    let nullable = table
-        .public_columns()
-        .filter(|column| !column.field_type.is_not_null());
-    table.public_columns().map(bytes).sum::<u64>() + (nullable.count() as u64).div_ceil(8)
 }

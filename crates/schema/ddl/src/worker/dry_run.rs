@@ -6,6 +6,7 @@ use ilmenite_catalog::{Catalog, TableInfo};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 
 use super::import::check_replacing;
+use super::outcome::StepAction;
 use super::step::Step;
 use super::step_catalog::StepCatalog;
 use crate::job::{Job, JobStage};
@@ -51,6 +52,7 @@ pub(crate) async fn dry_run(store: &StoreRef, catalog: &Catalog, request: &JobRe
     let names = StepCatalog::new(catalog, &job);
     let mut step = Step::new(&mut txn, names, &mut job);
     step.begin().await?;
+    step.note_for_binary_log(StepAction::Begin).await?;
     let work = match step.job.stage {
         _ if step.job.locked_copy.is_some() => ChangeWorkKind::LockedCopy,
         _ if validates_exchange(&request.statement) => ChangeWorkKind::LockedCheck,

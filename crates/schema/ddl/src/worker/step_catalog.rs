@@ -33,6 +33,8 @@ pub(super) struct StepCatalog {
     programs: Vec<ProgramId>,
     /// Whether this step has changed an AUTO_INCREMENT or row id counter.
     auto_ids: bool,
+    /// Whether this step has changed the binary log's record, which nodes load together with the locks.
+    pub changes_binary_log: bool,
     pub locks: StepLocks,
 }
 
@@ -46,6 +48,7 @@ impl StepCatalog {
             changes: Vec::new(),
             programs: Vec::new(),
             auto_ids: false,
+            changes_binary_log: false,
         }
     }
 
@@ -194,6 +197,16 @@ impl StepCatalog {
     /// Returns the tables that this step has written and not dropped, each with the id of its database.
     pub(super) fn all_written(&self) -> impl Iterator<Item = &(SchemaId, TableInfo)> {
         self.tables.values().flatten()
+    }
+
+    /// Returns the databases that this step has created, altered or dropped.
+    pub(super) fn changed_schemas(&self) -> Vec<SchemaId> {
+        let changes = self.changes.iter().filter(|change| change.table_id == 0);
+        changes.map(|change| change.schema_id).collect()
+    }
+
+    pub(super) fn changed_programs(&self) -> &[ProgramId] {
+        &self.programs
     }
 
     /// Returns whether this step has written or dropped the table.
@@ -470,7 +483,7 @@ impl StepCatalog {
         job: &Job,
     ) -> Result<Option<(SchemaVersion, Vec<TableId>)>> {
         let locked = self.locks.finish();
-        let locks = locked.is_some();
+        let locks = locked.is_some() || self.changes_binary_log;
         let mut changes = self.changes.into_iter();
         let first = match changes.next() {
             Some(first) => first,

@@ -284,8 +284,16 @@ pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStat
 async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()> {
     ctx.statement.check()?;
     let locks = request.statement.is_about_locks();
+    ctx.interruptible(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
+        .await?;
     let id = ctx.engine.ddl.submit(request).await?;
-    wait_for_end(ctx, id, locks).await
+    let earlier_commit = *ctx.txn.last_commit.get_mut();
+    wait_for_end(ctx, id, locks).await?;
+    if locks {
+        // Table locks are not logged, so they need no acknowledgement from a replica.
+        *ctx.txn.last_commit.get_mut() = earlier_commit;
+    }
+    Ok(())
 }
 
 /// Waits for a job that this session submitted. `locks` is true if the job only acquires or releases table
@@ -316,9 +324,12 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
     if let Err(error) = ctx.engine.catalog.refresh().await {
         ctx.warnings.warn(&error.into());
     }
+    ctx.txn.note_job_commit();
     for warning in outcome?.warnings {
         let level = match warning.code {
-            ilmenite_error::code::spatial_index_unused => WarningLevel::Warning,
+            ilmenite_error::code::spatial_index_unused | ilmenite_error::code::unsupported_ddl => {
+                WarningLevel::Warning
+            }
             _ => WarningLevel::Note,
         };
         ctx.warnings.push(level, warning.code, warning.message);

@@ -53,8 +53,10 @@ pub(crate) async fn run(
 pub(crate) async fn reset(ctx: &mut SessionContext, first_file: Option<u32>) -> Result<()> {
     ctx.check(Privilege::Reload, "", "")?;
     ctx.txn.commit().await?;
+    let log = BinaryLog::of(&ctx.engine.catalog);
+    log.iter().try_for_each(BinaryLog::check_reset)?;
     Channel::new(&ctx.engine).reset_gtids().await?;
-    let Some(log) = BinaryLog::of(&ctx.engine.catalog) else {
+    let Some(log) = log else {
         return Ok(());
     };
     let is_archived = ctx.interruptible(log.archive_before_reset()).await?;
@@ -64,6 +66,15 @@ pub(crate) async fn reset(ctx: &mut SessionContext, first_file: Option<u32>) -> 
         ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);
     }
     Ok(())
+}
+
+/// Warns that a fall-back would lose a change of accounts, because the log does not have such changes.
+pub(crate) fn warn_about_account_change(ctx: &mut SessionContext) {
+    if ctx.engine.catalog.view().reverse_stream().is_some() {
+        let warning =
+            "Accounts are not replicated to the old server; repeat this statement there after a fall-back";
+        ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);
+    }
 }
 
 /// Returns whether `SET sql_log_bin = 0` takes effect. The log has every commit, so the assignment is refused

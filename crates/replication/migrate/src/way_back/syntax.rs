@@ -1,0 +1,155 @@
+//! Lets the old server parse a new view or stored program, which the log repeats as the client wrote it. The
+//! statement is only prepared there, so this works on a read-only server and changes nothing.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use ilmenite_alter::{DdlStatement, JobRequest, ProgramAction};
+use ilmenite_binlog::sql_mode_names;
+use ilmenite_catalog::{ReplicaDialect, ReverseStream, SchemaView};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_session::NodeServices;
+use ilmenite_source::{BinaryLog, file_number, logged_view_query};
+use mysql_async::Conn;
+
+use super::description::applied_position;
+use crate::job::{interrupted, is_about_object};
+use crate::records;
+use crate::source_server::{SourceServer, execute};
+use crate::sql_text::{literal, name};
+
+const TIME_LIMIT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The errors that follow successful parsing: the statement cannot be prepared (1295), the server is read-only
+/// (1290), or the job's account lacks a privilege that replication does not need.
+const ACCEPTED_CODES: [u16; 7] = [1295, 1290, 1044, 1142, 1143, 1227, 1370];
+
+struct Definition<'a> {
+    database: &'a str,
+    sql: String,
+    sql_mode: u64,
+}
+
+/// Fails if the request defines a view or stored program that the old server of a migration would reject.
+pub fn check_on_old_server<'a>(
+    services: &'a NodeServices,
+    request: &'a JobRequest,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let view = services.catalog.view();
+        let applies = |stream: &&ReverseStream| {
+            stream.dialect != ReplicaDialect::Ilmenite && request.settings.origin.is_client()
+        };
+        let covered = |stream: &ReverseStream| {
+            definition(&view, &request.statement).filter(|new| stream.covers(new.database))
+        };
+        let Some(definition) = view.reverse_stream().filter(applies).and_then(covered) else {
+            return Ok(());
+        };
+        let checked = tokio::time::timeout(TIME_LIMIT, rejection(services, &definition)).await;
+        let problem = match checked.unwrap_or_else(|_| Err(interrupted("it has not caught up in time"))) {
+            Ok(None) => return Ok(()),
+            Ok(Some(error)) => format!(
+                "the old server rejects the definition with error {} ({})",
+                error.code, error.message
+            ),
+            Err(error) => format!(
+                "the old server cannot check the definition ({}); try again later",
+                error.message
+            ),
+        };
+        Err(Error::unsupported_ddl(ReverseStream::refusal(&problem)))
+    })
+}
+
+fn definition<'a>(view: &'a SchemaView, statement: &DdlStatement) -> Option<Definition<'a>> {
+    let (schema, (sql, sql_mode)) = match statement {
+        DdlStatement::CreateView(create) => {
+            let new = create.view.view.as_deref()?;
+            (&create.schema, (logged_view_query(new, view), new.sql_mode))
+        }
+        DdlStatement::Program(program) => {
+            let as_procedure = |body: &str| format!("CREATE PROCEDURE p() {body}");
+            let text = match &program.action {
+                ProgramAction::CreateRoutine { routine, .. } => {
+                    (routine.create_statement(), routine.context.sql_mode)
+                }
+                ProgramAction::CreateTrigger { table, trigger, .. } => {
+                    (trigger.create_statement(table), trigger.context.sql_mode)
+                }
+                ProgramAction::CreateEvent { event, .. } => {
+                    (as_procedure(&event.body), event.context.sql_mode)
+                }
+                ProgramAction::AlterEvent { change, .. } => {
+                    (as_procedure(change.body.as_ref()?), change.context.sql_mode)
+                }
+                _ => return None,
+            };
+            (&program.schema, text)
+        }
+        _ => return None,
+    };
+    Some(Definition {
+        database: &view.schema(&schema.lower)?.name.original,
+        sql,
+        sql_mode,
+    })
+}
+
+/// Returns the error with which the old server rejects the definition.
+async fn rejection(services: &NodeServices, definition: &Definition<'_>) -> Result<Option<Error>> {
+    let jobs = records::jobs(&services.store).await?;
+    let job = jobs
+        .into_iter()
+        .map(|row| row.value)
+        .find(|job| job.switch.is_reversed && !job.phase.is_final());
+    let Some((job, log)) = job.zip(BinaryLog::of(&services.catalog)) else {
+        return Ok(None);
+    };
+    let url = records::url(&services.store, job.id).await?;
+    let source = SourceServer::new(&url, job.relay, job.flavor, job.version)?;
+    let mut old = source.connect().await?;
+    let first = parse(&mut old, definition).await?;
+    if first.as_ref().is_none_or(|error| error.code == code::syntax) {
+        return Ok(first);
+    }
+    // The definition may use a table, column or function that the old server has yet to create.
+    let end = log.current().await?;
+    let end = file_number(&end.file).map(|file| (file, end.offset));
+    while applied_position(&source, &mut old).await? < end {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    parse(&mut old, definition).await
+}
+
+async fn parse(old: &mut Conn, definition: &Definition<'_>) -> Result<Option<Error>> {
+    let mut modes = sql_mode_names(definition.sql_mode, false);
+    // Only these modes affect parsing, and the old server may not know all of the others.
+    modes.retain(|mode| {
+        [
+            "ANSI_QUOTES",
+            "IGNORE_SPACE",
+            "NO_BACKSLASH_ESCAPES",
+            "PIPES_AS_CONCAT",
+        ]
+        .contains(mode)
+    });
+    execute(old, &format!("SET sql_mode = {}", literal(&modes.join(",")))).await?;
+    let parsing = async {
+        execute(old, &format!("USE {}", name(definition.database))).await?;
+        prepare(old, &definition.sql).await
+    };
+    match parsing.await {
+        Err(error) if ACCEPTED_CODES.contains(&error.code) => Ok(None),
+        Err(error) if !is_about_object(&error) => Err(error),
+        parsed => Ok(parsed.err()),
+    }
+}
+
+/// Prepares a statement without running it. The text is sent in hexadecimal, so that neither the client library
+/// nor the session's `sql_mode` interprets it.
+async fn prepare(old: &mut Conn, sql: &str) -> Result<()> {
+    let digits: String = sql.bytes().map(|byte| format!("{byte:02x}")).collect();
+    execute(old, &format!("SET @definition = _utf8mb4 x'{digits}'")).await?;
+    execute(old, "PREPARE probe FROM @definition").await
+}
