@@ -61,7 +61,7 @@ impl From<String> for Failure {
 pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, String> {
     let mut source = SourceServer::start(&settings.source).await?;
     let [mut completed, mut remedied, mut refused, mut loud, mut silent] = [0; 5];
-    let mut failures = Vec::new();
+    let (mut failures, mut padded) = (Vec::new(), 0);
     for seed in settings.seeds.clone() {
         let began = Instant::now();
         if let Err(problem) = source.reset().await {
@@ -85,6 +85,7 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
             Err(Failure::Silent(problem)) => (&mut silent, format!("SILENT DIFFERENCE: {problem}")),
         };
         *count += 1;
+        padded += u64::from(scenario.has_padding_difference);
         if outcome.is_err() || settings.verbose {
             println!("-- The statements of seed {seed}\n{}", transcript.text());
         }
@@ -95,7 +96,8 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
     }
     println!(
         "seeds {:?} from {}: {completed} completed, {remedied} completed after a refusal, {refused} refused, \
-         {loud} loud failures, {silent} silent differences",
+         {loud} loud failures, {silent} silent differences; {padded} seeds showed the documented order of \
+         control characters under PAD SPACE",
         settings.seeds, source.version
     );
     Ok(failures)

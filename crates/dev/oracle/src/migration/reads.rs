@@ -11,6 +11,8 @@ use crate::chain::contents::surplus;
 use crate::client::{Client, Outcome, Row};
 
 const ILLEGAL_MIX_OF_COLLATIONS: u16 = 1267;
+/// The last column of [`ranking`].
+const FULL_RANK: &str = "full_rank";
 const SHOWN_ROWS: usize = 3;
 const BASE_COLUMNS: &str = "SELECT table_name, column_name, data_type FROM information_schema.columns \
     WHERE table_schema = 'shop' AND table_name NOT LIKE 'v%' ORDER BY ordinal_position";
@@ -65,17 +67,33 @@ pub(super) async fn behaviour(primary: &Side) -> Vec<String> {
     outcomes
 }
 
-/// Returns a description of each query whose results differ. Neither server may be applying changes.
-pub(super) async fn differences(old: &Side, new: &Side, source_version: &str) -> Result<Vec<String>, String> {
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// A description of each query whose results differ.
+    pub differences: Vec<String>,
+    /// Whether strings with control characters sort differently. This is a documented limit of PAD SPACE
+    /// collations, and is reported separately so that it does not hide the later stages of most seeds.
+    pub has_padding_difference: bool,
+}
+
+/// Runs the same queries on both servers. Neither server may be applying changes.
+pub(super) async fn compare(old: &Side, new: &Side, source_version: &str) -> Result<Comparison, String> {
     let (mut old, mut new) = (reader(old).await, reader(new).await);
-    let mut found = Vec::new();
+    let mut found = Comparison::default();
     for sql in queries(&mut old, source_version.starts_with("5.")).await? {
         let (expected, actual) = tokio::join!(old.execute(&sql, Vec::new()), new.execute(&sql, Vec::new()));
         match (expected, actual) {
-            (Outcome::Rows(expected), Outcome::Rows(actual)) => {
+            (Outcome::Rows(mut expected), Outcome::Rows(mut actual)) => {
+                if sql.contains(FULL_RANK) {
+                    found.has_padding_difference |= !surplus(&expected, &actual).is_empty();
+                    expected
+                        .iter_mut()
+                        .chain(&mut actual)
+                        .for_each(|row| drop(row.pop()));
+                }
                 let (lost, added) = (surplus(&expected, &actual), surplus(&actual, &expected));
                 if !lost.is_empty() || !added.is_empty() {
-                    found.push(format!(
+                    found.differences.push(format!(
                         "{sql}\n  only old: {}\n  only new: {}",
                         show(&lost),
                         show(&added)
@@ -92,7 +110,7 @@ pub(super) async fn differences(old: &Side, new: &Side, source_version: &str) ->
             ) => {}
             (expected, actual) => {
                 let [expected, actual] = [expected, actual].map(|it| it.into_rows().map(|rows| rows.len()));
-                found.push(format!(
+                found.differences.push(format!(
                     "{sql}\n  rows on old: {expected:?}\n  rows on new: {actual:?}"
                 ));
             }
@@ -127,10 +145,7 @@ async fn queries(old: &mut Client, is_mysql_5: bool) -> Result<Vec<String>, Stri
     for row in old.run(BASE_COLUMNS).await.into_rows()? {
         let [table, column, data_type] = [0, 1, 2].map(|at| row[at].clone().unwrap_or_default());
         if data_type.ends_with("char") || data_type.ends_with("text") {
-            queries.push(format!(
-                "SELECT MD5(a.{column}), MIN(HEX(a.{column})), SUM(a.{column} > b.{column}), \
-                 SUM(a.{column} = b.{column}) FROM shop.{table} a, shop.{table} b GROUP BY 1"
-            ));
+            queries.push(ranking(&table, &column));
             queries.push(format!(
                 "SELECT HEX({column}) FROM shop.{table} WHERE {column} IN ('A', 'ss', 'y')"
             ));
@@ -159,6 +174,17 @@ async fn queries(old: &mut Client, is_mysql_5: bool) -> Result<Vec<String>, Stri
         queries.push(format!("SELECT shop.{function}('a')"));
     }
     Ok(queries)
+}
+
+/// Returns a query that counts the equal and the smaller strings for each string of a column. The first rank
+/// omits the pairs with a control character.
+fn ranking(table: &str, column: &str) -> String {
+    let (a, b) = (format!("a.{column}"), format!("b.{column}"));
+    format!(
+        "SELECT MD5({a}), MIN(HEX({a})), SUM({a} = {b}), \
+         SUM({a} > {b} AND HEX(CONCAT({a}, {b})) NOT REGEXP '^(..)*[01]'), SUM({a} > {b}) AS {FULL_RANK} \
+         FROM shop.{table} a, shop.{table} b GROUP BY 1"
+    )
 }
 
 /// Returns the expressions that distinguish all values of a column.

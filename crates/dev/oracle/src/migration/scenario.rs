@@ -9,9 +9,10 @@ use tokio::process::Command;
 
 use super::application::{Application, Traffic};
 use super::ledger::{self, Ledger};
+use super::reads::{self, Comparison};
 use super::source::{self, APPLICATION_ACCOUNT, PASSWORD, SourceServer};
 use super::transcript::{Side, Transcript};
-use super::{Failure, reads, remedies};
+use super::{Failure, remedies};
 use crate::client::ServerEndpoint;
 use crate::rng::OracleRng;
 
@@ -84,7 +85,7 @@ impl MigrateCommand<'_> {
         let is_routine = |line: &str| {
             line.starts_with("warning:")
                 || line.starts_with("action:")
-                || ["equal", "created", "copied"]
+                || ["equal", "created", "copied", "enabled"]
                     .iter()
                     .any(|end| line.ends_with(end))
         };
@@ -130,6 +131,8 @@ pub(super) struct Scenario<'a> {
     ledger: Ledger,
     /// The errors and obstacles that `--check` has reported.
     pub refusals: Vec<String>,
+    /// See [`Comparison::has_padding_difference`].
+    pub has_padding_difference: bool,
 }
 
 impl<'a> Scenario<'a> {
@@ -160,6 +163,7 @@ impl<'a> Scenario<'a> {
             is_cut_over: false,
             ledger: Ledger::default(),
             refusals: Vec::new(),
+            has_padding_difference: false,
         }
     }
 
@@ -350,8 +354,12 @@ impl<'a> Scenario<'a> {
             } else if !has_caught_up || (status.is_busy && !self.is_cut_over) {
                 last_progress = Instant::now();
             } else {
-                let differences = reads::differences(&self.old, &self.new, &self.source.version).await?;
+                let Comparison {
+                    differences,
+                    has_padding_difference,
+                } = reads::compare(&self.old, &self.new, &self.source.version).await?;
                 if differences.is_empty() {
+                    self.has_padding_difference |= has_padding_difference;
                     return Ok(());
                 } else if has_settled {
                     return Err(Failure::Silent(format!("{stage}: {}", differences.join("\n  "))));
