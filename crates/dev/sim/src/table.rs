@@ -212,6 +212,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             partition: divided.then(|| Box::new(hash(3))),
             repartition_target: None,
             ends_with_transaction: false,
+            expression_collation: None,
             triggers: Vec::new(),
             options: Default::default(),
             unknown: Default::default(),

@@ -7,7 +7,8 @@ use jiff::tz::TimeZone;
 
 use crate::memcomparable::{
     BYTES_FLAG, DECIMAL_FLAG, DURATION_FLAG, FLOAT_FLAG, INT_FLAG, JSON_FLAG, NULL_FLAG, UINT_FLAG, corrupt,
-    decode_bytes, encode_bytes, f64_bytes, i64_bytes, read_f64, read_i64, read_u64, skip_one,
+    decode_bytes, encode_bytes, exact_f64_bytes, f64_bytes, i64_bytes, read_f64, read_i64, read_u64,
+    skip_one,
 };
 use ilmenite_types::{
     Collation, Datum, Decimal, Duration, Error, FieldType, Json, Result, Time, TimeKind, TypeCode,
@@ -181,12 +182,12 @@ impl ColumnCodec {
                 put_uint(u64::try_from(*n).map_err(|_| self.mismatch(value))?, out)
             }
             (ValueEncoding::Float | ValueEncoding::Double, Datum::Float(f)) => {
-                out.extend_from_slice(&f64_bytes(f64::from(*f)));
+                out.extend_from_slice(&exact_f64_bytes(f64::from(*f)));
             }
             (ValueEncoding::Float, Datum::Double(f)) => {
-                out.extend_from_slice(&f64_bytes(f64::from(*f as f32)))
+                out.extend_from_slice(&exact_f64_bytes(f64::from(*f as f32)))
             }
-            (ValueEncoding::Double, Datum::Double(f)) => out.extend_from_slice(&f64_bytes(*f)),
+            (ValueEncoding::Double, Datum::Double(f)) => out.extend_from_slice(&exact_f64_bytes(*f)),
             (ValueEncoding::Decimal { precision, scale }, Datum::Decimal(d)) => {
                 d.encode(precision, scale, out)?
             }
@@ -237,10 +238,9 @@ impl ColumnCodec {
                 put_flagged(UINT_FLAG, get_uint(cell)?.to_be_bytes(), out);
             }
             ValueEncoding::Float | ValueEncoding::Double => {
-                let bytes = cell
-                    .first_chunk::<8>()
-                    .ok_or_else(|| corrupt("truncated floating-point value"))?;
-                put_flagged(FLOAT_FLAG, *bytes, out);
+                // The cell is not copied, because 0 and -0 must have the same key.
+                let number = read_f64(cell).ok_or_else(|| corrupt("truncated floating-point value"))?;
+                put_flagged(FLOAT_FLAG, f64_bytes(number), out);
             }
             ValueEncoding::Decimal { precision, scale } => match cell {
                 [p, s, ..] if (*p, *s) == (precision, scale) => {

@@ -41,7 +41,12 @@ pub fn read_u64(bytes: &[u8]) -> Option<u64> {
 
 /// Encodes a double in eight bytes whose byte order matches numeric order. -0.0 is stored as 0.0.
 pub fn f64_bytes(value: f64) -> [u8; 8] {
-    let bits = (value + 0.0).to_bits();
+    exact_f64_bytes(value + 0.0)
+}
+
+/// Encodes a double for a row. Unlike [`f64_bytes`], it keeps the sign of -0.0.
+pub(crate) fn exact_f64_bytes(value: f64) -> [u8; 8] {
+    let bits = value.to_bits();
     let ordered = if bits & SIGN == 0 { bits | SIGN } else { !bits };
     ordered.to_be_bytes()
 }

@@ -18,8 +18,7 @@
 //! - languages that need contractions, in which two letters sort as one: Bosnian, Croatian, Czech, Danish,
 //!   Norwegian, Serbian, Slovak, traditional Spanish, pre-`0900` Lithuanian and `0900` Hungarian
 //! - the accent- and case-sensitive language collations (`_0900_as_cs`)
-//! - the Unicode collations for Persian, Chinese and Japanese, and the `chinese_ci` collations of `gbk` and
-//!   `gb18030`
+//! - the Unicode collations for Persian, Chinese and Japanese, and `gb18030_chinese_ci`
 //!
 //! Under PAD SPACE, trailing spaces are omitted from the sort key. A string therefore sorts before every
 //! longer string that starts with it, as in TiDB. In MySQL, strings that continue with a tab or a newline

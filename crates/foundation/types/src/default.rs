@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::{DateFlags, Datum, Decimal, Duration, FieldType, Json, Result, Time, TimeKind, TypeCode};
+use crate::{
+    DateFlags, Datum, Decimal, Duration, FieldFlags, FieldType, Json, Result, Time, TimeKind, TypeCode,
+};
 
 /// The base of the private-use code points that represent invalid UTF-8 bytes (0x80 to 0xFF) in a stored
 /// default.
@@ -71,7 +73,12 @@ impl Datum {
 
     /// Parses the output of `to_default` for a column of this type.
     pub fn parse_default(text: &str, ty: &FieldType, dates: DateFlags) -> Result<Datum> {
-        Datum::parse_text(&default_bytes(text), ty, dates)
+        Ok(match Datum::parse_text(&default_bytes(text), ty, dates)? {
+            Datum::Double(number) if ty.flags.has(FieldFlags::ROUNDS_FRACTION) => {
+                Datum::Double(ty.round_float(number))
+            }
+            value => value,
+        })
     }
 }
 

@@ -83,6 +83,13 @@ impl FieldFlags {
     pub const SET: u32 = 1 << 11;
     pub const NO_DEFAULT_VALUE: u32 = 1 << 12;
     pub const ON_UPDATE_NOW: u32 = 1 << 13;
+    /// Marks a table column whose values are all results of [`crate::rounding::round_fraction`].
+    pub const ROUNDS_FRACTION: u32 = 1 << 30;
+    /// Marks a table column whose values are all results of [`crate::rounding::round_scaled`], because an
+    /// earlier release created it.
+    pub const ROUNDS_SCALED: u32 = 1 << 31;
+    /// Both rounding flags. They are not MySQL's, and are not stored with the other flags.
+    pub const ROUNDING: u32 = Self::ROUNDS_FRACTION | Self::ROUNDS_SCALED;
 
     pub fn has(self, flag: u32) -> bool {
         self.0 & flag != 0
@@ -148,6 +155,13 @@ struct StoredFieldType {
         skip_serializing_if = "std::ops::Not::not"
     )]
     first_weights: bool,
+    /// An Ilmenite extension: whether a `FLOAT(M,D)` or `DOUBLE(M,D)` column rounds as MySQL does.
+    #[serde(
+        rename = "IlmeniteRoundsFraction",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    rounds_fraction: bool,
     #[serde(rename = "IlmeniteSubtype", default, skip_serializing_if = "Option::is_none")]
     subtype: Option<BlobSubtype>,
     #[serde(rename = "IlmeniteSrid", default, skip_serializing_if = "Option::is_none")]
@@ -161,7 +175,7 @@ impl TryFrom<StoredFieldType> for FieldType {
         if stored.binary_elems.is_some_and(|all| all.contains(&true)) {
             return Err("ENUM or SET members given as binary literals are not supported");
         }
-        Ok(FieldType {
+        let mut ty = FieldType {
             tp: stored.tp,
             flags: stored.flags,
             flen: i32::try_from(stored.flen).unwrap_or(i32::MAX),
@@ -177,7 +191,12 @@ impl TryFrom<StoredFieldType> for FieldType {
             array: stored.array,
             subtype: stored.subtype,
             srid: stored.srid,
-        })
+        };
+        if ty.is_rounded_float() {
+            ty.flags.set(FieldFlags::ROUNDS_FRACTION, stored.rounds_fraction);
+            ty.flags.set(FieldFlags::ROUNDS_SCALED, !stored.rounds_fraction);
+        }
+        Ok(ty)
     }
 }
 
@@ -185,7 +204,8 @@ impl From<FieldType> for StoredFieldType {
     fn from(ty: FieldType) -> Self {
         StoredFieldType {
             tp: ty.tp,
-            flags: ty.flags,
+            flags: FieldFlags(ty.flags.0 & !FieldFlags::ROUNDING),
+            rounds_fraction: ty.is_rounded_float() && !ty.flags.has(FieldFlags::ROUNDS_SCALED),
             flen: match ty.flen {
                 i32::MAX => i64::from(u32::MAX),
                 flen => i64::from(flen),
@@ -442,7 +462,7 @@ mod tests {
         assert_ne!(old.collation, ty.collation);
         assert_eq!(serde_json::to_string(&old).unwrap(), text);
         // An unsupported collation and ENUM members also round-trip.
-        let text = r#"{"Tp":247,"Flag":0,"Flen":1,"Decimal":0,"Charset":"gbk","Collate":"gbk_chinese_ci","Elems":["a","b"]}"#;
+        let text = r#"{"Tp":247,"Flag":0,"Flen":1,"Decimal":0,"Charset":"gb18030","Collate":"gb18030_chinese_ci","Elems":["a","b"]}"#;
         let ty: FieldType = serde_json::from_str(text).unwrap();
         assert!(!ty.collation.is_known());
         assert_eq!(serde_json::to_string(&ty).unwrap(), text);

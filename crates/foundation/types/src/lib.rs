@@ -22,6 +22,7 @@ mod default;
 mod error;
 mod field_type;
 pub mod json;
+pub mod rounding;
 mod shortest_digits;
 mod text;
 pub mod time;

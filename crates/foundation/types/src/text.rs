@@ -162,17 +162,16 @@ impl Datum {
             Datum::Enum(n) => out.write_all(member(field_type, *n).as_bytes()),
             Datum::Set(bits) => {
                 let members = field_type.elems.as_deref().unwrap_or(&[]);
-                let mut first = true;
                 for (_, name) in members
                     .iter()
                     .take(64)
                     .enumerate()
                     .filter(|(i, _)| bits >> i & 1 == 1)
                 {
-                    if !first {
+                    // As in MySQL, no comma follows a leading empty member.
+                    if out.len() > start {
                         out.push(b',');
                     }
-                    first = false;
                     out.extend_from_slice(name.as_bytes());
                 }
                 Ok(())

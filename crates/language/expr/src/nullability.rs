@@ -101,6 +101,7 @@ fn always_converts(from: &Expr, target: &CastTarget, implicit: bool) -> bool {
         | CastTarget::Double
         | CastTarget::Float
         | CastTarget::Rounded { .. }
+        | CastTarget::ShownDouble { .. }
         | CastTarget::ShownFloat { .. }
         | CastTarget::Decimal { .. }
         | CastTarget::Text { .. }

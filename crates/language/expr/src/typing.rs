@@ -5,5 +5,6 @@ pub(crate) mod cast;
 pub(crate) mod collation;
 pub(crate) mod compare;
 pub(crate) mod control_flow;
+mod fixed_scale;
 pub(crate) mod pattern;
 pub(crate) mod time;

@@ -261,8 +261,8 @@ impl ColumnConverter<'_> {
             number = 0.0;
         }
         // `FLOAT(M,D)` rounds to D fractional digits and allows M digits in total.
-        if (0..types::FLOATING_DECIMALS).contains(&self.ty.decimal) && self.ty.flen > 0 {
-            number = cast::rounded(number, self.ty.decimal);
+        if self.ty.is_rounded_float() {
+            number = self.ty.round_float(number);
             let limit = 10f64.powi(self.ty.flen - self.ty.decimal) - 1.0 / 10f64.powi(self.ty.decimal);
             if number.abs() > limit {
                 self.out_of_range()?;

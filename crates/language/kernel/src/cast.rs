@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_types::rounding::{round_fraction, round_scaled};
 use ilmenite_types::{Charset, DateFlags, Datum, Decimal, FieldType, Json, TimeKind, TypeCode};
 
 use crate::context::EvalContext;
@@ -25,6 +26,11 @@ pub enum CastTarget {
     /// digits. It is used for comparison with `FLOAT(M,D)` columns. If no such FLOAT exists, the input is
     /// unchanged.
     ShownFloat {
+        scale: u8,
+    },
+    /// The value of a `DOUBLE(M,D)` column that is displayed as the input. An input with more than `scale`
+    /// fractional digits is unchanged.
+    ShownDouble {
         scale: u8,
     },
     Decimal {
@@ -82,6 +88,7 @@ impl CastTarget {
             CastTarget::Double
             | CastTarget::Moment
             | CastTarget::Rounded { .. }
+            | CastTarget::ShownDouble { .. }
             | CastTarget::ShownFloat { .. } => "DOUBLE".into(),
             CastTarget::Float => "FLOAT".into(),
             CastTarget::Decimal { precision, scale } => format!("DECIMAL({precision},{scale})"),
@@ -140,20 +147,16 @@ pub fn checked_fsp(fsp: u64, what: &str) -> Result<u8> {
     }
 }
 
-/// Rounds to `scale` fractional digits, as a `DOUBLE(M,D)` column does.
-pub(crate) fn rounded(number: f64, scale: i32) -> f64 {
-    let unit = 10f64.powi(scale);
-    // From 2^53 upwards there is no fraction to round, and scaling up and back down could change the last
-    // bit.
-    match (number * unit).abs() < 2f64.powi(53) {
-        true => (number * unit).round_ties_even() / unit,
+fn shown_double(number: f64, scale: u8) -> f64 {
+    match round_scaled(number, scale.into()) == number {
+        true => round_fraction(number, scale.into()),
         false => number,
     }
 }
 
 fn shown_float(number: f64, scale: u8) -> f64 {
     let float = f64::from(number as f32);
-    match rounded(float, scale.into()) == number {
+    match round_scaled(float, scale.into()) == number {
         true => float,
         false => number,
     }
@@ -178,7 +181,8 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
             }
             Datum::Float(narrow)
         }
-        CastTarget::Rounded { scale } => Datum::Double(rounded(value::to_f64(x, ctx)?, (*scale).into())),
+        CastTarget::Rounded { scale } => Datum::Double(round_scaled(value::to_f64(x, ctx)?, (*scale).into())),
+        CastTarget::ShownDouble { scale } => Datum::Double(shown_double(value::to_f64(x, ctx)?, *scale)),
         CastTarget::ShownFloat { scale } => Datum::Double(shown_float(value::to_f64(x, ctx)?, *scale)),
         CastTarget::Decimal { precision, scale } => {
             let exact = value::to_decimal(x, ctx)?;

@@ -359,6 +359,7 @@ fn common_int(types: &[&FieldType]) -> FieldType {
 pub fn without_key_flags(ty: &FieldType) -> FieldType {
     let mut ty = ty.clone();
     ty.srid = None;
+    ty.flags.set(FieldFlags::ROUNDING, false);
     // Client drivers treat `TINYINT(1)` as a boolean. Widen the type so that computed values, such as MAX of
     // the column, are read as numbers.
     if ty.tp == TypeCode::Tiny {

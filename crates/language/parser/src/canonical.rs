@@ -447,6 +447,16 @@ impl CanonicalPrinter {
         self.expr(path);
         self.push(" returning ");
         match returned {
+            // Without a character set, the result has a binary collation instead of the default one.
+            Expr::Cast {
+                data_type: text @ sql::DataType::Char(_),
+                ..
+            }
+            | Expr::Convert {
+                data_type: Some(text @ sql::DataType::Char(_)),
+                charset: None,
+                ..
+            } => self.push(&text.to_string().to_lowercase()),
             Expr::Cast { data_type, .. } => self.cast_type(data_type, None),
             Expr::Convert {
                 data_type: Some(data_type),

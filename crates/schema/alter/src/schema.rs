@@ -33,7 +33,9 @@ pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback
 pub use column_diff::{gains_members, lossy_columns};
 pub use create_table::{build_table, copy_table};
 pub use exchange::{check_exchange, have_same_layout};
-pub use foreign_key::{check_foreign_key_values, own_path, rename_constraints, tie};
+pub use foreign_key::{
+    check_foreign_key_values, check_referential_actions, own_path, rename_constraints, tie,
+};
 use index::forbid_nulls;
 pub use index::recompute_key_flags;
 pub use index::{build_index, index_warnings};

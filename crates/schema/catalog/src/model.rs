@@ -473,6 +473,13 @@ pub struct TableInfo {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub ends_with_transaction: bool,
+    /// The value of `default_collation_for_utf8mb4` when the table or view was created.
+    #[serde(
+        rename = "ilmenite_expression_collation",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub expression_collation: Option<String>,
     /// The table's triggers. Those with the same timing and event fire in this order.
     #[serde(rename = "ilmenite_triggers", default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<TriggerInfo>,

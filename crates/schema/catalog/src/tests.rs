@@ -160,6 +160,7 @@ fn table(id: TableId, name: &str) -> TableInfo {
         partition: None,
         repartition_target: None,
         ends_with_transaction: false,
+        expression_collation: None,
         triggers: Vec::new(),
         options: Vec::new(),
         unknown: Default::default(),

@@ -1,6 +1,6 @@
 //! Evaluates a column's default once, for existing rows that get the default without being rewritten.
 
-use ilmenite_catalog::ColumnInfo;
+use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{EvalContext, Expr, StatementFacts, convert_for_column};
 use ilmenite_types::{Datum, Time, TimeKind, TypeCode};
@@ -13,7 +13,7 @@ use crate::generated_columns::{ExprOwner, TableExpr};
 /// Returns `None` for a default that reads other columns, which has to be computed for each row.
 pub fn default_value_at(
     column: &ColumnInfo,
-    columns: &[ColumnInfo],
+    table: &TableInfo,
     now: jiff::Timestamp,
     zone: &TimeZone,
 ) -> Result<Option<String>> {
@@ -22,7 +22,7 @@ pub fn default_value_at(
     };
     let ty = &column.field_type;
     if !text.starts_with("CURRENT_TIMESTAMP") {
-        return match TableExpr::define(columns, text, ExprOwner::Default(&column.name.original)) {
+        return match TableExpr::define(table, text, ExprOwner::Default(&column.name.original)) {
             Ok(made) if made.reads.is_empty() => Ok(evaluate(column, &made.expr, now, zone)?.to_default(ty)),
             // The statement may add the unknown column. If it does not, the job reports the error.
             Err(error) if error.code != code::unknown_column => Err(error),

@@ -53,7 +53,7 @@ impl CompiledGeneratedColumn {
             column: Some(column.offset),
         };
         let expression = &column.generated.expression;
-        let made = TableExpr::read_by(reader, &table.columns, expression, owner)?;
+        let made = TableExpr::read_by(reader, table, expression, owner)?;
         let converts = made.is_column();
         let TableExpr { expr, reads, .. } = made;
         let of_document = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
@@ -211,8 +211,7 @@ impl RowExpressions {
             if check.enforced && check.state.writes() {
                 let name = &check.name.original;
                 let reader = ReferencingObject::of(check.state);
-                let made =
-                    TableExpr::read_by(reader, &table.columns, &check.condition, ExprOwner::Check(name))?;
+                let made = TableExpr::read_by(reader, table, &check.condition, ExprOwner::Check(name))?;
                 concerned.extend(&made.reads);
                 checks.push((name.clone(), made.expr));
             }

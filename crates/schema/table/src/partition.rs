@@ -434,7 +434,7 @@ fn decides(table: &TableInfo, partition: &PartitionInfo) -> Result<(Vec<usize>, 
         };
         return Ok((columns, of));
     }
-    let made = TableExpr::new(&table.columns, &partition.expression, ExprOwner::Partitions)?;
+    let made = TableExpr::new(table, &partition.expression, ExprOwner::Partitions)?;
     let integer = |at: &usize| table.columns[*at].field_type.is_integer();
     let of = match made.is_column() && made.reads.iter().all(integer) {
         true => PartitioningValue::Columns(vec![ColumnCodec::new(made.expr.field_type())?]),

@@ -27,10 +27,10 @@ mod sequence;
 mod tests;
 mod view;
 
-use ilmenite_alter::{AlterAction as Action, DdlStatement, TableName as Target};
+use ilmenite_alter::{AlterAction as Action, DdlStatement, IndexSpec, TableName as Target};
 use ilmenite_catalog::{Name, SchemaView, TableRef};
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{CharsetOptions, Ddl, OnlineOptions, Recover, TableName, TableOptions};
+use ilmenite_parser::{CharsetOptions, Ddl, IndexDef, OnlineOptions, Recover, TableName, TableOptions};
 use ilmenite_session::Warnings;
 use ilmenite_session::temporary_tables::TemporaryTables;
 use ilmenite_types::{Collation, DateFlags};
@@ -111,6 +111,14 @@ impl TranslateContext<'_> {
             .map_or(self.server_collation, |schema| {
                 Collation::stored(&schema.charset, &schema.collate)
             })
+    }
+
+    /// Translates an index that is added to an existing table.
+    fn added_index(&self, target: &Target, index: &IndexDef) -> Result<IndexSpec> {
+        let implied = self
+            .table(target)
+            .map_or(self.utf8mb4_collation, |table| table.literal_collation());
+        index_spec(index, self.connection_collation, implied)
     }
 
     fn own_table(&self, target: &Target) -> Option<&TableRef> {
@@ -221,7 +229,7 @@ pub(crate) fn translate(
             check_online(online, false, warnings)?;
             DdlStatement::AlterTable {
                 table: ctx.target(table)?,
-                actions: vec![Action::AddIndex(index_spec(index, ctx.connection_collation)?)],
+                actions: vec![Action::AddIndex(ctx.added_index(&ctx.target(table)?, index)?)],
             }
         }
         Ddl::DropIndex {

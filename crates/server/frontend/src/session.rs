@@ -583,10 +583,8 @@ impl Session {
 fn collation_numbered(number: u16) -> Option<Collation> {
     let known = Collation::by_id(number);
     let charset = match number {
-        5 | 15 | 31 | 49 | 94 => "latin1",
         2 | 21 | 27 => "latin2",
         14 | 23 | 52 => "cp1251",
-        28 => "gbk",
         34 | 44 | 99 => "cp1250",
         192..=215 => "utf8mb3",
         224..=247 | 256..=323 => "utf8mb4",

@@ -551,7 +551,9 @@ fn holds(ty: &FieldType, value: &Datum) -> bool {
                 false => String::from_utf8_lossy(text).chars().count(),
             };
             let is_another = is_char(ty) && text.ends_with(b" ") && !ty.collation.is_pad_space();
-            chars <= ty.flen as usize && !is_another
+            // The parent has another character set while the tables are converted one after the other.
+            let is_representable = ty.charset().keeps_all() || ty.charset().narrow(text)[..] == text[..];
+            chars <= ty.flen as usize && !is_another && is_representable
         }
         _ => true,
     }

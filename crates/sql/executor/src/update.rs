@@ -40,6 +40,7 @@ pub(crate) fn changed(old: &[Datum], new: &[Datum]) -> bool {
     old.iter().zip(new).any(|pair| match pair {
         (Datum::Json(old), Datum::Json(new)) => old.as_slice() != new.as_slice(),
         (Datum::Double(old), Datum::Double(new)) => old.to_bits() != new.to_bits(),
+        (Datum::Float(old), Datum::Float(new)) => old.to_bits() != new.to_bits(),
         (old, new) => old != new,
     })
 }

@@ -145,6 +145,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         partition: None,
         repartition_target: None,
         ends_with_transaction: false,
+        expression_collation: None,
         triggers: Vec::new(),
         options: Vec::new(),
         unknown: Default::default(),

@@ -47,7 +47,7 @@ mod statement;
 
 pub use binder::from::split_name;
 pub use binder::same_name;
-pub use binder::view::is_updatable;
+pub use binder::view::{is_updatable, view_options};
 pub use context::{PlanContext, PlanEnv, PlanMode};
 pub use optimizer_switch::OptimizerSwitches;
 pub use safety_limits::SafetyLimits;

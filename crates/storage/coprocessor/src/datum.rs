@@ -43,7 +43,8 @@ impl<'a> Value<'a> {
     pub(crate) fn compare(&self, other: &Value<'_>, collation: Collation) -> Ordering {
         match (self, other) {
             (Value::Int(a), Value::Int(b)) => a.cmp(b),
-            (Value::Real(a), Value::Real(b)) => a.total_cmp(b),
+            // Adding zero makes -0 equal to 0.
+            (Value::Real(a), Value::Real(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
             (Value::Decimal(a), Value::Decimal(b)) => a.cmp(b),
             (Value::Bytes(a), Value::Bytes(b)) => collation.compare(a, b),
             _ => self.rank().cmp(&other.rank()),

@@ -43,6 +43,8 @@ pub(super) struct Column {
     id: ColumnId,
     codec: ColumnCodec,
     source: IndexColumnSource,
+    /// Whether the key needs only a prefix of the value in the handle, or needs it in another collation.
+    recodes_handle: bool,
     descending: bool,
     /// The value for rows that do not store the column, pre-encoded in both the key encoding and the row
     /// encoding. The row encoding is `None` for NULL.
@@ -528,8 +530,17 @@ impl Column {
                 Some(cell)
             }
         };
+        let has_other_collation = match (handle, source) {
+            (HandleLayout::Common { columns }, IndexColumnSource::RowOrHandle(at)) => {
+                !ColumnCodec::new(&columns[at].field_type)?
+                    .collation
+                    .has_keys_of(codec.collation)
+            }
+            _ => false,
+        };
         Ok(Column {
             id,
+            recodes_handle: codec.has_prefix() || has_other_collation,
             codec,
             descending: false,
             source,
@@ -560,8 +571,7 @@ impl Column {
                 cell.len()
             }
             ColumnLookup::Part(part) => {
-                if self.codec.has_prefix() {
-                    // The handle contains the whole string, but the index needs only its prefix.
+                if self.recodes_handle {
                     own.clear();
                     self.codec.key_to_cell(part, own)?;
                     self.codec.cell_to_key(own, scratch, key)?;

@@ -149,6 +149,7 @@ impl Charset {
             "binary" => Some(Collation::BINARY),
             "utf8mb4" => Collation::by_name("utf8mb4_0900_ai_ci"),
             "latin1" => Collation::by_name("latin1_swedish_ci"),
+            "gbk" => Collation::by_name("gbk_chinese_ci"),
             "big5" | "euckr" | "sjis" => Some(self.default_collation()),
             name => Collation::by_name(&format!("{name}_general_ci")),
         }

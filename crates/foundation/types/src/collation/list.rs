@@ -16,8 +16,9 @@ use super::tailored::{
     SWEDISH_9_0_0, TURKISH, TURKISH_9_0_0, VIETNAMESE, VIETNAMESE_9_0_0,
 };
 use super::weights::{
-    GENERAL, LATIN1_GENERAL, LATIN1_GENERAL_CASED, LATIN1_SWEDISH, Levels, UCA_4_0_0, UCA_5_2_0,
-    UCA_9_0_0_AI_CI, UCA_9_0_0_AS_CI, UCA_9_0_0_AS_CS,
+    GBK_CHINESE, GENERAL, LATIN1_DANISH, LATIN1_GENERAL, LATIN1_GENERAL_CASED, LATIN1_GERMAN1,
+    LATIN1_GERMAN2, LATIN1_SPANISH, LATIN1_SWEDISH, Levels, UCA_4_0_0, UCA_5_2_0, UCA_9_0_0_AI_CI,
+    UCA_9_0_0_AS_CI, UCA_9_0_0_AS_CS,
 };
 
 /// The method by which a collation compares strings.
@@ -109,7 +110,7 @@ const fn bytewise(
 ///
 /// The default collations of the character sets that TiDB also has are TiDB's `_bin` collations, as is that
 /// of `utf16`. The others are MySQL's.
-pub(super) static ALL: [CollationInfo; 98] = [
+pub(super) static ALL: [CollationInfo; 103] = [
     info(65, "ascii_bin", &ASCII, true, Bytes, true, 1),
     info(11, "ascii_general_ci", &ASCII, false, Weights(GENERAL), true, 1),
     bytewise(84, "big5_bin", &BIG5, false, &BYTE_ORDER),
@@ -123,6 +124,7 @@ pub(super) static ALL: [CollationInfo; 98] = [
     bytewise(19, "euckr_korean_ci", &EUCKR, true, &EUCKR_KOREAN),
     info(249, "gb18030_bin", &GB18030, true, Encoded, true, 1),
     info(87, "gbk_bin", &GBK, true, Encoded, true, 1),
+    info(28, "gbk_chinese_ci", &GBK, false, Weights(GBK_CHINESE), true, 1),
     bytewise(70, "greek_bin", &GREEK, false, &BYTE_ORDER),
     bytewise(25, "greek_general_ci", &GREEK, true, &GREEK_GENERAL),
     bytewise(71, "hebrew_bin", &HEBREW, false, &BYTE_ORDER),
@@ -130,6 +132,15 @@ pub(super) static ALL: [CollationInfo; 98] = [
     bytewise(74, "koi8r_bin", &KOI8R, false, &BYTE_ORDER),
     bytewise(7, "koi8r_general_ci", &KOI8R, true, &KOI8R_GENERAL),
     info(47, "latin1_bin", &LATIN1, true, Bytes, true, 1),
+    info(
+        15,
+        "latin1_danish_ci",
+        &LATIN1,
+        false,
+        Weights(LATIN1_DANISH),
+        true,
+        1,
+    ),
     info(
         48,
         "latin1_general_ci",
@@ -145,6 +156,33 @@ pub(super) static ALL: [CollationInfo; 98] = [
         &LATIN1,
         false,
         Weights(LATIN1_GENERAL_CASED),
+        true,
+        1,
+    ),
+    info(
+        5,
+        "latin1_german1_ci",
+        &LATIN1,
+        false,
+        Weights(LATIN1_GERMAN1),
+        true,
+        1,
+    ),
+    info(
+        31,
+        "latin1_german2_ci",
+        &LATIN1,
+        false,
+        Weights(LATIN1_GERMAN2),
+        true,
+        2,
+    ),
+    info(
+        94,
+        "latin1_spanish_ci",
+        &LATIN1,
+        false,
+        Weights(LATIN1_SPANISH),
         true,
         1,
     ),

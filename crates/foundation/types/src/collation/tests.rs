@@ -49,12 +49,15 @@ fn collations_are_sorted_and_each_charset_has_one_default() {
 
 #[test]
 fn unknown_collations_in_stored_schemas_are_preserved() {
-    let stored = Collation::stored("gbk", "gbk_chinese_ci");
-    assert_eq!((stored.charset().name, stored.name()), ("gbk", "gbk_chinese_ci"));
+    let stored = Collation::stored("gb18030", "gb18030_chinese_ci");
+    assert_eq!(
+        (stored.charset().name, stored.name()),
+        ("gb18030", "gb18030_chinese_ci")
+    );
     assert!(!stored.is_known());
-    assert_eq!(Collation::stored("gbk", "gbk_chinese_ci"), stored);
-    assert_ne!(Collation::stored("gbk", "gbk_bin"), stored);
-    assert!(Collation::by_name("gbk_chinese_ci").is_none());
+    assert_eq!(Collation::stored("gb18030", "gb18030_chinese_ci"), stored);
+    assert_ne!(Collation::stored("gb18030", "gb18030_bin"), stored);
+    assert!(Collation::by_name("gb18030_chinese_ci").is_none());
 }
 
 #[test]
@@ -201,14 +204,19 @@ euckr_bin 9646e4a2af259a98
 euckr_korean_ci 9575873d1b50e3d8
 gb18030_bin 8bc342e03f8d2306
 gbk_bin de8103720f1fd5b1
+gbk_chinese_ci 253a8d93f0d497bb
 greek_bin bf9728262ddfecc7
 greek_general_ci 2b92b5c62c8d8335
 hebrew_bin 6fe67ca77d13de0c
 hebrew_general_ci 982e9e9eb75b202c
 koi8r_bin 1296e3a35aa63135
 koi8r_general_ci 29ba7ae8a40109ce
+latin1_danish_ci acc3277f1c2b47c0
 latin1_general_ci 99b57112095bef00
 latin1_general_cs 40086cb9064d45a6
+latin1_german1_ci e3a925f581209a14
+latin1_german2_ci 4b014ab5ae9de7cf
+latin1_spanish_ci 4225a26a3183c18e
 latin1_swedish_ci d0fcd0d3f5acb7ce
 latin2_bin 023d4fb411597531
 latin2_general_ci bde17e65a57c46b3

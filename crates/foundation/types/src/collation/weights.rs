@@ -1,4 +1,5 @@
-//! Loads collation weights from the files in `weights/`, which `examples/collation_weights.rs` generates.
+//! Loads collation weights from the files in `weights/`, which `examples/collation_weights.rs` and
+//! `scripts/mysql-collation-weights` generate.
 //!
 //! A [`Level`] is one comparison level: base letters, accents or case. A collation compares its levels in
 //! order. Characters that are not listed in a file get implicit weights, computed as in MySQL.
@@ -277,6 +278,11 @@ level!(LATIN1_GENERAL_CASED_LETTERS, "latin1_general_cs", |_, c| itself(
     c
 ));
 level!(LATIN1_SWEDISH_LETTERS, "latin1_swedish", |_, c| itself(c));
+level!(GBK_CHINESE_LETTERS, "gbk_chinese", outside_charset);
+level!(LATIN1_DANISH_LETTERS, "latin1_danish", outside_charset);
+level!(LATIN1_GERMAN1_LETTERS, "latin1_german1", outside_charset);
+level!(LATIN1_GERMAN2_LETTERS, "latin1_german2", outside_charset);
+level!(LATIN1_SPANISH_LETTERS, "latin1_spanish", outside_charset);
 level!(UCA_4_0_0_LETTERS, "uca_4_0_0", unlisted_4_0_0);
 level!(UCA_5_2_0_LETTERS, "uca_5_2_0", |_, c| old_implicit(c));
 level!(UCA_9_0_0_LETTERS, "uca_9_0_0_primary", implicit);
@@ -290,6 +296,11 @@ pub(super) const GENERAL: Levels = &[&GENERAL_LETTERS];
 pub(super) const LATIN1_GENERAL: Levels = &[&LATIN1_GENERAL_LETTERS];
 pub(super) const LATIN1_GENERAL_CASED: Levels = &[&LATIN1_GENERAL_CASED_LETTERS];
 pub(super) const LATIN1_SWEDISH: Levels = &[&LATIN1_SWEDISH_LETTERS];
+pub(super) const GBK_CHINESE: Levels = &[&GBK_CHINESE_LETTERS];
+pub(super) const LATIN1_DANISH: Levels = &[&LATIN1_DANISH_LETTERS];
+pub(super) const LATIN1_GERMAN1: Levels = &[&LATIN1_GERMAN1_LETTERS];
+pub(super) const LATIN1_GERMAN2: Levels = &[&LATIN1_GERMAN2_LETTERS];
+pub(super) const LATIN1_SPANISH: Levels = &[&LATIN1_SPANISH_LETTERS];
 pub(super) const UCA_4_0_0: Levels = &[&UCA_4_0_0_LETTERS];
 pub(super) const UCA_5_2_0: Levels = &[&UCA_5_2_0_LETTERS];
 pub(super) const UCA_9_0_0_AI_CI: Levels = &[&UCA_9_0_0_LETTERS];
@@ -306,6 +317,12 @@ fn itself(c: char) -> ImplicitWeights {
 /// its block of code points, and one for its position in the block.
 fn grouped(group: u32, c: u32) -> ImplicitWeights {
     ImplicitWeights::new(&[(group + (c >> 15)) as u16, (c & 0x7fff | 0x8000) as u16])
+}
+
+/// Returns the weights of a character that the collation's character set lacks. A column can be compared with
+/// such a character, which sorts last and equals no other.
+fn outside_charset(_: &WeightTable, c: char) -> ImplicitWeights {
+    grouped(0xffc0, c.into())
 }
 
 fn unlisted_4_0_0(_: &WeightTable, c: char) -> ImplicitWeights {

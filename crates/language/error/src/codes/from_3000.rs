@@ -289,6 +289,8 @@ codes! {
         "List the table's constraints with SHOW CREATE TABLE.";
     duplicate_check_name(name) = 3822 b"HY000" User "Duplicate check constraint name '{name}'.",
         "Choose another name.";
+    check_on_foreign_key_action(column, check, key) = 3823 b"HY000" User "Column '{column}' cannot be used in a check constraint '{check}': needed in a foreign key constraint '{key}' referential action.",
+        "Put the CHECK constraint on the referenced column, or remove the foreign key's action.";
     column_has_index_dependency(column) = 3837 b"HY000" User "Column '{column}' has a functional index dependency and cannot be dropped or renamed.",
         "Drop the index first.";
     wrong_json_type(argument, function, wanted) = 3853 b"22032" User "Invalid JSON type in argument {argument} to function {function}; an {wanted} is required.",

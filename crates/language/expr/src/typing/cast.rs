@@ -189,6 +189,16 @@ pub(crate) fn to_shown_float(x: Expr, scale: i32) -> Expr {
     )
 }
 
+/// Casts a number to the value that a `DOUBLE(M,D)` column with this scale displays as that number.
+pub(crate) fn to_shown_double(x: Expr, scale: i32) -> Expr {
+    node(
+        x,
+        CastTarget::ShownDouble { scale: scale as u8 },
+        types::double(),
+        true,
+    )
+}
+
 /// Casts a non-JSON expression to a JSON value. Strings become JSON strings and are not parsed.
 pub(crate) fn to_json_value(x: Expr) -> Expr {
     let x = members_to_text(x);

@@ -7,7 +7,7 @@ use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{self, TimeConstant};
 use ilmenite_types::{Collation, Datum, TimeKind, TypeCode};
 
-use super::{cast, collation};
+use super::{cast, collation, fixed_scale};
 use crate::node::{Expr, Op};
 
 /// Decides how `l` and `r` are compared. Operators, IN, BETWEEN, CASE, joins and index ranges all use this
@@ -128,45 +128,13 @@ fn settle_among(
         (EvalType::String, EvalType::Decimal) if l.is_constant() && !r.is_constant() => Comparer::Decimal,
         _ => {
             if holder == ColumnCoercionSide::Either {
-                by_fixed_digits(l, r);
+                fixed_scale::by_fixed_digits(l, r);
+            } else {
+                fixed_scale::adapt_item(l, r);
             }
             Comparer::Real
         }
     })
-}
-
-/// Makes floating-point operands with a fixed scale compare at that scale (rule 5 of `settle`). The literal
-/// 19.99 then matches 19.99 in a `FLOAT(7,2)` column, and a sum of `DOUBLE(7,2)` values equals its displayed
-/// value.
-///
-/// MySQL compares with a tolerance of half a unit in the last digit. Ilmenite normalizes the values instead,
-/// so that index lookups and hashing work. Columns are left unconverted so that they can use an index.
-fn by_fixed_digits(l: &mut Expr, r: &mut Expr) {
-    let both = types::fixed_digits(&l.ty).zip(types::fixed_digits(&r.ty));
-    let finer = both.map(|(l, r)| l.max(r));
-    if let Some(scale) = finer {
-        convert_both(l, r, |side| {
-            match side.ty.tp == TypeCode::Double && !is_column(&side) {
-                true => cast::to_rounded(side, scale),
-                false => side,
-            }
-        });
-    }
-    let (float, other) = match (l.ty.tp, r.ty.tp) {
-        (TypeCode::Float, TypeCode::Float) => return,
-        (TypeCode::Float, _) => (l, r),
-        (_, TypeCode::Float) => (r, l),
-        _ => return,
-    };
-    // A constant that is compared with a `FLOAT(M,D)` uses the scale D and not its own scale, because the
-    // constant may have been given as a string or a double, or with extra trailing zeros.
-    let scale = match other.is_constant() && (is_column(float) || finer.is_some()) {
-        true => types::fixed_digits(&float.ty),
-        false => finer,
-    };
-    if let Some(scale) = scale.filter(|_| !other.ty.is_integer()) {
-        convert(other, |other| cast::to_shown_float(other, scale));
-    }
 }
 
 /// Decides how `x` is compared with one item of an IN list. The items are converted to the type of `x` if
@@ -291,11 +259,11 @@ fn meets_bounds_singly(x: &Expr, bounds: [&Expr; 2]) -> bool {
     }
 }
 
-fn convert(side: &mut Expr, to: impl Fn(Expr) -> Expr) {
+pub(super) fn convert(side: &mut Expr, to: impl Fn(Expr) -> Expr) {
     *side = to(std::mem::replace(side, Expr::null()));
 }
 
-fn convert_both(l: &mut Expr, r: &mut Expr, to: impl Fn(Expr) -> Expr) {
+pub(super) fn convert_both(l: &mut Expr, r: &mut Expr, to: impl Fn(Expr) -> Expr) {
     convert(l, &to);
     convert(r, &to);
 }
@@ -318,7 +286,7 @@ fn always_holds(column: &Expr, constant: &Expr) -> bool {
     }
 }
 
-fn is_column(side: &Expr) -> bool {
+pub(super) fn is_column(side: &Expr) -> bool {
     matches!(side.op, Op::Column { .. } | Op::Outer { .. })
 }
 

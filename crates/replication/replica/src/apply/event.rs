@@ -148,7 +148,7 @@ fn default_of(table: &TargetTable, column: &ColumnInfo) -> Result<Datum> {
             false => Datum::Null,
         });
     }
-    let at = |time| default_value_at(column, &table.info().columns, time, &TimeZone::UTC);
+    let at = |time| default_value_at(column, table.info(), time, &TimeZone::UTC);
     // A default that is the same at two distant times does not depend on the time.
     let other_time = jiff::Timestamp::constant(1_234_567_891, 0);
     match (at(jiff::Timestamp::constant(100_000_000, 0)), at(other_time)) {

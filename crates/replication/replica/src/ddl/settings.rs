@@ -193,7 +193,6 @@ impl SourceSettings {
 /// Replaces the ids of the Chinese collations as `nearest_collation` replaces their names.
 fn nearest_id(id: u16) -> u16 {
     match id {
-        28 => 87,
         248 | 250 => 249,
         _ => id,
     }
@@ -201,6 +200,7 @@ fn nearest_id(id: u16) -> u16 {
 
 /// Returns whether the collation may stand for one of the source's that sorts in a quite different order.
 pub(super) fn is_substitute(collation: Collation) -> bool {
+    // Earlier releases also replaced `gbk_chinese_ci`.
     matches!(collation.name(), "gbk_bin" | "gb18030_bin")
 }
 
@@ -217,7 +217,6 @@ pub(super) fn nearest_collation(name: &str) -> Result<Collation> {
         "uca1400_as_ci" | "uca1400_nopad_as_ci" => "utf8mb4_0900_as_ci",
         "uca1400_as_cs" | "uca1400_nopad_as_cs" => "utf8mb4_0900_as_cs",
         "utf8mb3_uca1400_ai_ci" => "utf8mb3_unicode_520_ci",
-        "gbk_chinese_ci" => "gbk_bin",
         "gb18030_chinese_ci" | "gb18030_unicode_520_ci" => "gb18030_bin",
         _ => &lower,
     };

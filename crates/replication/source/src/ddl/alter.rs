@@ -208,7 +208,11 @@ fn with_fixed_defaults(old: &MysqlTable, new: &MysqlTable) -> MysqlTable {
             continue;
         };
         let is_instant = column.field_type.tp == TypeCode::Timestamp;
-        let compiled = TableExpr::define(&new.columns, text, ExprOwner::Default(&column.name.original));
+        let table = TableInfo {
+            columns: new.columns.clone(),
+            ..TableInfo::default()
+        };
+        let compiled = TableExpr::define(&table, text, ExprOwner::Default(&column.name.original));
         let is_repeatable = compiled.is_ok_and(|made| {
             !made.reads.is_empty() || (!is_instant && made.expr.depends_on_session(&[]).is_none())
         });

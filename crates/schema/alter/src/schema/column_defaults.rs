@@ -23,7 +23,7 @@ fn default_text(column: &ColumnInfo) -> Option<&str> {
 
 fn compile(table: &TableInfo, column: &ColumnInfo) -> Result<Option<TableExpr>> {
     let owner = ExprOwner::Default(&column.name.original);
-    let compiled = default_text(column).map(|text| TableExpr::define(&table.columns, text, owner));
+    let compiled = default_text(column).map(|text| TableExpr::define(table, text, owner));
     Ok(compiled.transpose()?)
 }
 

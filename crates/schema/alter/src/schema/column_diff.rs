@@ -168,6 +168,7 @@ fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
             let differs = !is_read_alike(&old.field_type, &new.field_type)
                 || (new.is_generated() && old.generated.expression != new.generated.expression)
                 || (new.is_generated() && admits_more(&old.field_type, &new.field_type))
+                || (new.is_generated() && old.field_type.rounds_differently(&new.field_type))
                 || new.generated.reads.keys().any(|name| differing.contains(name));
             if differs {
                 differing.insert(new.name.lower.clone());
@@ -223,6 +224,7 @@ pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
     }
     match (&old.elems, &new.elems) {
         _ if old.tp != new.tp => false,
+        _ if new.tp == TypeCode::Double && old.rounds_differently(new) => false,
         // ENUM and SET members are stored by position, so values are preserved only if one member list is a
         // prefix of the other.
         (Some(old), Some(new)) => old.starts_with(new) || new.starts_with(old),

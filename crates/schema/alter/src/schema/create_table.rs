@@ -57,7 +57,7 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     table.max_col_id = table.columns.len() as i64;
     for offset in 0..table.columns.len() {
         let mut column = table.columns[offset].clone();
-        define_column(&table.columns, &mut column)?;
+        define_column(&table, &mut column)?;
         table.columns[offset] = column;
     }
     for mut check in std::mem::take(&mut table.checks).list {

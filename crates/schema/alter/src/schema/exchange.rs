@@ -33,7 +33,11 @@ pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) ->
         let checks = table.checks.list.iter().filter(|check| check.enforced);
         checks.map(|check| check.condition.clone()).collect()
     };
+    let has_expressions = !table.checks.list.is_empty()
+        || table.columns.iter().any(ColumnInfo::is_generated)
+        || table.indexes.iter().any(|index| !index.condition.is_empty());
     let same = conditions(table) == conditions(other)
+        && (!has_expressions || table.literal_collation() == other.literal_collation())
         && table
             .public_columns()
             .map(column_definition)
@@ -49,6 +53,10 @@ pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) ->
 fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &GeneratedColumnInfo) {
     let mut ty = column.field_type.clone();
     ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
+    // The rounding methods differ only beyond the precision of a FLOAT.
+    if ty.tp == ilmenite_types::TypeCode::Float && !column.is_generated() {
+        ty.flags.set(FieldFlags::ROUNDING, false);
+    }
     // Compare collations by name, because a table created by an older version can use older sort weights for
     // the same collation.
     ty.collation = Collation::by_name(ty.collation.name()).unwrap_or(ty.collation);

@@ -30,7 +30,11 @@ pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterActi
         AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. }
             if column.is_generated() =>
         {
-            define_column(&final_columns(table, later), column)?;
+            let after = TableInfo {
+                columns: final_columns(table, later),
+                ..table.clone()
+            };
+            define_column(&after, column)?;
         }
         AlterAction::AddCheck(check) => define_check(table, check)?,
         AlterAction::DropConstraint { name } => return drop_constraint(table, name),
@@ -68,11 +72,11 @@ fn final_columns(table: &TableInfo, remaining: &[AlterAction]) -> Vec<ColumnInfo
 }
 
 /// Validates the expression of a generated column, and records which columns it reads.
-pub(super) fn define_column(columns: &[ColumnInfo], column: &mut ColumnInfo) -> Result<()> {
+pub(super) fn define_column(table: &TableInfo, column: &mut ColumnInfo) -> Result<()> {
     if column.is_generated() {
         let owner = ExprOwner::Column(&column.name.original);
-        let made = TableExpr::define(columns, &column.generated.expression, owner)?;
-        column.generated.reads = names_read(columns, &made)
+        let made = TableExpr::define(table, &column.generated.expression, owner)?;
+        column.generated.reads = names_read(&table.columns, &made)
             .map(|name| (name, GoSetMember {}))
             .collect();
     }
@@ -98,7 +102,7 @@ pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<(
     if table.checks.find(&name).is_some() {
         return Err(Error::duplicate_check_name(name).into());
     }
-    let made = TableExpr::define(&table.columns, &check.condition, ExprOwner::Check(&name))?;
+    let made = TableExpr::define(table, &check.condition, ExprOwner::Check(&name))?;
     if !made.expr.is_condition() {
         return Err(Error::check_is_no_condition(name).into());
     }
@@ -160,7 +164,7 @@ pub(super) fn hide_expressions(
         let Some(expression) = part.expression.take() else {
             continue;
         };
-        let made = TableExpr::define(&table.columns, &expression, ExprOwner::Index(&name.original))?;
+        let made = TableExpr::define(table, &expression, ExprOwner::Index(&name.original))?;
         if made.is_column() {
             return Err(Error::index_expression_is_column().into());
         }
@@ -212,7 +216,7 @@ pub(super) fn retype_hidden_columns(table: &mut TableInfo, changed: &[String]) -
             continue;
         }
         // An expression that refers to a dropped column is reported later by `check_readers`.
-        if let Ok(made) = TableExpr::new(&table.columns, &column.generated.expression, ExprOwner::Index("")) {
+        if let Ok(made) = TableExpr::new(table, &column.generated.expression, ExprOwner::Index("")) {
             table.columns[at].field_type = part_type(&made)?;
         }
     }
@@ -254,7 +258,7 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
     let names = match &index.condition[..] {
         "" => Vec::new(),
         condition => {
-            let made = TableExpr::new(&table.columns, condition, ExprOwner::Index(&index.name.original))?;
+            let made = TableExpr::new(table, condition, ExprOwner::Index(&index.name.original))?;
             names_read(&table.columns, &made).collect()
         }
     };

@@ -183,6 +183,7 @@ pub(super) fn foreign_key_of(spec: &ForeignKeySpec, id: i64, name: Name, state: 
         version: 1,
         parent: None,
         column_ids: Vec::new(),
+        parent_types: Vec::new(),
         unknown: Default::default(),
     }
 }
@@ -214,14 +215,17 @@ fn public_column<'t>(table: &'t TableInfo, name: &Name) -> Option<&'t ColumnInfo
     table.public_columns().find(|c| c.name.lower == name.lower)
 }
 
-/// Links a foreign key of `child` to `parent`, and returns the keys by which each table looks up the other's
-/// rows. This is the only place that decides whether a foreign key between two tables is valid. It runs when
+/// Links a foreign key of `child` to `parent`, and returns the linked key and the parent's record of
+/// it. This is the only place that decides whether a foreign key between two tables is valid. It runs when
 /// the foreign key is created and after every change to either table.
+///
+/// The collations of string columns may differ only if `may_convert` is set, or if they differed before.
 pub fn tie(
     child: &TableInfo,
     key: &ForeignKey,
     parent: &TableInfo,
-) -> Result<(ForeignKeyTarget, ForeignKeyBackReference)> {
+    may_convert: bool,
+) -> Result<(ForeignKey, ForeignKeyBackReference)> {
     // Reject foreign keys that involve a global temporary table, because its rows are visible to only one
     // transaction.
     if child.ends_with_transaction || parent.ends_with_transaction {
@@ -240,15 +244,27 @@ pub fn tie(
             table: parent.name.original.clone(),
         };
         let ref_column = public_column(parent, ref_name).ok_or_else(missing)?;
-        if !compare_alike(column, ref_column) {
+        let is_text =
+            |column: &ColumnInfo| column.field_type.is_string() && !column.field_type.is_binary_string();
+        let may_differ =
+            (may_convert || !key.parent_types.is_empty()) && is_text(column) && is_text(ref_column);
+        if !may_differ && !compare_alike(column, ref_column) {
             return Err(DdlError::ForeignKeyIncompatible {
                 column: column.name.original.clone(),
                 ref_column: ref_column.name.original.clone(),
                 name: name(),
             });
         }
-        ref_columns.push(ref_column.id);
+        ref_columns.push(ref_column);
     }
+    let pairs = || columns.iter().zip(&ref_columns);
+    let (child_types, parent_types) = match pairs().all(|(own, other)| compare_alike(own, other)) {
+        true => (Vec::new(), Vec::new()),
+        false => pairs()
+            .map(|(own, other)| (own.field_type.clone(), other.field_type.clone()))
+            .unzip(),
+    };
+    let ref_columns: Vec<ColumnId> = ref_columns.iter().map(|column| column.id).collect();
     let path = parent
         .path_by(&ref_columns)
         .ok_or_else(|| DdlError::ForeignKeyNoParentIndex {
@@ -269,6 +285,7 @@ pub fn tie(
         },
         foreign_key: key.id,
         columns: ref_columns,
+        child_types,
         on_delete: action(key.on_delete),
         on_update: action(key.on_update),
     };
@@ -276,7 +293,12 @@ pub fn tie(
         table: parent.id,
         path,
     };
-    Ok((parent, referral))
+    let linked = ForeignKey {
+        parent: Some(parent),
+        parent_types,
+        ..key.clone()
+    };
+    Ok((linked, referral))
 }
 
 /// Returns the index or primary key through which the child rows of a foreign key are looked up. The child
@@ -334,6 +356,30 @@ fn compare_alike(a: &ColumnInfo, b: &ColumnInfo) -> bool {
             && (!a.is_binary_string() || (fixed(a.tp) == fixed(b.tp) && (!fixed(a.tp) || a.flen == b.flen)));
     }
     a.tp == b.tp
+        && (a.tp != TypeCode::Double || !a.rounds_differently(b))
         && (!a.is_integer() || a.is_unsigned() == b.is_unsigned())
         && (a.tp != TypeCode::NewDecimal || a.decimal_shape() == b.decimal_shape())
+}
+
+/// Rejects a CHECK constraint on a column that a referential action sets, as MySQL does. A pair that the table
+/// had `before` is accepted, because earlier releases allowed it.
+pub fn check_referential_actions(before: &TableInfo, after: &TableInfo) -> Result<()> {
+    use ReferentialAction::{Cascade, SetDefault, SetNull};
+    let sets_columns = |key: &&ForeignKey| {
+        matches!(key.on_delete, SetNull | SetDefault)
+            || matches!(key.on_update, Cascade | SetNull | SetDefault)
+    };
+    for key in after.foreign_keys.own.iter().filter(sets_columns) {
+        let is_old_key = before.foreign_keys.by_id(key.id).is_some();
+        for check in &after.checks.list {
+            if is_old_key && before.checks.list.iter().any(|old| old.id == check.id) {
+                continue;
+            }
+            let is_read = |name: &&Name| check.columns.iter().any(|read| read.lower == name.lower);
+            if let Some(column) = key.columns.iter().find(is_read) {
+                return Err(Error::check_on_foreign_key_action(column, &check.name, &key.name).into());
+            }
+        }
+    }
+    Ok(())
 }

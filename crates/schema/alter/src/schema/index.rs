@@ -106,7 +106,7 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
     if spec.primary {
         return Err(DdlError::unsupported("WHERE clause on a primary key"));
     }
-    let made = TableExpr::define(&table.columns, condition, ExprOwner::Index(&name.original))?;
+    let made = TableExpr::define(table, condition, ExprOwner::Index(&name.original))?;
     if !made.expr.is_condition() {
         return Err(DdlError::unsupported(format!(
             "WHERE clause of index '{name}': the expression must be a boolean condition"

@@ -119,7 +119,7 @@ pub fn keep_columns(
         {
             // Rows inserted after the drop store the dropped column's default, in case the drop is undone. A
             // default such as UUID() has no single value, so they get NULL or the type's zero value instead.
-            let default = default_value_at(column, &table.columns, now, &zone).unwrap_or_default();
+            let default = default_value_at(column, table, now, &zone).unwrap_or_default();
             let zero = || implicit_default(&column.field_type).filter(|_| column.field_type.is_not_null());
             table.kept_columns.push(RetainedColumn {
                 column: (**column).clone(),

@@ -5,6 +5,7 @@
 //! definition to know what to check. A schema change that affects a foreign key must update both tables in
 //! one schema version.
 
+use ilmenite_types::FieldType;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -135,6 +136,14 @@ pub struct ForeignKey {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub column_ids: Vec<ColumnId>,
+    /// The types of the parent's columns, in which lookups are encoded. Empty unless a collation differs from
+    /// the child's, as it does while the tables are converted one after the other.
+    #[serde(
+        rename = "ilmenite_parent_types",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub parent_types: Vec<FieldType>,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
@@ -147,6 +156,9 @@ pub struct ForeignKeyBackReference {
     pub foreign_key: i64,
     /// The referenced columns, in the foreign key's order.
     pub columns: Vec<ColumnId>,
+    /// The types of the child's columns. See [`ForeignKey::parent_types`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub child_types: Vec<FieldType>,
     pub on_delete: ReferentialAction,
     pub on_update: ReferentialAction,
 }

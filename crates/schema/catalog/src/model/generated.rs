@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ilmenite_types::Collation;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{ColumnInfo, SchemaState};
+use super::{ColumnInfo, SchemaState, TableInfo};
 
 /// The generation attributes of a column. All fields are empty for an ordinary column.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -52,5 +53,18 @@ impl ColumnInfo {
     /// Returns whether the column is generated and not stored in the row.
     pub fn is_virtual(&self) -> bool {
         self.is_generated() && !self.generated.stored
+    }
+}
+
+impl TableInfo {
+    /// Returns the collation that `_utf8mb4'…'` has in the expressions of this table or view, unless an earlier
+    /// release created it.
+    pub fn recorded_collation(&self) -> Option<Collation> {
+        Collation::by_name(self.expression_collation.as_deref()?)
+    }
+
+    /// Returns the collation of literals and casts in generated columns, CHECK constraints and indexes.
+    pub fn literal_collation(&self) -> Collation {
+        self.recorded_collation().unwrap_or(Collation::UTF8MB4_BIN)
     }
 }

@@ -25,6 +25,9 @@ pub struct ProgramContext {
     pub client_charset: String,
     pub connection_collation: String,
     pub database_collation: String,
+    /// The value of `default_collation_for_utf8mb4`. Programs of earlier releases use the caller's value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub utf8mb4_collation: Option<String>,
     /// The time of creation, in microseconds since the Unix epoch.
     pub created_micros: i64,
     /// The time of the last ALTER, or else of creation, in microseconds since the Unix epoch.

@@ -45,6 +45,7 @@ pub(super) fn table() -> TableInfo {
             partition: None,
             repartition_target: None,
             ends_with_transaction: false,
+            expression_collation: None,
             triggers: Vec::new(),
             options: Default::default(),
             unknown: Default::default(),

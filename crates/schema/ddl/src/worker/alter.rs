@@ -1,8 +1,8 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_alter, check_foreign_key_values, drop_step, gains_members, index_warnings,
-    leaves_clustered_key, lossy_columns, needs_validation_scan, publish_alter,
+    SubJob, begin_alter, check_foreign_key_values, check_referential_actions, drop_step, gains_members,
+    index_warnings, leaves_clustered_key, lossy_columns, needs_validation_scan, publish_alter,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -26,6 +26,13 @@ impl Step<'_> {
         self.job.subjobs = subjobs;
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.retie(&schema, &before, &mut preview).await?;
+        // An undo restores what the table had, and a source such as MariaDB may allow what MySQL refuses.
+        let is_undo = actions
+            .iter()
+            .any(|action| matches!(action, AlterAction::Undo(_)));
+        if !is_undo && !self.job.origin.is_replicated() {
+            check_referential_actions(&before, &preview)?;
+        }
         if !self.job.loose_foreign_keys {
             check_foreign_key_values(&before, &preview)?;
         }

@@ -1,6 +1,6 @@
 //! The job steps for CREATE TABLE and TRUNCATE TABLE, including the linking of foreign keys.
 
-use ilmenite_alter::schema::{build_table, forget_row_keys, index_warnings};
+use ilmenite_alter::schema::{build_table, check_referential_actions, forget_row_keys, index_warnings};
 use ilmenite_alter::{CreateTable, DdlError, Result, TableName};
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
@@ -15,6 +15,10 @@ impl Step<'_> {
             table: create.table.name.clone(),
         };
         let table = build_table(create)?;
+        // A source such as MariaDB may allow what MySQL refuses.
+        if !self.job.origin.is_replicated() {
+            check_referential_actions(&TableInfo::default(), &table)?;
+        }
         self.add_table(&name, table, create.if_not_exists).await
     }
 

@@ -2,12 +2,13 @@
 //! in one transaction and one schema version, so no node ever sees only one side of a link.
 
 use ilmenite_alter::schema::{own_path, rename_constraints, tie};
-use ilmenite_alter::{DdlError, Result, TableName};
+use ilmenite_alter::{DdlError, DdlStatement, Result, TableName};
 use ilmenite_catalog::{
     ColumnInfo, ForeignKey, ForeignKeyBackReference, IndexInfo, Name, SchemaInfo, SchemaState, TableId,
     TableInfo,
 };
 
+use super::new_foreign_keys::is_new;
 use super::step::Step;
 
 /// A table, with its database, that is related by a foreign key to the table that the step changes.
@@ -100,6 +101,15 @@ impl Step<'_> {
         }
     }
 
+    /// Returns whether the job may give the two sides of an existing foreign key different collations.
+    fn may_convert(&self) -> bool {
+        self.job.loose_foreign_keys
+            && matches!(
+                self.job.statement,
+                DdlStatement::AlterTable { .. } | DdlStatement::ReplaceTable(_)
+            )
+    }
+
     /// Checks that the table's foreign key names are unique within the database.
     fn check_constraint_names(&self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         for key in &table.foreign_keys.own {
@@ -119,10 +129,10 @@ impl Step<'_> {
                 // The table has just been given the name that one of its own unresolved foreign keys
                 // references.
                 let mut child = table.clone();
-                link_unresolved(&mut child, schema, table)?;
+                link_unresolved(&mut child, schema, table, self.may_convert())?;
                 table.foreign_keys.own = child.foreign_keys.own;
             } else if let Some((child_schema, mut child)) = self.names.find_by_id(self.txn, id).await? {
-                link_unresolved(&mut child, schema, table)?;
+                link_unresolved(&mut child, schema, table, self.may_convert())?;
                 self.names.update_table(self.txn, &child_schema, &child).await?;
             }
         }
@@ -283,9 +293,10 @@ impl Step<'_> {
             };
             let relative = relatives.iter_mut().find(|(_, t)| t.id == parent);
             let parent = relative.as_ref().map_or(&*table, |(_, parent)| parent);
-            let tied = tie(table, &key, parent).map_err(|e| index_needed(e, before, table));
-            let (parent_key, referral) = tied?;
-            table.foreign_keys.own[at].parent = Some(parent_key);
+            let may_convert = self.may_convert() && !is_new(self.job, &key);
+            let tied = tie(table, &key, parent, may_convert).map_err(|e| index_needed(e, before, table));
+            let (linked, referral) = tied?;
+            table.foreign_keys.own[at] = linked;
             let referred_by = match relative {
                 Some((_, parent)) => &mut parent.foreign_keys.referred_by,
                 None => &mut table.foreign_keys.referred_by,
@@ -322,9 +333,8 @@ impl Step<'_> {
                 };
                 *name = column.ok_or_else(gone)?.name.clone();
             }
-            let (parent_key, referral) =
-                tie(child, &key, table).map_err(|e| index_needed(e, before, table))?;
-            key.parent = Some(parent_key);
+            let (key, referral) =
+                tie(child, &key, table, self.may_convert()).map_err(|e| index_needed(e, before, table))?;
             child.foreign_keys.own[place] = key;
             table.foreign_keys.referred_by[at] = referral;
         }
@@ -335,15 +345,20 @@ impl Step<'_> {
 }
 
 /// Links the unresolved foreign keys of `child` that reference the name of `table` to that table.
-fn link_unresolved(child: &mut TableInfo, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
+fn link_unresolved(
+    child: &mut TableInfo,
+    schema: &SchemaInfo,
+    table: &mut TableInfo,
+    may_convert: bool,
+) -> Result<()> {
     for at in 0..child.foreign_keys.own.len() {
         let key = &child.foreign_keys.own[at];
         if key.parent.is_none()
             && key.ref_schema.lower == schema.name.lower
             && key.ref_table.lower == table.name.lower
         {
-            let (parent, referral) = tie(child, key, table)?;
-            child.foreign_keys.own[at].parent = Some(parent);
+            let (linked, referral) = tie(child, key, table, may_convert)?;
+            child.foreign_keys.own[at] = linked;
             table.foreign_keys.referred_by.push(referral);
         }
     }

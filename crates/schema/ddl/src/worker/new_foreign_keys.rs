@@ -23,7 +23,7 @@ use super::Worker;
 use super::step::Step;
 use crate::job::{Job, JobStage};
 
-fn is_new(job: &Job, key: &ForeignKey) -> bool {
+pub(super) fn is_new(job: &Job, key: &ForeignKey) -> bool {
     let mut added = job.subjobs.iter().filter_map(SubJob::added_foreign_key);
     added.any(|id| id == key.id)
 }
@@ -69,7 +69,7 @@ impl Worker {
             } else {
                 &**parent
             };
-            key.parent = Some(tie(&copy, key, parent)?.0);
+            *key = tie(&copy, key, parent, false)?.0;
         }
         copy.foreign_keys.own = keys;
         let Some(mut orphans) = OrphanRowFinder::of(&copy, true)? else {
@@ -139,8 +139,7 @@ impl Step<'_> {
                 .iter_mut()
                 .find(|(_, parent)| Some(parent.id) == parent_id);
             let parent = other.as_ref().map_or(&finished, |(_, parent)| parent);
-            let (parent_key, referral) = tie(&finished, &key, parent)?;
-            key.parent = Some(parent_key);
+            let (key, referral) = tie(&finished, &key, parent, false)?;
             table.foreign_keys.own.push(key);
             let parent = other.map_or(&mut *table, |(_, parent)| parent);
             parent.foreign_keys.referred_by.push(referral);

@@ -193,6 +193,7 @@ impl Step<'_> {
             partition: None,
             repartition_target: None,
             ends_with_transaction: false,
+            expression_collation: None,
             triggers: Vec::new(),
             foreign_keys: Default::default(),
             checks: Default::default(),

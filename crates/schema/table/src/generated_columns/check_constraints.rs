@@ -45,8 +45,7 @@ impl CheckConstraintValidator {
             if check.enforced && wanted(check.state) {
                 let name = &check.name.original;
                 let reader = ReferencingObject::of(check.state);
-                let made =
-                    TableExpr::read_by(reader, &table.columns, &check.condition, ExprOwner::Check(name))?;
+                let made = TableExpr::read_by(reader, table, &check.condition, ExprOwner::Check(name))?;
                 checks.push((name.clone(), made));
             }
         }

@@ -214,7 +214,7 @@ impl RowExtender {
         for (at, index) in indexes().filter(|(_, index)| !index.condition.is_empty()) {
             let owner = ExprOwner::Index(&index.name.original);
             let reader = ReferencingObject::of(index.state);
-            let made = TableExpr::read_by(reader, &table.columns, &index.condition, owner)?;
+            let made = TableExpr::read_by(reader, table, &index.condition, owner)?;
             conditions.push((at, made));
         }
         let parts = table.columns.iter().filter(is_part).collect();

@@ -2,7 +2,7 @@
 //!
 //! They may use the row's columns and deterministic functions that do not depend on the session.
 
-use ilmenite_catalog::{ColumnInfo, SchemaState};
+use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, BuildOptions, ColumnName, Expr, ExprBuilder, Op, Scope};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
@@ -172,8 +172,8 @@ impl ExprOwner<'_> {
 impl TableExpr {
     /// Compiles an expression from the SQL text stored in the catalog. The result does not depend on any
     /// session settings.
-    pub fn new(columns: &[ColumnInfo], text: &str, owner: ExprOwner<'_>) -> Result<Self> {
-        TableExpr::read_by(ReferencingObject::PUBLIC, columns, text, owner)
+    pub fn new(table: &TableInfo, text: &str, owner: ExprOwner<'_>) -> Result<Self> {
+        TableExpr::read_by(ReferencingObject::PUBLIC, table, text, owner)
     }
 
     /// Compiles the stored expression of a generated column, CHECK constraint or index in any schema state.
@@ -181,17 +181,22 @@ impl TableExpr {
     /// that is being added or dropped reads the version that is added or dropped with it.
     pub(crate) fn read_by(
         reader: ReferencingObject,
-        columns: &[ColumnInfo],
+        table: &TableInfo,
         text: &str,
         owner: ExprOwner<'_>,
     ) -> Result<Self> {
         let tree = ilmenite_parser::parse_expression(text)?;
         let mut scope = TableColumnScope {
-            columns,
+            columns: &table.columns,
             owner,
             reader,
         };
-        let options = BuildOptions::default();
+        let collation = table.literal_collation();
+        let options = BuildOptions {
+            collation,
+            utf8mb4_collation: collation,
+            ..BuildOptions::default()
+        };
         let mut build = |tree: &Ast| ExprBuilder::new(&mut scope, &options).build(tree);
         let (expr, array) = match &tree {
             Ast::Cast {
@@ -215,8 +220,8 @@ impl TableExpr {
     }
 
     /// Compiles a new expression and validates that it may be stored in a table definition.
-    pub fn define(columns: &[ColumnInfo], text: &str, owner: ExprOwner<'_>) -> Result<Self> {
-        let made = TableExpr::new(columns, text, owner)?;
+    pub fn define(table: &TableInfo, text: &str, owner: ExprOwner<'_>) -> Result<Self> {
+        let made = TableExpr::new(table, text, owner)?;
         if made.array.is_some() && !matches!(owner, ExprOwner::Index(_)) {
             return Err(Error::array_outside_index());
         }
@@ -227,7 +232,12 @@ impl TableExpr {
         if let Some(function) = made.expr.depends_on_session(allowed) {
             return Err(owner.refuse(function));
         }
-        let is_automatic = |at: &usize| columns[*at].field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+        let is_automatic = |at: &usize| {
+            table.columns[*at]
+                .field_type
+                .flags
+                .has(FieldFlags::AUTO_INCREMENT)
+        };
         if made.reads.iter().any(is_automatic) {
             return Err(match owner {
                 ExprOwner::Column(name) | ExprOwner::Index(name) => {

@@ -120,7 +120,7 @@ pub fn may_be_listed(ty: &FieldType) -> bool {
 fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> {
     let tree = ilmenite_parser::parse_expression(&partition.expression)?;
     check_calls(&tree)?;
-    let made = TableExpr::new(&table.columns, &partition.expression, ExprOwner::Partitions)?;
+    let made = TableExpr::new(table, &partition.expression, ExprOwner::Partitions)?;
     if made.reads.is_empty() || made.expr.depends_on_session(&["UNIX_TIMESTAMP"]).is_some() {
         return Err(SqlError::partition_function_varies().into());
     }

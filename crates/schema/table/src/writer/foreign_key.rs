@@ -16,6 +16,7 @@ use ilmenite_catalog::{ColumnId, ForeignKeyTarget, KeyPath, TableId, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, entry_to_int_record_key, entry_to_record_key, index_prefix};
 use ilmenite_codec::{Handle, HandleRef, IndexColumn, IndexEncoder, IndexLayout};
 use ilmenite_store::{GapWait, KeyRange, LockKind, RangeLockRequest, ScanOptions, Timestamp, Transaction};
+use ilmenite_types::FieldType;
 
 use super::locking::{CurrentKeyValues, unless_busy};
 use super::{RowChangeWriter, TableWriter};
@@ -59,7 +60,7 @@ impl ForeignKeyLink {
                 side: ForeignKeySide::Child,
                 foreign_key: key.id,
                 other,
-                layout: layout(table, &columns, other.table)?,
+                layout: layout(table, &columns, &key.parent_types, other.table)?,
             });
         }
         for referral in &keys.referred_by {
@@ -71,7 +72,7 @@ impl ForeignKeyLink {
                 },
                 foreign_key: referral.foreign_key,
                 other: referral.child,
-                layout: layout(table, &referral.columns, table.id)?,
+                layout: layout(table, &referral.columns, &referral.child_types, table.id)?,
             });
         }
         Ok(ties)
@@ -155,8 +156,15 @@ impl ForeignKeyLink {
     }
 }
 
-fn layout(table: &TableInfo, columns: &[ColumnId], parent: TableId) -> Result<IndexLayout> {
-    let column = |id: &ColumnId| {
+/// Returns the layout that encodes `columns` for lookups in the other table. `other_types` are the types of
+/// that table's columns, or empty if they have the same keys.
+fn layout(
+    table: &TableInfo,
+    columns: &[ColumnId],
+    other_types: &[FieldType],
+    parent: TableId,
+) -> Result<IndexLayout> {
+    let column = |(at, id): (usize, &ColumnId)| {
         let missing = || {
             Error::Damaged(format!(
                 "a foreign key of table {} uses column id {id}, which does not exist",
@@ -166,7 +174,10 @@ fn layout(table: &TableInfo, columns: &[ColumnId], parent: TableId) -> Result<In
         let column = table.column_by_id(*id).ok_or_else(missing)?;
         Ok(IndexColumn {
             id: column.id,
-            field_type: column.field_type.clone(),
+            field_type: FieldType {
+                collation: other_types.get(at).unwrap_or(&column.field_type).collation,
+                ..column.field_type.clone()
+            },
             prefix_len: None,
             missing: missing_value(column)?,
             descending: false,
@@ -176,7 +187,7 @@ fn layout(table: &TableInfo, columns: &[ColumnId], parent: TableId) -> Result<In
         table_id: parent,
         index_id: VALUES,
         unique: true,
-        columns: columns.iter().map(column).collect::<Result<_>>()?,
+        columns: columns.iter().enumerate().map(column).collect::<Result<_>>()?,
         handle: handle_layout(table)?,
         version: 0,
         partition: Default::default(),

@@ -17,7 +17,7 @@ use super::create::auto_id_cache;
 use super::field_type::{collation_said, max_varchar};
 use super::foreign_key::foreign_key;
 use super::generated_key::check_keeps_key;
-use super::index::{check_primary_parts, column_key, index_spec};
+use super::index::{check_primary_parts, column_key};
 use super::partition::{check_partitions_named, partition_change};
 use super::{TranslateContext, check_engine, check_online};
 
@@ -229,9 +229,7 @@ impl AlterTableTranslator<'_> {
                 column: Name::new(column),
                 invisible: *invisible,
             },
-            AlterAction::AddIndex(index) => {
-                Action::AddIndex(index_spec(index, self.ctx.connection_collation)?)
-            }
+            AlterAction::AddIndex(index) => Action::AddIndex(self.ctx.added_index(&self.target, index)?),
             AlterAction::DropIndex { name, if_exists } => drop_index(name, *if_exists),
             AlterAction::DropPrimaryKey => Action::DropPrimaryKey,
             AlterAction::AddCheck(check) => Action::AddCheck(check_info(check)),
@@ -287,8 +285,8 @@ impl AlterTableTranslator<'_> {
     ) -> Result<()> {
         let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let ctx = self.ctx;
-        let columns = ctx.table(&self.target).map_or(&[][..], |table| &table.columns);
-        info.origin_default = ilmenite_table::default_value_at(&info, columns, ctx.now, ctx.time_zone)?;
+        let table = ctx.table(&self.target).cloned().unwrap_or_default();
+        info.origin_default = ilmenite_table::default_value_at(&info, &table, ctx.now, ctx.time_zone)?;
         self.actions.push(Action::AddColumn {
             column: Box::new(info),
             position: position(place),

@@ -56,7 +56,11 @@ pub(super) fn create_table(
     let of_columns = indexes.len();
     for index in &create.indexes {
         clustered = clustered.or(index.clustered);
-        indexes.push(index_spec(index, ctx.connection_collation)?);
+        indexes.push(index_spec(
+            index,
+            ctx.connection_collation,
+            ctx.utf8mb4_collation,
+        )?);
     }
     if ctx.generate_primary_key && !indexes.iter().any(|index| index.primary) {
         add_generated_key(create, &mut columns, &mut indexes, &column_ctx)?;
@@ -93,6 +97,7 @@ pub(super) fn create_table(
         },
         partition,
         ends_with_transaction: create.global,
+        expression_collation: Some(ctx.utf8mb4_collation.name().into()),
         triggers: Vec::new(),
         ..TableInfo::default()
     };

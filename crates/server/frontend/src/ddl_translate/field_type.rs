@@ -167,6 +167,7 @@ fn float(column: &str, data_type: &DataType, ft: &mut FieldType) -> Result<()> {
         precision_and_scale(column, data_type, 255, 30)?;
         ft.flen = data_type.length.map_or(-1, |n| n as i32);
         ft.decimal = scale as i32;
+        ft.flags.set(FieldFlags::ROUNDS_FRACTION, ft.is_rounded_float());
         return Ok(());
     }
     if data_type.length.is_some_and(|p| p > 53) {

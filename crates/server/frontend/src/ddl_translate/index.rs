@@ -54,7 +54,7 @@ pub(super) fn check_primary_parts<'d>(
 
 /// Adds an explicit COLLATE to an index expression of the form `CAST(… AS CHAR)`. The cast takes the
 /// connection's collation, and the index must record it to match the same expression in queries.
-fn with_collation(text: &str, collation: Collation) -> Result<String> {
+fn with_collation(text: &str, collation: Collation, implied: Collation) -> Result<String> {
     let is_cast = match parse_expression(text)? {
         // In the normalized expression text, `CAST(… AS CHAR)` always names a character set, so only that
         // form needs to be matched.
@@ -65,14 +65,15 @@ fn with_collation(text: &str, collation: Collation) -> Result<String> {
         } => charset.to_string() == collation.charset().name,
         _ => false,
     };
-    Ok(match is_cast && collation != Collation::UTF8MB4_BIN {
+    Ok(match is_cast && collation != implied {
         true => format!("({text} collate {})", collation.name()),
         false => text.to_owned(),
     })
 }
 
-/// Translates an index definition. `collation` is the connection's collation.
-pub(super) fn index_spec(def: &IndexDef, collation: Collation) -> Result<IndexSpec> {
+/// Translates an index definition. `collation` is the connection's collation, and `implied` is the one that
+/// the table gives to a cast.
+pub(super) fn index_spec(def: &IndexDef, collation: Collation, implied: Collation) -> Result<IndexSpec> {
     let mut columns: Vec<IndexPart> = Vec::with_capacity(def.parts.len());
     for part in &def.parts {
         match part {
@@ -101,7 +102,7 @@ pub(super) fn index_spec(def: &IndexDef, collation: Collation) -> Result<IndexSp
                 column: Name::new(""),
                 column_id: None,
                 length: None,
-                expression: Some(with_collation(text, collation)?),
+                expression: Some(with_collation(text, collation, implied)?),
                 descending: *descending,
             }),
         }

@@ -311,7 +311,11 @@ impl PartitionValueTranslator<'_> {
                 ));
             }
             None => {
-                let made = TableExpr::new(columns, expression, ExprOwner::Partitions)?;
+                let table = TableInfo {
+                    columns: columns.to_vec(),
+                    ..TableInfo::default()
+                };
+                let made = TableExpr::new(&table, expression, ExprOwner::Partitions)?;
                 made.expr.field_type().clone()
             }
             Some([ty]) if ty.is_integer() || matches!(ty.tp, TypeCode::Date | TypeCode::DateTime) => {
@@ -331,7 +335,7 @@ impl PartitionValueTranslator<'_> {
     }
 
     fn evaluate(&self, text: &str) -> Result<(Datum, FieldType)> {
-        let expr = TableExpr::new(&[], text, ExprOwner::Partitions)?.expr;
+        let expr = TableExpr::new(&TableInfo::default(), text, ExprOwner::Partitions)?.expr;
         let eval = EvalContext::new(StatementFacts {
             now_micros: self.ctx.now.as_microsecond(),
             time_zone: self.ctx.time_zone.clone(),

@@ -210,7 +210,11 @@ fn in_context<T>(
         server_collation: Collation::by_name(&server_collation)
             .ok_or_else(|| Error::unknown_collation(&server_collation))?,
         utf8mb4_collation: ctx.vars.utf8mb4_collation,
-        connection_collation: ctx.vars.collation_connection,
+        // On the source, a cast in an index had its character set's default collation.
+        connection_collation: match ctx.is_replicating {
+            true => ctx.vars.utf8mb4_collation,
+            false => ctx.vars.collation_connection,
+        },
         dates: date_flags(ctx.vars.sql_mode),
         now: ctx.now(),
         time_zone: &ctx.vars.time_zone,

@@ -179,9 +179,10 @@ fn load(ctx: &SessionContext, database: &str, definition: Definition<'_>) -> Res
     let collation = |name: &str| Collation::by_name(name).ok_or_else(|| Error::unknown_collation(name));
     let client = &context.client_charset;
     let client = Charset::by_name(client).ok_or_else(|| Error::unknown_charset(client))?;
+    let utf8mb4 = context.utf8mb4_collation.as_deref().map(collation).transpose()?;
     let defaults = CollationDefaults {
         inherited: collation(&context.database_collation)?,
-        utf8mb4: ctx.vars.utf8mb4_collation,
+        utf8mb4: utf8mb4.unwrap_or(ctx.vars.utf8mb4_collation),
     };
     let mut layout = layout_of(&program, definition, defaults)?;
     let (mut new_columns, mut old_columns) = (Vec::new(), Vec::new());
@@ -202,7 +203,12 @@ fn load(ctx: &SessionContext, database: &str, definition: Definition<'_>) -> Res
         layout: Arc::new(layout),
         new_columns,
         old_columns,
-        settings: ProgramSettings::new(sql_mode, client, collation(&context.connection_collation)?),
+        settings: ProgramSettings::new(
+            sql_mode,
+            client,
+            collation(&context.connection_collation)?,
+            utf8mb4,
+        ),
         definer,
         table: definition.table().cloned(),
         accounts_generation,

@@ -229,9 +229,9 @@ async fn chinese_collations_are_replaced_and_the_system_zone_keeps_its_changes()
     let ctx = &mut ctx;
     source.info.time_zone = "SYSTEM[3600,1585443600:7200,1603587600:3600]".into();
     source
-        .log(&["CREATE TABLE t (at DATETIME, s CHAR(1) CHARACTER SET gbk COLLATE gbk_chinese_ci)"])
+        .log(&["CREATE TABLE t (at DATETIME, s CHAR(1) COLLATE gb18030_chinese_ci)"])
         .await;
-    assert_eq!(rows(ctx, SKIPPED).await, ["CLAUSE|t|COLLATE gbk_chinese_ci"]);
+    assert_eq!(rows(ctx, SKIPPED).await, ["CLAUSE|t|COLLATE gb18030_chinese_ci"]);
     ok(
         ctx,
         "INSERT INTO t (at) VALUES ('2020-01-01 12:00'), ('2020-07-01 12:00')",

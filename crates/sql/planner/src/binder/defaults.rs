@@ -52,14 +52,14 @@ fn column_default(env: &PlanEnv<'_>, row: &mut RowScope<'_>, column: &ColumnInfo
     if column.default_is_expr {
         // The expression may have any type. Its result is converted to the column's type when a row uses the
         // default.
-        return Ok(Some(expression(env, row, text)?.into_assignment(ty)));
+        return Ok(Some(table_expression(env, row, text)?.into_assignment(ty)));
     }
     let value = match ty.tp {
         // The catalog stores a BIT default as the bytes of the number.
         TypeCode::Bit => Datum::parse_default(text, ty, DateFlags::ZEROS)?,
         // The catalog stores a TIMESTAMP default in UTC.
         TypeCode::Timestamp if !text.starts_with("0000-") => {
-            return expression(env, &mut NoColumns, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
+            return expression(env, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
         }
         // As in MySQL, the SQL mode of the current session does not apply to a stored date.
         TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => {
@@ -83,13 +83,22 @@ fn text_type() -> FieldType {
 /// Returns a `NOW()` expression with the fractional-second precision of type `ty`.
 pub(crate) fn now(env: &PlanEnv<'_>, ty: &FieldType) -> Result<Expr> {
     let fsp = ty.decimal.clamp(0, 6);
-    expression(env, &mut NoColumns, &format!("now({fsp})"))
+    expression(env, &format!("now({fsp})"))
 }
 
-/// Parses and binds an expression that the planner generated or that is stored in the catalog.
-fn expression(env: &PlanEnv<'_>, scope: &mut dyn Scope, text: &str) -> Result<Expr> {
+/// Parses and binds an expression that the planner generated.
+fn expression(env: &PlanEnv<'_>, text: &str) -> Result<Expr> {
     let ast = ilmenite_parser::parse_expression(text)?;
-    ExprBuilder::new(scope, &env.options).build(&ast)
+    ExprBuilder::new(&mut NoColumns, &env.options).build(&ast)
+}
+
+/// Parses and binds an expression of the table's definition.
+fn table_expression(env: &PlanEnv<'_>, row: &mut RowScope<'_>, text: &str) -> Result<Expr> {
+    let mut options = env.options.clone();
+    if let Some(collation) = row.table.recorded_collation() {
+        (options.collation, options.utf8mb4_collation) = (collation, collation);
+    }
+    ExprBuilder::new(row, &options).build(&ilmenite_parser::parse_expression(text)?)
 }
 
 /// The expressions that complete a new row, as `InsertPlan::defaults` and `InsertPlan::late_defaults`.
@@ -121,8 +130,9 @@ pub(crate) fn row_defaults(
         // default that reads them.
         let is_input = column.is_generated() && needed.contains(&at);
         if is_input {
-            *default =
-                Some(expression(env, row, &column.generated.expression)?.into_assignment(&column.field_type));
+            *default = Some(
+                table_expression(env, row, &column.generated.expression)?.into_assignment(&column.field_type),
+            );
         }
         let Some(default) = default else { continue };
         let known = needed.len();

@@ -9,7 +9,7 @@ use sqlparser::ast::{
 };
 use std::ops::ControlFlow;
 
-use ilmenite_catalog::{ViewAlgorithm, ViewCheck};
+use ilmenite_catalog::{TableInfo, ViewAlgorithm, ViewCheck};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
 use ilmenite_parser::{AstVisitor, Walk};
@@ -125,11 +125,7 @@ impl Binder<'_> {
     /// Returns the expression options for the view being bound, whose string literals use the collation that
     /// was in effect when the view was created. Returns `None` if the session's options apply.
     pub(crate) fn options_of_view(&self) -> Option<BuildOptions> {
-        let collation = Collation::by_name(&self.views.last()?.info.collate)?;
-        (collation != self.env.options.collation).then(|| BuildOptions {
-            collation,
-            ..self.env.options.clone()
-        })
+        Some(view_options(&self.views.last()?.info, self.env.options.clone()))
     }
 
     /// While a view is being bound, removes from `visible` the columns that were added to the table after the
@@ -335,6 +331,15 @@ impl QueryBlock {
             self.joined_by(right, conditions);
             conditions.extend(on.iter().cloned());
         }
+    }
+}
+
+/// Returns the session's options with the collations that were in effect when the view was created.
+pub fn view_options(view: &TableInfo, session: BuildOptions) -> BuildOptions {
+    BuildOptions {
+        collation: Collation::by_name(&view.collate).unwrap_or(session.collation),
+        utf8mb4_collation: view.recorded_collation().unwrap_or(session.utf8mb4_collation),
+        ..session
     }
 }
 

@@ -32,7 +32,7 @@ impl Binder<'_> {
                     block.arrays.push(IndexedArray {
                         source: at,
                         column: column.offset,
-                        document: TableExpr::new(&info.columns, &column.generated.expression, owner)?.expr,
+                        document: TableExpr::new(info, &column.generated.expression, owner)?.expr,
                     });
                 }
             }

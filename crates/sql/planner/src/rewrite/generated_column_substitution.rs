@@ -60,7 +60,7 @@ impl Binder<'_> {
             let info = table.info.clone();
             for column in info.columns.iter().filter(|column| is_indexed(&info, column)) {
                 let owner = ExprOwner::Column(&column.name.original);
-                let made = TableExpr::new(&info.columns, &column.generated.expression, owner)?;
+                let made = TableExpr::new(&info, &column.generated.expression, owner)?;
                 // In the NULL-extended rows of an outer join, the generated column is NULL. Substitution is
                 // valid there only if the expression is also NULL for NULL inputs.
                 let may_lack = block.optional >> source & 1 == 1;
@@ -100,7 +100,7 @@ impl QueryBlock {
             return false;
         };
         let owner = ExprOwner::Index(&index.name.original);
-        let Ok(made) = TableExpr::new(&table.info.columns, &index.condition, owner) else {
+        let Ok(made) = TableExpr::new(&table.info, &index.condition, owner) else {
             return false;
         };
         let mut needed = Vec::new();

@@ -48,6 +48,7 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         partition: None,
         repartition_target: None,
         ends_with_transaction: false,
+        expression_collation: None,
         triggers: Vec::new(),
         options: Vec::new(),
         unknown: Default::default(),

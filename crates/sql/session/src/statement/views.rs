@@ -10,7 +10,7 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{LexMode, Statement as Parsed, Statements};
 use ilmenite_plan::{PlannedStatement, ResolvedTable, ResolvedView};
-use ilmenite_planner::{PlanEnv, PlanMode, is_updatable, same_name};
+use ilmenite_planner::{PlanEnv, PlanMode, is_updatable, same_name, view_options};
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldFlags;
 use sqlparser::ast::{Query, Statement, TableFactor, TableWithJoins};
@@ -93,7 +93,7 @@ impl SessionContext {
         let Some(view) = &table.view else {
             return Ok(BTreeSet::new());
         };
-        let (planned, _) = describe(self, ViewSource { database, view })?;
+        let (planned, _) = describe(self, table, ViewSource { database, view })?;
         Ok(planned.variables.functions.iter().map(|call| call.id).collect())
     }
 
@@ -111,7 +111,7 @@ fn described_view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Re
         return Err(Error::bug(format!("{name} is not a view")));
     };
     let source = ViewSource { database, view };
-    let (planned, tables) = describe(ctx, source).map_err(|error| match error.code {
+    let (planned, tables) = describe(ctx, table, source).map_err(|error| match error.code {
         code::query_interrupted => error,
         _ => Error::view_invalid(&name),
     })?;
@@ -126,7 +126,11 @@ fn described_view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Re
 }
 
 /// Plans the view's query against the current schema, with all privileges.
-fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(PlannedStatement, StatementTables)> {
+fn describe(
+    ctx: &SessionContext,
+    table: &TableInfo,
+    source: ViewSource<'_>,
+) -> Result<(PlannedStatement, StatementTables)> {
     let schema = ctx.engine.catalog.view();
     let tables = StatementTables::unpinned(ctx, &schema, source)?;
     let rights = UserPrivileges::internal();
@@ -142,7 +146,8 @@ fn describe(ctx: &SessionContext, source: ViewSource<'_>) -> Result<(PlannedStat
         ..PlanMode::default()
     };
     let eval = eval_context(ctx, false, &[]);
-    let env = PlanEnv::new(&view, build_options(ctx), eval, Timestamp::MAX, mode);
+    let options = view_options(table, build_options(ctx));
+    let env = PlanEnv::new(&view, options, eval, Timestamp::MAX, mode);
     let statements = statements(ctx, source.view)?;
     let planned = ilmenite_planner::plan(env, query_of(&statements)?)?;
     Ok((planned, tables))

@@ -14,14 +14,21 @@ use super::{SessionVars, position};
 #[derive(Debug, Clone)]
 pub struct ProgramSettings {
     /// The index in `VARIABLES` and the text of each variable.
-    texts: [(Option<usize>, Arc<str>); 4],
+    texts: [(Option<usize>, Arc<str>); 5],
     sql_mode: SqlMode,
     client_charset: &'static Charset,
     collation_connection: Collation,
+    /// The value of `default_collation_for_utf8mb4`, or `None` to keep the session's.
+    utf8mb4_collation: Option<Collation>,
 }
 
 impl ProgramSettings {
-    pub fn new(sql_mode: SqlMode, client_charset: &'static Charset, collation_connection: Collation) -> Self {
+    pub fn new(
+        sql_mode: SqlMode,
+        client_charset: &'static Charset,
+        collation_connection: Collation,
+        utf8mb4_collation: Option<Collation>,
+    ) -> Self {
         let text = |name: &str, value: &str| (position(name), Arc::from(value));
         ProgramSettings {
             texts: [
@@ -29,7 +36,11 @@ impl ProgramSettings {
                 text("character_set_client", client_charset.name),
                 text("character_set_connection", collation_connection.charset().name),
                 text("collation_connection", collation_connection.name()),
+                utf8mb4_collation
+                    .map(|collation| text("default_collation_for_utf8mb4", collation.name()))
+                    .unwrap_or_default(),
             ],
+            utf8mb4_collation,
             sql_mode,
             client_charset,
             collation_connection,
@@ -47,6 +58,9 @@ impl SessionVars {
             }
         }
         let typed = &mut self.typed;
+        if let Some(collation) = &mut settings.utf8mb4_collation {
+            swap(&mut typed.utf8mb4_collation, collation);
+        }
         swap(&mut typed.sql_mode, &mut settings.sql_mode);
         swap(&mut typed.client_charset, &mut settings.client_charset);
         swap(
