@@ -113,9 +113,10 @@ pub(crate) async fn open_engine(
     config.given.clone_from(&args.given);
     config.own_files.extend(args.tls_key.clone());
     config.own_files.extend(args.metrics_token_file.clone());
-    config
-        .own_files
-        .extend((!url.contains("://")).then(|| url.into()));
+    if !url.contains("://") {
+        config.own_files.push(url.into());
+        config.durable_dir = url.into();
+    }
     config.service_scope = args.service_scope.clone().unwrap_or_default();
     if is_replicated {
         config.lease = REPLICATED_LEASE;

@@ -96,6 +96,14 @@ impl FollowedState {
         self.tables.load().is_some()
     }
 
+    /// Returns whether the table or view with this name is followed.
+    pub fn has_table(&self, database: &str, table: &str) -> bool {
+        let tables = self.tables.load();
+        tables
+            .as_deref()
+            .is_some_and(|tables| tables.has_table(database, table))
+    }
+
     /// Fails with error 1290 if the table is followed. Temporary tables never are.
     pub(crate) fn check_not_followed(&self, table: &TableInfo) -> Result<()> {
         let tables = self.tables.load();

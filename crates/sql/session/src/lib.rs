@@ -30,6 +30,7 @@
 //! - [`programs`] connects running statements to the interpreter of triggers and stored functions.
 //! - `followed` tracks the tables that follow a replication source and are therefore read-only.
 //! - `semi_sync` holds the acknowledgements of semisynchronous replicas.
+//! - [`secrets`] encrypts the stored passwords of replication sources.
 //! - `import_services` shares sequences and named locks with the expressions of import jobs.
 //! - `memory_watchdog` stops the largest consumer when the process is close to its memory limit.
 
@@ -60,6 +61,7 @@ mod roles;
 mod row_locks;
 pub mod rowset;
 pub mod scratch;
+pub mod secrets;
 mod security_context;
 mod semi_sync;
 mod sequences;

@@ -18,6 +18,7 @@ use crate::context::SessionContext;
 use crate::dump::DumpClient;
 use crate::node_services::NodeServices;
 use crate::registry::Process;
+use crate::secrets::KeyRequest;
 
 /// The maximum total size of SQL text in one node's response.
 const STATEMENTS_BYTES: usize = 2 << 20;
@@ -53,6 +54,8 @@ pub enum NodeRequest {
     NodeSettings,
     /// Ends the binary log dumps of a replica that has connected again.
     SupersedeDumps(DumpClient),
+    /// Requests the key of a stored secret.
+    SecretKey(KeyRequest),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -116,6 +119,7 @@ impl NodeServices {
             }
             NodeRequest::SettingsVersion => serde_json::to_string(&self.settings_version()),
             NodeRequest::NodeSettings => serde_json::to_string(&self.node_settings()),
+            NodeRequest::SecretKey(request) => serde_json::to_string(&request.answer(&self.keys)),
             NodeRequest::SupersedeDumps(client) => {
                 self.supersede_dumps(&client);
                 serde_json::to_string(&())
@@ -172,7 +176,11 @@ impl NodeServices {
         processes
     }
 
-    async fn ask(&self, nodes: &[NodeInfo], question: &NodeRequest) -> Result<BTreeMap<String, String>> {
+    pub(crate) async fn ask(
+        &self,
+        nodes: &[NodeInfo],
+        question: &NodeRequest,
+    ) -> Result<BTreeMap<String, String>> {
         let if_overdue = match question {
             NodeRequest::Kill(_) | NodeRequest::SettingsVersion => ANSWER,
             _ => ANSWER_OVERDUE,

@@ -79,6 +79,8 @@ pub struct NodeServicesConfig {
     pub role: NodeRole,
     /// The directory for spill files, and for sort files when no object storage is configured.
     pub data_dir: PathBuf,
+    /// The directory that gets a subdirectory for the keys of stored secrets. It should survive a reboot.
+    pub durable_dir: PathBuf,
     /// The maximum total size of the spill files of all running statements.
     pub spill_quota_bytes: Option<u64>,
     /// Paths that statements may not access in addition to `data_dir`, such as the store's directory and the
@@ -103,6 +105,7 @@ impl NodeServicesConfig {
         NodeServicesConfig {
             store,
             role: NodeRole::Sql,
+            durable_dir: data_dir.clone(),
             data_dir,
             spill_quota_bytes: None,
             own_files: Vec::new(),
@@ -139,6 +142,7 @@ pub struct NodeServices {
     given: Vec<NodeSetting>,
     secret: String,
     shuffle_secret: String,
+    pub(crate) keys: crate::secrets::KeyFiles,
     pub globals: Arc<Globals>,
     pub virtual_tables: &'static dyn VirtualTables,
     pub parses: ParseCache,
@@ -216,9 +220,9 @@ impl NodeServices {
             let mut node = NodeConfig::new(catalog, scratch, memory);
             node.more_kinds.push(Arc::new(analyze));
             let (node, importer, shared) = start_node(node, &globals).await?;
-            let secret = cluster_secret(&node.store).await?;
-            let shuffle_secret = shuffle_secret(&node.store).await?;
             let engine = Arc::new(NodeServices {
+                secret: cluster_secret(&node.store).await?,
+                shuffle_secret: shuffle_secret(&node.store).await?,
                 store: node.store.clone(),
                 catalog: node.catalog.clone(),
                 ddl: node.ddl.clone(),
@@ -229,8 +233,7 @@ impl NodeServices {
                 analyses: DistributedAnalyzer::new(node.catalog.clone(), node.tasks.clone()),
                 importer,
                 node,
-                secret,
-                shuffle_secret,
+                keys: crate::secrets::KeyFiles::new(&config.durable_dir),
                 globals,
                 virtual_tables,
                 parses: ParseCache::default(),
