@@ -113,3 +113,37 @@ groups:
         annotations:
           summary: "No backup can be rolled forward to the end of the archived binary log"
           description: "SHOW BACKUP LOGS STATUS shows the gap. Take a backup to the archive's destination."
+
+      # A migration pauses the replica during its copy, and has an alert of its own.
+      - alert: IlmeniteReplicaStopped
+        expr: ilmenite_replica_failed > 0 or (ilmenite_replica_lag_seconds < 0 unless ilmenite_migration_replicating > 0)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The replica on {{ $labels.instance }} is stopped or disconnected"
+          description: "SHOW REPLICA STATUS shows the error. If the source is no longer needed, run RESET REPLICA ALL."
+
+      - alert: IlmeniteMigrationStopped
+        expr: ilmenite_migration_stopped > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A migration or its replication has stopped"
+          description: "ilmenite migrate status shows the error. After a cut-over, the old server lacks the latest writes until its replication runs again."
+
+      # Set this threshold to the lag that you can tolerate, in seconds.
+      - alert: IlmeniteReplicationLag
+        expr: ilmenite_replica_lag_seconds > 60 or ilmenite_migration_lag_seconds > 60 or ilmenite_binlog_lag_seconds > 60
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Replication to or from {{ $labels.instance }} is more than a minute behind"
+          description: "Check the Replication and Migrations pages of the console, and the DDL owner's log."
+
+      - alert: IlmeniteSemiSyncDegraded
+        expr: ilmenite_binlog_semi_sync_degraded > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Commits on {{ $labels.instance }} no longer wait for a semisynchronous replica"
+          description: "The loss of this server could lose acknowledged commits. Check that the replica is connected and has caught up."

@@ -239,7 +239,7 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
     }
     let mut watcher = JobWatcher::connect(args.server).await?;
     let id = watcher.submit(&sql).await?;
-    let (mut printed, mut shows_findings) = (HashSet::new(), args.follow || args.check);
+    let (mut printed, mut shows_findings) = (HashSet::new(), args.follow || args.check || args.accounts);
     let mut obstacles = 0;
     let job = loop {
         let job = watcher.poll(id).await?;

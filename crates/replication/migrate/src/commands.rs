@@ -22,7 +22,7 @@ use ilmenite_types::Datum;
 
 use crate::context::SessionFactory;
 use crate::job::{MigrationJob, MigrationRequest, Phase, Recopy, Submitter, Switch, SwitchStep, refused};
-use crate::records::{self, job_key, object_key, url_key};
+use crate::records::{self, job_key, object_key};
 use crate::source_server::SourceServer;
 use crate::{relay, status};
 use switch::switch;
@@ -133,8 +133,9 @@ async fn write(
                 return Ok(job.id);
             }
             txn.put(job_key(job.id), encode(&job)?, Check::Unchanged)?;
+            let _sealed;
             if let Some(url) = url {
-                txn.put(url_key(job.id), url.to_owned(), Check::None)?;
+                _sealed = records::put_url(services, &mut txn, job.id, url)?;
                 forget_old_jobs(services, &jobs, &mut txn).await?;
             }
             Catalog::touch_settings(&mut txn)?;
@@ -282,9 +283,9 @@ async fn create_or_resume(
     if let Some(job) = visible_jobs(ctx).await?.into_iter().find(is_same)
         && (job.is_stopped
             || job.phase == Phase::Following
-            || !records::url(&ctx.engine.store, job.id)
+            || !records::url(&ctx.engine, job.id)
                 .await
-                .is_ok_and(|stored| stored == url))
+                .is_ok_and(|stored| stored.as_deref() == Some(url)))
     {
         new_url::adopt(&ctx.engine, &job, source).await?;
         readdressed = Some(job.id);

@@ -72,11 +72,11 @@ impl JobContext {
         services: &Arc<NodeServices>,
         sessions: &Arc<dyn SessionFactory>,
         job: &MigrationJob,
-        url: &str,
+        url: Option<&str>,
     ) -> Result<JobContext> {
         Ok(JobContext {
             services: services.clone(),
-            source: SourceServer::new(url, job.relay, job.flavor, job.version)?,
+            source: SourceServer::of_job(job, url)?,
             request: job.request.clone(),
             channel: Channel::new(services),
             submitter: job.submitter.clone(),

@@ -1,14 +1,23 @@
 //! The keys of migration jobs in the store, and reads of their rows.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
+use ilmenite_session::NodeServices;
+use ilmenite_session::secrets::{self, SealedSecret, SecretKind};
 use ilmenite_store::rows::{self, RowError, StoredMetadataRow};
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode};
 
 use crate::job::{MigrationJob, Phase, refused};
 use crate::object::{ACCOUNT, MigrationObject, VIEW};
+use crate::source_server::has_password;
 
 const JOBS: &str = "i/migration/job/";
+
+pub(crate) const URLS: SecretKind = SecretKind {
+    name: "migration",
+    stored: stored_urls,
+};
 
 pub(crate) fn job_key(id: u64) -> Bytes {
     format!("{JOBS}{id:020}").into()
@@ -78,10 +87,38 @@ pub(crate) fn no_such_job(id: u64) -> Error {
     ))
 }
 
-pub(crate) async fn url(store: &StoreRef, id: u64) -> Result<String> {
-    let url = store.newest(&url_key(id)).await?;
+/// Returns the source's URL, or `None` if its key is lost.
+pub(crate) async fn url(services: &NodeServices, id: u64) -> Result<Option<String>> {
+    let url = services.store.newest(&url_key(id)).await?;
     let url = url.ok_or_else(|| refused(format!("migration {id} has ended")))?;
-    Ok(String::from_utf8_lossy(&url).into_owned())
+    secrets::reveal(services, &String::from_utf8_lossy(&url)).await
+}
+
+/// Stores the source's URL, encrypted if it has a password. The result must be retained until `txn` has
+/// committed.
+pub(crate) fn put_url(
+    services: &NodeServices,
+    txn: &mut Transaction,
+    id: u64,
+    url: &str,
+) -> Result<Option<SealedSecret>> {
+    let sealed = has_password(url).then(|| URLS.seal(services, url)).transpose()?;
+    let text = sealed.as_ref().map_or(url, |sealed| &sealed.text);
+    txn.put(url_key(id), text.to_owned(), Check::None)?;
+    Ok(sealed)
+}
+
+fn stored_urls(store: &StoreRef) -> BoxFuture<'_, Result<Vec<String>>> {
+    Box::pin(async move {
+        let mut urls = Vec::new();
+        for row in jobs(store).await? {
+            if !row.value.phase.is_final() {
+                let url = store.newest(&url_key(row.value.id)).await?;
+                urls.extend(url.map(|url| String::from_utf8_lossy(&url).into_owned()));
+            }
+        }
+        Ok(urls)
+    })
 }
 
 pub(crate) async fn objects(store: &StoreRef, id: u64) -> Result<Vec<MigrationObject>> {

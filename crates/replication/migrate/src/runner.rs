@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::context::{JobContext, SessionFactory};
 use crate::job::{MigrationJob, Phase, RecopyStep, Severity, refused};
 use crate::run::Run;
-use crate::source_server::SOURCE_OUTAGE;
+use crate::source_server::{SOURCE_OUTAGE, URL_LOST};
 use crate::{check, copy, follow, one_time, recopy, records, switch, verification};
 
 /// An attempt that lasts this long has made progress, so its failure starts a new series of retries.
@@ -37,13 +37,18 @@ pub(crate) fn run(
         let mut attempts = STORE_OUTAGE.begin();
         loop {
             let driven = async {
-                let url = records::url(&services.store, job.id).await?;
+                let url = records::url(&services, job.id).await?;
                 let run = Run {
-                    context: JobContext::new(&services, &sessions, &job, &url)?,
+                    context: JobContext::new(&services, &sessions, &job, url.as_deref())?,
                     id: job.id,
                     generation: job.generation,
                     term: term.clone(),
                 };
+                if url.is_none() && !job.is_cancelling && !job.request.check_only {
+                    return run
+                        .update(|job| (job.is_stopped, job.error) = (true, Some(URL_LOST.into())))
+                        .await;
+                }
                 drive(&run).await
             };
             match driven.await {

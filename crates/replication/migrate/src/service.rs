@@ -13,17 +13,20 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::context::SessionFactory;
+use crate::status::metrics;
 use crate::{records, runner};
 
 /// Starts the migration service of a SQL node. Its runners stop when the node ceases to be the owner, which
 /// includes shutdown.
 pub fn start(services: &Arc<NodeServices>, sessions: Arc<dyn SessionFactory>) {
+    records::URLS.maintain_keys(services);
     let (catalog, stop) = (services.catalog.clone(), services.stopped());
     let mut service = Service {
         services: Arc::downgrade(services),
         sessions,
         settings: catalog.settings_changed(),
         runners: BTreeMap::new(),
+        publisher: None,
     };
     tokio::spawn(async move { catalog.while_owner("migration", &stop, &mut service).await });
 }
@@ -34,6 +37,8 @@ struct Service {
     settings: watch::Receiver<u64>,
     /// The runners, by job id and job generation.
     runners: BTreeMap<(u64, u64), AbortOnDropHandle<()>>,
+    /// The task that updates the metrics.
+    publisher: Option<AbortOnDropHandle<()>>,
 }
 
 impl OwnerService for Service {
@@ -43,6 +48,9 @@ impl OwnerService for Service {
             let Some(services) = self.services.upgrade() else {
                 return Ok(());
             };
+            self.publisher = Some(AbortOnDropHandle::new(tokio::spawn(metrics::publish(
+                services.clone(),
+            ))));
             let jobs = records::jobs(&services.store).await?;
             let mut wanted: BTreeMap<_, _> = jobs
                 .into_iter()
@@ -75,6 +83,10 @@ impl OwnerService for Service {
 
     fn step_down(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            if let Some(publisher) = self.publisher.take() {
+                cancel(publisher).await;
+                metrics::reset();
+            }
             while let Some((_, runner)) = self.runners.pop_first() {
                 cancel(runner).await;
             }

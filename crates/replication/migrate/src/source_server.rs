@@ -12,7 +12,7 @@ use mysql_async::prelude::{ColumnIndex, Queryable};
 use mysql_async::{Conn, Opts, OptsBuilder, Row};
 use serde::{Deserialize, Serialize};
 
-use crate::job::{interrupted, refused};
+use crate::job::{MigrationJob, interrupted, refused};
 
 /// The retries while the source is unreachable, for example because it restarts.
 pub(crate) const SOURCE_OUTAGE: RetryPolicy = RetryPolicy {
@@ -21,6 +21,12 @@ pub(crate) const SOURCE_OUTAGE: RetryPolicy = RetryPolicy {
     base_delay: Duration::from_millis(100),
     max_delay: Duration::from_secs(3),
 };
+pub(crate) const URL_LOST: &str = "no running node has the key of the source's password, as happens on a \
+    standby; give the URL again by repeating the ilmenite migrate command that started the migration";
+/// The host name that is expected in a certificate whose names do not matter. The client library ignores a
+/// wrong name only if the error's text contains `NotValidForName`, and rustls only quotes the expected name
+/// there. It reports that error after it has verified the certificate chain.
+const ANY_HOST: &str = "NotValidForName.invalid";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The idle time after which TCP starts to probe whether the source is still there.
 const KEEPALIVE: Duration = Duration::from_secs(30);
@@ -43,7 +49,8 @@ pub(crate) enum Flavor {
 
 #[derive(Clone)]
 pub(crate) struct SourceServer {
-    opts: Opts,
+    /// The connection options, or `None` if the stored URL cannot be decrypted.
+    opts: Option<Opts>,
     /// The source as `host:port`, or the path of its Unix socket.
     pub address: String,
     /// The path of the PEM file that verifies the source's certificate, or empty.
@@ -53,6 +60,24 @@ pub(crate) struct SourceServer {
 }
 
 impl SourceServer {
+    /// Returns the job's source. Without a `url`, connections fail, but the job can still be cancelled.
+    pub(crate) fn of_job(job: &MigrationJob, url: Option<&str>) -> Result<SourceServer> {
+        match url {
+            Some(url) => SourceServer::new(url, job.relay, job.flavor, job.version),
+            None => Ok(SourceServer {
+                opts: None,
+                address: job.source.clone(),
+                ca: String::new(),
+                flavor: job.flavor,
+                version: job.version,
+            }),
+        }
+    }
+
+    fn opts(&self) -> Result<&Opts> {
+        self.opts.as_ref().ok_or_else(|| refused(URL_LOST))
+    }
+
     pub(crate) fn new(
         url: &str,
         relay: Option<SocketAddr>,
@@ -76,8 +101,11 @@ impl SourceServer {
         if !ca.is_empty() && relay.is_some() {
             return Err(refused("a relayed connection does not support ssl_ca"));
         } else if !ca.is_empty() {
+            // The client library reads `verify_identity` only together with `require_ssl`.
+            let accepts_any_host = url.split(['?', '&']).any(|pair| pair == "verify_identity=false");
             let trusting = tls
                 .unwrap_or_default()
+                .with_danger_skip_domain_validation(accepts_any_host)
                 .with_root_certs(vec![PathBuf::from(&ca).into()]);
             tls = Some(trusting.with_disable_built_in_roots(true));
         }
@@ -89,8 +117,14 @@ impl SourceServer {
             opts = opts.ip_or_hostname(relay.ip().to_string()).tcp_port(relay.port());
             opts = opts.socket(None::<String>);
         }
+        let tls = tls.map(
+            |tls| match tls.skip_domain_validation() && !tls.accept_invalid_certs() {
+                true => tls.with_danger_tls_hostname_override(Some(ANY_HOST)),
+                false => tls,
+            },
+        );
         Ok(SourceServer {
-            opts: opts.tcp_keepalive(keepalive).ssl_opts(tls).into(),
+            opts: Some(opts.tcp_keepalive(keepalive).ssl_opts(tls).into()),
             address,
             ca,
             flavor,
@@ -124,13 +158,29 @@ impl SourceServer {
 
     pub(crate) async fn connect(&self) -> Result<Conn> {
         let connecting = async {
-            let mut conn = Conn::new(self.opts.clone()).await.map_err(source_error)?;
+            let mut conn = Conn::new(self.opts()?.clone()).await.map_err(source_error)?;
             for sql in SETTINGS {
                 execute(&mut conn, sql).await?;
             }
-            if self.is_mysql_since((8, 0, 3)) {
-                let sql = "SET information_schema_stats_expiry = 0, max_execution_time = 0";
-                execute(&mut conn, sql).await?;
+            let settings = [
+                (self.flavor == Flavor::MariaDb, "max_statement_time = 0"),
+                (self.is_mysql_since((5, 7, 8)), "max_execution_time = 0"),
+                (
+                    self.is_mysql_since((8, 0, 3)),
+                    "information_schema_stats_expiry = 0",
+                ),
+                (
+                    self.is_mysql_since((8, 0, 30)),
+                    "show_gipk_in_create_table_and_information_schema = ON",
+                ),
+            ];
+            let settings = Vec::from_iter(
+                settings
+                    .into_iter()
+                    .filter_map(|(exists, setting)| exists.then_some(setting)),
+            );
+            if !settings.is_empty() {
+                execute(&mut conn, &format!("SET {}", settings.join(", "))).await?;
             }
             Ok(conn)
         };
@@ -138,6 +188,10 @@ impl SourceServer {
         let connected: Result<Conn> = connected.unwrap_or_else(|_| Err(interrupted("timed out")));
         connected.map_err(|mut error| {
             error.message = format!("cannot connect to the source {}: {}", self.address, error.message);
+            if error.message.contains("not valid for name") {
+                error.message +=
+                    "; to verify only the certificate's CA, add verify_identity=false to the URL";
+            }
             error
         })
     }
@@ -149,12 +203,13 @@ impl SourceServer {
 
     /// Returns the options with which the replica connects to the same server.
     pub(crate) fn channel_options(&self, auto_position: bool) -> Result<SourceOptions> {
-        if self.opts.socket().is_some() {
+        let opts = self.opts()?;
+        if opts.socket().is_some() {
             return Err(refused(
                 "a source can be followed only over TCP; remove socket from its URL",
             ));
         }
-        let mode = match self.opts.ssl_opts() {
+        let mode = match opts.ssl_opts() {
             None => TlsMode::Preferred,
             Some(tls) if tls.accept_invalid_certs() => TlsMode::Required,
             Some(_) if self.ca.is_empty() => {
@@ -167,10 +222,10 @@ impl SourceServer {
             Some(_) => TlsMode::VerifyIdentity,
         };
         Ok(SourceOptions {
-            host: self.opts.ip_or_hostname().to_owned(),
-            port: self.opts.tcp_port(),
-            user: self.opts.user().unwrap_or_default().to_owned(),
-            password: Password::new(self.opts.pass().unwrap_or_default().to_owned()),
+            host: opts.ip_or_hostname().to_owned(),
+            port: opts.tcp_port(),
+            user: opts.user().unwrap_or_default().to_owned(),
+            password: Password::new(opts.pass().unwrap_or_default().to_owned()),
             tls: TlsOptions {
                 mode,
                 ca: self.ca.clone(),
@@ -181,6 +236,11 @@ impl SourceServer {
             ..SourceOptions::default()
         })
     }
+}
+
+/// Returns whether the URL may contain a password.
+pub(crate) fn has_password(url: &str) -> bool {
+    !Opts::from_url(&without_ca(url).0).is_ok_and(|opts| opts.pass().is_none())
 }
 
 /// Separates the parameter `ssl_ca`, which the client library does not know, from the rest of a URL.

@@ -1,5 +1,8 @@
 //! Builds the rows that display migration jobs.
 
+pub(crate) mod metrics;
+mod stream;
+
 use ilmenite_error::Result;
 use ilmenite_replica::Channel;
 use ilmenite_session::rowset::{RowSet, datetime, datetime_column, text_column, uint_column};
@@ -9,12 +12,22 @@ use ilmenite_types::Datum;
 use crate::job::{Finding, MigrationJob, Phase};
 use crate::object::{MigrationObject, ObjectState};
 use crate::records;
+use stream::StreamStatus;
 
 const NAME_CHARS: i32 = 255;
 const TEXT_CHARS: i32 = 65535;
 
 fn maybe_number(number: Option<u64>) -> Datum {
     number.map_or(Datum::Null, Datum::UInt)
+}
+
+/// Returns the job's state. A detached table no longer follows the source, even before the runner notices it.
+async fn state(ctx: &SessionContext, job: &MigrationJob) -> Result<&'static str> {
+    let is_following = job.state() == Phase::Following.as_str();
+    match is_following && !Channel::new(&ctx.engine).detached_tables().await?.is_empty() {
+        true => Ok(Phase::Recopying.as_str()),
+        false => Ok(job.state()),
+    }
 }
 
 /// Returns the rows of ADMIN SHOW MIGRATIONS, newest first.
@@ -35,6 +48,8 @@ pub(crate) async fn jobs(ctx: &SessionContext, jobs: &[MigrationJob]) -> Result<
         uint_column("SPOOL_BYTES"),
         text_column("ERROR", TEXT_CHARS),
         datetime_column("CREATE_TIME"),
+        text_column("STREAM", NAME_CHARS),
+        text_column("DIRECTION", NAME_CHARS),
     ]);
     for job in jobs.iter().rev() {
         let objects = records::objects(&ctx.engine.store, job.id).await?;
@@ -49,32 +64,14 @@ pub(crate) async fn jobs(ctx: &SessionContext, jobs: &[MigrationJob]) -> Result<
             true => table.rows,
             false => table.estimated_rows.max(table.rows),
         };
-        let (mut lag, mut spool_bytes, mut error) = (None, None, job.error.clone());
-        if job.phase == Phase::CutOver {
-            lag = job.switch.reverse_lag;
-        } else if job.uses_replication() && job.phase >= Phase::Copying {
-            let status = Channel::new(&ctx.engine).status().await?;
-            let problem = match status {
-                Some(status) => {
-                    (lag, spool_bytes) = (status.lag_seconds, Some(status.spool_bytes));
-                    let is_stopped =
-                        job.phase == Phase::Following && !(status.config.apply && status.config.receive);
-                    let failure = status
-                        .applier_error
-                        .or(status.receiver_error)
-                        .map(|error| error.message);
-                    failure.or_else(|| is_stopped.then(|| "the replica is stopped; run START REPLICA".into()))
-                }
-                None => (job.phase == Phase::Following).then(|| "the replica was reset".into()),
-            };
-            error = match (error, problem) {
-                (Some(own), Some(problem)) if !own.contains(&problem) => Some(format!("{own}; {problem}")),
-                (own, problem) => own.or(problem),
-            };
-        }
+        let stream = StreamStatus::read(&ctx.engine, job).await?;
+        let error = match (job.error.clone(), stream.error) {
+            (Some(own), Some(problem)) if !own.contains(&problem) => Some(format!("{own}; {problem}")),
+            (own, problem) => own.or(problem),
+        };
         rows.rows.push(vec![
             Datum::UInt(job.id),
-            Datum::text(job.state()),
+            Datum::text(state(ctx, job).await?),
             Datum::text(&job.source),
             Datum::text(job.request.databases.join(", ")),
             Datum::text(if job.request.follow { "YES" } else { "NO" }),
@@ -84,10 +81,14 @@ pub(crate) async fn jobs(ctx: &SessionContext, jobs: &[MigrationJob]) -> Result<
             Datum::UInt(tables().map(|table| table.rows).sum()),
             Datum::UInt(tables().map(expected).sum()),
             Datum::UInt(objects.iter().filter(|object| object.state.is_problem()).count() as u64),
-            maybe_number(lag),
-            maybe_number(spool_bytes),
+            maybe_number(stream.lag_seconds),
+            maybe_number(stream.spool_bytes),
             error.map_or(Datum::Null, Datum::text),
             datetime(job.created, &ctx.vars.time_zone)?,
+            stream
+                .state
+                .map_or(Datum::Null, |state| Datum::text(state.as_str())),
+            stream.direction.map_or(Datum::Null, Datum::text),
         ]);
     }
     Ok(rows)

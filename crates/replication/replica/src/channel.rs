@@ -213,6 +213,7 @@ impl Channel {
         if config == before.config && progress == before.progress {
             return Ok(());
         }
+        let _sealed = config.options.password.seal(&self.engine)?;
         if config == ChannelConfig::default() {
             txn.delete(CHANNEL_KEY, Check::Unchanged)?;
         } else {

@@ -30,11 +30,15 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects and logs in. `timeout` limits every later wait for the source as well. As in MySQL, all
     /// errors are transient, because they may be corrected on the source while the replica retries.
-    pub(crate) async fn open(options: &SourceOptions, timeout: Duration) -> Result<Connection> {
-        let mut opened = login::log_in(options, options.tls.mode, timeout).await;
+    pub(crate) async fn open(
+        options: &SourceOptions,
+        password: &[u8],
+        timeout: Duration,
+    ) -> Result<Connection> {
+        let mut opened = login::log_in(options, password, options.tls.mode, timeout).await;
         if options.tls.mode == TlsMode::Preferred && opened.as_ref().is_err_and(|e| e.code == TLS_FAILED) {
             // Old servers offer only versions of TLS that are no longer supported.
-            opened = login::log_in(options, TlsMode::Disabled, timeout).await;
+            opened = login::log_in(options, password, TlsMode::Disabled, timeout).await;
         }
         let packets = opened.map_err(|error| error.with_class(ErrorClass::Transient))?;
         Ok(Connection { packets })

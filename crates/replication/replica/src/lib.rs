@@ -1,7 +1,7 @@
 //! Follows the binary log of a MySQL, MariaDB or Ilmenite server, and applies each transaction exactly once.
 //!
 //! 1. Statements and migrations change the stored channel (`state`) through [`Channel`] (`channel`), on any
-//!    node. `options` and `filter` define its settings, and `position` defines points in the source's log.
+//!    node. `options`, `password` and `filter` define its settings, and `position` the points in a log.
 //! 2. On the DDL owner, `service` starts the two tasks that the channel asks for.
 //! 3. `receiver` logs in to the source (`connection`, `source_info`, `system_zone`) and reads its log.
 //!    `framing` groups the events into whole transactions, and writes them to the owner's `spool` on disk.
@@ -26,6 +26,7 @@ mod filter;
 mod framing;
 mod metrics;
 mod options;
+mod password;
 mod position;
 mod receiver;
 mod recovery;
@@ -49,7 +50,8 @@ pub use ddl::{
 pub use detached::{TableKey, add_connected};
 pub use filter::Filter;
 pub use ilmenite_parser::ReplicaThreads as Threads;
-pub use options::{Password, SourceOptions, TlsMode, TlsOptions};
+pub use options::{SourceOptions, TlsMode, TlsOptions};
+pub use password::Password;
 pub use position::Position;
 pub use recovery::{RecoveryOptions, roll_forward};
 pub use service::start;
@@ -59,4 +61,4 @@ pub use sql_connection::{source_error, source_info, source_position};
 use state::ApplyMode;
 pub use state::{CatchUp, ChannelConfig, ChannelError, TableStart, stop_after_restore};
 pub use statement::Statement as SourceStatement;
-pub use status::{ReceiverState, Status};
+pub use status::{ReceiverState, Status, UNKNOWN_LAG};

@@ -27,7 +27,8 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     ),
     lag_seconds: gauge(
         "ilmenite_replica_lag_seconds",
-        "Age of the source transaction that is being applied, or 0 if there is none.",
+        "Age of the source transaction that is being applied, or 0 if there is none. It is -1 while the \
+         replica is stopped or disconnected.",
     ),
     spool_bytes: gauge(
         "ilmenite_replica_spool_bytes",

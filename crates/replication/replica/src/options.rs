@@ -1,30 +1,8 @@
 //! The options for connecting to the source.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-/// The password for the source. It has no `Display`, and `Debug` masks it, so that it cannot reach a log by
-/// accident.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Password(String);
-
-impl Password {
-    pub fn new(password: String) -> Password {
-        Password(password)
-    }
-
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Password {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
-    }
-}
+use crate::password::Password;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceOptions {

@@ -98,7 +98,8 @@ impl Receiver {
     async fn receive(&self, connected_at: &mut Option<Instant>) -> Result<Infallible> {
         let mut writer = self.spool.writer()?;
         let timeout = Duration::from_secs(self.engine.globals.number("replica_net_timeout"));
-        let mut conn = Connection::open(&self.config.options, timeout).await?;
+        let password = self.config.options.password.reveal(&self.engine).await?;
+        let mut conn = Connection::open(&self.config.options, password.as_bytes(), timeout).await?;
         let source = SourceInfo::read(&mut conn).await?;
         let from = writer.checkpoint().clone();
         self.check_source(&mut conn, &source, &from).await?;

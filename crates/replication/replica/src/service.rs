@@ -27,7 +27,7 @@ use crate::receiver::Receiver;
 use crate::replay::Replay;
 use crate::spool::{self, Spool, SpoolMark};
 use crate::state::{CHANNEL_KEY, ChannelConfig, ChannelError, Progress, State, read_row};
-use crate::status::{Activity, ReceiverState, keep_reporting};
+use crate::status::{Activity, ReceiverState, UNKNOWN_LAG, keep_reporting};
 
 const RETRIES: RetryPolicy = RetryPolicy::endless(Duration::from_millis(20), Duration::from_secs(5));
 
@@ -44,6 +44,7 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 /// Makes the followed tables read-only on this node, and starts the service.
 pub async fn start(engine: &Arc<NodeServices>, translator: Arc<dyn StatementTranslator>) -> Result<()> {
     engine.followed.watch(followed_tables).await?;
+    crate::password::PASSWORDS.maintain_keys(engine);
     let (catalog, stop) = (engine.catalog.clone(), engine.stopped());
     let mut service = Service {
         engine: Arc::downgrade(engine),
@@ -169,9 +170,12 @@ impl Service {
     async fn reconcile(&mut self, engine: &Arc<NodeServices>, term: &OwnerTerm) -> Result<()> {
         let mut state = self.remove_stale_spools(engine).await?;
         let config = &state.config;
-        if config.has_source() || self.run.is_some() {
-            let has_failed = config.receiver_error.is_some() || config.applier_error.is_some();
-            METRICS.failed.set(has_failed.into());
+        let has_failed = config.receiver_error.is_some() || config.applier_error.is_some();
+        METRICS.failed.set(has_failed.into());
+        if self.run.is_none() {
+            METRICS
+                .lag_seconds
+                .set(if config.has_source() { UNKNOWN_LAG } else { 0 });
         }
         if self.run.is_none() && !config.receive && !config.apply {
             return Ok(());
@@ -197,20 +201,23 @@ impl Service {
                 })
             }
         };
+        run.activity
+            .send_modify(|activity| activity.is_applier_started = state.config.apply);
         run.reconcile_receiver(engine, &spool, &state).await?;
         run.reconcile_applier(engine, &spool, &state, &self.translator)
             .await
     }
 
     async fn cancel_run(&mut self) {
-        let Some(run) = self.run.take() else { return };
-        if let Some(receiver) = run.receiver {
-            receiver.cancel().await;
+        if let Some(run) = self.run.take() {
+            if let Some(receiver) = run.receiver {
+                receiver.cancel().await;
+            }
+            if let Some(applier) = run.applier {
+                applier.cancel().await;
+            }
+            run.reporter.cancel().await;
         }
-        if let Some(applier) = run.applier {
-            applier.cancel().await;
-        }
-        run.reporter.cancel().await;
         for gauge in [
             &METRICS.connected,
             &METRICS.failed,

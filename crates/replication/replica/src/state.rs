@@ -220,7 +220,7 @@ pub(crate) async fn read_row<T: JsonCodec + Default>(
         Ok(Some(row)) => Ok((row.value, Some(row.raw))),
         Ok(None) => Ok((T::default(), None)),
         Err(RowError::Store(error)) => Err(error.into()),
-        // The parser's message can quote the row, which holds the password.
+        // The parser's message can quote the row, in which earlier versions stored the password in clear.
         Err(RowError::Damaged(_)) => Err(Error::other(
             ErrorClass::Permanent,
             format!("the replica's row {} is damaged", key.escape_ascii()),

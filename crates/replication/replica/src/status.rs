@@ -21,6 +21,9 @@ use crate::state::{ChannelConfig, ChannelError, State, StateWrite, read_row, uni
 
 const REPORT_KEY: &[u8] = b"i/replica/status";
 
+/// The value of a lag metric while the stream is stopped or disconnected.
+pub const UNKNOWN_LAG: i64 = -1;
+
 /// The shortest time between two writes of the report.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -45,6 +48,9 @@ pub(crate) struct Activity {
     pub connect_error: Option<ChannelError>,
     /// The `revision` of the configuration under which the applier has started to read the spool.
     pub applier_revision: u64,
+    /// Whether the configuration asks for the applier.
+    #[serde(skip)]
+    pub is_applier_started: bool,
     /// The commit time of the transaction that is being applied.
     pub applying_since: Option<i64>,
     /// Why the applier cannot continue yet, as the status shows it.
@@ -94,7 +100,12 @@ pub(crate) async fn keep_reporting(
             ReceiverState::Running | ReceiverState::SpoolFull
         );
         METRICS.connected.set(is_connected.into());
-        METRICS.lag_seconds.set(report.activity.lag_seconds() as i64);
+        METRICS
+            .lag_seconds
+            .set(match is_connected && report.activity.is_applier_started {
+                true => report.activity.lag_seconds() as i64,
+                false => UNKNOWN_LAG,
+            });
         METRICS.spool_bytes.set(spool.backlog_bytes() as i64);
         // The lag grows even if nothing else changes.
         let mut repeats = report.activity.applying_since.is_some();

@@ -12,7 +12,7 @@ use crate::support::{Server, reserve_port, rows, run, text, value};
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Starts a server with `--log-bin` and `args`. It keeps its port when it restarts.
-pub(super) async fn start_source(args: &[&str]) -> Server {
+pub(crate) async fn start_source(args: &[&str]) -> Server {
     let mut server = Server::stopped(None, &[&["--log-bin"], args].concat());
     server.set_port(reserve_port());
     server.restart().await;
@@ -30,7 +30,7 @@ pub(crate) async fn follow(replica: &mut Conn, port: u16) {
 }
 
 /// Returns the columns of SHOW REPLICA STATUS by name, or nothing if no source is configured.
-pub(super) async fn replica_status(replica: &mut Conn) -> HashMap<String, String> {
+pub(crate) async fn replica_status(replica: &mut Conn) -> HashMap<String, String> {
     let row: Option<mysql_async::Row> = replica
         .query_first("SHOW REPLICA STATUS")
         .await

@@ -22,8 +22,8 @@ pub(super) async fn recopy(
 ) -> Result<u64> {
     let (services, job) = (&ctx.engine, find(ctx, id).await?);
     check_state(&job)?;
-    let url = records::url(&services.store, job.id).await?;
-    let context = JobContext::new(services, sessions, &job, &url)?;
+    let url = records::url(services, job.id).await?;
+    let context = JobContext::new(services, sessions, &job, url.as_deref())?;
     let databases = &job.request.databases;
     let mut known = definitions::list(&mut context.source.connect().await?, databases).await?;
     known.extend(records::objects(&services.store, job.id).await?);

@@ -62,8 +62,8 @@ pub(super) async fn switch(
     } else if job.phase != before {
         return Err(wrong_state(&job, before));
     } else {
-        let url = records::url(&services.store, job.id).await?;
-        let context = JobContext::new(services, sessions, &job, &url)?;
+        let url = records::url(services, job.id).await?;
+        let context = JobContext::new(services, sessions, &job, url.as_deref())?;
         match is_cut_over {
             true => plan::cut_over(&context, &job, reverse.as_ref()).await?,
             false => plan::fall_back(&context, &job).await?,

@@ -106,8 +106,8 @@ async fn rejection(services: &NodeServices, definition: &Definition<'_>) -> Resu
     let Some((job, log)) = job.zip(BinaryLog::of(&services.catalog)) else {
         return Ok(None);
     };
-    let url = records::url(&services.store, job.id).await?;
-    let source = SourceServer::new(&url, job.relay, job.flavor, job.version)?;
+    let url = records::url(services, job.id).await?;
+    let source = SourceServer::of_job(&job, url.as_deref())?;
     let mut old = source.connect().await?;
     let first = parse(&mut old, definition).await?;
     if first.as_ref().is_none_or(|error| error.code == code::syntax) {

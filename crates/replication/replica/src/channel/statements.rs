@@ -7,7 +7,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::{FilterRule, ReplicaThreads as Threads, SourceOption, UntilClause};
 
 use super::{Channel, check_stopped, forget_file_position, reposition, start, stop};
-use crate::options::{Password, SourceOptions, TlsMode};
+use crate::options::{SourceOptions, TlsMode};
+use crate::password::Password;
 use crate::position::Position;
 use crate::state::{CatchUp, ChannelConfig, Progress, Until};
 

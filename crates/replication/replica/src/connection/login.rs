@@ -80,7 +80,12 @@ fn failed(reason: impl std::fmt::Display) -> Error {
     )
 }
 
-pub(super) async fn log_in(options: &SourceOptions, mode: TlsMode, timeout: Duration) -> Result<Packets> {
+pub(super) async fn log_in(
+    options: &SourceOptions,
+    password: &[u8],
+    mode: TlsMode,
+    timeout: Duration,
+) -> Result<Packets> {
     let connecting = TcpStream::connect((options.host.as_str(), options.port));
     let socket = match tokio::time::timeout(timeout, connecting).await {
         Ok(connected) => connected.and_then(|socket| socket.set_nodelay(true).map(|()| socket)),
@@ -114,14 +119,14 @@ pub(super) async fn log_in(options: &SourceOptions, mode: TlsMode, timeout: Dura
         let (socket, sequence) = packets.into_socket();
         packets = Packets::new(tls::secure(socket, options, timeout).await?, sequence, timeout);
     }
-    let scrambled = challenge.response(options.password.expose().as_bytes())?;
+    let scrambled = challenge.response(password)?;
     response.put_slice(options.user.as_bytes());
     response.put_slice(&[0, scrambled.len() as u8]);
     response.put_slice(&scrambled);
     response.put_slice(&challenge.plugin);
     response.put_u8(0);
     packets.write(&response).await?;
-    authenticate(&mut packets, challenge, options, uses_tls).await?;
+    authenticate(&mut packets, challenge, options, password, uses_tls).await?;
     Ok(packets)
 }
 
@@ -130,9 +135,9 @@ async fn authenticate(
     packets: &mut Packets,
     mut challenge: Challenge,
     options: &SourceOptions,
+    password: &[u8],
     uses_tls: bool,
 ) -> Result<()> {
-    let password = options.password.expose().as_bytes();
     for _ in 0..MAX_MESSAGES {
         let message = packets.read().await?;
         match message[..] {
