@@ -21,7 +21,7 @@ use crate::support::http::{ConsoleClient, TestHttpResponse, form, request, reque
 use crate::support::load::create;
 use crate::support::{Server, job, required_program, rows, run, value, within};
 
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "/",
     "/overview",
     "/jobs/1",
@@ -33,6 +33,7 @@ const PAGES: [&str; 13] = [
     "/statements/running",
     "/statements/0",
     "/migrations",
+    "/replication",
     "/nodes",
     "/settings",
 ];

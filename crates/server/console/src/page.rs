@@ -14,6 +14,7 @@ pub(crate) enum Section {
     Tables,
     Statements,
     Migrations,
+    Replication,
     Nodes,
     Settings,
 }
@@ -26,6 +27,7 @@ impl Section {
         (Section::Tables, "/tables", "Tables"),
         (Section::Statements, "/statements", "Statements"),
         (Section::Migrations, "/migrations", "Migrations"),
+        (Section::Replication, "/replication", "Replication"),
         (Section::Nodes, "/nodes", "Nodes"),
         (Section::Settings, "/settings", "Settings"),
     ];

@@ -11,6 +11,7 @@ mod login;
 mod migrations;
 mod nodes;
 mod overview;
+mod replication;
 mod running;
 mod schema_diff;
 mod settings;
@@ -41,6 +42,7 @@ pub(crate) fn pages() -> Router<Arc<Console>> {
         .route("/recommend", post(statements::recommend))
         .route("/kill", post(running::kill))
         .route("/migrations", get(migrations::show))
+        .route("/replication", get(replication::show))
         .route("/nodes", get(nodes::show))
         .route("/settings", get(settings::show))
         .route("/login", get(login::show).post(login::log_in))

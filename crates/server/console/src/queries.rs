@@ -22,6 +22,10 @@ pub(crate) const DATABASES: &str = "SELECT SCHEMA_NAME FROM information_schema.S
 
 pub(crate) const NODES: &str = "SELECT *, TIMESTAMPDIFF(SECOND, START_TIME, NOW()) AS UPTIME_SECONDS FROM information_schema.cluster_info";
 
+pub(crate) const MIGRATIONS: &str = "ADMIN SHOW MIGRATIONS";
+
+pub(crate) const REPLICA: &str = "SHOW REPLICA STATUS";
+
 pub(crate) const RUNNING: &str = "SELECT * FROM information_schema.cluster_processlist WHERE COMMAND <> 'Sleep' AND \
      ID <> CONNECTION_ID() ORDER BY TIME DESC, ID";
 

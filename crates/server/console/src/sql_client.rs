@@ -10,7 +10,7 @@ use ilmenite_base::lanes::Lanes;
 use ilmenite_error::{Error, Result};
 use ilmenite_frontend::{ConnectionInfo, Session};
 use ilmenite_plan::Privilege;
-use ilmenite_session::NodeServices;
+use ilmenite_session::{FollowedState, NodeServices};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -68,6 +68,8 @@ pub(crate) struct BatchResults {
     pub may_control_jobs: bool,
     /// Whether the account may see other users' activity.
     pub has_process_privilege: bool,
+    /// The tables that follow a replication source, which any account may know of the tables that it can see.
+    pub followed: Arc<FollowedState>,
 }
 
 pub(crate) struct SqlClient {
@@ -167,6 +169,7 @@ async fn execute_all(
         results,
         may_control_jobs: session.may(Privilege::Super),
         has_process_privilege: session.may(Privilege::Process),
+        followed: engine.followed.clone(),
     })
 }
 

@@ -154,6 +154,15 @@ pub(crate) fn error_notice(error: &Error) -> Markup {
     }
 }
 
+/// Renders the entries of a `dl.facts` list, and omits those without a value.
+pub(crate) fn facts(facts: &[(&str, Option<String>)]) -> Markup {
+    html! {
+        @for (name, fact) in facts {
+            @if let Some(fact) = fact { div { dt { (name) } dd { (fact) } } }
+        }
+    }
+}
+
 /// Renders a POST form that includes the CSRF token.
 pub(crate) fn post_form(viewer: &SessionUser, action: &str, inside: Markup) -> Markup {
     html! {

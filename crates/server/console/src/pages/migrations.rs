@@ -11,7 +11,7 @@ use crate::request::PageRequest;
 use crate::result_set::{ResultSet, Row};
 use crate::sessions::SessionUser;
 use crate::sql_client::{BatchResults, QueryBatch};
-use crate::widgets;
+use crate::{queries, widgets};
 
 /// The states that a migration with `--follow` passes through, in order.
 const PHASES: [&str; 7] = [
@@ -29,6 +29,17 @@ struct Migrations;
 
 pub(super) async fn show(request: PageRequest) -> Response {
     request.show(Migrations).await
+}
+
+/// Returns the job that controls the replica.
+pub(super) fn replicating(jobs: &ResultSet) -> Option<Row<'_>> {
+    jobs.rows()
+        .rfind(|job| job.text("FOLLOW") == "YES" && !ENDED.contains(&job.text("STATE")))
+}
+
+/// Returns whether the job has stopped, or its replication is stopped or disconnected.
+pub(super) fn is_stalled(job: Row<'_>) -> bool {
+    job.text("STATE") == "stopped" || matches!(job.text("STREAM"), "stopped" | "disconnected")
 }
 
 /// Returns the job that the page shows in detail: the newest one that has not ended, or else the newest.
@@ -53,7 +64,7 @@ impl Page for Migrations {
     fn batch(&self) -> QueryBatch {
         QueryBatch {
             then: Some(Arc::new(details_of_current)),
-            ..QueryBatch::of(["ADMIN SHOW MIGRATIONS".into()])
+            ..QueryBatch::of([queries::MIGRATIONS.into()])
         }
     }
 
@@ -95,6 +106,17 @@ fn badge(state: &str) -> Markup {
     html! { span.state.(category) { (state) } }
 }
 
+/// Renders the job's state. It is green only while the job's replication runs.
+pub(super) fn job_badge(job: Row<'_>) -> Markup {
+    let (state, stream) = (job.text("STATE"), job.text("STREAM"));
+    let category = match stream {
+        "stopped" | "disconnected" if state != "stopped" => "bad",
+        "connecting" if state != "stopped" => "waiting",
+        _ => return badge(state),
+    };
+    html! { span.state.(category) { @if state != "following" { (state) ", " } "replication " (stream) } }
+}
+
 /// Renders the share of the rows that are done. The total is an estimate, so the bar never looks complete.
 fn rows_bar(row: Row<'_>, of: &str) -> Markup {
     let (done, all) = (
@@ -106,16 +128,17 @@ fn rows_bar(row: Row<'_>, of: &str) -> Markup {
 
 fn overview(job: Row<'_>) -> Markup {
     let state = job.text("STATE");
+    let is_reversed = job.text("DIRECTION") == "reverse";
     let phase = match state {
-        "verifying" | "cutting over" => "following",
-        "falling back" => "cut over",
+        _ if is_reversed => "cut over",
+        "verifying" | "recopying" | "cutting over" => "following",
         state => state,
     };
     let reached = PHASES
         .iter()
         .position(|known| *known == phase)
         .filter(|_| job.text("FOLLOW") == "YES");
-    let lag_name = if state == "cut over" {
+    let lag_name = if is_reversed {
         "Lag of the old server"
     } else {
         "Lag"
@@ -127,13 +150,19 @@ fn overview(job: Row<'_>) -> Markup {
             Some(format!("{} of {}", job.text("TABLES_DONE"), job.text("TABLES"))),
         ),
         ("Rows", job.number("ROWS_DONE").map(widgets::count)),
-        (lag_name, job.number("LAG_SECONDS").map(widgets::duration)),
+        (
+            lag_name,
+            job.number("LAG_SECONDS")
+                .map(widgets::duration)
+                .or(is_stalled(job).then(|| "unknown".into())),
+        ),
         (
             "Log not yet applied",
             job.number("SPOOL_BYTES").map(widgets::size),
         ),
     ];
     let next = match state {
+        "following" | "cut over" if is_stalled(job) => None,
         "following" => Some((
             "Compare the tables, and then move the writes to this server: ",
             "verify",
@@ -154,9 +183,9 @@ fn overview(job: Row<'_>) -> Markup {
     html! {
         p.status {
             strong { "Migration " (job.text("JOB_ID")) " from " (job.text("SOURCE")) }
-            (badge(state))
-            @if matches!(state, "copying" | "verifying") { (rows_bar(job, "Rows of all tables")) }
-            span.dim { (job.text("ACTIVITY")) }
+            (job_badge(job))
+            @if matches!(state, "copying" | "recopying" | "verifying") { (rows_bar(job, "Rows of all tables")) }
+            @if job.get("ACTIVITY") != job.get("ERROR") { span.dim { (job.text("ACTIVITY")) } }
         }
         @if let Some(reached) = reached {
             ol.phases aria-label="Phases" {
@@ -167,9 +196,7 @@ fn overview(job: Row<'_>) -> Markup {
         }
         @if let Some(error) = job.get("ERROR") { p.notice.bad { (error) } }
         dl.facts {
-            @for (name, fact) in facts {
-                @if let Some(fact) = fact { div { dt { (name) } dd { (fact) } } }
-            }
+            (widgets::facts(&facts))
             div { dt { "Started" } dd { (widgets::time(job.text("CREATE_TIME"))) } }
         }
         @if let Some((text, first, second)) = next {
@@ -263,7 +290,7 @@ fn history(jobs: &ResultSet) -> Markup {
                             td { (job.text("SOURCE")) }
                             td { (job.text("DATABASES")) }
                             td {
-                                (badge(job.text("STATE")))
+                                (job_badge(job))
                                 @if let Some(error) = job.get("ERROR") { div.note { (error) } }
                             }
                             td.less { (widgets::time(job.text("CREATE_TIME"))) }

@@ -4,6 +4,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::jobs::{SHOWN, job_table};
+use super::replication;
 use crate::page::{Page, RefreshRate, Section};
 use crate::queries::{self, ACTIVE_JOBS};
 use crate::request::PageRequest;
@@ -28,6 +29,8 @@ impl Page for Overview {
             queries::NODES.into(),
             queries::CONNECTIONS.into(),
             queries::first(SHOWN + 1, &queries::jobs(ACTIVE_JOBS, "")),
+            queries::MIGRATIONS.into(),
+            queries::REPLICA.into(),
         ])
     }
 
@@ -36,11 +39,12 @@ impl Page for Overview {
     }
 
     fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
-        let [nodes, connections, jobs] = &results.results[..] else {
+        let [nodes, connections, jobs, migrations, replica] = &results.results[..] else {
             return html! {};
         };
         html! {
             h1 { "Overview" }
+            (replication::alerts(migrations, replica))
             dl.tiles {
                 @if let Ok(nodes) = nodes { (load_tiles(nodes)) }
                 @if let Ok(connections) = connections { (connection_tile(connections, results.has_process_privilege)) }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::Query;
 use axum::response::Response;
 use ilmenite_auth::quote::identifier;
+use ilmenite_session::FollowedState;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -124,7 +125,7 @@ impl Page for Tables {
             }
             (widgets::rows_or_message(results.results.get(1), nothing, |tables| {
                 let result = |at: usize| results.results.get(at).and_then(|result| result.as_ref().ok());
-                self.table(tables, result(4), result(5), result(3), result(6))
+                self.table(tables, &results.followed, result(4), result(5), result(3), result(6))
             }))
             @for error in results.results.iter().skip(4).filter_map(|result| result.as_ref().err()) { (widgets::error_notice(error)) }
             @if let Some(cells) = results.results.get(2) {
@@ -143,6 +144,7 @@ impl Tables {
     fn table(
         &self,
         tables: &ResultSet,
+        followed: &FollowedState,
         indexes: Option<&ResultSet>,
         usage: Option<&ResultSet>,
         columns: Option<&ResultSet>,
@@ -172,6 +174,9 @@ impl Tables {
                                 td {
                                     a href=(format!("/tables?database={}&search={}&table={}#columns", widgets::encoded(&self.database), widgets::encoded(&self.search), widgets::encoded(name))) { strong { (name) } }
                                     @if table.text("TABLE_TYPE") != "BASE TABLE" { " " span.kind { (table.text("TABLE_TYPE").to_lowercase()) } }
+                                    @if followed.has_table(&self.database, name) {
+                                        " " a.kind href="/replication" title="Only the replication source changes this table" { "followed, read-only" }
+                                    }
                                     @if let Some(columns) = columns.filter(|_| name == self.table) { (self.columns(table, columns)) }
                                     @for row in triggers.into_iter().flat_map(ResultSet::rows).filter(|row| row.text("EVENT_OBJECT_TABLE") == name) {
                                         (trigger(row, name == self.table))
