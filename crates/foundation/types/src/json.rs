@@ -213,7 +213,8 @@ impl<'a> JsonRef<'a> {
             },
             JsonKind::Time(time) => match time.kind() {
                 crate::TimeKind::Date => "DATE",
-                _ => "DATETIME",
+                crate::TimeKind::DateTime => "DATETIME",
+                crate::TimeKind::Timestamp => "TIMESTAMP",
             },
             JsonKind::Duration(_) => "TIME",
             JsonKind::Array => "ARRAY",

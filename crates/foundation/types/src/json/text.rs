@@ -8,6 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use super::{Json, JsonKind, JsonRef};
 use crate::text::write_double;
 
+/// The number of bytes in one line of an opaque value. MySQL breaks its base64 text after 76 characters.
+const BASE64_LINE_BYTES: usize = 57;
+
 impl fmt::Display for Json {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.root().fmt(f)
@@ -65,7 +68,13 @@ impl JsonRef<'_> {
     pub fn unquoted(&self) -> String {
         match self.kind() {
             JsonKind::String(s) => s.to_string(),
-            JsonKind::Opaque(code, bytes) => format!("base64:type{code}:{}", STANDARD.encode(bytes)),
+            JsonKind::Opaque(code, bytes) => {
+                let lines: Vec<String> = bytes
+                    .chunks(BASE64_LINE_BYTES)
+                    .map(|line| STANDARD.encode(line))
+                    .collect();
+                format!("base64:type{code}:{}", lines.join("\n"))
+            }
             JsonKind::Time(time) => time.to_string(),
             JsonKind::Duration(duration) => duration.to_string(),
             _ => self.to_string(),
