@@ -235,7 +235,7 @@ impl Target {
             Some(Cow::Owned(text)) => Ok(Datum::Bytes(text.into())),
             Some(Cow::Borrowed(_)) => Ok(Datum::Bytes(bytes.clone())),
             None => Err(Error::Mismatch(format!(
-                "a {} string has no exact UTF-8 form",
+                "a {} string has no exact UTF-8 form; correct it on the source, and copy the table again",
                 charset.name
             ))),
         }

@@ -90,13 +90,21 @@ fn mismatch(event: &DecodedEvent, row: &Row, stored: Option<&StoredRow>) -> Opti
         let column = &event.table.info().columns[*at];
         let (ty, ours, theirs) = (&column.field_type, &stored.datums[*at], &row.before[*at]);
         if !is_same_value(ty, ours, theirs) {
-            let (name, ours, theirs) = (&column.name, value_text(ty, ours), value_text(ty, theirs));
+            let (name, ours, theirs) = (&column.name, exact_text(ty, ours), exact_text(ty, theirs));
             return Some(format!(
                 "differs in column '{name}': the source had {theirs}, the replica has {ours}"
             ));
         }
     }
     None
+}
+
+/// Describes a value for a message, so that different values do not look the same.
+fn exact_text(ty: &FieldType, value: &Datum) -> String {
+    match value {
+        Datum::Enum(number) | Datum::Set(number) => format!("{} (number {number})", value_text(ty, value)),
+        _ => value_text(ty, value),
+    }
 }
 
 /// Returns whether a delete may have an outdated before image. MySQL 9.6 logs a deleted row after the rows of
@@ -122,11 +130,11 @@ async fn read_by_key(
 }
 
 /// Returns whether a stored value matches a before image. A replica is often loaded from SQL text, which
-/// keeps only six digits of a FLOAT and not the types inside a JSON document, so those may match as text.
+/// rounds a FLOAT or DOUBLE(M,D) and loses the types inside a JSON document, so those may match as text.
 fn is_same_value(ty: &FieldType, ours: &Datum, theirs: &Datum) -> bool {
     ours == theirs
         || match ours {
-            Datum::Float(_) => ours.to_text(ty) == theirs.to_text(ty),
+            Datum::Float(_) | Datum::Double(_) => ours.to_text(ty) == theirs.to_text(ty),
             Datum::Json(_) => json_key(ty, ours) == json_key(ty, theirs),
             _ => false,
         }

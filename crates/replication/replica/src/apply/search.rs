@@ -164,22 +164,21 @@ impl<'a> RowScan<'a> {
 
 /// Returns bytes that are equal for two rows exactly if their values in `columns` are. Collations do not
 /// apply, because the source may hold both 'a' and 'A' and change only one of them.
-fn fingerprint(table: &TargetTable, datums: &[Datum], columns: &[usize]) -> Vec<u8> {
+///
+/// With `as_text`, the bytes ignore what a dump loses: the sign of zero, and the types inside JSON.
+fn fingerprint(table: &TargetTable, datums: &[Datum], columns: &[usize], as_text: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for at in columns {
-        let start = bytes.len();
+        let (start, ty) = (bytes.len(), &table.info().columns[*at].field_type);
         match &datums[*at] {
-            // Adding zero turns -0 into 0, as storing the value does.
-            Datum::Float(value) => bytes.extend((value + 0.0).to_be_bytes()),
-            Datum::Double(value) => bytes.extend((value + 0.0).to_be_bytes()),
-            // A restored table never went through SQL text, so 1 and 1.0 remain different documents. One
-            // that the log cannot encode matches no image.
-            Datum::Json(document) if table.private_row_id.is_some() => {
-                _ = encode_json(document.root(), &mut bytes)
-            }
-            value @ Datum::Json(_) => bytes.extend(json_key(&table.info().columns[*at].field_type, value)),
+            Datum::Float(0.0) | Datum::Double(0.0) if as_text => {}
+            Datum::Float(value) => bytes.extend(value.to_be_bytes()),
+            Datum::Double(value) => bytes.extend(value.to_be_bytes()),
+            value @ Datum::Json(_) if as_text => bytes.extend(json_key(ty, value)),
+            // A document that the log cannot encode matches no image.
+            Datum::Json(document) => _ = encode_json(document.root(), &mut bytes),
             Datum::Enum(value) | Datum::Set(value) => bytes.extend(value.to_be_bytes()),
-            value => _ = value.write_text(&table.info().columns[*at].field_type, &mut bytes),
+            value => _ = value.write_text(ty, &mut bytes),
         }
         bytes.extend(((bytes.len() - start) as u32).to_be_bytes());
         bytes.push(u8::from(datums[*at].is_null()));
@@ -217,6 +216,8 @@ pub(super) struct RowSearch {
     /// The record key of the last row that a table scan found. The next scan starts there and wraps around,
     /// because a statement that changes many rows usually logs them in the order in which they are stored.
     resume: Option<Bytes>,
+    /// Whether an image had no exact match, which shows that the table was loaded from SQL text.
+    as_text: bool,
 }
 
 /// The images that are searched together, which have the same columns.
@@ -280,13 +281,14 @@ impl RowSearch {
     /// Records a row that the batch has written, because a later buffered image may describe it.
     pub(super) fn add(&mut self, table: &TargetTable, id: impl FnOnce() -> RowId, datums: &[Datum]) {
         if !self.matches.is_empty()
-            && let Some(matches) = (self.matches).get_mut(&fingerprint(table, datums, &table.stored_columns))
+            && let Some(matches) =
+                (self.matches).get_mut(&fingerprint(table, datums, &table.stored_columns, self.as_text))
         {
             matches.rows.push(id());
         }
     }
 
-    /// Returns one row that has the values of `image` in `columns`.
+    /// Returns one row that has the values of `image` in `columns`. An exact match has precedence.
     pub(super) async fn find(
         &mut self,
         txn: &Transaction,
@@ -295,14 +297,36 @@ impl RowSearch {
         image: &[Datum],
         columns: &[usize],
     ) -> Result<Option<StoredRow>> {
-        let print = fingerprint(table, image, columns);
+        let found = self.find_match(txn, table, index, image, columns).await?;
+        // A restored table never went through SQL text.
+        if found.is_some() || self.as_text || table.private_row_id.is_some() {
+            return Ok(found);
+        }
+        self.clear();
+        self.as_text = true;
+        let found = self.find_match(txn, table, index, image, columns).await?;
+        self.as_text = found.is_some();
+        Ok(found)
+    }
+
+    async fn find_match(
+        &mut self,
+        txn: &Transaction,
+        table: &TargetTable,
+        index: Option<usize>,
+        image: &[Datum],
+        columns: &[usize],
+    ) -> Result<Option<StoredRow>> {
+        let print = fingerprint(table, image, columns, self.as_text);
         while let Some(id) = self
             .matches
             .get_mut(&print)
             .and_then(|matches| matches.rows.pop())
         {
             let row = read_row(txn, table, id).await?;
-            if let Some(row) = row.filter(|row| fingerprint(table, &row.datums, columns) == print) {
+            if let Some(row) =
+                row.filter(|row| fingerprint(table, &row.datums, columns, self.as_text) == print)
+            {
                 return Ok(Some(row));
             }
         }
@@ -323,7 +347,7 @@ impl RowSearch {
         let (table, columns) = (wanted.table, wanted.columns);
         let mut found = MatchesByFingerprint::default();
         for image in wanted.images {
-            let print = fingerprint(table, image, columns);
+            let print = fingerprint(table, image, columns, self.as_text);
             found.entry(print).or_default().wanted += 1;
         }
         for (prefix, mut missing) in wanted.ranges()? {
@@ -341,7 +365,7 @@ impl RowSearch {
                     && let Some(rows) = scan.next_rows(txn).await?
                 {
                     for row in rows {
-                        let matches = found.get_mut(&fingerprint(table, &row.datums, columns));
+                        let matches = found.get_mut(&fingerprint(table, &row.datums, columns, self.as_text));
                         if let Some(matches) = matches.filter(|matches| matches.rows.len() < matches.wanted) {
                             self.resume = Some(row.id.key().into());
                             matches.rows.push(row.id);
