@@ -6,15 +6,15 @@ use std::collections::HashMap;
 use ilmenite_error::Result;
 use mysql_async::{Conn, Row};
 
-use crate::context::{LocalRows, LocalSession};
-use crate::job::refused;
-use crate::source_server::{cell, query};
+use crate::context::LocalSession;
+use crate::source_server::{cell, query, value};
+use crate::sql_text::{literal, name};
 
 /// The source's default collation of each character set, where the target supports that collation.
 pub(crate) struct DefaultCollations(HashMap<String, String>);
 
 /// Returns the name by which MySQL 8 knows a collation of `utf8`.
-fn current_name(collation: &str) -> String {
+pub(crate) fn current_name(collation: &str) -> String {
     match collation.strip_prefix("utf8_") {
         Some(rest) => format!("utf8mb3_{rest}"),
         None => collation.to_owned(),
@@ -22,7 +22,8 @@ fn current_name(collation: &str) -> String {
 }
 
 impl DefaultCollations {
-    pub(crate) async fn read(source: &mut Conn, target: &mut dyn LocalSession) -> Result<DefaultCollations> {
+    /// Reads the source's defaults, and applies them to the session `target`.
+    pub(crate) async fn adopt(source: &mut Conn, target: &mut dyn LocalSession) -> Result<DefaultCollations> {
         let shown = target.query("SHOW COLLATION").await?;
         let supported: Vec<String> = (0..shown.rows.len())
             .map(|row| shown.text(row, "Collation"))
@@ -37,7 +38,22 @@ impl DefaultCollations {
         let defaults = charsets.iter().map(default);
         let defaults =
             defaults.filter(|(charset, collation)| charset != "binary" && supported.contains(collation));
-        Ok(DefaultCollations(defaults.collect()))
+        let defaults = DefaultCollations(defaults.collect());
+        defaults.apply(target).await?;
+        Ok(defaults)
+    }
+
+    /// Makes the strings in the session's new definitions compare as they do on the source.
+    pub(crate) async fn apply(&self, session: &mut dyn LocalSession) -> Result<()> {
+        let collation = self.of("utf8mb4").unwrap_or("utf8mb4_general_ci");
+        session
+            .context()
+            .vars
+            .set_by_name("default_collation_for_utf8mb4", collation);
+        session
+            .query(&format!("SET NAMES utf8mb4 COLLATE {collation}"))
+            .await
+            .map(drop)
     }
 
     pub(crate) fn of(&self, charset: &str) -> Option<&str> {
@@ -73,23 +89,40 @@ impl DefaultCollations {
     }
 }
 
-/// Fails unless each column has the same collation on both sides. The rows are those of SHOW FULL COLUMNS.
-pub(crate) fn compare(source: &[Row], target: &LocalRows) -> Result<()> {
-    let of_text = |name: String| Some(current_name(&name)).filter(|name| !["", "binary"].contains(&&**name));
-    let difference = |(at, theirs): (usize, &Row)| {
-        let expected = of_text(cell(theirs, "Collation"))?;
-        let found = of_text(target.text(at, "Collation"))?;
-        let column = cell(theirs, "Field");
-        (expected != found).then(|| format!("column {column} has {found} instead of {expected}"))
-    };
-    let differences: Vec<String> = source.iter().enumerate().filter_map(difference).collect();
-    match differences.is_empty() {
-        true => Ok(()),
-        false => Err(refused(format!(
-            "the rows were copied, but strings compare differently because of an unsupported collation: {}",
-            differences.join(", ")
-        ))),
+/// Returns the query for a database's default collation.
+pub(crate) fn select_for_database(database: &str) -> String {
+    format!(
+        "SELECT DEFAULT_COLLATION_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = {}",
+        literal(database)
+    )
+}
+
+pub(crate) async fn of_database(source: &mut Conn, database: &str) -> Result<String> {
+    Ok(current_name(
+        &value(source, &select_for_database(database)).await?,
+    ))
+}
+
+/// Sets a database's default collation on this server, and returns the former one.
+pub(crate) async fn set_for_database(
+    session: &mut dyn LocalSession,
+    database: &str,
+    collation: &str,
+) -> Result<String> {
+    let former = session
+        .query(&select_for_database(database))
+        .await?
+        .text(0, "DEFAULT_COLLATION_NAME");
+    if current_name(&former) != collation {
+        session
+            .query(&format!(
+                "ALTER DATABASE {} COLLATE {}",
+                name(database),
+                literal(collation)
+            ))
+            .await?;
     }
+    Ok(former)
 }
 
 #[cfg(test)]

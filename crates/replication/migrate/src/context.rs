@@ -14,14 +14,13 @@ use ilmenite_types::Datum;
 use crate::job::{MigrationJob, MigrationRequest, Submitter, interrupted, refused};
 use crate::source_server::SourceServer;
 
-/// The session settings. They are permissive so that all of the source's data is accepted. If the import
-/// alters a value, verification detects it. The job drops only objects that it has just created, so it
-/// needs no undo.
+/// The session settings. They are permissive so that all of the source's data is accepted. The job drops
+/// only objects that it has just created, so it needs no undo.
 const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', \
     sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', foreign_key_checks = 0, autocommit = 1, \
     transaction_isolation = 'REPEATABLE-READ', sql_select_limit = 18446744073709551615, \
     max_execution_time = 0, ilmenite_ddl_async = OFF, ilmenite_ddl_postpone_publish = OFF, \
-    ilmenite_ddl_undo_hours = 0";
+    ilmenite_ddl_undo_hours = 0, sql_generate_invisible_primary_key = OFF";
 
 /// The whole result of a statement on this server.
 #[derive(Default)]
@@ -109,9 +108,6 @@ impl JobContext {
         let mut session = self.sessions.open(&self.services);
         session.query(SETTINGS).await?;
         if self.request.follow {
-            // The applier needs exactly the source's columns.
-            let sql = "SET sql_generate_invisible_primary_key = OFF";
-            session.query(sql).await?;
             session.context().job_origin = JobOrigin::Replication;
         }
         let context = session.context();

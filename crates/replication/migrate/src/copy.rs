@@ -4,9 +4,11 @@
 //! part's rows, either in short transactions or from a `snapshot`. The import sorts, ingests and verifies
 //! them, and stores the progress of each part, so a copy without a snapshot continues after a restart.
 
+mod json;
 mod ranges;
 mod reader;
 mod snapshot;
+mod values;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +27,8 @@ use crate::object::{MigrationObject, ObjectState, TableImport};
 use crate::run::Run;
 use ranges::TableLayout;
 use reader::TableReader;
-pub(crate) use snapshot::{MAX_LOCK_TIME, Snapshot, has_snapshots, wait_for_writers};
+pub(crate) use snapshot::{MAX_LOCK_TIME, Snapshot, has_snapshots, lock, wait_for_writers};
+pub(crate) use values::{lossy_charset, stored_text};
 
 /// The interval at which the number of copied rows is stored.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,7 +71,7 @@ pub(crate) async fn copy_table(
     let (context, services) = (&run.context, &run.context.services);
     run.report(format!("copying {}", table.name)).await?;
     let mut conn = context.source.connect().await?;
-    let layout = TableLayout::read(&mut conn, &table.name).await?;
+    let layout = TableLayout::read(&context.source, &mut conn, &table.name).await?;
     let node = services.catalog.local_id().to_owned();
     let resumed = table
         .import

@@ -1,15 +1,17 @@
 //! Lists the source's objects, and creates its databases, tables and views on this server.
 
-use ilmenite_error::Result;
-use mysql_async::Conn;
+use ilmenite_error::{Error, Result};
+use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
+use mysql_async::{Conn, Row};
 
-use crate::collations::DefaultCollations;
+use crate::collations::{self, DefaultCollations};
 use crate::context::LocalSession;
 use crate::job::{ObjectName, is_about_object, refused};
 use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
 use crate::source_server::{cell, execute, query};
-use crate::sql_text::{hash, literal, name};
+use crate::sql_text::{hash, literal, name, split_unquoted};
+use crate::table_text;
 
 /// Returns the tables, views and programs of the databases, and the objects that Ilmenite does not support. The
 /// latter are already marked as failed. The triggers of a table are in the order in which they fire.
@@ -43,20 +45,57 @@ pub(crate) async fn list(source: &mut Conn, databases: &[String]) -> Result<Vec<
     Ok(objects)
 }
 
-async fn show_create(source: &mut Conn, what: &str) -> Result<String> {
-    let rows = query(source, &format!("SHOW CREATE {what}")).await?;
-    let definition = rows
-        .first()
-        .map(|row| cell(row, 1))
-        .filter(|text| !text.is_empty());
-    definition.ok_or_else(|| refused("SHOW CREATE on the source returned no definition"))
+/// Returns the row of a SHOW CREATE statement, whose second column is the definition.
+async fn show_create(source: &mut Conn, what: &str) -> Result<Row> {
+    let row = query(source, &format!("SHOW CREATE {what}")).await?.pop();
+    row.filter(|row| !cell(row, 1).is_empty())
+        .ok_or_else(|| refused("SHOW CREATE on the source returned no definition"))
 }
 
 /// Returns the source's definition of a table.
 pub(crate) async fn of_table(source: &mut Conn, table: &ObjectName) -> Result<String> {
     // The default database determines how foreign keys are shown.
     execute(source, &format!("USE {}", name(&table.database))).await?;
-    show_create(source, &format!("TABLE {}", name(&table.name))).await
+    let text = table_text::read(source, table).await?;
+    Ok(split_unquoted(&text, '\n')
+        .into_iter()
+        .map(with_expression_default)
+        .collect::<Vec<_>>()
+        .join("\n"))
+}
+
+/// Puts the constant default of a TEXT or BLOB column in parentheses. Only MariaDB accepts it without them.
+fn with_expression_default(line: &str) -> String {
+    let (tokens, mut line) = (
+        source_tokens(line.as_bytes(), LexMode::default()),
+        line.to_owned(),
+    );
+    if let [column, kind, ..] = &tokens[..]
+        && column.kind == SourceTokenKind::QuotedIdentifier
+        && (kind.text.ends_with("text") || kind.text.ends_with("blob"))
+        && let Some([_, value]) = tokens.windows(2).find(|pair| pair[0].is("DEFAULT"))
+        && (value.kind == SourceTokenKind::String
+            || (value.kind == SourceTokenKind::Other && value.text.starts_with(char::is_alphanumeric)))
+    {
+        line.insert(value.range.end, ')');
+        line.insert(value.range.start, '(');
+    }
+    line
+}
+
+/// Gives the session the character set and collation with which the source created a view, and returns the
+/// view's definition.
+pub(crate) async fn prepare_view(
+    source: &mut Conn,
+    session: &mut dyn LocalSession,
+    view: &ObjectName,
+) -> Result<String> {
+    execute(source, &format!("USE {}", name(&view.database))).await?;
+    let row = show_create(source, &format!("VIEW {}", name(&view.name))).await?;
+    let settings = ["character_set_client", "collation_connection"]
+        .map(|variable| format!("{variable} = {}", literal(&cell(&row, variable))));
+    session.query(&format!("SET {}", settings.join(", "))).await?;
+    Ok(cell(&row, 1))
 }
 
 /// Returns the hash of a table's definition without its AUTO_INCREMENT counter, which every insert changes.
@@ -79,7 +118,7 @@ impl<'a> ObjectCreator<'a> {
     pub(crate) async fn open(run: &'a Run) -> Result<ObjectCreator<'a>> {
         let (mut source, mut session) = (run.context.source.connect().await?, run.context.session().await?);
         Ok(ObjectCreator {
-            collations: DefaultCollations::read(&mut source, &mut *session).await?,
+            collations: DefaultCollations::adopt(&mut source, &mut *session).await?,
             run,
             source,
             session,
@@ -90,10 +129,18 @@ impl<'a> ObjectCreator<'a> {
         for database in &self.run.context.request.databases {
             let created = async {
                 let what = format!("DATABASE IF NOT EXISTS {}", name(database));
-                let definition = show_create(&mut self.source, &what).await?;
-                self.session.query(&self.collations.spell_out(&definition)).await
+                let definition = cell(&show_create(&mut self.source, &what).await?, 1);
+                self.session
+                    .query(&self.collations.spell_out(&definition))
+                    .await?;
+                // The database may have existed already, and the source's later tables inherit its collation.
+                if self.run.context.request.follow {
+                    let collation = collations::of_database(&mut self.source, database).await?;
+                    collations::set_for_database(&mut *self.session, database, &collation).await?;
+                }
+                Ok(())
             };
-            created.await.map_err(|mut error| {
+            created.await.map_err(|mut error: Error| {
                 error.message = format!("{database}: {}", error.message);
                 error
             })?;
@@ -128,9 +175,10 @@ impl<'a> ObjectCreator<'a> {
     }
 
     async fn create_view(&mut self, view: &mut MigrationObject) -> Result<()> {
-        execute(&mut self.source, &format!("USE {}", name(&view.name.database))).await?;
-        let definition = show_create(&mut self.source, &format!("VIEW {}", name(&view.name.name))).await?;
-        self.create(view, &definition).await
+        let definition = prepare_view(&mut self.source, &mut *self.session, &view.name).await?;
+        let created = self.create(view, &definition).await;
+        self.collations.apply(&mut *self.session).await?;
+        created
     }
 
     /// Creates the views in dependency order, by retrying the failed views until a pass makes no progress.
@@ -178,6 +226,21 @@ pub(crate) async fn drop_object(session: &mut dyn LocalSession, object: &Migrati
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_constant_defaults_of_large_types_become_expressions() {
+        assert_eq!(
+            with_expression_default("`a` text DEFAULT 'x',"),
+            "`a` text DEFAULT ('x'),"
+        );
+        for line in [
+            "`a` char(1) DEFAULT 'x'",
+            "`a` blob DEFAULT NULL",
+            "`a` text DEFAULT ('x')",
+        ] {
+            assert_eq!(with_expression_default(line), line);
+        }
+    }
 
     #[test]
     fn table_hash_ignores_only_the_counter() {

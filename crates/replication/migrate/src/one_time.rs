@@ -1,6 +1,8 @@
 //! Copies the databases from one consistent snapshot, without replication, and compares each table with the
 //! snapshot.
 //!
+//! Tables whose engine has no snapshots are locked from before the snapshot until they have been compared.
+//!
 //! A snapshot does not survive its connections. A resumed job therefore compares the tables that it has
 //! already copied with a new snapshot, and copies again those that have changed.
 
@@ -10,19 +12,17 @@ use ilmenite_error::Result;
 
 use crate::copy::{self, Snapshot};
 use crate::definitions::{self, ObjectCreator, drop_object};
-use crate::job::{Comparison, Phase, is_about_object, refused};
+use crate::job::{Comparison, ObjectName, Phase, is_about_object, refused};
 use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
-use crate::source_server::query;
-use crate::{accounts, collations, programs, verify};
+use crate::source_server::execute;
+use crate::{accounts, programs, verify};
 
 pub(crate) async fn copy(run: &Run) -> Result<()> {
     let context = &run.context;
     copy::cancel_imports(run).await?;
     let mut creator = ObjectCreator::open(run).await?;
-    let snapshot = Snapshot::without_locks(&context.source, context.request.threads).await?;
     creator.create_databases().await?;
-    accounts::copy(run).await?;
     let known = run.objects().await?;
     let mut listed = definitions::list(&mut creator.source, &context.request.databases).await?;
     listed.retain(|new| !known.iter().any(|old| old.is_same_object(new)));
@@ -36,20 +36,68 @@ pub(crate) async fn copy(run: &Run) -> Result<()> {
             object.set(ObjectState::Pending, "");
         }
     }
+    let (mut unversioned, mut versioned) = (Vec::new(), Vec::new());
     for table in &mut objects {
-        if !table.is_migrated_table() {
-            continue;
+        if table.is_migrated_table() {
+            match copy::has_snapshots(&mut creator.source, &table.name).await? {
+                true => versioned.push(table),
+                false => unversioned.push(table),
+            }
         }
-        match copy_table(run, &mut creator, table, &snapshot).await {
+    }
+    let locked = lock(run, &mut unversioned).await?;
+    let snapshot = Snapshot::without_locks(&context.source, context.request.threads).await?;
+    if let Some(locked) = locked {
+        copy_tables(run, &mut creator, unversioned, &locked).await?;
+        execute(&mut locked.lease().await?.conn, "UNLOCK TABLES").await?;
+    }
+    copy_tables(run, &mut creator, versioned, &snapshot).await?;
+    programs::copy(run, MigrationObject::is_program).await?;
+    creator.create_views(&mut objects).await?;
+    // A grant on a table or routine needs that object.
+    accounts::copy(run).await?;
+    run.enter(Phase::Finished).await
+}
+
+/// Locks the tables against writers, and returns the connection that reads them. If the source refuses the lock,
+/// the tables are not migrated.
+async fn lock(run: &Run, tables: &mut [&mut MigrationObject]) -> Result<Option<Arc<Snapshot>>> {
+    if tables.is_empty() {
+        return Ok(None);
+    }
+    let names: Vec<ObjectName> = tables.iter().map(|table| table.name.clone()).collect();
+    let mut conn = run.context.source.connect().await?;
+    match copy::lock(&mut conn, &names).await {
+        Ok(()) => Ok(Some(Snapshot::new(vec![conn]))),
+        Err(error) if is_about_object(&error) => {
+            for table in tables {
+                table.fail(&format!(
+                    "its engine has no snapshots, and the job {}",
+                    error.message
+                ));
+                run.save(table).await?;
+            }
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn copy_tables(
+    run: &Run,
+    creator: &mut ObjectCreator<'_>,
+    tables: Vec<&mut MigrationObject>,
+    snapshot: &Arc<Snapshot>,
+) -> Result<()> {
+    for table in tables {
+        match copy_table(run, creator, table, snapshot).await {
             Ok(comparison) => table.set_equal(&comparison),
             Err(error) if is_about_object(&error) => table.fail(&error.message),
             Err(error) => return Err(error),
         }
         run.save(table).await?;
     }
-    programs::copy(run, MigrationObject::is_program).await?;
-    creator.create_views(&mut objects).await?;
-    run.enter(Phase::Finished).await
+    Ok(())
 }
 
 async fn copy_table(
@@ -81,13 +129,10 @@ async fn copy_table(
     if let Some(difference) = &comparison.difference {
         return Err(refused(format!("the data differs: {difference}")));
     }
-    let show = format!("SHOW FULL COLUMNS FROM {}", table.name.quoted());
-    let (theirs, ours) = (
-        query(&mut creator.source, &show).await?,
-        creator.session.query(&show).await?,
-    );
-    collations::compare(&theirs, &ours)?;
-    Ok(comparison)
+    match verify::compare_table_definition(&run.context, &mut creator.source, &table.name).await? {
+        Some(difference) => Err(refused(format!("the rows were copied, but {difference}"))),
+        None => Ok(comparison),
+    }
 }
 
 async fn compare(run: &Run, table: &MigrationObject, snapshot: &Snapshot) -> Result<Comparison> {

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_parser::{LexMode, SourceToken, source_tokens};
 use ilmenite_replica::{Flavor, SkippedObject, has_program, skipped_objects, source_info};
 use mysql_async::Conn;
 
-use crate::collations::DefaultCollations;
+use crate::collations::{self, DefaultCollations, current_name};
 use crate::context::{JobContext, LocalSession};
 use crate::definitions::{self, drop_object};
 use crate::job::{is_about_object, refused};
@@ -23,6 +23,11 @@ use crate::sql_text::{hash, literal, name};
 const WAIT_SLICE: Duration = Duration::from_secs(5);
 const NO_DEFINITION: &str = "the source returned no definition in UTF-8; its account may need SHOW_ROUTINE or the \
     global SELECT privilege";
+
+/// Returns whether the source has dropped a routine, trigger or event after listing it.
+fn is_dropped(error: &Error) -> bool {
+    [1305, 1360, 1539].contains(&error.code)
+}
 
 /// Returns whether this server has the program.
 pub(crate) fn exists(context: &JobContext, program: &MigrationObject) -> bool {
@@ -62,11 +67,7 @@ pub(crate) struct ProgramCopier {
 impl ProgramCopier {
     pub(crate) async fn open(context: &JobContext) -> Result<ProgramCopier> {
         let (mut source, mut session) = (context.source.connect().await?, context.session().await?);
-        let collations = DefaultCollations::read(&mut source, &mut *session).await?;
-        if let Some(collation) = collations.of("utf8mb4") {
-            let variables = &mut session.context().vars;
-            variables.set_by_name("default_collation_for_utf8mb4", collation);
-        }
+        let collations = DefaultCollations::adopt(&mut source, &mut *session).await?;
         Ok(ProgramCopier {
             source,
             session,
@@ -76,13 +77,16 @@ impl ProgramCopier {
 
     /// Fails if this server does not support the program's settings or a part of its text.
     pub(crate) async fn check(&mut self, program: &MigrationObject) -> Result<()> {
-        let statement = self.prepare(program).await?;
+        let (statement, _) = match self.prepare(program).await {
+            Err(error) if is_dropped(&error) => return Ok(()),
+            prepared => prepared?,
+        };
         ilmenite_program::compile_definition(&statement, self.session.context().lex_mode()).map(drop)
     }
 
     /// Gives the session the settings with which the source created the program, and returns its CREATE
-    /// statement.
-    async fn prepare(&mut self, program: &MigrationObject) -> Result<String> {
+    /// statement and the collation that its database had then.
+    async fn prepare(&mut self, program: &MigrationObject) -> Result<(String, String)> {
         let show = format!("SHOW CREATE {} {}", program.kind, program.name.quoted());
         let is_event = program.kind == EVENT;
         let column = if is_event { 3_usize } else { 2 };
@@ -108,18 +112,28 @@ impl ProgramCopier {
                 format!("time_zone = {}", literal(&zone)),
             ];
         }
-        for variable in ["sql_mode", "character_set_client", "collation_connection"] {
+        // MariaDB's ANSI does not include ONLY_FULL_GROUP_BY. The source also lists the parts of that mode.
+        let mode = cell(&row, "sql_mode");
+        let parts = mode
+            .split(',')
+            .filter(|part| *part != "ANSI" || mode.contains("ONLY_FULL_GROUP_BY"));
+        settings.push(format!(
+            "sql_mode = {}",
+            literal(&parts.collect::<Vec<_>>().join(","))
+        ));
+        for variable in ["character_set_client", "collation_connection"] {
             settings.push(format!("{variable} = {}", literal(&cell(&row, variable))));
         }
         self.session
             .query(&format!("SET {}", settings.join(", ")))
             .await?;
         let (statement, mode) = (cell(&row, column), self.session.context().lex_mode());
-        Ok(match program.kind.as_str() {
+        let statement = match program.kind.as_str() {
             EVENT => disabled_on_replica(statement, mode),
             "function" => with_result_collation(statement, mode, &self.collations),
             _ => statement,
-        })
+        };
+        Ok((statement, current_name(&cell(&row, "Database Collation"))))
     }
 
     async fn system_time_zone(&mut self) -> Result<String> {
@@ -135,23 +149,38 @@ impl ProgramCopier {
     async fn create(&mut self, run: &Run, program: &mut MigrationObject) -> Result<()> {
         let prepared = self.prepare(program).await;
         run.context.services.catalog.refresh().await?;
-        let definition = prepared.as_deref().map_or(0, hash);
+        let definition = prepared.as_ref().map_or(0, |(statement, collation)| {
+            let vars = &self.session.context().vars;
+            hash(&format!(
+                "{statement} {collation} {} {}",
+                vars.sql_mode, vars.collation_connection
+            ))
+        });
         // Triggers are always created again, because that determines their order.
         let is_same = program.is_owned && program.kind != TRIGGER && program.definition == definition;
-        if is_same && prepared.is_ok() && exists(&run.context, program) {
+        if is_same
+            && program.state != ObjectState::Different
+            && prepared.is_ok()
+            && exists(&run.context, program)
+        {
             return Ok(());
         }
         drop_object(&mut *self.session, program).await?;
         (program.is_owned, program.definition) = (!exists(&run.context, program), definition);
         run.save(program).await?;
-        let statement = prepared?;
+        let (statement, collation) = prepared?;
         if program.kind == TRIGGER {
             check_table(run, program, &statement, self.session.context().lex_mode()).await?;
         }
         self.session
             .query(&format!("USE {}", name(&program.name.database)))
             .await?;
-        self.session.query(&statement).await?;
+        // Parameters and variables take the collation that the database has when the program is created.
+        let (session, database) = (&mut *self.session, &program.name.database);
+        let former = collations::set_for_database(session, database, &collation).await?;
+        let created = session.query(&statement).await;
+        collations::set_for_database(session, database, &former).await?;
+        created?;
         match exists(&run.context, program) {
             true => Ok(()),
             false => Err(refused("its schedule has ended")),
@@ -223,6 +252,10 @@ pub(crate) async fn copy(run: &Run, is_wanted: impl Fn(&MigrationObject) -> bool
     for mut program in listed {
         match copier.create(run, &mut program).await {
             Ok(()) => set_created(&mut program),
+            Err(error) if is_dropped(&error) => {
+                run.write(|_| {}, &[], &[program]).await?;
+                continue;
+            }
             Err(error) if is_about_object(&error) => program.fail(&error.message),
             Err(error) => return Err(error),
         }
@@ -269,11 +302,14 @@ pub(crate) async fn verify(run: &Run) -> Result<()> {
     for program in &mut listed {
         program.is_owned |= !exists(context, program);
         match skip_reason(&skipped, program) {
-            _ if is_name_taken(program) => {}
+            _ if is_name_taken(program) || program.state == ObjectState::Different => {}
             _ if exists(context, program) => set_created(program),
             Some(reason) => program.fail(reason),
             None if program.state == ObjectState::Failed => {}
-            None => program.fail("this server lacks it"),
+            None => program.fail(&format!(
+                "this server lacks it; run ilmenite migrate recopy {}",
+                program.name
+            )),
         }
     }
     run.write(|_| {}, &listed, &gone).await

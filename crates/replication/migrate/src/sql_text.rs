@@ -3,6 +3,11 @@
 pub(crate) use ilmenite_auth::quote::{identifier as name, quoted as literal};
 use ilmenite_store::EntryDigest;
 
+pub(crate) fn hex_literal(bytes: &[u8]) -> String {
+    let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02X}")).collect();
+    format!("X'{}'", digits.concat())
+}
+
 pub(crate) fn hash(text: &str) -> u64 {
     let mut digest = EntryDigest::default();
     digest.add(text.as_bytes(), &[]);

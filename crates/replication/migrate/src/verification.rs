@@ -1,42 +1,122 @@
-//! Compares all followed tables with the source, and stores the progress after each step.
+//! Compares all definitions and followed tables with the source, and stores the progress after each step.
 
 use ilmenite_error::Result;
 use ilmenite_replica::skipped_objects;
 
-use crate::job::{ObjectName, Phase, is_about_object};
-use crate::object::{ACCOUNT, INDEX, MigrationObject, ObjectState, TABLE};
+use crate::context::JobContext;
+use crate::job::{Finding, MigrationJob, ObjectName, Severity, is_about_object};
+use crate::object::{ACCOUNT, INDEX, MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
-use crate::{definitions, programs, verify};
+use crate::verify::{self, DATABASE, Difference, Side};
+use crate::{definitions, programs, records};
 
-/// Runs the verification with the given number.
+/// Runs the verification with the given number, and ends the phase.
 pub(crate) async fn run(run: &Run, number: u64) -> Result<()> {
-    forget_dropped(run).await?;
-    programs::verify(run).await?;
-    for mut table in begin(run, number).await? {
-        if table.state != ObjectState::Verifying {
-            continue;
+    compare_all(run, number).await?;
+    run.update(|job| job.enter(job.resting_phase())).await
+}
+
+/// Returns whether every table has been found equal since its copy, and no other object differs.
+pub(crate) fn has_passed(objects: &[MigrationObject]) -> bool {
+    objects.iter().all(|object| match object.is_migrated_table() {
+        true => object.state == ObjectState::Equal,
+        false => object.state != ObjectState::Different,
+    })
+}
+
+/// Returns an obstacle for each object that only one server has, or whose definitions differ. Objects that were
+/// not migrated are omitted. The function reads no rows and stores nothing.
+pub(crate) async fn definition_differences(context: &JobContext, job: &MigrationJob) -> Result<Vec<Finding>> {
+    let records = records::objects(&context.services.store, job.id).await?;
+    let differences = verify::compare_definitions(context, primary(job), &records).await?;
+    let obstacle = |Difference { object, message }| Finding {
+        severity: Severity::Obstacle,
+        object: object.name.to_string(),
+        message: with_remedy(&message, &object, primary(job)),
+    };
+    Ok(differences.into_iter().map(obstacle).collect())
+}
+
+fn primary(job: &MigrationJob) -> Side {
+    if job.switch.is_reversed {
+        Side::Local
+    } else {
+        Side::Source
+    }
+}
+
+fn with_remedy(difference: &str, object: &MigrationObject, primary: Side) -> String {
+    match primary {
+        Side::Local => format!("{difference}; correct the old server with sql_log_bin = 0"),
+        Side::Source if object.kind == DATABASE => {
+            format!("{difference}; repeat its ALTER DATABASE on the source")
         }
-        run.report(format!("verifying {}", table.name)).await?;
-        while table.state == ObjectState::Verifying {
-            let mut cursor = table.cursor.take().unwrap_or_default();
-            match verify::advance(&run.context, &table.name, &mut cursor).await {
-                Ok(None) => (table.rows, table.cursor) = (cursor.rows, Some(cursor)),
-                Ok(Some(comparison)) => match &comparison.difference {
-                    None => table.set_equal(&comparison),
-                    Some(difference) => {
-                        table.rows = comparison.rows;
-                        table.set(ObjectState::Different, format!("DIFFERENT: {difference}"));
-                    }
-                },
-                Err(error) if is_about_object(&error) => {
-                    table.set(ObjectState::Different, format!("NOT VERIFIED: {}", error.message));
-                }
-                Err(error) => return Err(error),
-            }
-            run.save(&table).await?;
+        Side::Source => format!("{difference}; run ilmenite migrate recopy {}", object.name),
+    }
+}
+
+fn set_different(object: &mut MigrationObject, difference: &str, primary: Side) {
+    let result = format!("DIFFERENT: {}", with_remedy(difference, object, primary));
+    object.set(ObjectState::Different, result);
+}
+
+/// Runs or continues the verification with the given number, and stores each object's result.
+pub(crate) async fn compare_all(run: &Run, number: u64) -> Result<()> {
+    let primary = primary(&run.job().await?);
+    run.report("waiting for the replica to catch up").await?;
+    verify::catch_up(&run.context, primary).await?;
+    run.report("comparing the definitions").await?;
+    forget_dropped(run).await?;
+    if primary == Side::Source {
+        programs::verify(run).await?;
+    }
+    let differences = verify::compare_definitions(&run.context, primary, &run.objects().await?).await?;
+    for mut table in begin(run, number, &differences, primary).await? {
+        if table.state == ObjectState::Verifying {
+            let definition = differences
+                .iter()
+                .find(|difference| difference.object.is_same_object(&table));
+            let definition = definition.map(|difference| difference.message.as_str());
+            compare_rows(run, &mut table, definition, primary).await?;
         }
     }
-    run.enter(Phase::Following).await
+    Ok(())
+}
+
+/// Compares a table's rows. `definition` describes how its definitions differ.
+async fn compare_rows(
+    run: &Run,
+    table: &mut MigrationObject,
+    definition: Option<&str>,
+    primary: Side,
+) -> Result<()> {
+    let context = &run.context;
+    run.report(format!("verifying {}", table.name)).await?;
+    while table.state == ObjectState::Verifying {
+        let mut cursor = table.cursor.take().unwrap_or_default();
+        match (
+            verify::advance(context, primary, &table.name, &mut cursor).await,
+            definition,
+        ) {
+            (Ok(None), _) => (table.rows, table.cursor) = (cursor.rows, Some(cursor)),
+            (Ok(Some(comparison)), None) if comparison.difference.is_none() => table.set_equal(&comparison),
+            (Ok(Some(comparison)), _) => {
+                let parts: Vec<&str> = definition
+                    .into_iter()
+                    .chain(comparison.difference.as_deref())
+                    .collect();
+                table.rows = comparison.rows;
+                set_different(table, &parts.join("; "), primary);
+            }
+            (Err(error), _) if !is_about_object(&error) => return Err(error),
+            (Err(_), Some(definition)) => set_different(table, definition, primary),
+            (Err(error), None) => {
+                table.set(ObjectState::Different, format!("NOT VERIFIED: {}", error.message))
+            }
+        }
+        run.save(table).await?;
+    }
+    Ok(())
 }
 
 /// Stops listing the objects that were not migrated and that the source has dropped since.
@@ -58,28 +138,56 @@ pub(crate) async fn forget_dropped(run: &Run) -> Result<()> {
     run.write(|_| {}, &[], &dropped).await
 }
 
-/// Brings the list of tables up to date with the source, and returns it. Tables that this verification has
-/// already begun keep their progress.
-async fn begin(run: &Run, number: u64) -> Result<Vec<MigrationObject>> {
+/// Brings the list of objects up to date with both servers, records the differences of all but the source's tables,
+/// and returns the list. Tables that this verification has already begun keep their progress.
+async fn begin(
+    run: &Run,
+    number: u64,
+    differences: &[Difference],
+    primary: Side,
+) -> Result<Vec<MigrationObject>> {
     let context = &run.context;
+    let is_compared = |object: &MigrationObject| {
+        [TABLE, VIEW, DATABASE].contains(&object.kind.as_str()) || object.is_program()
+    };
     let mut listed =
         definitions::list(&mut context.source.connect().await?, &context.request.databases).await?;
-    listed.retain(|object| object.kind == TABLE);
+    listed.retain(is_compared);
     let mut gone = run.objects().await?;
-    gone.retain(|object| object.kind == TABLE);
-    for table in &mut listed {
-        let estimated_rows = table.estimated_rows;
-        if let Some(at) = gone.iter().position(|known| known.name == table.name) {
-            *table = gone.swap_remove(at);
+    gone.retain(is_compared);
+    for object in &mut listed {
+        let estimated_rows = object.estimated_rows;
+        match gone.iter().position(|known| known.is_same_object(object)) {
+            Some(at) => *object = gone.swap_remove(at),
+            None => object.is_owned = true,
         }
-        if table.is_migrated_table() && table.verification != number {
-            table.set(ObjectState::Verifying, "");
-            (table.verification, table.cursor) = (number, None);
-            (table.rows, table.estimated_rows) = (0, estimated_rows);
+        if object.is_migrated_table() && object.verification != number {
+            object.set(ObjectState::Verifying, "");
+            (object.verification, object.cursor) = (number, None);
+            (object.rows, object.estimated_rows) = (0, estimated_rows);
+        } else if object.kind != TABLE
+            && matches!(object.state, ObjectState::Pending | ObjectState::Different)
+        {
+            object.set(ObjectState::Copied, format!("{} created", object.kind));
+        }
+    }
+    for Difference { object, message } in differences {
+        match listed.iter_mut().find(|known| known.is_same_object(object)) {
+            Some(known) if known.state == ObjectState::Verifying => {}
+            Some(known) => set_different(known, message, primary),
+            None => {
+                let mut extra = MigrationObject {
+                    is_owned: true,
+                    ..object.clone()
+                };
+                set_different(&mut extra, message, primary);
+                gone.retain(|known| !known.is_same_object(object));
+                listed.push(extra);
+            }
         }
     }
     // A table that was not migrated stays listed, because the replica's filter still names it.
-    gone.retain(MigrationObject::is_migrated_table);
+    gone.retain(|object| object.state != ObjectState::Failed);
     run.write(|_| {}, &listed, &gone).await?;
     Ok(listed)
 }

@@ -2,18 +2,19 @@
 //!
 //! Each call of [`advance`] compares the next part of the table:
 //!
-//! 1. It opens a snapshot on the source, waits until the replica has applied the source's log up to that
-//!    moment, and opens a snapshot here. Neither writes nor replication pause, so the second snapshot may
-//!    include a few more transactions.
+//! 1. It opens a snapshot on the primary, waits until the follower has applied the log up to that moment, and
+//!    opens a snapshot there. The second snapshot may include a few more transactions, unless the table has no
+//!    key: its writers then pause until both snapshots are open.
 //! 2. Both servers compute the count and the hash of each chunk of rows with the same query (`scan`). A chunk
 //!    that differs is compared row by row, and the rows that differ become suspects.
 //! 3. The suspects are read again in new pairs of snapshots, until each has been cleared or has differed in
 //!    every round (`suspect`).
 //!
-//! `layout` builds the queries, and `sides` runs them on both servers.
+//! `layout` builds the queries, and `sides` runs them on both servers. `schema` compares the definitions.
 
 mod layout;
 mod scan;
+mod schema;
 mod sides;
 mod suspect;
 
@@ -27,6 +28,8 @@ use crate::context::JobContext;
 use crate::job::{Comparison, ObjectName, is_about_object};
 use layout::Layout;
 use scan::{ScanPosition, Suspects};
+pub(crate) use schema::{DATABASE, Difference, compare_definitions, compare_table_definition};
+pub(crate) use sides::Side;
 use sides::Sides;
 
 /// The time after which a step takes no further chunk. Its snapshots delay schema changes on both servers.
@@ -38,6 +41,8 @@ const MAX_DIFFERENCES: u64 = 1_000;
 const MAX_EXAMPLES: usize = 5;
 /// The number of further rounds in which a suspect must differ.
 const ROUNDS: u32 = 11;
+/// The number of further rounds with exact snapshots. A table lock does not stop cascades on every server.
+const EXACT_ROUNDS: u32 = 2;
 /// The number of consecutive steps that may fail because the table's definition is changing.
 const MAX_FAILURES: u32 = 3;
 
@@ -109,19 +114,25 @@ impl VerifyCursor {
     }
 }
 
+/// Waits until the follower has every commit that the primary has made so far. Fails if it has stopped.
+pub(crate) async fn catch_up(job: &JobContext, primary: Side) -> Result<()> {
+    let mut source = job.source.connect().await?;
+    let mut sides = Sides::new(job, &mut source, primary).await?;
+    while !sides.catch_up().await? {}
+    Ok(())
+}
+
 /// Compares the next part of a followed table, and returns the result if it was the last. `cursor` does not
 /// change after an error, or if the replica is too far behind.
 pub(crate) async fn advance(
     job: &JobContext,
+    primary: Side,
     table: &ObjectName,
     cursor: &mut VerifyCursor,
 ) -> Result<Option<Comparison>> {
     let mut source = job.source.connect().await?;
-    let mut sides = Sides {
-        source: &mut source,
-        local: job.session().await?,
-    };
-    let stepped = step(job, &mut sides, table, cursor.clone()).await;
+    let mut sides = Sides::new(job, &mut source, primary).await?;
+    let stepped = step(&mut sides, table, cursor.clone()).await;
     drop(sides);
     // The result does not depend on the connection any more.
     drop(source.disconnect().await);
@@ -136,22 +147,38 @@ pub(crate) async fn advance(
 
 /// Returns the next cursor, or `None` if the replica did not catch up in time.
 async fn step(
-    job: &JobContext,
     sides: &mut Sides<'_>,
     table: &ObjectName,
     mut cursor: VerifyCursor,
 ) -> Result<Option<VerifyCursor>> {
-    if !sides.open_snapshots(job).await? {
+    if !sides.open_snapshots().await? {
         return Ok(None);
     }
-    let layout = Layout::read(sides, table, job.source.flavor).await?;
+    let layout = Layout::read(sides, table).await?;
+    if !layout.has_key() {
+        sides.close_snapshots().await?;
+        if !sides.open_exact_snapshots(table).await? {
+            return Ok(None);
+        }
+    }
     let mut suspects = cursor.scan(sides, &layout).await?;
-    for round in 1..=ROUNDS {
+    // The last rounds have the longest pauses.
+    let first = if layout.has_key() {
+        1
+    } else {
+        ROUNDS - EXACT_ROUNDS + 1
+    };
+    for round in first..=ROUNDS {
         if suspects.is_empty() {
             break;
         }
         sides.close_snapshots().await?;
-        if !sides.wait_until_visible(job, round).await? || !sides.open_snapshots(job).await? {
+        let is_open = sides.wait_until_visible(round).await?
+            && match layout.has_key() {
+                true => sides.open_snapshots().await?,
+                false => sides.open_exact_snapshots(table).await?,
+            };
+        if !is_open {
             return Ok(None);
         }
         scan::read_again(sides, &layout, &mut suspects).await?;
@@ -166,11 +193,8 @@ pub(crate) async fn compare_snapshot(
     table: &ObjectName,
     snapshot: &mut Conn,
 ) -> Result<Comparison> {
-    let mut sides = Sides {
-        source: snapshot,
-        local: job.session().await?,
-    };
-    let layout = Layout::read(&mut sides, table, job.source.flavor).await?;
+    let mut sides = Sides::new(job, snapshot, Side::Source).await?;
+    let layout = Layout::read(&mut sides, table).await?;
     let mut cursor = VerifyCursor::default();
     loop {
         let differing = cursor.scan(&mut sides, &layout).await?;

@@ -27,7 +27,7 @@ const REGISTRATION: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_millis(500),
 };
 
-/// A supplier of records, whose fields are NULL or text as in LOAD DATA.
+/// A supplier of another table's rows, in the form that [`StoredRows::take_copied`] describes.
 #[async_trait]
 pub trait RecordSource: Send + Sync {
     /// Passes all records of one part to `sink`. A part is read again if its subtask is retried.
@@ -78,7 +78,7 @@ pub(crate) struct RecordConverter<'a, 'p> {
 impl RecordSink for RecordConverter<'_, '_> {
     async fn take(&mut self, records: Vec<Row>, share: f64) -> Result<()> {
         self.batch.clear();
-        self.stored.take_fields(records, Some(&mut self.batch)).await?;
+        self.stored.take_copied(records, &mut self.batch).await?;
         if !self.batch.is_empty() {
             self.rows.take(&mut self.batch, share).await?;
         }

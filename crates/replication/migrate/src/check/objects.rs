@@ -1,5 +1,7 @@
 //! Lists the source's objects that this server cannot create, or that would behave differently here.
 
+mod values;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_error::Result;
@@ -10,13 +12,17 @@ use super::Findings;
 use crate::collations::DefaultCollations;
 use crate::context::{JobContext, LocalSession};
 use crate::definitions;
-use crate::job::{ObjectName, Severity};
+use crate::job::{ObjectName, Severity, refused};
 use crate::object::{TABLE, VIEW};
 use crate::programs::{self, ProgramCopier};
 use crate::source_server::{cell, execute, query};
 use crate::sql_text::{literal, name, split_unquoted};
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+/// The error for a missing privilege on a database.
+const ACCESS_DENIED: u16 = 1044;
+/// The warning with which SHOW CREATE VIEW marks a view that cannot be read.
+const INVALID_VIEW: &str = "1356";
 /// The errors that depend on the database in which a definition is tried, and not on the definition: missing
 /// privileges, a missing database, names that are taken, and parent tables of foreign keys.
 const ERRORS_OF_TRIAL_DATABASE: [u16; 11] =
@@ -24,7 +30,7 @@ const ERRORS_OF_TRIAL_DATABASE: [u16; 11] =
 
 pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Findings) -> Result<()> {
     let mut session = job.session().await?;
-    let collations = DefaultCollations::read(source, &mut *session).await?;
+    let collations = DefaultCollations::adopt(source, &mut *session).await?;
     enter_trial_database(&mut *session).await?;
     let (mut folded_names, mut copier) = (BTreeMap::new(), ProgramCopier::open(job).await?);
     for object in definitions::list(source, &job.request.databases).await? {
@@ -48,10 +54,21 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
         }
         if kind == TABLE {
             check_table(job, source, &mut *session, &collations, table, findings).await?;
+        } else {
+            let checked = check_view(source, &mut *session, table).await;
+            findings.attempt(
+                checked,
+                Severity::Obstacle,
+                table,
+                "Ilmenite cannot create the view",
+            )?;
+            collations.apply(&mut *session).await?;
         }
     }
     for database in &job.request.databases {
-        check_engines(source, database, findings).await?;
+        if !job.request.follow {
+            check_engines(source, database, findings).await?;
+        }
         check_collations(source, database, findings).await?;
     }
     check_foreign_keys(source, &job.request.databases, findings).await
@@ -68,6 +85,21 @@ async fn enter_trial_database(session: &mut dyn LocalSession) -> Result<()> {
         session.query(&format!("USE {}", name(database))).await?;
     }
     Ok(())
+}
+
+/// Fails if the view is invalid, or if this server does not support its collation or syntax.
+async fn check_view(source: &mut Conn, session: &mut dyn LocalSession, view: &ObjectName) -> Result<()> {
+    let definition = definitions::prepare_view(source, session, view).await?;
+    if query(source, "SHOW WARNINGS")
+        .await?
+        .iter()
+        .any(|warning| cell(warning, 1) == INVALID_VIEW)
+    {
+        return Err(refused(
+            "it refers to a missing table, column or function; correct or drop it on the source",
+        ));
+    }
+    ilmenite_parser::parse_single(definition.as_bytes(), session.context().lex_mode()).map(drop)
 }
 
 async fn check_table(
@@ -95,6 +127,7 @@ async fn check_table(
                        replicating an update or a delete may scan the table";
         findings.add(Severity::Warning, table, message);
     }
+    values::check_expressions(job, source, table, &definition, findings).await?;
     // Before a cut-over, the job has already created the table.
     if job
         .services
@@ -105,6 +138,7 @@ async fn check_table(
     {
         return Ok(());
     }
+    values::check_strings(job, source, table, findings).await?;
     let trial = definition.replacen(&name(&table.name), "`ilmenite_migration_check`", 1);
     match session
         .query(&format!("EXPLAIN {}", collations.spell_out(&trial)))
@@ -122,6 +156,7 @@ async fn check_table(
     }
 }
 
+/// Finds the tables that a one-time copy must lock.
 async fn check_engines(source: &mut Conn, database: &str, findings: &mut Findings) -> Result<()> {
     let sql = format!(
         "SELECT TABLE_NAME, ENGINE FROM information_schema.TABLES \
@@ -129,16 +164,25 @@ async fn check_engines(source: &mut Conn, database: &str, findings: &mut Finding
         literal(database)
     );
     for row in query(source, &sql).await? {
-        let message = format!(
-            "the table uses the engine {}, which may not give the copy a consistent snapshot; here it \
-             becomes an ordinary transactional table",
-            cell(&row, 1)
-        );
-        findings.add(
-            Severity::Warning,
-            ObjectName::new(database, cell(&row, 0)),
-            message,
-        );
+        let (table, engine) = (ObjectName::new(database, cell(&row, 0)), cell(&row, 1));
+        // The privilege is checked before the table is opened, so the statement locks nothing.
+        let probe = format!("LOCK TABLES {}.ilmenite_migration_check READ", name(database));
+        match execute(source, &probe).await {
+            Err(error) if error.code == ACCESS_DENIED => {
+                let message = format!(
+                    "the engine {engine} has no snapshots, so a consistent copy needs a lock; grant LOCK TABLES"
+                );
+                findings.add(Severity::Obstacle, table, message);
+            }
+            _ => {
+                execute(source, "UNLOCK TABLES").await?;
+                let message = format!(
+                    "the engine {engine} has no snapshots, so the table is locked against writes until all such tables \
+                     have been copied; here it becomes an ordinary transactional table"
+                );
+                findings.add(Severity::Warning, table, message);
+            }
+        }
     }
     Ok(())
 }
@@ -155,7 +199,9 @@ async fn check_collations(source: &mut Conn, database: &str, findings: &mut Find
     let used: BTreeSet<(String, String)> = rows.iter().map(|row| (cell(row, 0), cell(row, 1))).collect();
     for (table, collation) in used {
         if Collation::by_name(&collation).is_none() {
-            let message = format!("Ilmenite does not support the collation {collation}");
+            let message = format!(
+                "Ilmenite does not support the collation {collation}; convert the column on the source"
+            );
             findings.add(Severity::Obstacle, ObjectName::new(database, table), message);
         }
     }

@@ -5,12 +5,16 @@
 //! is read by a single query.
 
 use ilmenite_error::Result;
+use ilmenite_types::Datum;
 use mysql_async::{Conn, Row, Value};
 
-use crate::job::ObjectName;
+use super::has_snapshots;
+use super::values::ValueFormat;
+use crate::job::{ObjectName, refused};
+use crate::json_types::{SelectBuilder, TypeListing};
 use crate::object::MigrationObject;
-use crate::source_server::{cell, query};
-use crate::sql_text::{literal, name};
+use crate::source_server::{SourceServer, cell, query};
+use crate::sql_text::{hex_literal, literal, name};
 
 /// The target size of a range. A range is the unit of work that a restart loses.
 const RANGE_BYTES: u64 = 32 << 20;
@@ -50,46 +54,49 @@ impl KeyKind {
         match self {
             KeyKind::Integer | KeyKind::Decimal => String::from_utf8_lossy(value).into_owned(),
             KeyKind::Text => literal(&String::from_utf8_lossy(value)),
-            KeyKind::Binary => {
-                let digits: Vec<String> = value.iter().map(|byte| format!("{byte:02x}")).collect();
-                format!("x'{}'", digits.concat())
-            }
+            KeyKind::Binary => hex_literal(value),
         }
     }
 }
 
 struct SourceColumn {
     name: String,
-    is_float: bool,
+    is_generated: bool,
+    format: ValueFormat,
     kind: Option<KeyKind>,
 }
 
-/// The stored columns and the primary key of a source table.
+/// The columns and the primary key of a source table.
 pub(super) struct TableLayout {
     table: String,
+    listing: TypeListing,
     columns: Vec<SourceColumn>,
     /// The position and kind of each key column. It is empty if the table cannot be read in key order.
     key: Vec<(usize, KeyKind)>,
 }
 
 impl TableLayout {
-    pub(super) async fn read(source: &mut Conn, table: &ObjectName) -> Result<TableLayout> {
+    pub(super) async fn read(
+        server: &SourceServer,
+        source: &mut Conn,
+        table: &ObjectName,
+    ) -> Result<TableLayout> {
         let table = table.quoted();
         let shown = query(source, &format!("SHOW FULL COLUMNS FROM {table}")).await?;
-        let is_stored = |row: &&Row| {
-            !["VIRTUAL", "STORED"]
-                .iter()
-                .any(|word| cell(row, "Extra").contains(word))
-        };
         let column = |row: &Row| {
-            let column_type = cell(row, "Type");
+            let [column_type, collation, extra] =
+                ["Type", "Collation", "Extra"].map(|column| cell(row, column));
             SourceColumn {
                 name: cell(row, "Field"),
-                is_float: column_type.starts_with("float") || column_type.starts_with("double"),
-                kind: KeyKind::of(&column_type, &cell(row, "Collation")),
+                is_generated: extra.contains("VIRTUAL") || extra.contains("STORED"),
+                format: match extra.contains("VIRTUAL") {
+                    true => ValueFormat::Omitted,
+                    false => ValueFormat::of(&column_type, &collation, server.flavor),
+                },
+                kind: KeyKind::of(&column_type, &collation),
             }
         };
-        let columns: Vec<SourceColumn> = shown.iter().filter(is_stored).map(column).collect();
+        let columns: Vec<SourceColumn> = shown.iter().map(column).collect();
         let parts = query(source, &format!("SHOW INDEX FROM {table}")).await?;
         let key_part = |row: &Row| {
             let at = columns
@@ -102,13 +109,39 @@ impl TableLayout {
         let key: Option<Vec<_>> = parts.map(key_part).collect();
         Ok(TableLayout {
             table,
+            listing: TypeListing::of(server),
             columns,
             key: key.unwrap_or_default(),
         })
     }
 
+    /// Returns the columns that the import's statement names.
     pub(super) fn column_names(&self) -> Vec<String> {
-        self.columns.iter().map(|column| column.name.clone()).collect()
+        let assignable = self.columns.iter().filter(|column| !column.is_generated);
+        assignable.map(|column| column.name.clone()).collect()
+    }
+
+    pub(super) fn has_json(&self) -> bool {
+        self.columns
+            .iter()
+            .any(|column| column.format == ValueFormat::Json)
+    }
+
+    /// Converts a row of a page to a record for the import.
+    pub(super) fn decode(&self, row: Row) -> Result<Vec<Datum>> {
+        let mut fields = row.unwrap().into_iter().map(|value| match value {
+            Value::Bytes(bytes) => Some(bytes),
+            // The text protocol has no other kind of value.
+            _ => None,
+        });
+        let mut record = Vec::with_capacity(self.columns.len());
+        for SourceColumn { name, format, .. } in &self.columns {
+            record.push(format.decode(&mut fields).ok_or_else(|| refused(format!(
+                    "the column {name} has a value that Ilmenite cannot store exactly; correct it on the source, or \
+                     give the column a binary type"
+)))?);
+        }
+        Ok(record)
     }
 
     pub(super) fn is_paged(&self) -> bool {
@@ -129,6 +162,10 @@ impl TableLayout {
         let Some(&(at, kind)) = self.key.first().filter(|_| count > 1) else {
             return Ok(Vec::new());
         };
+        // The table may be locked for its copy, and this connection could queue behind a writer.
+        if threads == 1 && !has_snapshots(source, &table.name).await? {
+            return Ok(Vec::new());
+        }
         let (column, from) = (name(&self.columns[at].name), &self.table);
         if kind == KeyKind::Integer {
             let rows = query(
@@ -168,17 +205,16 @@ impl TableLayout {
     /// Returns the query for the page of the range `start..end` that follows the key `after`. An empty key
     /// selects the first page.
     pub(super) fn page(&self, start: Option<&String>, end: Option<&String>, after: &[String]) -> String {
-        // The text of a FLOAT has only six digits, but the text of a DOUBLE is exact.
-        let field = |column: &SourceColumn| name(&column.name) + if column.is_float { " * 1e0" } else { "" };
-        let fields: Vec<String> = self.columns.iter().map(field).collect();
-        let select = format!("SELECT {} FROM {}", fields.join(", "), self.table);
+        let mut select = SelectBuilder::new(self.listing, self.has_json());
+        let field = |column: &SourceColumn| column.format.select(&name(&column.name), &mut select);
+        let fields = self.columns.iter().map(field).collect::<Vec<_>>().join(", ");
         let key: Vec<String> = self
             .key
             .iter()
             .map(|(at, _)| name(&self.columns[*at].name))
             .collect();
         let Some(first) = key.first() else {
-            return select;
+            return select.finish(&fields, &self.table, None);
         };
         // MySQL does not use an index for a row comparison, so the comparison is written out.
         let mut conditions = Vec::new();
@@ -197,10 +233,8 @@ impl TableLayout {
             (None, None) => "TRUE".to_owned(),
         };
         let upper = end.map_or(String::new(), |end| format!(" AND {first} < {end}"));
-        format!(
-            "{select} WHERE {lower}{upper} ORDER BY {} LIMIT {PAGE_ROWS}",
-            key.join(", ")
-        )
+        let rows = format!("{} WHERE {lower}{upper} ORDER BY {}", self.table, key.join(", "));
+        select.finish(&fields, &rows, Some(PAGE_ROWS))
     }
 }
 
@@ -240,21 +274,27 @@ mod tests {
 
     #[test]
     fn page_continues_after_a_composite_key() {
-        let column = |name: &str, is_float| SourceColumn {
+        let column = |name: &str, format| SourceColumn {
             name: name.into(),
-            is_float,
+            is_generated: false,
+            format,
             kind: None,
         };
         let layout = TableLayout {
             table: "t".into(),
-            columns: vec![column("f", true), column("a", false), column("b", false)],
+            listing: TypeListing::JsonTable,
+            columns: vec![
+                column("f", ValueFormat::Float),
+                column("a", ValueFormat::Plain),
+                column("b", ValueFormat::Plain),
+            ],
             key: vec![(1, KeyKind::Text), (2, KeyKind::Binary)],
         };
         let after = layout.key_of(|at| [&b"1.5"[..], b"it's", b"\0\xff"][at]);
         assert_eq!(
             layout.page(Some(&"'a'".into()), Some(&"'z'".into()), &after),
             "SELECT `f` * 1e0, `a`, `b` FROM t WHERE `a` >= 'it''s' AND (`a` > 'it''s' OR `a` = 'it''s' AND \
-             `b` > x'00ff') AND `a` < 'z' ORDER BY `a`, `b` LIMIT 50000"
+             `b` > X'00FF') AND `a` < 'z' ORDER BY `a`, `b` LIMIT 50000"
         );
     }
 }

@@ -8,14 +8,15 @@ use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
 use ilmenite_import::{RecordSink, RecordSource};
 use ilmenite_types::Datum;
+use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, Value};
 use parking_lot::Mutex;
 
 use super::ranges::{PAGE_ROWS, TableLayout};
 use super::snapshot::Snapshot;
 use crate::job::refused;
-use crate::source_server::{SOURCE_OUTAGE, SourceServer, source_error};
+use crate::json_types::ALLOW_LONG_LISTS;
+use crate::source_server::{SOURCE_OUTAGE, SourceServer, execute, source_error};
 
 /// A batch is passed to the import when it reaches either of these sizes.
 const BATCH_ROWS: usize = 1024;
@@ -81,22 +82,16 @@ impl TableReader {
             part.checked_sub(1).and_then(|at| self.bounds.get(at)),
             self.bounds.get(part),
         );
+        if self.layout.has_json() {
+            execute(conn, ALLOW_LONG_LISTS).await?;
+        }
         loop {
             let (sql, before) = (self.layout.page(start, end, &cursor.after), cursor.rows);
             let mut result = conn.query_iter(sql).await.map_err(source_error)?;
             let (mut batch, mut bytes) = (Vec::with_capacity(BATCH_ROWS), 0);
             while let Some(row) = result.next().await.map_err(source_error)? {
-                let mut record = Vec::with_capacity(row.len());
-                for value in row.unwrap() {
-                    record.push(match value {
-                        Value::Bytes(text) => {
-                            bytes += text.len();
-                            Datum::Bytes(text.into())
-                        }
-                        // The text protocol has no other kind of value.
-                        _ => Datum::Null,
-                    });
-                }
+                let record = self.layout.decode(row)?;
+                bytes += record.iter().map(Datum::memory_bytes).sum::<usize>();
                 batch.push(record);
                 if batch.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
                     let full = std::mem::replace(&mut batch, Vec::with_capacity(BATCH_ROWS));

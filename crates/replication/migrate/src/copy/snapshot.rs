@@ -99,7 +99,7 @@ impl Snapshot {
         Ok((Snapshot::new(vec![conn]), position))
     }
 
-    fn new(conns: Vec<Conn>) -> Arc<Snapshot> {
+    pub(crate) fn new(conns: Vec<Conn>) -> Arc<Snapshot> {
         Arc::new(Snapshot {
             permits: Semaphore::new(conns.len()),
             connections: conns.len() as u32,
@@ -156,7 +156,7 @@ async fn begin(conns: &mut [Conn]) -> Result<()> {
     Ok(())
 }
 
-async fn lock(conn: &mut Conn, tables: &[ObjectName]) -> Result<()> {
+pub(crate) async fn lock(conn: &mut Conn, tables: &[ObjectName]) -> Result<()> {
     execute(conn, SHORT_LOCK_WAIT).await?;
     let locks: Vec<String> = tables.iter().map(|table| table.quoted() + " READ").collect();
     let sql = format!("LOCK TABLES {}", locks.join(", "));

@@ -6,7 +6,7 @@ use ilmenite_error::Result;
 use serde::{Deserialize, Serialize};
 
 use super::layout::{BUCKETS, Layout};
-use super::sides::{Cell, Rows, Sides, local_rows, source_rows, text};
+use super::sides::{Cell, Rows, Side, Sides, text};
 use super::suspect::{RowVersions, Suspect};
 use crate::job::refused;
 
@@ -41,6 +41,9 @@ pub(super) struct Digest {
 
 impl Digest {
     fn of(row: &[Cell]) -> Result<Digest> {
+        if row[1].is_none() && number(&row[0])? > 0 {
+            return Err(refused("a server cannot compute SHA2 of the rows"));
+        }
         Ok(Digest {
             rows: number(&row[0])?,
             hash: number(&row[1])?,
@@ -55,12 +58,13 @@ impl Digest {
     }
 }
 
-/// Parses an integer. The sum of no rows is NULL, which counts as 0.
+/// Parses an integer, and keeps its low 64 bits. The sum of no rows is NULL, which counts as 0.
 fn number(cell: &Cell) -> Result<u64> {
     match text(cell) {
         digits if digits.is_empty() => Ok(0),
         digits => digits
             .parse()
+            .map(|number: u128| number as u64)
             .map_err(|_| refused(format!("a checksum query returned '{digits}'"))),
     }
 }
@@ -79,7 +83,20 @@ pub(super) async fn next_chunk(
         _ => compare_buckets(sides, layout, 0).await?,
     };
     for batch in batches(layout, &locations) {
-        for (id, (label, versions)) in read_rows(sides, layout, &batch).await? {
+        let rows = read_rows(sides, layout, &batch).await?;
+        // A character that has no Unicode form was read as '?', so the key finds no row.
+        let is_lost = |key: &&&Vec<String>| {
+            key.iter()
+                .any(|part| part.contains(['?', char::REPLACEMENT_CHARACTER]))
+                && !rows.contains_key(&(key.to_vec(), Vec::new()))
+        };
+        if let Some(key) = batch.iter().find(is_lost) {
+            return Err(refused(format!(
+                "the row with the key ({}) differs, and its key has no exact Unicode form",
+                key.join(", ")
+            )));
+        }
+        for (id, (label, versions)) in rows {
             suspects.extend(Suspect::new(label, versions).map(|suspect| (id, suspect)));
         }
     }
@@ -96,25 +113,25 @@ async fn compare_range(
     after: Option<&[String]>,
 ) -> Result<ChunkResult> {
     let select_boundary = layout.select_boundary(&layout.key_range(after, None), CHUNK_ROWS);
-    let mut boundary = source_rows(sides.source, &select_boundary).await?;
+    let mut boundary = sides.rows(Side::Source, &select_boundary).await?;
     let mut is_local_boundary = false;
     loop {
         let last = boundary.first().map(|row| layout.key_of(row));
         let range = layout.key_range(after, last.as_deref());
-        let (source, local) = sides.both(&layout.select_digest(&range)).await?;
+        let (source, local) = sides.both(|side| layout.select_digest(side, &range)).await?;
         let (source, local) = (Digest::of_result(&source)?, Digest::of_result(&local)?);
         if source.rows.max(local.rows) > 2 * CHUNK_ROWS {
             if is_local_boundary {
                 return Err(refused("the two servers sort the table's key differently"));
             }
             // This server has many rows that the source lacks, and they would not fit into memory.
-            boundary = local_rows(&mut *sides.local, &select_boundary).await?;
+            boundary = sides.rows(Side::Local, &select_boundary).await?;
             is_local_boundary = true;
             continue;
         }
         let mut keys = BTreeSet::new();
         if source != local {
-            let (source, local) = sides.both(&layout.select_hashes(&range)).await?;
+            let (source, local) = sides.both(|side| layout.select_hashes(side, &range)).await?;
             keys.extend(unmatched(&source, &local).map(|row| layout.key_of(row)));
         }
         return Ok((
@@ -147,7 +164,7 @@ fn unmatched<'a>(source: &'a Rows, local: &'a Rows) -> impl Iterator<Item = &'a 
 
 /// Compares the buckets from `first` on, until those that differ have enough rows for one query.
 async fn compare_buckets(sides: &mut Sides<'_>, layout: &Layout, first: u64) -> Result<ChunkResult> {
-    let (source, local) = sides.both(&layout.select_bucket_digests()).await?;
+    let (source, local) = sides.both(|side| layout.select_bucket_digests(side)).await?;
     let by_bucket = |rows: Rows| -> Result<BTreeMap<u64, Digest>> {
         rows.iter()
             .map(|row| Ok((number(&row[2])?, Digest::of(row)?)))
@@ -199,7 +216,7 @@ async fn read_rows(
     layout: &Layout,
     locations: &[&Vec<String>],
 ) -> Result<BTreeMap<RowId, (String, RowVersions)>> {
-    let (source, local) = sides.both(&layout.select_values(locations)).await?;
+    let (source, local) = sides.both(|side| layout.select_values(side, locations)).await?;
     let mut found = BTreeMap::new();
     for (rows, is_local) in [(source, false), (local, true)] {
         for row in rows {
@@ -235,6 +252,12 @@ pub(super) async fn read_again(
     for batch in batches(layout, &locations) {
         found.append(&mut read_rows(sides, layout, &batch).await?);
     }
-    suspects.retain(|id, suspect| suspect.observe(found.remove(id).unwrap_or_default().1));
+    suspects.retain(|id, suspect| {
+        let (_, versions) = found.remove(id).unwrap_or_default();
+        match layout.has_key() {
+            true => suspect.observe(versions, sides.primary),
+            false => suspect.observe_copies(versions),
+        }
+    });
     Ok(())
 }

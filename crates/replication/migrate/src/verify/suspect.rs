@@ -1,19 +1,21 @@
 //! Decides whether a row that differed once is a real difference, or was only being written to.
 //!
-//! The reads alternate between the servers, so each read of the source sees a state that this server had
+//! The reads alternate between the servers, so each read of the primary sees a state that the follower had
 //! between two of its own reads. A column is therefore cleared in two cases:
 //!
 //! - Both servers return the same value in one round.
-//! - The local value changes. The replica has then written the column from the source's log, after it
-//!   compared the old value with the log's before image. This case settles a row that is written to all the
-//!   time.
+//! - The follower's value changes. The follower has then written the column from the primary's log. This case
+//!   settles a row that is written to all the time.
 //!
-//! A column that is never cleared has kept its local value through all rounds, while the source never showed
-//! that value. A correct replica could cause that only if the value changed and changed back in step with
+//! A column that is never cleared has kept its value on the follower through all rounds, while the primary never
+//! showed that value. A correct replica could cause that only if the value changed and changed back in step with
 //! every round. For independent reads, the probability of that is at most 1 in 4 for each round.
+//!
+//! Without a key, a change of the number of identical rows proves nothing about that number. Such rows are read
+//! in exact snapshots, and only equal numbers clear them.
 
 use super::layout::Layout;
-use super::sides::Cell;
+use super::sides::{Cell, Side};
 
 /// A row as one server has it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -46,34 +48,45 @@ impl Suspect {
             versions: versions.clone(),
             columns: None,
         };
-        suspect.observe(versions).then_some(suspect)
+        // The first round does not depend on the direction.
+        suspect.observe(versions, Side::Source).then_some(suspect)
     }
 
     /// Adds a round, and returns whether the row still seems to differ.
-    pub(super) fn observe(&mut self, versions: RowVersions) -> bool {
-        let previous = std::mem::replace(&mut self.versions, versions).local;
+    pub(super) fn observe(&mut self, versions: RowVersions, primary: Side) -> bool {
+        let previous = std::mem::replace(&mut self.versions, versions);
         let RowVersions { source, local } = &self.versions;
-        if local.copies != previous.copies {
+        let (primary, follower, previous) = match primary {
+            Side::Source => (source, local, previous.local),
+            Side::Local => (local, source, previous.source),
+        };
+        if follower.copies != previous.copies {
             return false;
         }
-        if source.copies != local.copies {
-            // The row is absent from one side, so this round can only show changes of the local values.
+        if primary.copies != follower.copies {
+            // The row is absent from one side, so this round can only show changes of the follower's values.
             return match &mut self.columns {
                 Some(columns) => {
-                    columns.retain(|at| local.values.get(*at) == previous.values.get(*at));
+                    columns.retain(|at| follower.values.get(*at) == previous.values.get(*at));
                     !columns.is_empty()
                 }
-                None => *local == previous,
+                None => *follower == previous,
             };
         }
         let columns = self
             .columns
-            .get_or_insert_with(|| (0..local.values.len()).collect());
+            .get_or_insert_with(|| (0..follower.values.len()).collect());
         columns.retain(|at| {
-            let value = local.values.get(*at);
-            value == previous.values.get(*at) && value != source.values.get(*at)
+            let value = follower.values.get(*at);
+            value == previous.values.get(*at) && value != primary.values.get(*at)
         });
         !columns.is_empty()
+    }
+
+    /// Adds a round for a row without a key, and returns whether the row still differs.
+    pub(super) fn observe_copies(&mut self, versions: RowVersions) -> bool {
+        self.versions = versions;
+        self.versions.source.copies != self.versions.local.copies
     }
 
     pub(super) fn describe(&self, layout: &Layout) -> String {
@@ -116,7 +129,7 @@ mod tests {
             local: version(local),
         });
         let suspect = Suspect::new(String::new(), rounds.next().unwrap());
-        suspect.is_some_and(|mut suspect| rounds.all(|round| suspect.observe(round)))
+        suspect.is_some_and(|mut suspect| rounds.all(|round| suspect.observe(round, Side::Source)))
     }
 
     #[test]

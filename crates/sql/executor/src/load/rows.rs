@@ -205,6 +205,8 @@ pub struct StoredRows<'a> {
     numbered: InsertSummary,
     /// The largest explicit AUTO_INCREMENT value in the input.
     pub greatest_own_id: Option<u64>,
+    /// Whether the rows come from another server's table, and already have their generated values.
+    is_copy: bool,
     encoder: RowWriter,
     key: Vec<u8>,
     value: Vec<u8>,
@@ -232,6 +234,7 @@ impl<'a> StoredRows<'a> {
             is_ahead: false,
             numbered: InsertSummary::default(),
             greatest_own_id: None,
+            is_copy: false,
             encoder: RowWriter::new(),
             key: Vec::new(),
             value: Vec::new(),
@@ -267,6 +270,40 @@ impl<'a> StoredRows<'a> {
             self.keep(made)?;
         }
         self.encode(out).await
+    }
+
+    /// Encodes the rows of another server's table with the same definition, without changing any value. A row has
+    /// a field for each column. Strings and typed fields are stored as they are, and other text is parsed. Stored
+    /// generated columns are not computed, and CHECK constraints are not evaluated.
+    pub async fn take_copied(&mut self, rows: Vec<Row>, out: &mut KvBatch) -> Result<()> {
+        self.is_copy = true;
+        let text = &mut self.text;
+        for mut row in rows {
+            text.read += 1;
+            text.eval.row_number.store(text.read, Ordering::Relaxed);
+            if row.len() != text.table.public {
+                return Err(Error::column_count_mismatch(text.read));
+            }
+            for ((field, fast), column) in row.iter_mut().zip(&text.fast).zip(&text.table.info().columns) {
+                let ty = &column.field_type;
+                let is_text = matches!(field, Datum::Bytes(_)) && (!ty.is_string() || ty.is_vector());
+                if is_text && !fast.convert(field) {
+                    let from = FieldType {
+                        subtype: ty.subtype,
+                        ..text.text_type.clone()
+                    };
+                    let value = std::mem::replace(field, Datum::Null);
+                    *field = convert_for_column(value, &from, ty, &column.name.original, text.eval)?;
+                }
+            }
+            self.rows.push(row);
+            self.records.push(text.read);
+        }
+        if let Some(warning) = text.eval.warnings.list().first() {
+            let message = format!("a value cannot be stored exactly: {}", warning.message);
+            return Err(Error::other(ErrorClass::User, message));
+        }
+        self.encode(Some(out)).await
     }
 
     /// Returns whether building a row may wait for external state, such as the next value of a sequence.
@@ -351,7 +388,11 @@ impl<'a> StoredRows<'a> {
         let (table, eval) = (&self.text.table, self.text.eval);
         let zone = Some(&eval.time_zone);
         table.writer.complete(zone, row)?;
-        table.writer.derive(row, zone, eval)?;
+        let is_virtual = |at: usize| table.info().columns[at].is_virtual();
+        match self.is_copy {
+            true => table.writer.derive_missing(row, &is_virtual)?,
+            false => table.writer.derive(row, zone, eval)?,
+        }
         let handle = table.handle(row, handle, zone)?;
         self.key.clear();
         self.value.clear();
