@@ -149,6 +149,10 @@ impl Node {
             }
         };
         let started = async {
+            if args.log_bin != Some(true) {
+                let checked = ilmenite_migrate::check_start_without_log(&store).await;
+                checked.map_err(|error| error.message)?;
+            }
             let engine = startup::open_engine(
                 args,
                 NodeRole::Sql,

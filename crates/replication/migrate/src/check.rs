@@ -3,23 +3,54 @@
 //! - `privileges`: whether the source account sees every object
 //! - `log_settings`: whether the source's binary log can be followed
 //! - `objects`: the tables and other objects that would not carry over
+//!
+//! The check also includes the obstacles to a later cut-over, from `settings`, `accounts` and `switch::plan`.
 
 mod log_settings;
 mod objects;
 mod privileges;
 
+use ilmenite_base::ErrorClass;
 use ilmenite_error::Result;
 
 use crate::context::JobContext;
-use crate::job::{Finding, Severity, is_about_object};
-use crate::source_server::{cell, execute, query};
+use crate::job::{Finding, Severity, is_about_object, refused};
+use crate::source_server::execute;
 use crate::sql_text::name;
+use crate::{accounts, settings, switch};
+pub(crate) use privileges::{has_global_privilege, own_grants};
+
+/// The number of obstacles that an error message lists.
+const SHOWN_OBSTACLES: usize = 5;
 
 #[derive(Default)]
-struct Findings(Vec<Finding>);
+pub(crate) struct Findings(pub Vec<Finding>);
 
 impl Findings {
-    fn add(&mut self, severity: Severity, object: impl ToString, message: impl Into<String>) {
+    /// Reports an obstacle that concerns a whole server.
+    pub(crate) fn obstacle(&mut self, message: impl Into<String>) {
+        self.add(Severity::Obstacle, "", message);
+    }
+
+    /// Reports a warning that concerns a whole server.
+    pub(crate) fn warning(&mut self, message: impl Into<String>) {
+        self.add(Severity::Warning, "", message);
+    }
+
+    /// Fails with the first errors and obstacles, if there are any.
+    pub(crate) fn refuse_obstacles(&self) -> Result<()> {
+        let obstacles = self
+            .0
+            .iter()
+            .filter(|finding| finding.severity != Severity::Warning);
+        let shown: Vec<String> = obstacles.take(SHOWN_OBSTACLES).map(ToString::to_string).collect();
+        match shown.is_empty() {
+            true => Ok(()),
+            false => Err(refused(shown.join("; "))),
+        }
+    }
+
+    pub(crate) fn add(&mut self, severity: Severity, object: impl ToString, message: impl Into<String>) {
         self.0.push(Finding {
             severity,
             object: object.to_string(),
@@ -29,7 +60,7 @@ impl Findings {
 
     /// Reports the refusal of an operation that the migration needs, and returns the result otherwise. A
     /// temporary failure is passed on, so that the job retries the check.
-    fn attempt<T>(
+    pub(crate) fn attempt<T>(
         &mut self,
         result: Result<T>,
         severity: Severity,
@@ -46,13 +77,43 @@ impl Findings {
     }
 }
 
+/// Returns `None` if the source has refused a query, as it does for a table that the account cannot read.
+pub(crate) fn unless_refused<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.class() == ErrorClass::User => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Returns the problems of the copy, and those that a later cut-over would have.
 pub(crate) async fn run(job: &JobContext) -> Result<Vec<Finding>> {
-    let (mut source, mut findings) = (job.source.connect().await?, Findings::default());
-    let grants: Vec<String> = query(&mut source, "SHOW GRANTS")
-        .await?
+    let mut findings = of_copy(job).await?;
+    if findings
+        .0
         .iter()
-        .map(|row| cell(row, 0))
-        .collect();
+        .any(|finding| finding.severity == Severity::Error)
+    {
+        return Ok(findings.0);
+    }
+    let mut source = job.source.connect().await?;
+    accounts::check(job, &mut source, &[], &mut findings).await?;
+    for change in settings::compare(job, &mut source, &mut findings).await? {
+        findings.warning(match job.request.follow {
+            true => format!("{change}; the cut-over adopts the source's value"),
+            false => format!("{change}; set it here before you move the application"),
+        });
+    }
+    drop(source);
+    if job.request.follow {
+        switch::plan::preview(job, &mut findings).await?;
+    }
+    Ok(findings.0)
+}
+
+/// Returns the problems of copying and following the databases.
+pub(crate) async fn of_copy(job: &JobContext) -> Result<Findings> {
+    let (mut source, mut findings) = (job.source.connect().await?, Findings::default());
+    let grants = own_grants(&mut source).await?;
     for database in &job.request.databases {
         match privileges::check(&grants, database) {
             Err(message) if !job.request.skip_privilege_check => findings.add(Severity::Error, "", message),
@@ -69,5 +130,5 @@ pub(crate) async fn run(job: &JobContext) -> Result<Vec<Finding>> {
     if can_see_objects {
         objects::check(job, &mut source, &mut findings).await?;
     }
-    Ok(findings.0)
+    Ok(findings)
 }

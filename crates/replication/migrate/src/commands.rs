@@ -167,7 +167,7 @@ async fn forget_old_jobs(services: &NodeServices, jobs: &[StoredJob], txn: &mut 
 }
 
 /// Applies `edit` to a job. If the job changes, its runner is replaced.
-async fn change(
+pub(crate) async fn change(
     services: &NodeServices,
     id: u64,
     edit: &(dyn Fn(&mut MigrationJob) -> Result<()> + Sync),

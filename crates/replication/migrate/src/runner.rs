@@ -108,7 +108,9 @@ fn phase<'a>(run: &'a Run, job: &'a MigrationJob) -> BoxFuture<'a, Result<()>> {
         Phase::Indexing => follow::build_indexes(run).boxed(),
         Phase::Following => recopy::watch(run).boxed(),
         Phase::Recopying => recopy::advance(run, job).boxed(),
-        Phase::Verifying => verification::run(run, job.verifications).boxed(),
+        Phase::Verifying => {
+            switch::unless_reopened(run, job, verification::run(run, job.verifications).boxed()).boxed()
+        }
         Phase::CuttingOver => switch::cut_over(run, job).boxed(),
         Phase::CutOver => switch::monitor(run).boxed(),
         Phase::FallingBack => switch::fall_back(run, job).boxed(),

@@ -10,13 +10,24 @@
 //!
 //! At most one server therefore takes writes at any time, and a crash leaves neither of them closed for good.
 //! `plan` lists the obstacles and actions beforehand, and `old_server` has the statements for the source.
-//! `events` moves the scheduled events along with the writes.
+//! `events` moves the scheduled events along with the writes, and `counters` the AUTO_INCREMENT values.
+//!
+//! `writers`, `filters` and `definers` check the old server, and `prepare` compares the data before step 1.
+//! After a cut-over, `monitor` watches the old server. It and `startup` close the tables here if a user has
+//! reopened that server.
 
+mod counters;
 mod cut_over;
+mod definers;
 mod events;
 mod fall_back;
+mod filters;
+mod monitor;
 mod old_server;
 pub(crate) mod plan;
+mod prepare;
+pub(crate) mod startup;
+mod writers;
 
 use std::time::Duration;
 
@@ -28,10 +39,8 @@ use crate::context::JobContext;
 use crate::job::{MigrationJob, Phase, SwitchStep, refused};
 use crate::run::Run;
 pub(crate) use cut_over::drop_reverse_account;
-use old_server::{OldServer, ReverseStatus};
-
-/// The interval at which the old server's replica status is read after a cut-over.
-const MONITOR_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) use monitor::{monitor, unless_reopened};
+use old_server::OldServer;
 
 /// Runs the current step of a cut-over.
 pub(crate) async fn cut_over(run: &Run, job: &MigrationJob) -> Result<()> {
@@ -55,10 +64,14 @@ pub(crate) async fn fall_back(run: &Run, job: &MigrationJob) -> Result<()> {
 /// the application cannot write meanwhile.
 async fn drain(run: &Run, job: &MigrationJob, draining: BoxFuture<'_, Result<()>>) -> Result<()> {
     let seconds = job.switch.timeout_seconds;
-    let failure = match tokio::time::timeout(Duration::from_secs(seconds), draining).await {
-        Ok(Ok(())) => return run.update(|job| job.switch.step = SwitchStep::Opening).await,
-        Ok(Err(error)) => error.message,
-        Err(_) => format!("the time limit of {seconds} s has passed"),
+    let drained = async {
+        Box::pin(prepare::run(run, job)).await?;
+        let limited = tokio::time::timeout(Duration::from_secs(seconds), draining).await;
+        limited.map_err(|_| refused(format!("the time limit of {seconds} s has passed")))?
+    };
+    let failure = match drained.await {
+        Ok(()) => return run.update(|job| job.switch.step = SwitchStep::Opening).await,
+        Err(error) => error.message,
     };
     tracing::warn!(
         migration = job.id,
@@ -81,7 +94,17 @@ fn return_to(job: &mut MigrationJob, phase: Phase) {
     };
     job.enter(phase);
     job.switch.events.clear();
+    job.switch.reverse_error = None;
     job.error = Some(message);
+}
+
+/// Marks a boundary between two actions of a switch, at which tests inject a crash or an error.
+fn boundary(name: &str) -> Result<()> {
+    tracing::debug!(name, "a switch has reached a boundary");
+    fail::fail_point!(name, |_| Err(crate::job::interrupted(format!(
+        "injected failure at {name}"
+    ))));
+    Ok(())
 }
 
 fn binary_log(context: &JobContext) -> Result<BinaryLog> {
@@ -98,31 +121,4 @@ async fn flush_reverse_stream(context: &JobContext, old: &mut OldServer<'_>, has
     log.current().await?;
     log.rotate().await?;
     old.wait_for_file(&log.current().await?.file, has_worked).await
-}
-
-/// Displays the state of the reverse stream until the job is changed.
-pub(crate) async fn monitor(run: &Run) -> Result<()> {
-    let (mut connection, mut shown) = (None, None);
-    loop {
-        let reading = async {
-            let mut old = match connection.take() {
-                Some(old) => old,
-                None => OldServer::observe(&run.context).await?,
-            };
-            let status = old.reverse_status().await?;
-            connection = Some(old);
-            Ok(status)
-        };
-        let status: Result<ReverseStatus> = reading.await;
-        let (lag, problem) =
-            status.map_or_else(|error| (None, Some(error.message)), |it| (it.lag, it.problem));
-        let now = (lag, problem.unwrap_or_default());
-        if shown.as_ref() != Some(&now) {
-            let (lag, activity) = now.clone();
-            run.update(move |job| (job.switch.reverse_lag, job.activity) = (lag, activity))
-                .await?;
-            shown = Some(now);
-        }
-        tokio::time::sleep(MONITOR_INTERVAL).await;
-    }
 }

@@ -1,30 +1,16 @@
 //! Checks that the source writes a log that can be followed, and that the account may read it.
 
-use std::collections::BTreeMap;
-
 use ilmenite_error::Result;
 use mysql_async::Conn;
 
-use super::Findings;
+use super::{Findings, has_global_privilege};
 use crate::context::JobContext;
 use crate::job::{Severity, is_about_object};
+use crate::settings::Variables;
 use crate::source_server::{Flavor, cell, execute, query};
 
 /// The retention below which an outage of this server could outlast the source's log.
 const SHORT_RETENTION_SECONDS: f64 = 86_400.0;
-
-/// The source's global variables.
-struct Variables(BTreeMap<String, String>);
-
-impl Variables {
-    /// Returns the value in upper case, or an empty string if the source does not have the variable.
-    fn get(&self, name: &str) -> String {
-        self.0
-            .get(name)
-            .map(|value| value.to_uppercase())
-            .unwrap_or_default()
-    }
-}
 
 pub(super) async fn check(
     job: &JobContext,
@@ -41,8 +27,7 @@ pub(super) async fn check(
         );
         return Ok(());
     }
-    let shown = query(source, "SHOW GLOBAL VARIABLES").await?;
-    let variables = Variables(shown.iter().map(|row| (cell(row, 0), cell(row, 1))).collect());
+    let variables = Variables::read(source).await?;
     check_variables(&variables, findings);
     if variables.get("log_bin") != "ON" {
         return Ok(());
@@ -68,14 +53,9 @@ pub(super) async fn check(
     let problem = "cannot read the log; grant REPLICATION SLAVE to the source account";
     if flavor != Flavor::MariaDb {
         findings.attempt(execute(source, replicas).await, Severity::Error, "", problem)?;
-    } else if !grants.iter().any(|grant| grants_replication(grant)) {
+    } else if !has_global_privilege(grants, &["REPLICATION SLAVE", "REPLICATION REPLICA"]) {
         // MariaDB has no statement that needs the same privilege as a dump.
         findings.add(Severity::Error, "", problem);
-    }
-    if flavor != Flavor::Ilmenite {
-        let listed = execute(source, "SELECT COUNT(*) FROM information_schema.INNODB_TRX").await;
-        let problem = "cannot list the open transactions; grant PROCESS to the source account";
-        findings.attempt(listed, Severity::Obstacle, "", problem)?;
     }
     if flavor != Flavor::Ilmenite && variables.get("log_slave_updates") == "OFF" {
         let message = "does not log the changes that it replicates; turn log_slave_updates on";
@@ -157,19 +137,6 @@ fn is_logged(database: &str, only: &str, ignored: &str) -> bool {
     } else {
         lists(only)
     }
-}
-
-fn grants_replication(grant: &str) -> bool {
-    let global = grant
-        .strip_prefix("GRANT ")
-        .and_then(|grant| grant.split_once(" ON *.* "));
-    let suffices = |privilege| {
-        matches!(
-            privilege,
-            "ALL PRIVILEGES" | "REPLICATION SLAVE" | "REPLICATION REPLICA"
-        )
-    };
-    global.is_some_and(|(privileges, _)| privileges.split(", ").any(suffices))
 }
 
 #[cfg(test)]

@@ -1,6 +1,11 @@
 //! Checks that the source account can see every object of a database. A server hides the objects on which an
 //! account has no privilege, so an incomplete copy would otherwise look complete.
 
+use ilmenite_error::Result;
+use mysql_async::Conn;
+
+use crate::source_server::{cell, query};
+
 /// The privileges without which objects are hidden, each with those objects and with the privileges that
 /// reveal them too.
 const NEEDED: [(&str, &str, &[&str]); 5] = [
@@ -16,6 +21,21 @@ const NEEDED: [(&str, &str, &[&str]); 5] = [
 ];
 /// Stands for SELECT on `*.*`.
 const GLOBAL_SELECT: &str = "global SELECT";
+
+/// Returns the output of SHOW GRANTS for the connection's account and its active roles.
+pub(crate) async fn own_grants(source: &mut Conn) -> Result<Vec<String>> {
+    let rows = query(source, "SHOW GRANTS").await?;
+    Ok(rows.iter().map(|row| cell(row, 0)).collect())
+}
+
+/// Returns whether `grants`, the output of SHOW GRANTS, includes one of the `wanted` privileges on `*.*`.
+pub(crate) fn has_global_privilege(grants: &[String], wanted: &[&str]) -> bool {
+    let lists = grants
+        .iter()
+        .filter_map(|grant| grant.strip_prefix("GRANT ")?.split_once(" ON *.* "));
+    let mut held = lists.flat_map(|(list, _)| list.split(',').map(str::trim));
+    held.any(|privilege| privilege == "ALL PRIVILEGES" || wanted.contains(&privilege))
+}
 
 /// Fails unless `grants`, the output of SHOW GRANTS, gives access to all objects of `database`.
 pub(super) fn check(grants: &[String], database: &str) -> Result<(), String> {

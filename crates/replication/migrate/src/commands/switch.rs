@@ -6,6 +6,7 @@ use ilmenite_error::Result;
 use ilmenite_parser::SwitchOptions;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
+use ilmenite_types::Datum;
 
 use super::{change, find, wrong_state};
 use crate::context::{JobContext, SessionFactory};
@@ -15,8 +16,6 @@ use crate::{records, status};
 
 const DEFAULT_TIMEOUT_SECONDS: u64 = 60;
 const MAX_TIMEOUT_SECONDS: u64 = 86_400;
-/// The number of obstacles that an error message lists.
-const SHOWN_OBSTACLES: usize = 5;
 
 /// Parses `host:port`, where an IPv6 address may be in brackets.
 fn parse_address(address: &str) -> Result<(String, u16)> {
@@ -30,6 +29,20 @@ fn parse_address(address: &str) -> Result<(String, u16)> {
     })
 }
 
+/// Parses a list of accounts in the form `user@host`, separated by commas.
+fn parse_accounts(list: Option<&str>) -> Result<Vec<String>> {
+    let parse = |account: &str| match account.contains('@') {
+        true => Ok(account.trim().replace(['\'', '`'], "")),
+        false => Err(refused(format!(
+            "the trusted account '{account}' does not have the form USER@HOST"
+        ))),
+    };
+    list.into_iter()
+        .flat_map(|list| list.split(','))
+        .map(parse)
+        .collect()
+}
+
 /// Plans a cut-over or fall-back, and starts it unless this is a dry run. Returns the plan.
 pub(super) async fn switch(
     ctx: &SessionContext,
@@ -38,7 +51,7 @@ pub(super) async fn switch(
     phase: Phase,
     options: &SwitchOptions,
 ) -> Result<RowSet> {
-    let (services, job) = (&ctx.engine, find(ctx, id).await?);
+    let (services, mut job) = (&ctx.engine, find(ctx, id).await?);
     let timeout_seconds = options
         .timeout_seconds
         .unwrap_or(DEFAULT_TIMEOUT_SECONDS)
@@ -54,10 +67,14 @@ pub(super) async fn switch(
         true => Some(parse_address(options.advertise.as_ref().unwrap_or(&own_address))?),
         false => None,
     };
+    if is_cut_over {
+        job.switch.reverse = reverse;
+        job.switch.trusted_accounts = parse_accounts(options.trusted_accounts.as_deref())?;
+    }
     let plan = if job.phase == phase {
         SwitchPlan {
-            findings: Vec::new(),
             actions: vec!["Continue the switch that is in progress.".into()],
+            ..SwitchPlan::default()
         }
     } else if job.phase != before {
         return Err(wrong_state(&job, before));
@@ -65,23 +82,29 @@ pub(super) async fn switch(
         let url = records::url(services, job.id).await?;
         let context = JobContext::new(services, sessions, &job, url.as_deref())?;
         match is_cut_over {
-            true => plan::cut_over(&context, &job, reverse.as_ref()).await?,
+            true => plan::cut_over(&context, &job).await?,
             false => plan::fall_back(&context, &job).await?,
         }
     };
-    let rows = status::findings(&plan.findings, &plan.actions);
+    if plan.has_filter {
+        // Removing the filter does not restore the writes that it has skipped.
+        let mark = |stored: &mut MigrationJob| {
+            stored.switch.may_lack_writes = true;
+            Ok(())
+        };
+        change(services, job.id, &mark).await?;
+    }
+    let mut rows = status::findings(&plan.findings.0, &plan.actions);
+    for line in &plan.recovery {
+        rows.rows.push(["recovery", "", line].map(Datum::text).to_vec());
+    }
     if options.dry_run {
         return Ok(rows);
     }
-    let obstacles: Vec<String> = plan
-        .obstacles()
-        .take(SHOWN_OBSTACLES)
-        .map(ToString::to_string)
-        .collect();
-    if !obstacles.is_empty() {
+    if let Err(error) = plan.findings.refuse_obstacles() {
         return Err(refused(format!(
             "nothing was changed, because of obstacles: {}",
-            obstacles.join("; ")
+            error.message
         )));
     }
     let begin = |stored: &mut MigrationJob| {
@@ -95,9 +118,12 @@ pub(super) async fn switch(
         }
         stored.enter(phase);
         (stored.switch.step, stored.switch.timeout_seconds) = (SwitchStep::Draining, timeout_seconds);
-        if is_cut_over {
-            stored.switch.reverse = reverse.clone();
-        }
+        stored.switch.verification = None;
+        stored.switch.reverse.clone_from(&job.switch.reverse);
+        stored
+            .switch
+            .trusted_accounts
+            .clone_from(&job.switch.trusted_accounts);
         Ok(())
     };
     change(services, job.id, &begin).await?;

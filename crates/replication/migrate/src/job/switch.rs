@@ -43,4 +43,28 @@ pub(crate) struct Switch {
     /// The events that ran on the former primary, which the new one must enable.
     #[serde(default)]
     pub events: Vec<ObjectName>,
+    /// The reason why the old server is not a healthy replica, after a cut-over.
+    #[serde(default)]
+    pub reverse_error: Option<String>,
+    /// The accounts, as `user@host`, that the user trusts not to write to the read-only old server.
+    #[serde(default)]
+    pub trusted_accounts: Vec<String>,
+    /// Whether the cut-over has closed the old server with `super_read_only`.
+    #[serde(default)]
+    pub uses_super_read_only: bool,
+    /// Whether the old server was found writable after the cut-over, so that the tables here are read-only.
+    #[serde(default)]
+    pub is_reopened: bool,
+    /// Whether the old server was seen with a filter, so that a fall-back must compare the rows first.
+    #[serde(default)]
+    pub may_lack_writes: bool,
+    /// The number of the verification that this switch has started.
+    #[serde(default)]
+    pub verification: Option<u64>,
+    /// This server's global variables that the cut-over has changed, with their earlier values.
+    #[serde(default)]
+    pub former_settings: Vec<(String, String)>,
+    /// The definers, as `user@host`, that the old server's objects had at the cut-over.
+    #[serde(default)]
+    pub definers: Vec<String>,
 }

@@ -1,5 +1,6 @@
 //! The steps of a cut-over, which moves the writes from the source to this server.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ilmenite_auth::quote::authorization;
@@ -7,37 +8,49 @@ use ilmenite_auth::{CACHING_SHA2, NATIVE};
 use ilmenite_base::rng;
 use ilmenite_error::Result;
 use ilmenite_replica::{Position, Threads};
-use mysql_async::Conn;
 
 use super::old_server::{OldServer, ReverseSource};
-use super::{binary_log, events, flush_reverse_stream, return_to};
+use super::{
+    binary_log, boundary, counters, definers, events, filters, flush_reverse_stream, monitor, plan,
+    return_to, writers,
+};
 use crate::accounts::{self, REVERSE_USER};
+use crate::check::Findings;
 use crate::context::JobContext;
-use crate::job::{MigrationJob, Phase, refused};
-use crate::programs;
+use crate::job::{MigrationJob, Phase, SwitchStep, refused};
 use crate::run::Run;
-use crate::source_server::{cell, query};
 use crate::sql_text::literal;
 use crate::verification::forget_dropped;
+use crate::{programs, settings, way_back};
 
 /// Writes are stopped only when the replica has caught up with the source within this time.
 const SMALL_LAG: Duration = Duration::from_secs(1);
+const INTERRUPTED: &str = "the cut-over was interrupted, and the source takes writes again, so it was not closed a \
+    second time; run ilmenite migrate cut-over when you are ready";
 
 pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     let (context, switch) = (&run.context, &job.switch);
     run.report("preparing the cut-over").await?;
     let mut old = OldServer::control(run, switch.timeout_seconds).await?;
+    if switch.former_mode.is_some() && !old.write_mode().await?.read_only {
+        return Err(refused(INTERRUPTED));
+    }
     // An earlier runner may have begun the reverse stream. The two streams must never run together.
     old.end_reverse().await?;
     context.channel.start(Threads::Both).await?;
-    accounts::copy(run).await?;
+    settings::adopt(run, &mut old.conn).await?;
     forget_dropped(run).await?;
     programs::verify(run).await?;
     let password = format!("Il-{}", &rng::hex_id()[..28]);
     if switch.reverse.is_some() {
-        run.update(|job| job.switch.is_reversed = true).await?;
+        let listed = definers::list(context, &mut old.conn).await?;
+        let known = BTreeSet::from_iter(listed.into_iter().map(|(_, definer)| definer));
+        run.update(|job| (job.switch.is_reversed, job.switch.definers) = (true, Vec::from_iter(known)))
+            .await?;
         create_reverse_account(context, &password).await?;
+        way_back::begin(run, &mut old.conn).await?;
     }
+    boundary("migrate::cut_over::prepared")?;
     run.report("waiting for the replica to catch up").await?;
     while context
         .channel
@@ -46,14 +59,7 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
         .is_none()
     {}
 
-    let mode = old.write_mode().await?;
-    run.update(move |job| {
-        job.switch.former_mode.get_or_insert(mode);
-        job.activity = "stopping writes on the source".into();
-    })
-    .await?;
-    events::stop_on_source(run, &mut old.conn).await?;
-    old.stop_writes().await?;
+    close_source(run, job, &mut old).await?;
     run.report("waiting for the source's open transactions to end")
         .await?;
     old.wait_for_transactions().await?;
@@ -61,13 +67,19 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     let last = old.position().await?;
     while context.channel.wait_for(&last, SMALL_LAG).await?.is_none() {}
     context.channel.stop(Threads::Both).await?;
-    raise_counters(context, &mut old.conn).await?;
+    boundary("migrate::cut_over::applied")?;
+    if accounts::have_changed(run, &mut old.conn).await? {
+        accounts::copy_completely(run).await?;
+    }
+    counters::raise_here(context, &mut old.conn).await?;
     events::record_on_source(run, &mut old.conn).await?;
     check_no_writes(&mut old, &last).await?;
 
     if let Some((host, port)) = &switch.reverse {
         run.report(format!("making the source a replica of {host}:{port}"))
             .await?;
+        // The source may have changed since the first call.
+        way_back::begin(run, &mut old.conn).await?;
         let start = binary_log(context)?.current().await?;
         let source = ReverseSource {
             host,
@@ -75,10 +87,45 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
             password: &password,
             start: &start,
         };
-        old.begin_reverse(source).await?;
+        old.configure_reverse(source).await?;
+        // Some filters become visible only when the server is configured as a replica.
+        let mut findings = Findings::default();
+        filters::check_applier(context, &mut old, &mut findings).await?;
+        findings.refuse_obstacles()?;
+        old.start_reverse().await?;
+        boundary("migrate::cut_over::reversed")?;
         flush_reverse_stream(context, &mut old, false).await?;
     }
     Ok(())
+}
+
+/// Makes the source read-only. Fails unless it is the server that the replica follows, and no account can
+/// write to it any longer.
+async fn close_source(run: &Run, job: &MigrationJob, old: &mut OldServer<'_>) -> Result<()> {
+    let (context, mut findings) = (&run.context, Findings::default());
+    plan::check_identity(context, old, &mut findings).await?;
+    findings.refuse_obstacles()?;
+    let mode = old.write_mode().await?;
+    run.update(move |job| {
+        job.switch.former_mode.get_or_insert(mode);
+    })
+    .await?;
+    boundary("migrate::cut_over::mode_stored")?;
+    events::stop_on_source(run, &mut old.conn).await?;
+    let (stopped, reported) = tokio::join!(old.stop_writes(), run.report("stopping writes on the source"));
+    stopped.and(reported)?;
+    boundary("migrate::cut_over::closed")?;
+    if old.write_mode().await?.super_read_only {
+        return run.update(|job| job.switch.uses_super_read_only = true).await;
+    }
+    writers::check(
+        context,
+        &mut old.conn,
+        &job.switch.trusted_accounts,
+        &mut findings,
+    )
+    .await?;
+    findings.refuse_obstacles()
 }
 
 /// Fails if the source has committed anything after `last`, as an account that is exempt from `read_only`
@@ -91,30 +138,6 @@ async fn check_no_writes(old: &mut OldServer<'_>, last: &Position) -> Result<()>
              the SUPER privilege",
         )),
     }
-}
-
-/// Raises the AUTO_INCREMENT counters to the source's, which are also above the values of deleted rows and of
-/// transactions that were rolled back.
-async fn raise_counters(context: &JobContext, source: &mut Conn) -> Result<()> {
-    let catalog = &context.services.catalog;
-    catalog.refresh().await?;
-    for database in &context.request.databases {
-        let sql = format!(
-            "SELECT TABLE_NAME, AUTO_INCREMENT FROM information_schema.TABLES \
-             WHERE TABLE_SCHEMA = {} AND AUTO_INCREMENT > 1",
-            literal(database)
-        );
-        for row in query(source, &sql).await? {
-            let table = catalog
-                .view()
-                .table(database, &cell(&row, 0))
-                .map(|table| table.id);
-            if let Some((table, next)) = table.zip(cell(&row, 1).parse::<u64>().ok()) {
-                catalog.rebase_auto_id(table, next - 1).await?;
-            }
-        }
-    }
-    Ok(())
 }
 
 async fn create_reverse_account(context: &JobContext, password: &str) -> Result<()> {
@@ -132,13 +155,26 @@ async fn create_reverse_account(context: &JobContext, password: &str) -> Result<
     Ok(())
 }
 
+/// Drops the reverse stream's account, and lifts the restrictions that protect the stream.
 pub(crate) async fn drop_reverse_account(context: &JobContext) -> Result<()> {
+    way_back::end(context).await?;
     let sql = format!("DROP USER IF EXISTS {}", authorization(REVERSE_USER, "%"));
     context.session().await?.query(&sql).await.map(drop)
 }
 
 pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
+    boundary("migrate::cut_over::opening")?;
+    if let Some(mut old) = monitor::find_reopened(&run.context).await {
+        if job.switch.is_reopened || run.context.channel.config().await?.is_none() {
+            return monitor::yield_to(run, &mut old).await;
+        }
+        // The tables here have never been open, so the replica can continue from its position.
+        return run
+            .update(|job| (job.switch.step, job.error) = (SwitchStep::Reverting, Some(INTERRUPTED.into())))
+            .await;
+    }
     run.context.channel.release().await?;
+    boundary("migrate::cut_over::opened")?;
     run.context.wait_for_nodes().await?;
     events::enable_here(run, job).await?;
     let next = match job.switch.reverse {
@@ -154,6 +190,7 @@ pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
 
 pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
     let (context, switch) = (&run.context, &job.switch);
+    boundary("migrate::cut_over::reverting")?;
     // The source is unchanged until its mode has been stored.
     if let Some(former) = switch.former_mode {
         run.report("reopening the source for writes").await?;
@@ -166,6 +203,8 @@ pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
     if switch.is_reversed {
         drop_reverse_account(context).await?;
     }
+    settings::assign(context, &switch.former_settings).await?;
+    boundary("migrate::cut_over::reverted")?;
     run.update(|job| {
         job.switch = Default::default();
         return_to(job, Phase::Following);

@@ -15,9 +15,11 @@ use ilmenite_catalog::{EventStatus, Name, ProgramContext};
 use ilmenite_error::{Result, code};
 use mysql_async::Conn;
 
+use crate::check::{Findings, has_global_privilege, own_grants, unless_refused};
 use crate::context::JobContext;
-use crate::job::{MigrationJob, ObjectName, is_about_object};
+use crate::job::{MigrationJob, ObjectName, Severity};
 use crate::run::Run;
+use crate::settings::database_list;
 use crate::source_server::{cell, execute, query, value};
 use crate::sql_text::literal;
 
@@ -28,16 +30,10 @@ const SCHEDULE_TICK: Duration = Duration::from_secs(1);
 /// Returns the query for the enabled events of the migrated databases, except one-time events that have
 /// already started.
 fn enabled_query(context: &JobContext) -> String {
-    let databases: Vec<String> = context
-        .request
-        .databases
-        .iter()
-        .map(|name| literal(name))
-        .collect();
     format!(
         "SELECT EVENT_SCHEMA, EVENT_NAME FROM information_schema.EVENTS WHERE EVENT_SCHEMA IN ({}) \
          AND STATUS = 'ENABLED' AND NOT IFNULL(LAST_EXECUTED >= EXECUTE_AT, 0)",
-        databases.join(", ")
+        database_list(context)
     )
 }
 
@@ -55,7 +51,7 @@ pub(super) async fn is_scheduler_on(source: &mut Conn) -> Result<bool> {
 
 async fn set_scheduler(source: &mut Conn, state: &str) -> Result<()> {
     match execute(source, &format!("SET GLOBAL event_scheduler = {state}")).await {
-        // A hosted server's administrator lacks the privilege. That server is read-only for its events too.
+        // A hosted server's administrator lacks the privilege. `writers` has checked its events' definers.
         Err(error) if error.code == code::specific_access_denied => Ok(()),
         result => result,
     }
@@ -88,35 +84,99 @@ pub(super) async fn restart_on_source(job: &MigrationJob, source: &mut Conn) -> 
     }
 }
 
-/// Enables on the old server the events that ran here. The reverse stream has disabled them there.
+/// Reports the `events` that the source account could not enable on the old server at a fall-back.
+pub(super) async fn check_privileges(
+    context: &JobContext,
+    source: &mut Conn,
+    events: &[ObjectName],
+    findings: &mut Findings,
+) -> Result<()> {
+    if !context.source.is_mysql_since((8, 0, 16))
+        || has_global_privilege(&own_grants(source).await?, &["SYSTEM_USER"])
+    {
+        return Ok(());
+    }
+    let own = value(source, "SELECT CURRENT_USER()").await?;
+    let sql = "SELECT CONCAT(USER, '@', HOST) FROM mysql.global_grants WHERE PRIV = 'SYSTEM_USER'";
+    let system_users = unless_refused(query(source, sql).await)?;
+    for event in events {
+        let definer = property_on_source(source, event, "DEFINER").await?;
+        let advice = match &system_users {
+            Some(rows) if rows.iter().any(|row| cell(row, 0) == definer) => "",
+            None if definer != own => ", or SELECT on mysql.* if the definer does not have it",
+            _ => continue,
+        };
+        let message = format!(
+            "a fall-back could not enable this event of {definer} on the old server; grant SYSTEM_USER to \
+             the source account{advice}"
+        );
+        findings.add(Severity::Obstacle, event, message);
+    }
+    Ok(())
+}
+
+/// Returns a column of the event's row in `information_schema.EVENTS`.
+async fn property_on_source(source: &mut Conn, event: &ObjectName, column: &str) -> Result<String> {
+    let sql = format!(
+        "SELECT {column} FROM information_schema.EVENTS WHERE EVENT_SCHEMA = {} AND EVENT_NAME = {}",
+        literal(&event.database),
+        literal(&event.name)
+    );
+    value(source, &sql).await
+}
+
+/// Returns the statement that enables an event on the old server.
+pub(super) async fn enabling_statement(source: &mut Conn, event: &ObjectName) -> Result<String> {
+    // Without this clause, the account that runs the statement would become the definer.
+    let definer = property_on_source(source, event, "DEFINER").await?;
+    let (user, host) = definer.rsplit_once('@').unwrap_or((&definer, "%"));
+    Ok(format!(
+        "ALTER DEFINER = {} EVENT {} ENABLE",
+        authorization(user, host),
+        event.quoted()
+    ))
+}
+
+/// Enables on the old server the events that ran here. The reverse stream has disabled them there. If one
+/// cannot be enabled, the function enables the others and then fails.
 pub(super) async fn enable_on_source(
     context: &JobContext,
     job: &MigrationJob,
     source: &mut Conn,
 ) -> Result<()> {
-    let view = context.services.catalog.view();
     if !job.switch.events.is_empty() {
         tokio::time::sleep(SCHEDULE_TICK).await;
     }
-    for name in &job.switch.events {
-        let Some(event) = view.event(&name.database, &name.name) else {
+    let mut failures = Findings::default();
+    for event in &job.switch.events {
+        let is_dropped = context
+            .services
+            .catalog
+            .view()
+            .event(&event.database, &event.name)
+            .is_none();
+        if is_dropped || property_on_source(source, event, "STATUS").await? == "ENABLED" {
             continue;
-        };
-        // Without this clause, the migration's account would become the definer.
-        let definer = authorization(&event.context.definer.user, &event.context.definer.host);
-        match execute(
-            source,
-            &format!("ALTER DEFINER = {definer} EVENT {} ENABLE", name.quoted()),
-        )
-        .await
-        {
-            Err(error) if is_about_object(&error) => {
-                tracing::warn!(event = %name, %error, "cannot enable an event on the old server");
-            }
-            result => result?,
         }
+        let statement = enabling_statement(source, event).await?;
+        let problem =
+            format!("the old server takes writes again, but this event is disabled; run {statement} there");
+        failures.attempt(
+            execute(source, &statement).await,
+            Severity::Obstacle,
+            event,
+            &problem,
+        )?;
     }
-    restart_on_source(job, source).await
+    restart_on_source(job, source).await?;
+    failures.refuse_obstacles()
+}
+
+/// Returns the events that run here.
+pub(super) async fn enabled_here(context: &JobContext) -> Result<Vec<ObjectName>> {
+    let rows = context.session().await?.query(&enabled_query(context)).await?;
+    let name = |row| ObjectName::new(rows.text(row, "EVENT_SCHEMA"), rows.text(row, "EVENT_NAME"));
+    Ok((0..rows.rows.len()).map(name).collect())
 }
 
 /// Enables the stored events on this server, which must already take writes.
@@ -137,10 +197,7 @@ pub(super) async fn enable_here(run: &Run, job: &MigrationJob) -> Result<()> {
 /// the migrated databases.
 pub(super) async fn disable_here(run: &Run) -> Result<()> {
     let context = &run.context;
-    let mut session = context.session().await?;
-    let rows = session.query(&enabled_query(context)).await?;
-    let name = |row| ObjectName::new(rows.text(row, "EVENT_SCHEMA"), rows.text(row, "EVENT_NAME"));
-    let enabled: Vec<ObjectName> = (0..rows.rows.len()).map(name).collect();
+    let enabled = enabled_here(context).await?;
     run.update(move |job| {
         // An earlier runner may have disabled some of the events.
         job.switch.events.extend(enabled);

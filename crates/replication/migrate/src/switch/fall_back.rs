@@ -8,12 +8,14 @@ use tokio::time::Instant;
 
 use super::cut_over::drop_reverse_account;
 use super::old_server::OldServer;
-use super::plan::schema_changes;
-use super::{events, flush_reverse_stream, return_to};
+use super::plan::{check_way_back, schema_changes};
+use super::{boundary, counters, events, flush_reverse_stream, monitor, return_to};
+use crate::check::Findings;
 use crate::context::JobContext;
 use crate::follow::protect_tables;
-use crate::job::{MigrationJob, ObjectName, Phase};
+use crate::job::{MigrationJob, ObjectName, Phase, refused};
 use crate::run::Run;
+use crate::verification;
 
 /// Writes are stopped only when the old server has caught up with this one within this time.
 const SMALL_LAG: Duration = Duration::from_secs(3);
@@ -25,6 +27,9 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     let context = &run.context;
     run.report("waiting for the old server to catch up").await?;
     let mut old = OldServer::control(run, job.switch.timeout_seconds).await?;
+    if !old.write_mode().await?.read_only {
+        return Err(refused(monitor::REOPENED));
+    }
     // An earlier runner may have stopped the reverse stream.
     old.start_reverse().await?;
     loop {
@@ -34,11 +39,15 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
             break;
         }
     }
+    run.report("comparing the definitions").await?;
+    Findings(verification::definition_differences(context, job).await?).refuse_obstacles()?;
+    boundary("migrate::fall_back::caught_up")?;
     run.report("stopping writes on this server").await?;
     let info = source_info(&mut old.conn).await?;
     // The receiver does not start before the position has been replaced by the final one.
     context.channel.stop(Threads::Both).await?;
     protect_tables(context, &[], &info, old.position().await?).await?;
+    boundary("migrate::fall_back::closed")?;
     run.report("waiting for this server's open transactions to end")
         .await?;
     let grace = Duration::from_secs(job.switch.timeout_seconds) / GRACE_DIVISOR;
@@ -50,7 +59,16 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     run.report("waiting for the old server to apply the last transactions")
         .await?;
     flush_reverse_stream(context, &mut old, true).await?;
+    if counters::send_back(context, &mut old.conn).await? {
+        flush_reverse_stream(context, &mut old, true).await?;
+    }
+    boundary("migrate::fall_back::applied")?;
+    // The old server may have received programs since the plan was made.
+    let (current, mut findings) = (run.job().await?, Findings::default());
+    check_way_back(context, &current, &mut old, &current.switch.events, &mut findings).await?;
+    findings.refuse_obstacles()?;
     old.stop_reverse().await?;
+    boundary("migrate::fall_back::stopped")?;
     protect_tables(context, &[], &info, old.position().await?).await
 }
 
@@ -109,15 +127,19 @@ async fn kill_blockers(context: &JobContext) -> Result<()> {
 }
 
 pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
+    boundary("migrate::fall_back::opening")?;
     run.report("opening the old server for writes").await?;
     let mut old = OldServer::control(run, job.switch.timeout_seconds).await?;
     old.end_reverse().await?;
     if let Some(former) = job.switch.former_mode {
         old.restore(former).await?;
     }
-    run.context.channel.start(Threads::Both).await?;
-    events::enable_on_source(&run.context, job, &mut old.conn).await?;
+    boundary("migrate::fall_back::opened")?;
+    // The reverse stream's restrictions must not apply to the changes that now come from the old server.
     drop_reverse_account(&run.context).await?;
+    run.context.channel.start(Threads::Both).await?;
+    boundary("migrate::fall_back::following")?;
+    events::enable_on_source(&run.context, job, &mut old.conn).await?;
     run.update(|job| {
         job.switch = Default::default();
         job.enter(Phase::Following);
@@ -126,7 +148,11 @@ pub(super) async fn open(run: &Run, job: &MigrationJob) -> Result<()> {
 }
 
 pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
-    // The old server has never stopped being read-only, so this one can reopen even if the old one is down.
+    boundary("migrate::fall_back::reverting")?;
+    if let Some(mut old) = monitor::find_reopened(&run.context).await {
+        return monitor::yield_to(run, &mut old).await;
+    }
+    // The fall-back has not opened the old server, so this one can reopen even if the old one is down.
     run.context.channel.release().await?;
     events::enable_here(run, job).await?;
     let restarted = async {
@@ -135,9 +161,13 @@ pub(super) async fn revert(run: &Run, job: &MigrationJob) -> Result<()> {
             .start_reverse()
             .await
     };
-    if let Err(error) = restarted.await {
-        // The job's status goes on reporting a stopped stream, and the next fall-back starts it.
-        tracing::warn!(migration = job.id, %error, "cannot restart the reverse stream");
-    }
-    run.update(|job| return_to(job, Phase::CutOver)).await
+    let failure = restarted.await.err();
+    boundary("migrate::fall_back::reverted")?;
+    run.update(move |job| {
+        if let Some((reason, error)) = job.error.as_mut().zip(failure) {
+            *reason += &format!("; the reverse stream could not be restarted: {}", error.message);
+        }
+        return_to(job, Phase::CutOver);
+    })
+    .await
 }

@@ -1,5 +1,6 @@
 //! The statements that stop writes on the old server, and that make it a replica of this one.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ilmenite_error::{Result, code};
@@ -8,8 +9,9 @@ use ilmenite_source::LogPoint;
 use mysql_async::{Conn, Row};
 
 use crate::accounts::REVERSE_USER;
+use crate::check::unless_refused;
 use crate::context::JobContext;
-use crate::job::{WriteMode, interrupted, is_about_object, refused};
+use crate::job::{WriteMode, interrupted, refused};
 use crate::run::Run;
 use crate::source_server::{Flavor, cell, execute, query, value};
 use crate::sql_text::{literal, name};
@@ -29,6 +31,8 @@ pub(super) struct ReverseStatus {
     pub is_only_stopped: bool,
     /// Whether the only problem is a lost connection, which the old server is trying to restore.
     is_reconnecting: bool,
+    /// Whether the server has forgotten its filter for the migrated databases, as it does when it restarts.
+    pub lacks_filter: bool,
 }
 
 /// The address and credentials with which the old server reads this server's log.
@@ -90,12 +94,18 @@ impl<'a> OldServer<'a> {
         source.flavor != Flavor::MySql || source.is_mysql_since((5, 7, 28))
     }
 
-    fn can_persist(&self) -> bool {
+    pub(super) fn can_persist(&self) -> bool {
         self.context.source.is_mysql_since((8, 0, 0))
     }
 
     pub(super) async fn position(&mut self) -> Result<Position> {
         self.context.source.position(&mut self.conn).await
+    }
+
+    pub(super) async fn uptime(&mut self) -> Result<Duration> {
+        let rows = query(&mut self.conn, "SHOW GLOBAL STATUS LIKE 'Uptime'").await?;
+        let seconds = rows.first().and_then(|row| cell(row, 1).parse().ok());
+        Ok(seconds.map_or(Duration::MAX, Duration::from_secs))
     }
 
     pub(super) async fn write_mode(&mut self) -> Result<WriteMode> {
@@ -166,7 +176,10 @@ impl<'a> OldServer<'a> {
 
     /// Returns the row of SHOW REPLICA STATUS, if the server is configured as a replica.
     pub(super) async fn replica_row(&mut self) -> Result<Option<Row>> {
-        let sql = format!("SHOW {} STATUS", self.replica());
+        let sql = match self.context.source.flavor {
+            Flavor::MariaDb => "SHOW ALL SLAVES STATUS".to_owned(),
+            _ => format!("SHOW {} STATUS", self.replica()),
+        };
         Ok(query(&mut self.conn, &sql).await?.into_iter().next())
     }
 
@@ -182,17 +195,40 @@ impl<'a> OldServer<'a> {
     }
 
     /// Returns the row of SHOW REPLICA STATUS, if the server is configured as a replica by a cut-over.
-    async fn reverse_row(&mut self) -> Result<Option<Row>> {
+    pub(super) async fn reverse_row(&mut self) -> Result<Option<Row>> {
         let row = self.replica_row().await?;
         Ok(row.filter(|row| self.column(row, "Source_User") == REVERSE_USER))
+    }
+
+    /// Returns the applier's error, or an empty string. The status of a parallel applier has only the message
+    /// of its coordinator, which omits the cause.
+    async fn applier_error(&mut self, status: &Row) -> Result<String> {
+        let (number, mut message) = (cell(status, "Last_SQL_Errno"), cell(status, "Last_SQL_Error"));
+        if message.is_empty() {
+            return Ok(message);
+        }
+        if message.starts_with("Coordinator stopped") {
+            let sql = "SELECT LAST_ERROR_MESSAGE FROM performance_schema.replication_applier_status_by_worker \
+                 WHERE CHANNEL_NAME = '' AND LAST_ERROR_NUMBER <> 0 ORDER BY LAST_ERROR_TIMESTAMP";
+            match unless_refused(value(&mut self.conn, sql).await)? {
+                Some(cause) if !cause.is_empty() => message = cause,
+                Some(_) => {}
+                None => {
+                    message +=
+                        " To show the cause here, grant SELECT on performance_schema.* to the source account."
+                }
+            }
+        }
+        Ok(format!("error {number}: {message}"))
     }
 
     pub(super) async fn reverse_status(&mut self) -> Result<ReverseStatus> {
         let row = self.reverse_row().await?;
         let row = row.ok_or_else(|| refused("the old server is no longer a replica of this server"))?;
         let is_writable = !self.write_mode().await?.read_only;
+        let applier_error = self.applier_error(&row).await?;
         let of = |name: &str| self.column(&row, name);
-        let errors = [of("Last_SQL_Error"), of("Last_IO_Error")];
+        let errors = [applier_error, of("Last_IO_Error")];
         let is_stopped = of("Replica_SQL_Running") == "No" || of("Replica_IO_Running") == "No";
         let error = errors.into_iter().find(|error| !error.is_empty());
         let is_only_stopped = is_stopped && !is_writable && error.is_none();
@@ -206,6 +242,7 @@ impl<'a> OldServer<'a> {
             lag: of("Seconds_Behind_Source").parse().ok(),
             problem,
             is_only_stopped,
+            lacks_filter: cell(&row, "Replicate_Do_DB").is_empty(),
             is_reconnecting: !is_stopped && !is_writable && of("Last_SQL_Error").is_empty(),
         })
     }
@@ -226,9 +263,9 @@ impl<'a> OldServer<'a> {
         }
     }
 
-    /// Makes the server a replica of this one, for the migrated databases only. It replicates by file and
-    /// position, so that its own GTID history needs no change.
-    pub(super) async fn begin_reverse(&mut self, source: ReverseSource<'_>) -> Result<()> {
+    /// Configures the server as a replica of this one. It replicates by file and position, so that its own GTID
+    /// history needs no change.
+    pub(super) async fn configure_reverse(&mut self, source: ReverseSource<'_>) -> Result<()> {
         let (verb, term) = match self.has_old_terms() {
             true => ("CHANGE MASTER TO", "MASTER"),
             false => ("CHANGE REPLICATION SOURCE TO", "SOURCE"),
@@ -262,16 +299,13 @@ impl<'a> OldServer<'a> {
                 error.message = format!("the source does not support this form of {verb}");
             }
             error
-        })?;
-        let context = self.context;
-        self.set_filter(&context.request.databases).await?;
-        self.start_reverse().await
+        })
     }
 
-    /// Restricts replication to `databases`. A filter by table would let the routines and events of all other
-    /// databases pass.
-    async fn set_filter(&mut self, databases: &[String]) -> Result<()> {
-        let sql = match self.context.source.flavor {
+    /// Returns the statement that restricts replication to `databases`. A filter by table would let the routines
+    /// and events of all other databases pass.
+    fn filter_statement(&self, databases: &[String]) -> String {
+        match self.context.source.flavor {
             Flavor::MariaDb => format!("SET GLOBAL replicate_do_db = {}", literal(&databases.join(","))),
             _ => {
                 let names: Vec<String> = databases.iter().map(|database| name(database)).collect();
@@ -280,11 +314,29 @@ impl<'a> OldServer<'a> {
                     names.join(", ")
                 )
             }
-        };
-        self.execute(&sql).await
+        }
     }
 
+    /// Returns whether a row of SHOW REPLICA STATUS has exactly the filter for the migrated databases.
+    fn has_own_filter(&self, status: &Row) -> bool {
+        let (rule, own) = (
+            cell(status, "Replicate_Do_DB"),
+            self.context.request.databases.join(","),
+        );
+        BTreeSet::from_iter(rule.split(',')) == BTreeSet::from_iter(own.split(','))
+    }
+
+    /// Starts the reverse stream, for the migrated databases only.
     pub(super) async fn start_reverse(&mut self) -> Result<()> {
+        if self
+            .reverse_row()
+            .await?
+            .is_some_and(|row| !self.has_own_filter(&row))
+        {
+            self.stop_reverse().await?;
+            self.execute(&self.filter_statement(&self.context.request.databases))
+                .await?;
+        }
         self.execute(&format!("START {}", self.replica())).await
     }
 
@@ -292,17 +344,40 @@ impl<'a> OldServer<'a> {
         self.execute(&format!("STOP {}", self.replica())).await
     }
 
-    /// Removes the configuration that `begin_reverse` made, if the server has it.
+    /// Removes the reverse stream's configuration, if the server has it.
     pub(super) async fn end_reverse(&mut self) -> Result<()> {
-        if self.reverse_row().await?.is_none() {
+        let Some(status) = self.reverse_row().await? else {
             return Ok(());
-        }
+        };
         self.stop_reverse().await?;
-        match self.set_filter(&[]).await {
-            // An account that may not set the filter has not set it either.
-            Err(error) if !is_about_object(&error) => return Err(error),
-            _ => {}
+        if self.has_own_filter(&status) {
+            self.execute(&self.filter_statement(&[])).await?;
         }
         self.execute(&format!("RESET {} ALL", self.replica())).await
+    }
+
+    /// Returns the lines of a script that reopens the server while this one is down.
+    pub(super) fn reopening_script(&self) -> Vec<String> {
+        let replica = self.replica();
+        let wait = match self.context.source.flavor {
+            Flavor::MySql => "SELECT WAIT_FOR_EXECUTED_GTID_SET(RECEIVED_TRANSACTION_SET, 600) FROM \
+                 performance_schema.replication_connection_status; -- Continue only if the result is not 1."
+                .to_owned(),
+            _ => format!(
+                "SHOW {replica} STATUS; -- Repeat this until the executed position is the read position."
+            ),
+        };
+        let mut script = vec![
+            format!("STOP {replica} IO_THREAD;"),
+            wait,
+            format!("STOP {replica};"),
+            self.filter_statement(&[]) + ";",
+            format!("RESET {replica} ALL;"),
+        ];
+        if self.can_persist() {
+            script.push("RESET PERSIST IF EXISTS super_read_only;".to_owned());
+        }
+        script.push("SET GLOBAL read_only = OFF;".to_owned());
+        script
     }
 }

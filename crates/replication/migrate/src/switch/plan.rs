@@ -1,110 +1,175 @@
 //! Lists the obstacles to a cut-over or fall-back, and the actions that it would take. Nothing is changed.
 
-use ilmenite_catalog::Definer;
 use ilmenite_error::Result;
 use ilmenite_replica::{skipped_objects, source_info};
 use ilmenite_source::BinaryLog;
 
-use super::events;
 use super::old_server::OldServer;
+use super::{definers, events, filters, monitor, writers};
 use crate::accounts::REVERSE_USER;
+use crate::check::{Findings, has_global_privilege, own_grants, unless_refused};
 use crate::context::JobContext;
-use crate::job::{Finding, MigrationJob, Severity};
-use crate::object::{ACCOUNT, ObjectState, TABLE, VIEW};
+use crate::job::{Finding, MigrationJob, ObjectName, Severity};
+use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
+use crate::settings::{self, Variables};
 use crate::source_server::{Flavor, cell, query, value};
-use crate::{check, definitions, programs, records};
+use crate::{accounts, check, definitions, programs, records, verification, way_back};
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
 
 #[derive(Default)]
 pub(crate) struct SwitchPlan {
-    pub findings: Vec<Finding>,
+    pub findings: Findings,
     pub actions: Vec<String>,
+    /// The lines of a script that reopens the old server while this one is down.
+    pub recovery: Vec<String>,
+    /// Whether the old server has a filter with which it may already have skipped writes.
+    pub has_filter: bool,
 }
 
-impl SwitchPlan {
-    fn add(&mut self, severity: Severity, object: impl ToString, message: impl Into<String>) {
-        self.findings.push(Finding {
-            severity,
-            object: object.to_string(),
-            message: message.into(),
-        });
-    }
-
-    pub(crate) fn obstacles(&self) -> impl Iterator<Item = &Finding> {
-        self.findings
-            .iter()
-            .filter(|finding| finding.severity != Severity::Warning)
-    }
-}
-
-/// Plans a cut-over. `reverse` is the address at which the old server would reach this one.
-pub(crate) async fn cut_over(
-    context: &JobContext,
-    job: &MigrationJob,
-    reverse: Option<&(String, u16)>,
-) -> Result<SwitchPlan> {
-    let mut plan = SwitchPlan {
-        findings: check::run(context).await?,
-        actions: Vec::new(),
-    };
-    let mut old = OldServer::observe(context).await?;
-    check_replica(context, &mut plan).await?;
-    check_objects(context, job, &mut old, &mut plan).await?;
-    check_definers(context, &mut plan);
-    plan.findings.extend(schema_changes(context).await?);
-    check_source(context, &mut old, &mut plan).await?;
-    let (source, databases) = (&job.source, context.request.databases.join(", "));
-    plan.actions = vec![
-        format!("Make the whole server {source} read-only, and wait for its open transactions."),
-        format!("Apply its last transactions, and open {databases} for writes on this server."),
-    ];
-    let enabled = events::enabled_on_source(context, &mut old.conn).await?.len();
-    if enabled > 0 && events::is_scheduler_on(&mut old.conn).await? {
-        let action = format!("Turn off event_scheduler on {source}, and enable its {enabled} events here.");
-        plan.actions.push(action);
-    } else if enabled > 0 {
-        let message = "event_scheduler is off on the source, so its events stay disabled here";
-        plan.add(Severity::Warning, "", message);
-    }
-    match reverse {
-        Some((host, port)) => {
-            check_reverse(context, &mut old, &mut plan).await?;
-            let action =
-                format!("Make {source} a replica of {host}:{port}, with the new account {REVERSE_USER}.");
-            plan.actions.push(action);
+/// Reports, before the copy, the obstacles that a cut-over with the default options would have.
+pub(crate) async fn preview(context: &JobContext, findings: &mut Findings) -> Result<()> {
+    let (mut old, mut found) = (OldServer::observe(context).await?, Findings::default());
+    check_servers(context, &mut old, &[], true, &mut found).await?;
+    for mut finding in found.0 {
+        // A job that only follows its source, as for a rehearsal, never cuts over.
+        if !context.request.check_only && finding.severity == Severity::Obstacle {
+            finding.severity = Severity::Warning;
+            finding.message.insert_str(0, "before a cut-over: ");
         }
-        None => plan.add(
-            Severity::Warning,
-            "",
-            "without a reverse stream, a fall-back is impossible",
-        ),
+        findings.0.push(finding);
     }
-    plan.findings.sort_by_key(|finding| finding.severity);
+    Ok(())
+}
+
+/// Plans a cut-over with the options in `job.switch`.
+pub(crate) async fn cut_over(context: &JobContext, job: &MigrationJob) -> Result<SwitchPlan> {
+    let mut plan = SwitchPlan::default();
+    let (findings, switch) = (&mut plan.findings, &job.switch);
+    if !check_address(context, findings).await? {
+        return Ok(plan);
+    }
+    *findings = check::of_copy(context).await?;
+    let mut old = OldServer::observe(context).await?;
+    let known = records::objects(&context.services.store, job.id).await?;
+    check_identity(context, &mut old, findings).await?;
+    check_replica(context, findings).await?;
+    check_objects(context, &known, &mut old, findings).await?;
+    accounts::check(context, &mut old.conn, &known, findings).await?;
+    findings.0.extend(schema_changes(context).await?);
+    check_servers(
+        context,
+        &mut old,
+        &switch.trusted_accounts,
+        switch.reverse.is_some(),
+        findings,
+    )
+    .await?;
+
+    let (source, databases, actions) = (
+        &job.source,
+        context.request.databases.join(", "),
+        &mut plan.actions,
+    );
+    actions.push(match verification::has_passed(&known) {
+        true => "Compare the definitions on both servers.".to_owned(),
+        false => {
+            "Verify all tables and definitions. This does not stop writes, and has no time limit.".to_owned()
+        }
+    });
+    for difference in settings::compare(context, &mut old.conn, findings).await? {
+        actions.push(format!(
+            "Adopt the source's setting for new connections: {difference}."
+        ));
+    }
+    actions.push(format!(
+        "Make the whole server {source} read-only, and wait for its open transactions."
+    ));
+    actions.push(format!(
+        "Apply its last transactions, and open {databases} for writes on this server."
+    ));
+    let enabled = events::enabled_on_source(context, &mut old.conn).await?;
+    let has_scheduler = events::is_scheduler_on(&mut old.conn).await?;
+    if has_scheduler && !enabled.is_empty() {
+        actions.push(format!(
+            "Turn off event_scheduler on {source}, and enable its {} events here.",
+            enabled.len()
+        ));
+    }
+    let heading = match &switch.reverse {
+        Some((host, port)) => {
+            actions.push(format!(
+                "Make {source} a replica of {host}:{port}, with the new account {REVERSE_USER}."
+            ));
+            format!(
+                "-- To fall back while Ilmenite is down, run this on {source}. Writes that it has not received are lost."
+            )
+        }
+        None => {
+            findings.warning("without a reverse stream, a fall-back is impossible");
+            format!(
+                "-- If Ilmenite goes down before the cut-over has ended, run this on {source} to reopen it."
+            )
+        }
+    };
+    findings.0.sort_by_key(|finding| finding.severity);
+    // A server that is read-only already must be reopened in the way in which it was closed.
+    if switch.reverse.is_some() || !old.write_mode().await?.read_only {
+        plan.recovery = [vec![heading], old.reopening_script()].concat();
+        if has_scheduler {
+            for event in &enabled {
+                plan.recovery
+                    .push(events::enabling_statement(&mut old.conn, event).await? + ";");
+            }
+            plan.recovery.push("SET GLOBAL event_scheduler = ON;".to_owned());
+        }
+    }
     Ok(plan)
 }
 
 pub(crate) async fn fall_back(context: &JobContext, job: &MigrationJob) -> Result<SwitchPlan> {
     let mut plan = SwitchPlan::default();
+    let findings = &mut plan.findings;
+    if job.switch.is_reopened {
+        findings.obstacle(monitor::REOPENED);
+        return Ok(plan);
+    }
     let mut old = OldServer::observe(context).await?;
     let status = old.reverse_status().await?;
     if let Some(problem) = status.problem.filter(|_| !status.is_only_stopped) {
-        plan.add(Severity::Obstacle, "", problem);
+        findings.obstacle(problem);
     }
     if context.channel.config().await?.is_some() {
-        plan.add(
-            Severity::Obstacle,
-            "",
-            "this server has another replication source",
+        findings.obstacle("this server has another replication source");
+    }
+    findings.0.extend(schema_changes(context).await?);
+    let enabled = events::enabled_here(context).await?;
+    plan.has_filter = check_way_back(context, job, &mut old, &enabled, findings).await?;
+    for object in records::objects(&context.services.store, job.id).await? {
+        if object.state == ObjectState::Different {
+            let message = format!("{}, and verify again", object.result);
+            findings.add(Severity::Obstacle, &object.name, message);
+        }
+    }
+    if job.switch.former_mode.is_some_and(|mode| mode.read_only) {
+        findings.warning("the old server was read-only before the cut-over, so it stays read-only");
+    }
+    if !enabled.is_empty() && !job.switch.had_scheduler {
+        findings.warning(
+            "event_scheduler was off on the old server, so the events run only if you turn it on there",
         );
     }
-    plan.findings.extend(schema_changes(context).await?);
-    if job.switch.former_mode.is_some_and(|mode| mode.read_only) {
-        let message = "the old server was read-only before the cut-over, so it stays read-only";
-        plan.add(Severity::Warning, "", message);
+    for difference in settings::compare(context, &mut old.conn, &mut Findings::default()).await? {
+        findings.warning(format!("{difference}; a fall-back does not change it"));
     }
     let (source, databases) = (&job.source, context.request.databases.join(", "));
     plan.actions = vec![
+        match job.switch.may_lack_writes {
+            true => {
+                "Verify all tables, because the old server has had a filter or has been writable.".to_owned()
+            }
+            false => "Compare the definitions on both servers.".to_owned(),
+        },
         format!(
             "Make {databases} read-only on this server, and wait until {source} has applied every write."
         ),
@@ -115,9 +180,148 @@ pub(crate) async fn fall_back(context: &JobContext, job: &MigrationJob) -> Resul
     Ok(plan)
 }
 
-async fn check_replica(context: &JobContext, plan: &mut SwitchPlan) -> Result<()> {
+/// Checks that the old server can take the writes back, with the `enabled` events. Returns whether it has a
+/// replication filter.
+pub(super) async fn check_way_back(
+    context: &JobContext,
+    job: &MigrationJob,
+    old: &mut OldServer<'_>,
+    enabled: &[ObjectName],
+    findings: &mut Findings,
+) -> Result<bool> {
+    filters::check_log(context, old, findings).await?;
+    definers::check_on_old_server(context, job, &mut old.conn, findings).await?;
+    events::check_privileges(context, &mut old.conn, enabled, findings).await?;
+    let count = findings.0.len();
+    filters::check_applier(context, old, findings).await?;
+    Ok(findings.0.len() > count)
+}
+
+/// Runs the checks of a cut-over that do not depend on the copy.
+async fn check_servers(
+    context: &JobContext,
+    old: &mut OldServer<'_>,
+    trusted: &[String],
+    has_reverse: bool,
+    findings: &mut Findings,
+) -> Result<()> {
+    check_access(context, old, trusted, has_reverse, findings).await?;
+    check_source(context, old, findings).await?;
+    let to_be_copied = accounts::to_be_copied(context, &mut old.conn).await?;
+    definers::check_here(context, &mut old.conn, &to_be_copied, findings).await?;
+    if !events::enabled_on_source(context, &mut old.conn)
+        .await?
+        .is_empty()
+    {
+        if !events::is_scheduler_on(&mut old.conn).await? {
+            findings.warning("event_scheduler is off on the source, so its events stay disabled here");
+        } else if &*context.services.globals.get("event_scheduler") != "ON" {
+            findings
+                .obstacle("the source's events would not run here; run SET GLOBAL event_scheduler = ON here");
+        }
+    }
+    if has_reverse {
+        check_reverse(context, old, findings).await?;
+    }
+    Ok(())
+}
+
+/// Checks that the source account can close the source, and that no other account can write to it then.
+async fn check_access(
+    context: &JobContext,
+    old: &mut OldServer<'_>,
+    trusted: &[String],
+    has_reverse: bool,
+    findings: &mut Findings,
+) -> Result<()> {
+    let (source, grants, mode) = (
+        &context.source,
+        own_grants(&mut old.conn).await?,
+        old.write_mode().await?,
+    );
+    let is_mariadb = source.flavor == Flavor::MariaDb;
+    let closing = match is_mariadb {
+        true => writers::exempting_privileges(context),
+        false => &["SUPER", "SYSTEM_VARIABLES_ADMIN"],
+    };
+    let replicating: &[&str] = match is_mariadb && source.version >= (11, 0, 0) {
+        true => &["REPLICATION SLAVE ADMIN"],
+        false => &["SUPER", "REPLICATION_SLAVE_ADMIN", "REPLICATION SLAVE ADMIN"],
+    };
+    let needed: [(bool, &[&str]); 6] = [
+        (!mode.read_only, closing),
+        (is_mariadb && !mode.read_only, &["SUPER"]),
+        (has_reverse, replicating),
+        (has_reverse, &["RELOAD"]),
+        (source.flavor != Flavor::Ilmenite, &["PROCESS"]),
+        (
+            is_mariadb && unless_refused(old.replica_row().await)?.is_none(),
+            &["SLAVE MONITOR"],
+        ),
+    ];
+    let missing = needed
+        .iter()
+        .filter(|(is_needed, any)| *is_needed && !has_global_privilege(&grants, any));
+    let mut missing: Vec<&str> = missing.map(|(_, any)| any[0]).collect();
+    missing.dedup();
+    if !missing.is_empty() {
+        findings.obstacle(format!(
+            "the source account can copy and follow, but a cut-over also needs {}; grant that on *.*. On a \
+             hosted server without SUPER, turn read_only on through the provider, and use --no-reverse",
+            missing.join(", ")
+        ));
+    }
+    if !mode.super_read_only && (is_mariadb || !has_global_privilege(&grants, closing)) {
+        // An account that is only meant for following need not hear about the other accounts.
+        if missing.is_empty() || context.request.check_only {
+            writers::check(context, &mut old.conn, trusted, findings).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Reports that the replica follows the server `followed`, while the job would close the server `closed`.
+fn report_other_server(followed: &str, closed: &str, findings: &mut Findings) {
+    findings.obstacle(format!(
+        "the replica follows the server {followed}, but the cut-over would close the server {closed}; run \
+         ilmenite migrate --follow again with the URL of the current primary"
+    ));
+}
+
+/// Returns whether the replica has the job's address. This needs no connection, because a former primary is
+/// often down.
+async fn check_address(context: &JobContext, findings: &mut Findings) -> Result<bool> {
+    let config = context.channel.config().await?;
+    let followed = config.map(|config| format!("{}:{}", config.options.host, config.options.port));
+    let other = followed.filter(|address| *address != context.source.address);
+    if let Some(followed) = &other {
+        report_other_server(followed, &context.source.address, findings);
+    }
+    Ok(other.is_none())
+}
+
+/// Checks that `old` is connected to the server whose log the replica reads. One address can lead to several
+/// servers, through a proxy or a changed DNS name.
+pub(super) async fn check_identity(
+    context: &JobContext,
+    old: &mut OldServer<'_>,
+    findings: &mut Findings,
+) -> Result<()> {
+    let followed = context.channel.status().await?.and_then(|status| status.source);
+    if check_address(context, findings).await?
+        && let Some(followed) = followed
+    {
+        let (followed, closed) = (followed.identity(), source_info(&mut old.conn).await?.identity());
+        if followed != closed {
+            report_other_server(&followed, &closed, findings);
+        }
+    }
+    Ok(())
+}
+
+async fn check_replica(context: &JobContext, findings: &mut Findings) -> Result<()> {
     let Some(status) = context.channel.status().await? else {
-        plan.add(
+        findings.add(
             Severity::Obstacle,
             "",
             "the replica was reset, so this server does not follow the source",
@@ -127,7 +331,7 @@ async fn check_replica(context: &JobContext, plan: &mut SwitchPlan) -> Result<()
     if !status.config.receive || !status.config.apply {
         let error = status.applier_error.or(status.receiver_error);
         let reason = error.map_or("run START REPLICA".to_owned(), |error| error.message);
-        plan.add(
+        findings.add(
             Severity::Obstacle,
             "",
             format!("the replica is stopped: {reason}"),
@@ -154,7 +358,7 @@ async fn check_replica(context: &JobContext, plan: &mut SwitchPlan) -> Result<()
             .filter(|part| !part.is_empty())
             .collect();
         let message = format!("{} was skipped: {}", skipped.kind.to_lowercase(), skipped.reason);
-        plan.add(severity, parts.join("."), message);
+        findings.add(severity, parts.join("."), message);
     }
     Ok(())
 }
@@ -162,11 +366,10 @@ async fn check_replica(context: &JobContext, plan: &mut SwitchPlan) -> Result<()
 /// Looks for tables, views and programs of the source that this server lacks, or that were found to differ.
 async fn check_objects(
     context: &JobContext,
-    job: &MigrationJob,
+    known: &[MigrationObject],
     old: &mut OldServer<'_>,
-    plan: &mut SwitchPlan,
+    findings: &mut Findings,
 ) -> Result<()> {
-    let known = records::objects(&context.services.store, job.id).await?;
     let listed = definitions::list(&mut old.conn, &context.request.databases).await?;
     let view = context.services.catalog.view();
     for object in &listed {
@@ -179,16 +382,16 @@ async fn check_objects(
         };
         match problem {
             Some(record) if record.state == ObjectState::Different => {
-                plan.add(
+                findings.add(
                     Severity::Obstacle,
                     name,
-                    format!("{}; repair it and verify again", record.result),
+                    format!("{}, and verify again", record.result),
                 );
             }
             Some(record) if record.has_rows() || !exists || programs::is_name_taken(record) => {
-                plan.add(Severity::Obstacle, name, &record.result)
+                findings.add(Severity::Obstacle, name, &record.result)
             }
-            _ if !exists => plan.add(
+            _ if !exists => findings.add(
                 Severity::Obstacle,
                 name,
                 format!("this server lacks the {}", object.kind),
@@ -196,39 +399,7 @@ async fn check_objects(
             _ => {}
         }
     }
-    for account in known
-        .iter()
-        .filter(|object| object.kind == ACCOUNT && object.state.is_problem())
-    {
-        plan.add(Severity::Warning, &account.name, &account.result);
-    }
-    if job.verifications == 0 {
-        plan.add(Severity::Warning, "", "the tables have not been verified");
-    }
     Ok(())
-}
-
-/// Looks for programs whose definer has no account here. Such a trigger would make every write fail.
-fn check_definers(context: &JobContext, plan: &mut SwitchPlan) {
-    let (view, accounts) = (context.services.catalog.view(), context.services.accounts());
-    // With this option, the cut-over copies the accounts again.
-    let severity = match context.request.accounts {
-        true => Severity::Warning,
-        false => Severity::Obstacle,
-    };
-    for database in &context.request.databases {
-        let triggers = view.tables(database).flat_map(|table| &table.triggers);
-        let triggers = triggers.map(|trigger| (&trigger.name, &trigger.context.definer));
-        let others = view
-            .programs(database)
-            .map(|program| (program.name(), &program.context().definer));
-        for (name, Definer { user, host, .. }) in triggers.chain(others) {
-            if accounts.definer(user, host).is_none() {
-                let message = format!("its definer {user}@{host} does not exist here; create the account");
-                plan.add(severity, format!("{database}.{name}"), message);
-            }
-        }
-    }
 }
 
 /// Returns an obstacle for each running DDL job in the migrated databases.
@@ -251,32 +422,23 @@ pub(super) async fn schema_changes(context: &JobContext) -> Result<Vec<Finding>>
 }
 
 /// Looks for writes that a read-only source would still take, and for users that it would lock out.
-async fn check_source(context: &JobContext, old: &mut OldServer<'_>, plan: &mut SwitchPlan) -> Result<()> {
+async fn check_source(context: &JobContext, old: &mut OldServer<'_>, findings: &mut Findings) -> Result<()> {
     let source = &context.source;
-    if old.replica_row().await?.is_some() {
+    if unless_refused(old.replica_row().await)?.flatten().is_some() {
         let message = "the source is itself a replica, so read-only mode would not stop its writes; reset \
              its replica configuration first";
-        plan.add(Severity::Obstacle, "", message);
+        findings.add(Severity::Obstacle, "", message);
     }
-    if source.flavor == Flavor::MariaDb {
-        let sql = "SELECT DISTINCT p.USER FROM information_schema.PROCESSLIST p \
-             JOIN information_schema.USER_PRIVILEGES g ON g.GRANTEE LIKE CONCAT('''', p.USER, '''@%') \
-             WHERE g.PRIVILEGE_TYPE IN ('SUPER', 'READ_ONLY ADMIN') AND p.DB IS NOT NULL \
-             AND p.ID <> CONNECTION_ID()";
-        for row in query(&mut old.conn, sql).await? {
-            let user = cell(&row, 0);
-            let message = format!("the connected user {user} could still write to a read-only MariaDB");
-            plan.add(
-                Severity::Obstacle,
-                "",
-                message + "; disconnect it, or revoke READ_ONLY ADMIN and SUPER",
-            );
-        }
+    let variables = Variables::read(&mut old.conn).await?;
+    if variables.get("wsrep_on") == "ON" || !variables.get("group_replication_group_name").is_empty() {
+        findings.obstacle("the source is configured as a member of a cluster, whose other members could take writes; make it a \
+             single server first");
     }
+    filters::check_log(context, old, findings).await?;
     if source.flavor != Flavor::Ilmenite && !source.is_mysql_since((8, 0, 0)) {
         let message = "the source forgets read-only mode when it restarts; add read_only to its \
              configuration file after the cut-over";
-        plan.add(Severity::Warning, "", message);
+        findings.add(Severity::Warning, "", message);
     }
     let shown = query(&mut old.conn, "SHOW DATABASES").await?;
     let mut others: Vec<String> = shown.iter().map(|row| cell(row, 0)).collect();
@@ -288,19 +450,28 @@ async fn check_source(context: &JobContext, old: &mut OldServer<'_>, plan: &mut 
             "these databases are not migrated, but become read-only too: {}",
             others.join(", ")
         );
-        plan.add(Severity::Warning, "", message);
+        findings.add(Severity::Warning, "", message);
     }
     Ok(())
 }
 
-async fn check_reverse(context: &JobContext, old: &mut OldServer<'_>, plan: &mut SwitchPlan) -> Result<()> {
+async fn check_reverse(context: &JobContext, old: &mut OldServer<'_>, findings: &mut Findings) -> Result<()> {
+    // MariaDB refuses this to an account that lacks a privilege, which `check_access` reports.
+    unless_refused(filters::check_applier(context, old, findings).await)?;
+    if events::is_scheduler_on(&mut old.conn).await? {
+        let enabled = events::enabled_on_source(context, &mut old.conn).await?;
+        events::check_privileges(context, &mut old.conn, &enabled, findings).await?;
+    }
+    findings
+        .0
+        .extend(way_back::findings(context, &mut old.conn).await?);
     if !old.supports_tls() {
         let message = "the reverse stream is not encrypted, because the source is older than MySQL 5.7.28";
-        plan.add(Severity::Warning, "", message);
+        findings.add(Severity::Warning, "", message);
     }
     let mut refuse = |problem: &str| {
         let message = format!("{problem}, or cut over without a way back (--no-reverse)");
-        plan.add(Severity::Obstacle, "", message);
+        findings.add(Severity::Obstacle, "", message);
     };
     let Some(log) = BinaryLog::of(&context.services.catalog) else {
         refuse("the reverse stream needs a binary log; restart this server with --log-bin");
