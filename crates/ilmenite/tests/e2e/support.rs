@@ -237,16 +237,9 @@ impl Server {
         self.env.insert("TZ", zone.to_owned());
     }
 
-    /// Makes the process crash at these failpoints from the next start on.
-    pub(crate) fn set_failpoints(&mut self, names: &[&str]) {
-        self.env.insert(
-            "FAILPOINTS",
-            names
-                .iter()
-                .map(|name| format!("{name}=panic"))
-                .collect::<Vec<_>>()
-                .join(";"),
-        );
+    /// Sets the failpoints, each as `name=action`, from the next start on. The action `panic` is a crash.
+    pub(crate) fn set_failpoints(&mut self, failpoints: &[String]) {
+        self.env.insert("FAILPOINTS", failpoints.join(";"));
     }
 
     pub(crate) fn has_exited(&mut self) -> bool {

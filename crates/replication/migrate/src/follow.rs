@@ -86,7 +86,6 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     // The tables are protected before they exist, so that no client can write to them at any time.
     protect_tables(context, &[], &info, Position::default()).await?;
     creator.create_databases().await?;
-    accounts::copy(run).await?;
     let start = context.source.position(&mut creator.source).await?;
     // The definitions are read after G0, so the log has every later change.
     let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
@@ -100,6 +99,8 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     programs::copy(run, MigrationObject::is_routine).await?;
     create_views(context, &mut creator, &mut objects).await?;
     programs::copy(run, MigrationObject::is_program).await?;
+    // A grant on a table needs the table.
+    accounts::copy(run).await?;
     protect_tables(context, &objects, &info, start).await?;
     context.channel.start(Threads::Receiver).await?;
     run.enter(Phase::Copying).await
