@@ -15,6 +15,7 @@ use ilmenite_catalog::{
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::RunMeta;
 use ilmenite_store::{StoreRef, Timestamp};
+use ilmenite_types::{Collation, TypeCode};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +28,10 @@ const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
 /// The newest manifest format. Since version 2, a run may consist of several objects. Version 3 adds stored
 /// programs, FULLTEXT indexes, and geometry and vector columns.
-const FORMAT: u32 = 3;
+/// Version 4 adds the tables of [`has_newer_keys`].
+const FORMAT: u32 = 4;
+/// The format of a backup that has objects of version 3, but none of version 4.
+const PROGRAMS_FORMAT: u32 = 3;
 /// The format of a backup that has none of the objects of version 3, so that older releases can restore it.
 const PLAIN_FORMAT: u32 = 2;
 
@@ -142,6 +146,9 @@ impl Manifest {
     /// Returns the oldest format that can hold the backup. An older release would ignore the fields that it
     /// does not know, so it must refuse a backup that needs them.
     fn format(&self) -> u32 {
+        if self.tables().any(|table| has_newer_keys(&table.info)) {
+            return FORMAT;
+        }
         let is_plain = |table: &TableInfo| {
             table.triggers.is_empty()
                 && !table.indexes.iter().any(|index| index.is_fulltext())
@@ -156,7 +163,7 @@ impl Manifest {
             .any(|database| !database.programs.is_empty());
         match !has_programs && self.tables().all(|table| is_plain(&table.info)) {
             true => PLAIN_FORMAT,
-            false => FORMAT,
+            false => PROGRAMS_FORMAT,
         }
     }
 
@@ -324,6 +331,19 @@ fn path_of(snapshot: Timestamp, follows: bool) -> String {
     }
 }
 
+/// Returns whether a release before catalog format 5 could compute other keys for the table's rows. Any
+/// floating-point column counts, because it may hold a negative zero.
+fn has_newer_keys(table: &TableInfo) -> bool {
+    let mut types = table.columns.iter().map(|column| column.field_type.tp);
+    types.any(|tp| matches!(tp, TypeCode::Float | TypeCode::Double))
+        || (table.has_row_expressions() && table.literal_collation() != Collation::UTF8MB4_BIN)
+        || table
+            .foreign_keys
+            .own
+            .iter()
+            .any(|key| !key.parent_types.is_empty())
+}
+
 fn snapshot_in(path: &str) -> Option<Timestamp> {
     path.strip_prefix(FOLLOWING)?
         .strip_prefix('/')?
@@ -369,8 +389,8 @@ mod tests {
 
     #[test]
     fn newer_manifest_format_is_reported_with_its_version() {
-        let text = format!("{BEGIN}4 0000000000000000\n{{}}");
+        let text = format!("{BEGIN}5 0000000000000000\n{{}}");
         let error = decode(text.as_bytes()).unwrap_err();
-        assert!(matches!(error, Error::Newer { found: 4, known: 3 }), "{error}");
+        assert!(matches!(error, Error::Newer { found: 5, known: 4 }), "{error}");
     }
 }

@@ -24,10 +24,18 @@ use crate::keys;
 pub(crate) type Upgrade = for<'a> fn(&'a StoreRef) -> BoxFuture<'a, Result<()>>;
 
 /// The steps that upgrade the metadata format, in order. The first converts format 1 to format 2.
-pub(crate) const UPGRADES: &[Upgrade] = &[collation_weights::keep, locks::gather, exclude_older_nodes];
+pub(crate) const UPGRADES: &[Upgrade] = &[
+    collation_weights::keep,
+    locks::gather,
+    exclude_older_nodes,
+    exclude_older_nodes,
+];
 
-/// Upgrades format 3 to 4 without changing any row. The new number only keeps older nodes out, because format
-/// 4 adds DDL job steps and dropped columns retained for undo, which they would misread or discard.
+/// Upgrades to format 4 or 5 without changing any row. The new number only keeps older nodes out:
+///
+/// - Format 4 adds DDL job steps and dropped columns retained for undo, which they would misread or discard.
+/// - Format 5 adds negative zeros, MySQL's rounding, the collation of table expressions, and foreign keys
+///   between different collations. They would compute other keys for these.
 fn exclude_older_nodes(_: &StoreRef) -> BoxFuture<'_, Result<()>> {
     Box::pin(async { Ok(()) })
 }

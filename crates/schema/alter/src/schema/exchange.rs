@@ -33,11 +33,8 @@ pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) ->
         let checks = table.checks.list.iter().filter(|check| check.enforced);
         checks.map(|check| check.condition.clone()).collect()
     };
-    let has_expressions = !table.checks.list.is_empty()
-        || table.columns.iter().any(ColumnInfo::is_generated)
-        || table.indexes.iter().any(|index| !index.condition.is_empty());
     let same = conditions(table) == conditions(other)
-        && (!has_expressions || table.literal_collation() == other.literal_collation())
+        && (!table.has_row_expressions() || table.literal_collation() == other.literal_collation())
         && table
             .public_columns()
             .map(column_definition)

@@ -57,6 +57,13 @@ impl ColumnInfo {
 }
 
 impl TableInfo {
+    /// Returns whether the table has a generated column, a CHECK constraint, or an index with an expression.
+    pub fn has_row_expressions(&self) -> bool {
+        !self.checks.list.is_empty()
+            || self.columns.iter().any(ColumnInfo::is_generated)
+            || self.indexes.iter().any(|index| !index.condition.is_empty())
+    }
+
     /// Returns the collation that `_utf8mb4'…'` has in the expressions of this table or view, unless an earlier
     /// release created it.
     pub fn recorded_collation(&self) -> Option<Collation> {
