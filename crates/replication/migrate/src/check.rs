@@ -2,10 +2,12 @@
 //!
 //! - `privileges`: whether the source account sees every object
 //! - `log_settings`: whether the source's binary log can be followed
+//! - `engines`: the tables that are hard to follow because they do not use InnoDB
 //! - `objects`: the tables and other objects that would not carry over
 //!
 //! The check also includes the obstacles to a later cut-over, from `settings`, `accounts` and `switch::plan`.
 
+mod engines;
 mod log_settings;
 mod objects;
 mod privileges;
@@ -126,6 +128,7 @@ pub(crate) async fn of_copy(job: &JobContext) -> Result<Findings> {
     let can_see_objects = findings.0.is_empty();
     if job.request.follow {
         log_settings::check(job, &mut source, &grants, &mut findings).await?;
+        engines::check(job, &mut source, &mut findings).await?;
     }
     if can_see_objects {
         objects::check(job, &mut source, &mut findings).await?;

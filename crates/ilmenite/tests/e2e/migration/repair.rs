@@ -81,6 +81,23 @@ async fn busy_tables_are_copied_again_while_the_others_keep_following() {
         ],
     )
     .await;
+    run_all(
+        old,
+        &[
+            "CREATE TABLE heavy ENGINE = MyISAM SELECT REPEAT('x', 14000) AS line FROM big",
+            "CREATE TABLE merged (n INT) ENGINE = MERGE UNION = (hits)",
+        ],
+    )
+    .await;
+    let found = pair.migrate(&["--check", "--follow", "shop"], 1).await;
+    for finding in [
+        "error: shop.heavy",
+        "obstacle: shop.merged",
+        "wait while it is copied",
+    ] {
+        assert!(found.contains(finding), "{found}");
+    }
+    run(old, "DROP TABLE heavy, merged").await;
     let stop = CancellationToken::new();
     let traffic = &[
         "XA START 'x'",
