@@ -62,7 +62,7 @@ async fn copied_accounts_never_have_more_access_than_on_the_source() {
         ["--check", "--follow", "--accounts", "my_shop"],
         ["cut-over", "--yes", "--timeout=200"],
     );
-    assert_mentions(&pair.migrate(&check, 0).await, &obstacles);
+    assert_mentions(&pair.migrate(&check, 1).await, &obstacles);
     pair.migrate(&check[1..], 1).await;
     assert_eq!(
         readers(&pair, "my_shop.t").await,

@@ -70,7 +70,7 @@ async fn switches_check_settings_filters_data_events_and_definers() {
         "needs SUPER, RELOAD, PROCESS",
         "time_zone is '+09:00'",
     ];
-    assert_mentions(&pair.migrate(CHECK, 0).await, &obstacles);
+    assert_mentions(&pair.migrate(CHECK, 1).await, &obstacles);
     pair.migrate(FOLLOW, 0).await;
     assert_mentions(&pair.migrate(CUT_OVER, 1).await, &obstacles[..5]);
     run(

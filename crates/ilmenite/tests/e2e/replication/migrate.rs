@@ -273,6 +273,8 @@ async fn migration_follows_verifies_cuts_over_and_falls_back_without_losing_a_wr
     wait_for_job(&target, "STATE", "following").await;
     let new = &mut target.connect().await;
     assert_eq!(code(new, "DELETE FROM shop.ledger").await.0, 1290);
+    // New connections have the time zone that the cut-over has adopted.
+    run(old, "SET time_zone = DEFAULT").await;
     run(old, "INSERT INTO ledger (token) VALUES ('back')").await;
     stop.cancel();
     for writer in writers {
