@@ -214,7 +214,7 @@ async fn old_server_that_was_reopened_manually_is_the_only_writable_one() {
     let plan = pair.migrate(&["cut-over"], 1).await;
     for point in ["migrate::cut_over::closed", "migrate::cut_over::opening"] {
         pair.ilmenite.kill();
-        pair.ilmenite.set_failpoints(&[point]);
+        pair.ilmenite.set_failpoints(&[format!("{point}=panic")]);
         pair.ilmenite.restart().await;
         run(
             &mut pair.ilmenite.connect().await,
