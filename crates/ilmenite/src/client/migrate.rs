@@ -10,6 +10,7 @@ mod watch;
 
 use std::collections::HashSet;
 use std::io::IsTerminal;
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use mysql_async::Row;
@@ -21,6 +22,8 @@ use relay::Relay;
 use status::stream_fault;
 use watch::JobWatcher;
 
+/// The time for which a job that was given its URL again may still show the error of its reverse stream.
+const RECONNECT_TIME: Duration = Duration::from_secs(5);
 /// The states of a job that has not finished its copy.
 const COPY_STATES: [&str; 7] = [
     "checking",
@@ -240,7 +243,7 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
     let mut watcher = JobWatcher::connect(args.server).await?;
     let id = watcher.submit(&sql).await?;
     let (mut printed, mut shows_findings) = (HashSet::new(), args.follow || args.check || args.accounts);
-    let mut obstacles = 0;
+    let (mut obstacles, began) = (0, Instant::now());
     let job = loop {
         let job = watcher.poll(id).await?;
         let state = cell(&job, "STATE");
@@ -261,7 +264,9 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
                 watcher.print(&line);
             }
         }
-        if !COPY_STATES.contains(&state.as_str()) {
+        let may_recover =
+            state == "cut over" && stream_fault(&job).is_some() && began.elapsed() < RECONNECT_TIME;
+        if !COPY_STATES.contains(&state.as_str()) && !may_recover {
             break job;
         }
         watcher.show(&job);

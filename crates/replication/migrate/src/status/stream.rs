@@ -66,10 +66,7 @@ fn reverse(job: &MigrationJob) -> StreamStatus {
     // The stored lag is current only while the job monitors the old server.
     let is_monitored = job.phase == Phase::CutOver && !job.is_stopped;
     let lag_seconds = job.switch.reverse_lag.filter(|_| is_monitored);
-    let error = job
-        .error
-        .clone()
-        .filter(|_| is_monitored && lag_seconds.is_none());
+    let error = job.switch.reverse_error.clone();
     let state = match (&error, lag_seconds) {
         (Some(_), _) => Some(StreamState::Stopped),
         (None, Some(_)) => Some(StreamState::Running),

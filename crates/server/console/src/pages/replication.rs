@@ -21,8 +21,6 @@ const FILTERS: [(&str, &str); 6] = [
     ("Table patterns", "Replicate_Wild_Do_Table"),
     ("Ignored table patterns", "Replicate_Wild_Ignore_Table"),
 ];
-/// The error of SHOW BINARY LOGS while the log is off.
-const NO_BINARY_LOG: u16 = 1381;
 
 struct Replication;
 
@@ -57,7 +55,8 @@ impl Page for Replication {
             return html! {};
         };
         let job = migrations.as_ref().ok().and_then(replicating);
-        let is_paused = job.is_some_and(|job| job.text("STREAM") == "paused");
+        let is_paused =
+            job.is_some_and(|job| job.text("STREAM") == "paused" || job.text("DIRECTION") == "reverse");
         let log_is_off = "The binary log is off. Start the server with --log-bin to turn it on.";
         html! {
             h1 { "Replication" }
@@ -67,10 +66,8 @@ impl Page for Replication {
                 @if let Some(status) = status.first() { (replica(status, is_paused)) }
             }))
             h2 { "Binary log" }
-            @if files.as_ref().is_err_and(|error| error.code == NO_BINARY_LOG) {
-                p.empty { (log_is_off) }
-            } @else {
-                (widgets::rows_or_message(Some(files), "The log has no files yet.", binary_log))
+            (widgets::rows_or_message(Some(files), log_is_off, binary_log))
+            @if !files.as_ref().is_ok_and(ResultSet::is_empty) {
                 h2 { "Connected replicas" }
                 (widgets::rows_or_message(Some(readers), "No replica is connected.", connected_replicas))
             }
@@ -166,7 +163,6 @@ fn replica(status: Row<'_>, is_paused: bool) -> Markup {
             (widgets::facts(&FILTERS.map(|(label, column)| (label, text(column)))))
         }
         @if let Some(gtids) = text("Executed_Gtid_Set") { p.dim { "Applied GTIDs: " (widgets::excerpt(&gtids)) } }
-        @if state == "stopped" { p.dim { "To continue, run " code { "START REPLICA" } "." } }
     }
 }
 

@@ -175,7 +175,7 @@ impl Tables {
                                     a href=(format!("/tables?database={}&search={}&table={}#columns", widgets::encoded(&self.database), widgets::encoded(&self.search), widgets::encoded(name))) { strong { (name) } }
                                     @if table.text("TABLE_TYPE") != "BASE TABLE" { " " span.kind { (table.text("TABLE_TYPE").to_lowercase()) } }
                                     @if followed.has_table(&self.database, name) {
-                                        " " a.kind href="/replication" title="Only the replication source changes this table" { "followed, read-only" }
+                                        " " span.kind title="Only the replication source changes this table" { "followed, read-only" }
                                     }
                                     @if let Some(columns) = columns.filter(|_| name == self.table) { (self.columns(table, columns)) }
                                     @for row in triggers.into_iter().flat_map(ResultSet::rows).filter(|row| row.text("EVENT_OBJECT_TABLE") == name) {
