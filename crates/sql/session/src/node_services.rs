@@ -214,10 +214,9 @@ impl NodeServices {
                 alone: config.store.exclusive(),
                 ..CatalogConfig::new(config.store.clone())
             };
-            let scratch = config.data_dir.join("sort");
             let memory = MemoryBudget::new(globals.number("ilmenite_ddl_memory_budget"));
             let analyze = AnalyzeKind::new(config.store.clone(), memory.clone(), config.slots);
-            let mut node = NodeConfig::new(catalog, scratch, memory);
+            let mut node = NodeConfig::new(catalog, config.data_dir.join("sort"), memory);
             node.more_kinds.push(Arc::new(analyze));
             let (node, importer, shared) = start_node(node, &globals).await?;
             let engine = Arc::new(NodeServices {
