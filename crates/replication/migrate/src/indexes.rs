@@ -10,6 +10,7 @@ use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_replica::{SkippedObject, record_skipped};
 
+use crate::collations::DefaultCollations;
 use crate::context::{JobContext, LocalSession};
 use crate::job::{ObjectName, is_about_object};
 use crate::object::{INDEX, MigrationObject};
@@ -122,6 +123,8 @@ pub(crate) async fn build(run: &Run) -> Result<()> {
     let detached = run.context.channel.detached_tables().await?;
     tables.retain(|table| !table.deferred_indexes.is_empty() && !detached.contains(&table.name.key()));
     let mut session = run.context.session().await?;
+    // A cast in an index expression takes the session's collation.
+    DefaultCollations::adopt(&mut run.context.source.connect().await?, &mut *session).await?;
     session.query("SET ilmenite_ddl_async = ON").await?;
     for table in &mut tables {
         if table.index_job.is_none() {

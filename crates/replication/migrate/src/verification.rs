@@ -111,7 +111,9 @@ async fn compare_rows(
             (Err(error), _) if !is_about_object(&error) => return Err(error),
             (Err(_), Some(definition)) => set_different(table, definition, primary),
             (Err(error), None) => {
-                table.set(ObjectState::Different, format!("NOT VERIFIED: {}", error.message))
+                // A stream that has stopped ends the verification, because it says nothing about this table.
+                verify::catch_up(context, primary).await?;
+                table.set(ObjectState::Different, format!("NOT VERIFIED: {}", error.message));
             }
         }
         run.save(table).await?;

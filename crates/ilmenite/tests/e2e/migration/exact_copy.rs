@@ -128,7 +128,7 @@ async fn what_cannot_be_copied_exactly_is_reported_and_not_copied() {
         ("shop.log", "grant LOCK TABLES"),
         ("shop.broken", "missing table"),
     ];
-    assert_lines(pair.migrate(&["--check", "shop"], 1).await, &findings);
+    assert_lines(pair.migrate(&["--check", "shop"], 0).await, &findings);
     let refusals = [
         ("shop.unmapped: NOT MIGRATED", "cannot store exactly"),
         ("shop.emoji: NOT MIGRATED", "'?'"),

@@ -172,7 +172,7 @@ async fn every_planted_difference_is_named() {
     run_all(
         old,
         &[
-            "CREATE DATABASE copied; CREATE DATABASE streamed; USE copied",
+            "CREATE DATABASE copied CHARSET utf8mb4; CREATE DATABASE streamed CHARSET utf8mb4; USE copied",
             SCHEMA,
         ],
     )

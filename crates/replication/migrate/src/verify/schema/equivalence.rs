@@ -7,7 +7,7 @@ use ilmenite_error::Result;
 use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
 
 use super::properties::{Notation, Property};
-use super::tokens::{has, normal, outermost, tokenize, without_parentheses};
+use super::tokens::{has, is_introducer, normal, outermost, tokenize, without_parentheses};
 use crate::job::{ObjectName, is_about_object};
 use crate::source_server::{Flavor, cell, execute, query, value};
 use crate::sql_text::literal;
@@ -53,35 +53,49 @@ pub(super) async fn holds(
         return Ok(false);
     }
     let [theirs, ours] = both.map(|property| match property.notation {
-        Notation::Query(mode) => (property.value.clone(), mode & PARSING_MODES),
-        // The cast of a multi-valued index is not allowed in a query.
-        _ => (
-            format!(
-                "SELECT {} FROM {}",
-                property.value.replace(" array)", ")"),
-                object.quoted()
-            ),
-            0,
-        ),
+        Notation::Query(..) => property.value.clone(),
+        _ => format!("SELECT {} FROM {}", selectable(&property.value), object.quoted()),
     });
     let compared = async {
-        let theirs = rewrite(sides, &theirs.0, theirs.1).await?;
-        Ok(theirs.is_some() && theirs == rewrite(sides, &ours.0, ours.1).await?)
+        let theirs = rewrite(sides, &theirs, source.notation).await?;
+        Ok(theirs.is_some() && theirs == rewrite(sides, &ours, local.notation).await?)
     };
     let compared: Result<bool> = compared.await;
     match compared {
         Err(error) if ACCESS_DENIED.contains(&error.code) => {
             // The source's account may not use a function or table of the query, so this server's plans decide.
-            let plan = sides.rows(Side::Local, &format!("EXPLAIN {}", theirs.0)).await?;
-            Ok(plan == sides.rows(Side::Local, &format!("EXPLAIN {}", ours.0)).await?)
+            let plan = sides.rows(Side::Local, &format!("EXPLAIN {theirs}")).await?;
+            Ok(plan == sides.rows(Side::Local, &format!("EXPLAIN {ours}")).await?)
         }
         Err(error) if is_about_object(&error) => Ok(false),
         compared => compared,
     }
 }
 
+/// Adapts a table's expression to a query. The cast of a multi-valued index is not allowed there, and the note prints
+/// a string differently if it has an introducer.
+fn selectable(expression: &str) -> String {
+    let mut text = expression.to_owned();
+    for pair in tokenize(expression).windows(2).rev() {
+        if (is_introducer(&pair[0]) && pair[1].kind == SourceTokenKind::String)
+            || (pair[0].is("ARRAY") && pair[1].is(")"))
+        {
+            text.replace_range(pair[0].range.clone(), "");
+        }
+    }
+    text
+}
+
 /// Returns the source's form of a query, without the names of its result columns.
-async fn rewrite(sides: &mut Sides<'_>, select: &str, sql_mode: u64) -> Result<Option<String>> {
+async fn rewrite(sides: &mut Sides<'_>, select: &str, notation: Notation) -> Result<Option<String>> {
+    let (sql_mode, collation) = match notation {
+        Notation::Query(mode, collation) => (mode & PARSING_MODES, collation),
+        _ => (0, None),
+    };
+    // MySQL 5.7 does not know the name utf8mb3 in a collation.
+    let collation = collation.map_or("@@collation_connection".to_owned(), |collation| {
+        literal(&collation.name().replace("utf8mb3", "utf8"))
+    });
     let verb = if sides.job.source.flavor == Flavor::MariaDb {
         "EXPLAIN EXTENDED"
     } else {
@@ -95,13 +109,21 @@ async fn rewrite(sides: &mut Sides<'_>, select: &str, sql_mode: u64) -> Result<O
     };
     let source = &mut *sides.source;
     let former = value(source, "SELECT @@sql_mode").await?;
-    execute(source, &format!("SET sql_notes = 1, sql_mode = {sql_mode}")).await?;
+    execute(
+        source,
+        &format!("SET sql_notes = 1, sql_mode = {sql_mode}, collation_connection = {collation}"),
+    )
+    .await?;
     let explained = async {
         execute(source, &format!("{verb} {select}{limit}")).await?;
         query(source, "SHOW WARNINGS").await
     };
     let notes = explained.await;
-    execute(source, &format!("SET sql_mode = {}", literal(&former))).await?;
+    execute(
+        source,
+        &format!("SET NAMES utf8mb4, sql_mode = {}", literal(&former)),
+    )
+    .await?;
     let Some(note) = notes?
         .iter()
         .rfind(|note| cell(note, 1) == REWRITTEN_QUERY)

@@ -1,6 +1,7 @@
 //! Defines the properties of a definition, and describes how those of two servers differ.
 
 use ilmenite_error::Result;
+use ilmenite_types::Collation;
 
 use super::equivalence;
 use crate::job::ObjectName;
@@ -18,8 +19,8 @@ pub(super) enum Notation {
     Normal,
     /// An expression on the columns of the table.
     Expression,
-    /// A query, which is written for this `sql_mode`.
-    Query(u64),
+    /// A query, which is written for this `sql_mode` and `collation_connection`.
+    Query(u64, Option<Collation>),
 }
 
 #[derive(Default)]

@@ -4,6 +4,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_parser::{LexMode, source_tokens};
+use ilmenite_types::Collation;
 
 use super::equivalence::lex_mode;
 use super::properties::{Notation, Properties};
@@ -85,7 +86,8 @@ pub(super) async fn describe_view(
         properties.add("the CHECK OPTION", level.text.to_uppercase());
         query = select;
     }
-    properties.add("the query", original(&sql, query)).notation = Notation::Query(sql_mode);
+    properties.add("the query", original(&sql, query)).notation =
+        Notation::Query(sql_mode, Collation::by_name(&collation));
     properties.add(
         "the definer",
         original(&sql, until(after(after(header, "DEFINER"), "="), &["SQL"])).replace('`', ""),

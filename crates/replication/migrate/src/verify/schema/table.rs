@@ -211,7 +211,18 @@ impl ElementReader<'_> {
             .notation = Notation::Expression;
         let default = without_parentheses(attribute("DEFAULT"));
         match constant(default) {
-            Some(value) => _ = properties.add(of("default"), value),
+            Some(mut value) => {
+                // MySQL shows only six digits of a FLOAT.
+                match value.trim_matches('\'').parse::<f64>() {
+                    Ok(number) if has(tokens, "float") && !has(tokens, "(") => {
+                        value = format!("{:.5e}", number as f32)
+                    }
+                    Ok(number) if has(tokens, "float") => value = (number as f32).to_string(),
+                    Ok(number) if has(tokens, "double") => value = number.to_string(),
+                    _ => {}
+                }
+                properties.add(of("default"), value);
+            }
             None => {
                 properties
                     .add(of("default"), original(self.sql, default))

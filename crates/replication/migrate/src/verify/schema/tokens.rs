@@ -74,18 +74,19 @@ pub(super) fn original<'a>(sql: &'a str, tokens: Tokens<'_>) -> &'a str {
         .unwrap_or_default()
 }
 
+/// Returns whether the token names the character set of a string, as `_latin1` does.
+pub(super) fn is_introducer(token: &SourceToken) -> bool {
+    let charset = token.text.strip_prefix('_').and_then(Charset::by_name);
+    token.kind == SourceTokenKind::Word && charset.is_some_and(|charset| charset.name != "binary")
+}
+
 /// Prints tokens with lowercase names and uniform spaces. It omits the character sets of strings, because a server
 /// prints that of the client which last changed the table.
 pub(super) fn normal(tokens: Tokens<'_>) -> String {
     let mut text = String::new();
     for token in tokens {
-        let is_introducer = token
-            .text
-            .strip_prefix('_')
-            .and_then(Charset::by_name)
-            .is_some_and(|charset| charset.name != "binary");
         let printed = match token.kind {
-            SourceTokenKind::Word if is_introducer => continue,
+            _ if is_introducer(token) => continue,
             SourceTokenKind::Word if token.is("utf8") => "utf8mb3".to_owned(),
             SourceTokenKind::String => literal(&token.text),
             _ => current_name(&token.text.to_lowercase()),
