@@ -11,7 +11,14 @@ pub(super) fn refusals(output: &str) -> Vec<String> {
             .iter()
             .any(|kind| line.starts_with(kind))
     };
-    output.lines().filter(is_refusal).map(String::from).collect()
+    let lines = output.lines().filter(|line| !is_summary(line));
+    lines.filter(is_refusal).map(String::from).collect()
+}
+
+/// Returns whether an error line only counts the obstacles, or reports that the migration has started.
+pub(super) fn is_summary(line: &str) -> bool {
+    line.contains("obstacles would prevent")
+        || line.starts_with("ilmenite: this server already has a replication source")
 }
 
 /// Returns whether the refusal is resolved at the cut-over, so that the copy runs with the original setting.
@@ -29,6 +36,9 @@ fn matches<'a>(pattern: &str, text: &'a str) -> Vec<&'a str> {
 pub(super) fn statements(refusal: &str, has_persisted: bool) -> Vec<String> {
     let settings = matches(r"SET GLOBAL \w+ = ('[^']*'|\w+)", refusal);
     let mut statements: Vec<String> = settings.into_iter().map(String::from).collect();
+    if refusal.contains("lc_time_names") {
+        statements.push("SET GLOBAL lc_time_names = 'en_US'".into());
+    }
     if refusal.contains("filter") {
         statements.extend(REMOVE_FILTER.map(String::from));
     }
@@ -38,11 +48,11 @@ pub(super) fn statements(refusal: &str, has_persisted: bool) -> Vec<String> {
     if has_persisted {
         let kinds = ["TABLE", "VIEW", "FUNCTION", "TRIGGER", "EVENT"];
         statements.extend(kinds.map(|kind| format!("DROP {kind} IF EXISTS {object}")));
-    } else if let Some(column) = matches(r"\b(g_\w+|[ac]\d+)\b", refusal).first() {
+    } else if let Some(column) = matches(r"\b(g_\w+|[ac]\d+|code|parent)\b", refusal).first() {
         statements.push(format!("ALTER TABLE {object} DROP COLUMN g_{column}"));
         statements.push(match column.starts_with("g_") {
             true => format!("ALTER TABLE {object} DROP COLUMN {column}"),
-            false => format!("ALTER TABLE {object} MODIFY {column} VARBINARY(500)"),
+            false => format!("ALTER TABLE {object} MODIFY {column} VARBINARY(100)"),
         });
     } else if refusal.contains("InnoDB") {
         statements.push(format!("ALTER TABLE {object} ENGINE = InnoDB"));

@@ -17,7 +17,7 @@ use crate::client::ServerEndpoint;
 use crate::rng::OracleRng;
 
 /// The time limit of a command, and of a replica that catches up. It only guards against a hang.
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for which an error or a difference must last while Ilmenite follows and reports no activity. The
 /// job needs a moment to notice that it must copy a table again.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
@@ -85,7 +85,7 @@ impl MigrateCommand<'_> {
         let is_routine = |line: &str| {
             line.starts_with("warning:")
                 || line.starts_with("action:")
-                || ["equal", "created", "copied", "enabled"]
+                || ["equal", "created", "copied", "of that name", "enabled"]
                     .iter()
                     .any(|end| line.ends_with(end))
         };
@@ -98,7 +98,10 @@ impl MigrateCommand<'_> {
     async fn status(&self) -> Result<JobStatus, String> {
         let mut client = self.target.client("root");
         let jobs = client.run("ADMIN SHOW MIGRATIONS").await.into_rows()?;
-        let job = jobs.first().ok_or("the target lists no migration")?;
+        let job = jobs
+            .iter()
+            .find(|job| !matches!(job[1].as_deref(), Some("finished" | "failed")));
+        let job = job.ok_or("the target lists no migration")?;
         let [state, activity, error] = [1, 5, 13].map(|at| job[at].clone().unwrap_or_default());
         let running = "SELECT 1 FROM information_schema.ddl_jobs WHERE end_time IS NULL";
         let is_busy = !["following", "cut over", "stopped"].contains(&state.as_str())
@@ -176,12 +179,14 @@ impl<'a> Scenario<'a> {
         if self.rng.percent(25) {
             self.recopy().await?;
         }
+        self.check_again(&follow).await?;
         let cut_over = self.prepare_cut_over().await?;
         self.switch(&cut_over).await?;
         self.work("after the cut-over").await?;
         self.switch("fall-back --yes").await?;
         self.work("after the fall-back").await?;
         if self.rng.percent(10) {
+            self.check_again(&follow).await?;
             self.switch(&cut_over).await?;
             self.work("after the second cut-over").await?;
         }
@@ -230,7 +235,8 @@ impl<'a> Scenario<'a> {
                     self.refusals.push(refusal.clone());
                 }
             }
-            if (has_succeeded || !refusals.is_empty()) && refusals.iter().all(|it| remedies::is_deferred(it))
+            if (has_succeeded || output.lines().any(remedies::is_summary))
+                && refusals.iter().all(|it| remedies::is_deferred(it))
             {
                 return Ok(());
             }
@@ -244,6 +250,19 @@ impl<'a> Scenario<'a> {
             last_output = output;
         }
         Err(Failure::Refused(last_output))
+    }
+
+    /// Checks the objects that the application has created or changed since the first check.
+    async fn check_again(&mut self, follow: &str) -> Result<(), Failure> {
+        let known = self.refusals.len();
+        self.check(follow).await?;
+        if self.refusals.len() == known {
+            return Ok(());
+        }
+        self.refusals[known..]
+            .iter_mut()
+            .for_each(|refusal| refusal.insert_str(0, "while following: "));
+        self.compare("after the second check").await
     }
 
     /// Resolves the deferred refusals, and returns the arguments of the cut-over.

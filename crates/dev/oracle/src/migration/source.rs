@@ -10,7 +10,7 @@ use crate::server::{PeerMode, Server};
 pub(super) const PASSWORD: &str = "Mover-secret-1";
 /// The privileges that the migration guide lists.
 const PRIVILEGES: &str = "SELECT, SHOW VIEW, TRIGGER, EVENT, REPLICATION SLAVE, REPLICATION CLIENT, \
-                          LOCK TABLES, SUPER, RELOAD, PROCESS";
+                          LOCK TABLES, SUPER, RELOAD, PROCESS, CREATE TEMPORARY TABLES";
 /// The statements that create the application's account, which read-only mode applies to.
 pub(super) const APPLICATION_ACCOUNT: [&str; 3] = [
     "CREATE USER app",
@@ -104,11 +104,16 @@ impl SourceServer {
         for (name, ..) in VARIABLES {
             client.run(&format!("SET GLOBAL {name} = DEFAULT")).await;
         }
+        let additional = if self.is_mariadb() {
+            ", READ_ONLY ADMIN"
+        } else {
+            ""
+        };
         let script = format!(
             "SET GLOBAL binlog_format = 'ROW'; SET GLOBAL log_bin_trust_function_creators = ON; \
              SET foreign_key_checks = 0; DROP DATABASE IF EXISTS shop; DROP DATABASE IF EXISTS staging; \
              CREATE DATABASE shop; CREATE DATABASE staging; DROP USER IF EXISTS app, mover, root@'%'; \
-             CREATE USER mover IDENTIFIED BY '{PASSWORD}'; GRANT {PRIVILEGES} ON *.* TO mover"
+             CREATE USER mover IDENTIFIED BY '{PASSWORD}'; GRANT {PRIVILEGES}{additional} ON *.* TO mover"
         );
         for sql in script.split("; ").chain(APPLICATION_ACCOUNT) {
             client
