@@ -154,7 +154,10 @@ async fn check(run: &Run) -> Result<()> {
     if !errors.is_empty() {
         return Err(refused(errors.join("; ")));
     }
-    if request.follow && run.context.channel.config().await?.is_some() {
+    // A check may be repeated while its migration is running.
+    let jobs = records::jobs(&run.context.services.store).await?;
+    let is_repeated = request.check_only && jobs.iter().any(|row| row.value.uses_replication());
+    if request.follow && !is_repeated && run.context.channel.config().await?.is_some() {
         return Err(refused(
             "this server already has a replication source; run STOP REPLICA and RESET REPLICA ALL first",
         ));

@@ -263,6 +263,7 @@ async fn job_continues_with_a_new_password_and_after_a_failover_of_the_source() 
     pair.url = format!("mysql://mover:rotated@127.0.0.1:{}", pair.mysql.port());
     assert_repaired(&pair).await;
 
+    pair.migrate(&["--check", "--follow", "shop"], 0).await;
     pair.url.clone_from(&standby.url);
     assert!(
         pair.migrate(&["--follow", "shop"], 1)
