@@ -84,6 +84,7 @@ const ACCEPTED: &[&str] = &[
     "ALTER TABLE t DROP b, ADD KEY la (a)",
     "RENAME TABLE other.x TO other.y, w TO w2",
     "DROP TABLE other.y, u",
+    "CREATE TABLE f (p DOUBLE); INSERT INTO f VALUES (1.236); ALTER TABLE f MODIFY p DOUBLE(8,2)",
     "DROP TABLE w2; FLASHBACK TABLE w2",
     "CREATE TABLE copied (PRIMARY KEY (id)) SELECT * FROM w2; CREATE DEFINER = mover VIEW v AS SELECT * FROM copied",
     "CREATE DEFINER = mover TRIGGER g BEFORE INSERT ON t FOR EACH ROW SET NEW.a = 7",
@@ -155,6 +156,7 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
         "TABLE cache",
         "TABLE w2",
         "TABLE v",
+        "SELECT p * 1000 FROM f",
     ] {
         assert_eq!(rows(old, sql).await, rows(new, sql).await, "{sql}");
     }

@@ -1,12 +1,13 @@
 //! Lets the old server parse a new view or stored program, which the log repeats as the client wrote it. The
 //! statement is only prepared there, so this works on a read-only server and changes nothing.
+//! MySQL 5.7 and MariaDB also parse the expressions of tables, because they lack some of MySQL 8's syntax.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{DdlStatement, JobRequest, ProgramAction};
+use ilmenite_alter::{AlterAction, DdlStatement, JobRequest, ProgramAction};
 use ilmenite_binlog::sql_mode_names;
-use ilmenite_catalog::{ReplicaDialect, ReverseStream, SchemaView};
+use ilmenite_catalog::{ColumnInfo, Name, ReplicaDialect, ReverseStream, SchemaView};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_session::NodeServices;
 use ilmenite_source::{BinaryLog, file_number, logged_view_query};
@@ -41,7 +42,7 @@ pub fn check_on_old_server<'a>(
             stream.dialect != ReplicaDialect::Ilmenite && request.settings.origin.is_client()
         };
         let covered = |stream: &ReverseStream| {
-            definition(&view, &request.statement).filter(|new| stream.covers(new.database))
+            definition(&view, stream, &request.statement).filter(|new| stream.covers(new.database))
         };
         let Some(definition) = view.reverse_stream().filter(applies).and_then(covered) else {
             return Ok(());
@@ -62,14 +63,17 @@ pub fn check_on_old_server<'a>(
     })
 }
 
-fn definition<'a>(view: &'a SchemaView, statement: &DdlStatement) -> Option<Definition<'a>> {
+fn definition<'a>(
+    view: &'a SchemaView,
+    stream: &ReverseStream,
+    statement: &DdlStatement,
+) -> Option<Definition<'a>> {
     let (schema, (sql, sql_mode)) = match statement {
         DdlStatement::CreateView(create) => {
             let new = create.view.view.as_deref()?;
             (&create.schema, (logged_view_query(new, view), new.sql_mode))
         }
         DdlStatement::Program(program) => {
-            let as_procedure = |body: &str| format!("CREATE PROCEDURE p() {body}");
             let text = match &program.action {
                 ProgramAction::CreateRoutine { routine, .. } => {
                     (routine.create_statement(), routine.context.sql_mode)
@@ -87,6 +91,13 @@ fn definition<'a>(view: &'a SchemaView, statement: &DdlStatement) -> Option<Defi
             };
             (&program.schema, text)
         }
+        _ if stream.dialect == ReplicaDialect::MariaDb || stream.version < (8, 0, 21) => {
+            let (schema, expressions) = table_expressions(statement)?;
+            (
+                schema,
+                (as_procedure(&format!("SELECT ({})", expressions.join("), ("))), 0),
+            )
+        }
         _ => return None,
     };
     Some(Definition {
@@ -94,6 +105,51 @@ fn definition<'a>(view: &'a SchemaView, statement: &DdlStatement) -> Option<Defi
         sql,
         sql_mode,
     })
+}
+
+/// Wraps a statement so that the old server parses it without resolving its tables and columns.
+fn as_procedure(body: &str) -> String {
+    format!("CREATE PROCEDURE p() {body}")
+}
+
+/// Returns the database and the new expressions of a CREATE TABLE or ALTER TABLE that has any.
+fn table_expressions(statement: &DdlStatement) -> Option<(&Name, Vec<&str>)> {
+    fn of_column(column: &ColumnInfo) -> &str {
+        let default = column.default.as_ref().filter(|_| column.default_is_expr);
+        default.unwrap_or(&column.generated.expression)
+    }
+    let (schema, mut expressions): (_, Vec<&str>) = match statement {
+        DdlStatement::CreateTable(create) => {
+            let checks = create
+                .table
+                .checks
+                .list
+                .iter()
+                .map(|check| check.condition.as_str());
+            (
+                &create.schema,
+                create.table.columns.iter().map(of_column).chain(checks).collect(),
+            )
+        }
+        DdlStatement::AlterTable { table, actions } => {
+            let texts = actions.iter().filter_map(|action| match action {
+                AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } => {
+                    Some(of_column(column))
+                }
+                AlterAction::AddCheck(check) => Some(check.condition.as_str()),
+                AlterAction::SetDefault {
+                    default,
+                    is_expr: true,
+                    ..
+                } => default.as_deref(),
+                _ => None,
+            });
+            (&table.schema, texts.collect())
+        }
+        _ => return None,
+    };
+    expressions.retain(|text| !text.is_empty() && !text.starts_with("CURRENT_TIMESTAMP"));
+    (!expressions.is_empty()).then_some((schema, expressions))
 }
 
 /// Returns the error with which the old server rejects the definition.

@@ -7,7 +7,7 @@
 use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{CheckInfo, ColumnInfo};
 use ilmenite_infoschema::show::check_line;
-use ilmenite_types::FieldFlags;
+use ilmenite_types::{FieldFlags, TypeCode};
 use jiff::tz::TimeZone;
 
 use super::mysql_table::{MysqlKey, MysqlTable, column_text};
@@ -31,7 +31,12 @@ pub(super) fn clauses(old: &MysqlTable, new: &MysqlTable, database: &str, zone: 
     {
         clauses.push(format!("ADD {}", key.clause(database)));
     }
-    let keyword = if new.is_on_mariadb { "CONSTRAINT" } else { "CHECK" };
+    // MariaDB has no name for a constraint in a column definition, and drops it with the column.
+    let keyword = if new.is_on_mariadb {
+        "CONSTRAINT /*M! IF EXISTS */"
+    } else {
+        "CHECK"
+    };
     check_clauses(&old.checks, &new.checks, keyword, &mut clauses);
     if (&old.charset, &old.collate) != (&new.charset, &new.collate) {
         clauses.push(format!("DEFAULT CHARSET={} COLLATE={}", new.charset, new.collate));
@@ -39,7 +44,22 @@ pub(super) fn clauses(old: &MysqlTable, new: &MysqlTable, database: &str, zone: 
     if old.comment != new.comment {
         clauses.push(format!("COMMENT={}", quoted(&new.comment)));
     }
+    if new.columns.iter().any(|column| {
+        old.column(column.lineage())
+            .is_some_and(|was| rounds_floats(was, column))
+    }) {
+        clauses.push("ALGORITHM=COPY".to_owned());
+    }
     clauses
+}
+
+/// Returns whether a FLOAT or DOUBLE column loses decimals. MySQL rounds the values only if it copies the table.
+fn rounds_floats(was: &ColumnInfo, column: &ColumnInfo) -> bool {
+    let (old, new) = (&was.field_type, &column.field_type);
+    matches!(new.tp, TypeCode::Float | TypeCode::Double)
+        && old.tp == new.tp
+        && new.decimal >= 0
+        && !(0..=new.decimal).contains(&old.decimal)
 }
 
 fn column_clauses(old: &MysqlTable, new: &MysqlTable, zone: &TimeZone, clauses: &mut Vec<String>) {
