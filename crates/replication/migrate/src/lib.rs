@@ -36,6 +36,7 @@ mod programs;
 mod recopy;
 mod records;
 mod relay;
+mod replica_status;
 mod run;
 mod runner;
 mod service;

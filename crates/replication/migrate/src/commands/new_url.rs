@@ -6,9 +6,9 @@ use ilmenite_error::Result;
 use ilmenite_replica::{Channel, source_info};
 use ilmenite_session::NodeServices;
 
-use crate::accounts::REVERSE_USER;
 use crate::job::{MigrationJob, Phase, refused};
-use crate::source_server::{Flavor, SourceServer, cell, query};
+use crate::replica_status::reverse_row;
+use crate::source_server::SourceServer;
 
 /// Fails unless the job can continue with `source`, and then connects the replica to it.
 pub(super) async fn adopt(
@@ -57,15 +57,7 @@ async fn objection(
     }
     let mut conn = source.connect().await?;
     if job.switch.is_reversed && job.phase != Phase::CuttingOver {
-        let has_new_names = source.is_mysql_since((8, 0, 22)) || source.flavor == Flavor::Ilmenite;
-        let (sql, user) = match has_new_names {
-            true => ("SHOW REPLICA STATUS", "Source_User"),
-            false => ("SHOW SLAVE STATUS", "Master_User"),
-        };
-        let is_replica = query(&mut conn, sql)
-            .await?
-            .iter()
-            .any(|row| cell(row, user) == REVERSE_USER);
+        let is_replica = reverse_row(source, &mut conn).await?.is_some();
         return Ok((!is_replica).then_some("it is not the replica of this server"));
     }
     let Some(status) = channel.status().await? else {

@@ -12,6 +12,7 @@ use crate::accounts::REVERSE_USER;
 use crate::check::unless_refused;
 use crate::context::JobContext;
 use crate::job::{WriteMode, interrupted, refused};
+use crate::replica_status::{self, has_old_terms};
 use crate::run::Run;
 use crate::source_server::{Flavor, cell, execute, query, value};
 use crate::sql_text::{literal, name};
@@ -78,14 +79,12 @@ impl<'a> OldServer<'a> {
         execute(&mut self.conn, sql).await
     }
 
-    /// Returns whether the server knows only the terms MASTER and SLAVE.
-    fn has_old_terms(&self) -> bool {
-        let source = &self.context.source;
-        source.flavor != Flavor::Ilmenite && !source.is_mysql_since((8, 0, 23))
-    }
-
     fn replica(&self) -> &'static str {
-        if self.has_old_terms() { "SLAVE" } else { "REPLICA" }
+        if has_old_terms(&self.context.source) {
+            "SLAVE"
+        } else {
+            "REPLICA"
+        }
     }
 
     /// Returns whether the server can use TLS with this one. Builds of MySQL before 5.7.28 may lack TLS 1.2.
@@ -176,28 +175,12 @@ impl<'a> OldServer<'a> {
 
     /// Returns the row of SHOW REPLICA STATUS, if the server is configured as a replica.
     pub(super) async fn replica_row(&mut self) -> Result<Option<Row>> {
-        let sql = match self.context.source.flavor {
-            Flavor::MariaDb => "SHOW ALL SLAVES STATUS".to_owned(),
-            _ => format!("SHOW {} STATUS", self.replica()),
-        };
-        Ok(query(&mut self.conn, &sql).await?.into_iter().next())
-    }
-
-    /// Returns a column of SHOW REPLICA STATUS by its current name.
-    fn column(&self, row: &Row, name: &str) -> String {
-        match self.has_old_terms() {
-            true => cell(
-                row,
-                &*name.replace("Source", "Master").replace("Replica", "Slave"),
-            ),
-            false => cell(row, name),
-        }
+        replica_status::row(&self.context.source, &mut self.conn).await
     }
 
     /// Returns the row of SHOW REPLICA STATUS, if the server is configured as a replica by a cut-over.
     pub(super) async fn reverse_row(&mut self) -> Result<Option<Row>> {
-        let row = self.replica_row().await?;
-        Ok(row.filter(|row| self.column(row, "Source_User") == REVERSE_USER))
+        replica_status::reverse_row(&self.context.source, &mut self.conn).await
     }
 
     /// Returns the applier's error, or an empty string. The status of a parallel applier has only the message
@@ -227,7 +210,7 @@ impl<'a> OldServer<'a> {
         let row = row.ok_or_else(|| refused("the old server is no longer a replica of this server"))?;
         let is_writable = !self.write_mode().await?.read_only;
         let applier_error = self.applier_error(&row).await?;
-        let of = |name: &str| self.column(&row, name);
+        let of = |name: &str| replica_status::column(&row, name);
         let errors = [applier_error, of("Last_IO_Error")];
         let is_stopped = of("Replica_SQL_Running") == "No" || of("Replica_IO_Running") == "No";
         let error = errors.into_iter().find(|error| !error.is_empty());
@@ -266,7 +249,7 @@ impl<'a> OldServer<'a> {
     /// Configures the server as a replica of this one. It replicates by file and position, so that its own GTID
     /// history needs no change.
     pub(super) async fn configure_reverse(&mut self, source: ReverseSource<'_>) -> Result<()> {
-        let (verb, term) = match self.has_old_terms() {
+        let (verb, term) = match has_old_terms(&self.context.source) {
             true => ("CHANGE MASTER TO", "MASTER"),
             false => ("CHANGE REPLICATION SOURCE TO", "SOURCE"),
         };
@@ -289,7 +272,7 @@ impl<'a> OldServer<'a> {
             .iter()
             .map(|(name, value)| format!("{term}_{name} = {value}"))
             .collect();
-        if !self.has_old_terms() {
+        if !has_old_terms(&self.context.source) {
             // MySQL 8.4 gives up after ten attempts by default.
             options.push("SOURCE_RETRY_COUNT = 86400".to_owned());
         }

@@ -14,7 +14,8 @@ use crate::context::{JobContext, LocalSession};
 use crate::copy;
 use crate::job::{ObjectName, refused};
 use crate::json_types::ALLOW_LONG_LISTS;
-use crate::source_server::{Flavor, cell, execute, query};
+use crate::replica_status::{applied_position, column, reverse_row};
+use crate::source_server::{Flavor, execute, query};
 
 /// The longest time for which a snapshot on the primary waits for the follower.
 const CATCH_UP_TIME: Duration = Duration::from_secs(20);
@@ -90,25 +91,16 @@ impl<'a> Sides<'a> {
         if self.primary == Side::Source {
             return Ok(self.job.channel.wait_for(&target, limit).await?.is_some());
         }
-        let source = &self.job.source;
-        let (replica, primary) = match source.flavor == Flavor::Ilmenite || source.is_mysql_since((8, 0, 23))
-        {
-            true => ("Replica", "Source"),
-            false => ("Slave", "Master"),
-        };
         while began.elapsed() < limit {
-            let status = query(self.source, &format!("SHOW {replica} STATUS")).await?.pop();
-            let of = |column: &str| status.as_ref().map(|row| cell(row, column)).unwrap_or_default();
-            let applied = Position {
-                file: of(&format!("Relay_{primary}_Log_File")),
-                offset: of(&format!("Exec_{primary}_Log_Pos")).parse().unwrap_or(0),
-                ..Position::default()
-            };
-            if applied.has_reached(&target) {
+            let status = reverse_row(&self.job.source, self.source).await?;
+            let of = |name: &str| status.as_ref().map(|row| column(row, name)).unwrap_or_default();
+            if status
+                .as_ref()
+                .is_some_and(|row| applied_position(row).has_reached(&target))
+            {
                 return Ok(true);
             }
-            if of(&format!("{replica}_SQL_Running")) != "Yes" || of(&format!("{replica}_IO_Running")) == "No"
-            {
+            if of("Replica_SQL_Running") != "Yes" || of("Replica_IO_Running") == "No" {
                 return Err(refused(
                     "the old server does not follow this one; see ilmenite migrate status",
                 ));

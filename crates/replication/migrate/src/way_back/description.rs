@@ -8,9 +8,9 @@ use ilmenite_source::file_number;
 use ilmenite_types::Collation;
 use mysql_async::Conn;
 
-use crate::accounts::REVERSE_USER;
 use crate::context::JobContext;
 use crate::job::is_about_object;
+use crate::replica_status;
 use crate::source_server::{Flavor, SourceServer, cell, execute, query, value};
 use crate::sql_text::literal;
 
@@ -131,16 +131,7 @@ pub(super) async fn storage(
 
 /// Returns the file number and the offset up to which the old server has applied this server's log.
 pub(super) async fn applied_position(source: &SourceServer, old: &mut Conn) -> Result<Option<(u32, u64)>> {
-    let (sql, term) = match source.is_mysql_since((8, 0, 23)) {
-        true => ("SHOW REPLICA STATUS", "Source"),
-        false => ("SHOW SLAVE STATUS", "Master"),
-    };
-    let rows = query(old, sql).await?;
-    let row = rows
-        .iter()
-        .find(|row| cell(row, &*format!("{term}_User")) == REVERSE_USER);
-    Ok(row.and_then(|row| {
-        let file = file_number(&cell(row, &*format!("Relay_{term}_Log_File")));
-        file.zip(cell(row, &*format!("Exec_{term}_Log_Pos")).parse().ok())
-    }))
+    let status = replica_status::reverse_row(source, old).await?;
+    let applied = status.as_ref().map(replica_status::applied_position);
+    Ok(applied.and_then(|applied| Some((file_number(&applied.file)?, applied.offset))))
 }
