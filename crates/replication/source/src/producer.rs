@@ -24,7 +24,7 @@ use crate::error::failpoint;
 use crate::layout::{ARCHIVE_REQUEST, EventStamp, REQUEST_PREFIX, ROTATE_REQUEST};
 use crate::lifecycle::hold;
 use crate::metrics::METRICS;
-use crate::schema_change::{SchemaChange, read_diffs};
+use crate::schema_change::{LogAction, SchemaChange, read_diffs};
 use crate::tables::LoggedTables;
 use crate::transaction::TransactionBuilder;
 use crate::writer::LogWriter;
@@ -73,7 +73,7 @@ pub(crate) async fn produce(resources: &Resources, term: &OwnerTerm) -> Result<I
         writer,
         tables: LoggedTables::new(view),
         builder: TransactionBuilder::new(&resources.spill_dir),
-        non_transactional: TransactionBuilder::new(&resources.spill_dir),
+        non_transactional: TransactionBuilder::non_transactional(&resources.spill_dir),
         before: Vec::new(),
         after: Vec::new(),
         changes_schema: false,
@@ -90,7 +90,7 @@ struct Producer<'a> {
     writer: LogWriter,
     tables: LoggedTables,
     builder: TransactionBuilder,
-    /// The rows of tables that are non-transactional on a migration's old server. They get a transaction of their
+    /// The rows of tables that are non-transactional on a migration's old server. They get transactions of their
     /// own, because MySQL refuses a GTID that changes both kinds of tables.
     non_transactional: TransactionBuilder,
     /// The buffers for the values of one row.
@@ -237,8 +237,14 @@ impl Producer<'_> {
             commit_ts: stamp.commit_ts,
         };
         for action in crate::ddl::log_actions(self.store, &change).await? {
+            let builder = match (&action, after.reverse_stream()) {
+                (LogAction::Rows { table, .. }, Some(stream)) if !stream.is_transactional(table.id) => {
+                    &mut self.non_transactional
+                }
+                _ => &mut self.builder,
+            };
             action
-                .append(self.store, stamp, &mut self.builder, &mut self.writer)
+                .append(self.store, stamp, builder, &mut self.writer)
                 .await?;
         }
         failpoint("source::schema_change")?;

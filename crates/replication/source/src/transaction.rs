@@ -16,7 +16,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use ilmenite_base::off_the_runtime;
-use ilmenite_binlog::{ROWS_EVENT_LEN, RowsEvent, RowsKind};
+use ilmenite_binlog::{EventHeader, EventType, ROWS_EVENT_LEN, RowsEvent, RowsKind};
 use ilmenite_catalog::TableId;
 use ilmenite_error::Result;
 use ilmenite_store::{SpillDir, SpillFile};
@@ -35,6 +35,8 @@ const SPILL_BYTES: usize = 2 << 20;
 
 pub(crate) struct TransactionBuilder {
     stamp: EventStamp,
+    /// False if each statement becomes a transaction of its own.
+    is_atomic: bool,
     deletes: Section,
     updates: Section,
     inserts: Section,
@@ -54,11 +56,21 @@ impl TransactionBuilder {
     pub(crate) fn new(spill_dir: &Arc<SpillDir>) -> TransactionBuilder {
         TransactionBuilder {
             stamp: EventStamp::default(),
+            is_atomic: true,
             deletes: Section::new(RowsKind::Delete, spill_dir),
             updates: Section::new(RowsKind::Update, spill_dir),
             inserts: Section::new(RowsKind::Insert, spill_dir),
             unique_updates: BTreeMap::new(),
             images: Vec::new(),
+        }
+    }
+
+    /// Creates a builder for tables that are non-transactional on a replica. MySQL commits each statement on such a
+    /// table immediately, and then refuses another statement under the same GTID.
+    pub(crate) fn non_transactional(spill_dir: &Arc<SpillDir>) -> TransactionBuilder {
+        TransactionBuilder {
+            is_atomic: false,
+            ..TransactionBuilder::new(spill_dir)
         }
     }
 
@@ -135,16 +147,74 @@ impl TransactionBuilder {
         stamp.writer(&mut self.images, 0).begin();
         let begin_len = self.images.len();
         stamp.writer(&mut self.images, 0).xid(stamp.commit_ts.0);
-        writer.begin_transaction(stamp, rows_len + self.images.len() as u64);
         let (begin, xid) = self.images.split_at_mut(begin_len);
-        writer.append(begin).await?;
-        for section in sections {
-            section.drain_into(writer).await?;
+        let mut output = Output {
+            writer,
+            stamp,
+            begin,
+            xid,
+            is_atomic: self.is_atomic,
+        };
+        if self.is_atomic {
+            output.begin(rows_len).await?;
         }
-        writer.append(xid).await?;
+        for section in sections {
+            section.drain_into(&mut output).await?;
+        }
+        if self.is_atomic {
+            output.commit().await?;
+        }
         self.images.shrink_to(STATEMENT_BYTES);
         Ok(())
     }
+}
+
+/// The destination of finished statements, with the events that enclose a transaction.
+struct Output<'a> {
+    writer: &'a mut LogWriter,
+    stamp: EventStamp,
+    begin: &'a mut [u8],
+    xid: &'a mut [u8],
+    is_atomic: bool,
+}
+
+impl Output<'_> {
+    async fn begin(&mut self, rows_len: u64) -> Result<()> {
+        let length = rows_len + (self.begin.len() + self.xid.len()) as u64;
+        self.writer.begin_transaction(self.stamp, length);
+        self.writer.append(self.begin).await
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        self.writer.append(self.xid).await
+    }
+
+    async fn append(&mut self, statements: &mut [u8]) -> Result<()> {
+        if self.is_atomic {
+            return self.writer.append(statements).await;
+        }
+        let mut start = 0;
+        while start < statements.len() {
+            let len = first_statement_len(&statements[start..])?;
+            self.begin(len as u64).await?;
+            self.writer.append(&mut statements[start..start + len]).await?;
+            self.commit().await?;
+            start += len;
+        }
+        Ok(())
+    }
+}
+
+fn first_statement_len(events: &[u8]) -> Result<usize> {
+    let mut len = 0;
+    while len < events.len() {
+        let header = EventHeader::parse(&events[len..]).map_err(codec_error)?;
+        if len > 0 && header.event_type == EventType::TABLE_MAP {
+            break;
+        }
+        len += header.size as usize;
+    }
+    Ok(len)
 }
 
 /// The events of one kind, as a series of statements. A statement is a table map and its rows events.
@@ -220,17 +290,17 @@ impl Section {
         spilled.chain([&self.events.len()]).map(|len| *len as u64).sum()
     }
 
-    async fn drain_into(&mut self, writer: &mut LogWriter) -> Result<()> {
+    async fn drain_into(&mut self, output: &mut Output<'_>) -> Result<()> {
         if let Some((file, blocks)) = self.spilled.take() {
             let (mut block, mut offset) = (Vec::new(), 0);
             for len in blocks {
                 block.resize(len, 0);
                 off_the_runtime(|| read_exact(&file, &mut block, offset)).map_err(SpillFile::error)?;
-                writer.append(&mut block).await?;
+                output.append(&mut block).await?;
                 offset += len as u64;
             }
         }
-        writer.append(&mut self.events).await?;
+        output.append(&mut self.events).await?;
         self.events.clear();
         // One huge row must not enlarge the buffers permanently.
         self.events.shrink_to(2 * SPILL_BYTES);

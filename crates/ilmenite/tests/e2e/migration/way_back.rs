@@ -83,6 +83,7 @@ const ACCEPTED: &[&str] = &[
     "ALTER TABLE t MODIFY b VARCHAR(20); CREATE TABLE twin LIKE t; DROP INDEX lb ON twin",
     "ALTER TABLE t DROP b, ADD KEY la (a)",
     "RENAME TABLE other.x TO other.y, w TO w2",
+    "INSERT INTO visits VALUES (3, 'c'); UPDATE visits SET id = id + 10",
     "DROP TABLE other.y, u",
     "CREATE TABLE f (p DOUBLE); INSERT INTO f VALUES (1.236); ALTER TABLE f MODIFY p DOUBLE(8,2)",
     "DROP TABLE w2; FLASHBACK TABLE w2",

@@ -1,9 +1,11 @@
 //! Finds the accounts, collations, functions and tables that a definition names and the old server lacks.
 
 use ilmenite_catalog::{
-    DatabaseProgram, Definer, ProgramContext, ReverseStream, SchemaView, TableInfo, ViewSecurity,
+    DatabaseProgram, Definer, ForeignKey, ProgramContext, ReverseStream, SchemaView, TableInfo, ViewSecurity,
 };
 use ilmenite_parser::{LexMode, SourceToken, own_function_in, source_tokens};
+
+use super::table_limits::column_ids;
 
 /// The number of the old server's accounts that a message suggests as definers.
 const SUGGESTED_ACCOUNTS: usize = 3;
@@ -43,14 +45,7 @@ impl References<'_> {
                 .iter()
                 .flat_map(|check| self.text(&check.condition)),
         );
-        for key in table
-            .foreign_keys
-            .own
-            .iter()
-            .filter(|key| !self.stream.covers(&key.ref_schema.original))
-        {
-            problems.push(outside(&key.ref_schema.original, &key.ref_table.original));
-        }
+        problems.extend(table.foreign_keys.own.iter().filter_map(|key| self.parent(key)));
         for trigger in &table.triggers {
             problems.extend(self.program(&trigger.context, &trigger.body, true));
         }
@@ -85,6 +80,24 @@ impl References<'_> {
             );
         }
         problems
+    }
+
+    fn parent(&self, key: &ForeignKey) -> Option<String> {
+        let (database, name) = (&key.ref_schema.original, &key.ref_table.original);
+        if !self.stream.covers(database) {
+            return Some(outside(database, name));
+        }
+        let parent = self.view.table(database, name)?;
+        if !self.stream.is_transactional(parent.id) {
+            return Some(format!(
+                "the parent table {name} is not an InnoDB table on the old server"
+            ));
+        }
+        let (mut shared, columns) = (TableInfo::clone(parent), column_ids(parent, &key.ref_columns));
+        shared.indexes.retain(|index| !index.local);
+        (parent.path_by(&columns).is_some() && shared.path_by(&columns).is_none()).then(|| {
+            format!("the old server lacks a local index of {name}; add the index again under another name")
+        })
     }
 
     fn definer(&self, Definer { user, host, .. }: &Definer) -> Option<String> {

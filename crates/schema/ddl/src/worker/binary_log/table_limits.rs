@@ -2,8 +2,8 @@
 //! phrase that completes "the table has".
 
 use ilmenite_catalog::{
-    ColumnInfo, FulltextParser, IndexInfo, PartitionDefinition, ReferentialAction, ReplicaDialect,
-    ReplicaStorage, ReverseStream, TableInfo,
+    ColumnId, ColumnInfo, FulltextParser, IndexInfo, Name, PartitionDefinition, ReferentialAction,
+    ReplicaDialect, ReplicaStorage, ReverseStream, TableInfo,
 };
 use ilmenite_types::{FieldFlags, TypeCode};
 
@@ -142,7 +142,7 @@ impl Replica {
             problems.extend(found(
                 "it is not an InnoDB table on the old server",
                 [
-                    (!table.foreign_keys.is_empty(), "a foreign key from or to it"),
+                    (!table.foreign_keys.own.is_empty(), "a foreign key"),
                     (table.partition.is_some(), "partitions"),
                 ],
             ));
@@ -190,6 +190,10 @@ impl Replica {
                 (
                     counts_floats && !self.lacks((8, 4, 0), NEVER),
                     "a floating-point AUTO_INCREMENT column",
+                ),
+                (
+                    name.original.chars().any(|letter| letter.len_utf8() > 3),
+                    "a name that utf8mb3 cannot hold",
                 ),
                 (
                     is_reserved && !is_document_id,
@@ -292,14 +296,18 @@ fn unlogged(table: &TableInfo) -> Vec<String> {
     problems
 }
 
+pub(super) fn column_ids(table: &TableInfo, names: &[Name]) -> Vec<ColumnId> {
+    names
+        .iter()
+        .filter_map(|name| Some(table.column(&name.lower)?.id))
+        .collect()
+}
+
 /// Returns the columns that need an index and have none in `table`, which lacks the local indexes.
 fn without_index(table: &TableInfo) -> Vec<String> {
     let keys = &table.foreign_keys;
-    let mut needed = keys
-        .own
-        .iter()
-        .map(|key| &key.column_ids)
-        .chain(keys.referred_by.iter().map(|key| &key.columns));
+    let own = keys.own.iter().map(|key| column_ids(table, &key.columns));
+    let mut needed = own.chain(keys.referred_by.iter().map(|key| key.columns.clone()));
     let is_unindexed_counter = |column: &ColumnInfo| {
         let leads = |index: &IndexInfo| {
             index
@@ -315,7 +323,7 @@ fn without_index(table: &TableInfo) -> Vec<String> {
         "the old server lacks the indexes of a rehearsal; add the index again under another name",
         [
             (
-                needed.any(|columns| table.path_by(columns).is_none()),
+                needed.any(|columns| table.path_by(&columns).is_none()),
                 "a foreign key that relies on a local index",
             ),
             (
