@@ -50,7 +50,7 @@ async fn reopen(old: &mut Conn, plan: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MySQL"]
 async fn switches_check_settings_filters_data_events_and_definers() {
-    let pair = ServerPair::start(&[
+    let mut pair = ServerPair::start(&[
         "--default-time-zone=+09:00",
         "--sql-mode=",
         "--transaction-isolation=READ-COMMITTED",
@@ -139,6 +139,24 @@ async fn switches_check_settings_filters_data_events_and_definers() {
     )
     .await;
     pair.migrate(&["verify"], 0).await;
+
+    // An event that cannot be enabled stops the fall-back, which can be resumed.
+    pair.ilmenite.kill();
+    pair.ilmenite
+        .set_failpoints(&["migrate::fall_back::following=panic".into()]);
+    pair.ilmenite.restart().await;
+    run(old, "STOP REPLICA; START REPLICA").await;
+    run(
+        &mut pair.ilmenite.connect().await,
+        "ADMIN FALL BACK MIGRATION WITH timeout = 200",
+    )
+    .await;
+    pair.ilmenite.exit(200).await;
+    run(old, "REVOKE SYSTEM_USER ON *.* FROM mover").await;
+    pair.ilmenite.set_failpoints(&[]);
+    pair.ilmenite.restart().await;
+    wait_for_status(&pair, "this event is disabled").await;
+    run(old, "GRANT SYSTEM_USER ON *.* TO mover").await;
     pair.migrate(FALL_BACK, 0).await;
     run(old, WRITE).await;
     assert!(old.last_insert_id() > Some(70_000));

@@ -7,7 +7,9 @@ use ilmenite_parser::{Account, GrantLevel, LexMode, Statement, parse_single};
 use mysql_async::{Conn, Row};
 
 use super::REVERSE_USER;
-use super::statements::{replace_words, with_plugin, without_default_roles, without_password};
+use super::statements::{
+    replace_words, with_plugin, without_default_roles, without_lifted_limits, without_password,
+};
 use crate::context::JobContext;
 use crate::job::{ObjectName, is_about_object, refused};
 use crate::settings::Variables;
@@ -166,8 +168,8 @@ impl AccountReader<'_> {
         } else {
             let shown = query(source, &format!("SHOW CREATE USER {}", account.name())).await?;
             let mut shown = shown.iter().map(|row| cell(row, 0));
-            (account.create, default_roles) =
-                without_default_roles(&with_plugin(&shown.next().unwrap_or_default()));
+            let create = without_lifted_limits(&with_plugin(&shown.next().unwrap_or_default()));
+            (account.create, default_roles) = without_default_roles(&create);
             // MariaDB shows the lifetime of an expired password in a second statement.
             account.grants.extend(shown);
             self.check_login(account)?;

@@ -16,6 +16,24 @@ pub(super) fn with_plugin(create: &str) -> String {
     words.join(" ")
 }
 
+/// Removes the resource limits if all of them are 0. MySQL goes on showing a limit that has been lifted.
+pub(super) fn without_lifted_limits(create: &str) -> String {
+    let mut words = split_unquoted(create, ' ');
+    if let Some(at) = words
+        .windows(2)
+        .position(|pair| pair[0] == "WITH" && pair[1].starts_with("MAX_"))
+    {
+        let limits = words[at + 1..]
+            .chunks(2)
+            .take_while(|pair| pair[0].starts_with("MAX_"));
+        let end = at + 1 + 2 * limits.clone().count();
+        if limits.clone().all(|pair| pair.get(1) == Some(&"0")) {
+            words.drain(at..end);
+        }
+    }
+    words.join(" ")
+}
+
 /// Separates the DEFAULT ROLE clause from MySQL's SHOW CREATE USER, because the roles may not exist yet.
 pub(super) fn without_default_roles(create: &str) -> (String, Option<String>) {
     let mut words = split_unquoted(create, ' ');

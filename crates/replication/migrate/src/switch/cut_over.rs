@@ -38,7 +38,6 @@ pub(super) async fn drain(run: &Run, job: &MigrationJob) -> Result<()> {
     // An earlier runner may have begun the reverse stream. The two streams must never run together.
     old.end_reverse().await?;
     context.channel.start(Threads::Both).await?;
-    settings::adopt(run, &mut old.conn).await?;
     forget_dropped(run).await?;
     programs::verify(run).await?;
     let password = format!("Il-{}", &rng::hex_id()[..28]);

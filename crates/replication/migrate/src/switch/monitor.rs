@@ -109,9 +109,15 @@ async fn close_after_restart(
 /// Stores the old server's lag, or the reason why it has none. The error of another operation stays visible.
 fn show(job: &mut MigrationJob, state: &Result<Option<u64>, String>) {
     let problem = state.clone().err();
-    if job.error.is_none() || job.error == job.switch.reverse_error {
-        job.error.clone_from(&problem);
-    }
+    let shown = job.error.take().unwrap_or_default();
+    let of_operation = shown
+        .strip_suffix(job.switch.reverse_error.as_deref().unwrap_or_default())
+        .unwrap_or(&shown);
+    job.error = match (of_operation.trim_end_matches("; "), &problem) {
+        ("", _) => problem.clone(),
+        (other, None) => Some(other.to_owned()),
+        (other, Some(problem)) => Some(format!("{other}; {problem}")),
+    };
     (job.switch.reverse_lag, job.switch.reverse_error) = (state.clone().ok().flatten(), problem);
     job.activity.clear();
 }

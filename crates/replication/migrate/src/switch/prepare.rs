@@ -7,7 +7,7 @@ use super::{definers, monitor, plan};
 use crate::check::Findings;
 use crate::job::{MigrationJob, Phase};
 use crate::run::Run;
-use crate::{accounts, verification};
+use crate::{accounts, settings, verification};
 
 pub(super) async fn run(run: &Run, job: &MigrationJob) -> Result<()> {
     match job.phase {
@@ -40,8 +40,11 @@ async fn before_cut_over(run: &Run, job: &MigrationJob) -> Result<()> {
     accounts::copy_completely(run).await?;
     run.report("comparing the definitions").await?;
     let mut findings = Findings(verification::definition_differences(context, job).await?);
-    definers::check_here(context, &mut context.source.connect().await?, &[], &mut findings).await?;
-    findings.refuse_obstacles()
+    let mut source = context.source.connect().await?;
+    definers::check_here(context, &mut source, &[], &mut findings).await?;
+    findings.refuse_obstacles()?;
+    run.report("adopting the source's settings").await?;
+    settings::adopt(run, &mut source).await
 }
 
 /// Starts a verification, or resumes the one that this switch has started.
