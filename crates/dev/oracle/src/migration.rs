@@ -56,12 +56,11 @@ impl From<String> for Failure {
     }
 }
 
-/// Runs one migration for each seed, prints the outcomes, and returns those of the seeds that did not
-/// complete.
+/// Runs one migration for each seed, prints the outcomes, and returns those of the seeds that failed.
 pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, String> {
     let mut source = SourceServer::start(&settings.source).await?;
     let [mut completed, mut remedied, mut refused, mut loud, mut silent] = [0; 5];
-    let (mut failures, mut padded) = (Vec::new(), 0);
+    let (mut failures, mut stopped, mut reordered) = (Vec::new(), 0, 0);
     for seed in settings.seeds.clone() {
         let began = Instant::now();
         if let Err(problem) = source.reset().await {
@@ -77,7 +76,12 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
         for refusal in &scenario.refusals {
             println!("seed {seed}: --check: {refusal}");
         }
+        let mut has_failed = outcome.is_err();
         let (count, verdict) = match &outcome {
+            Err(Failure::Loud(problem)) if scenario.is_late_unmapped_string(problem) => {
+                has_failed = false;
+                (&mut stopped, format!("stopped at an unmapped string: {problem}"))
+            }
             Ok(()) if scenario.refusals.is_empty() => (&mut completed, "completed".to_owned()),
             Ok(()) => (&mut remedied, "completed after a refusal".to_owned()),
             Err(Failure::Refused(problem)) => (&mut refused, format!("REFUSED: {problem}")),
@@ -85,19 +89,19 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
             Err(Failure::Silent(problem)) => (&mut silent, format!("SILENT DIFFERENCE: {problem}")),
         };
         *count += 1;
-        padded += u64::from(scenario.has_padding_difference);
-        if outcome.is_err() || settings.verbose {
+        reordered += u64::from(scenario.has_order_difference);
+        if has_failed || settings.verbose {
             println!("-- The statements of seed {seed}\n{}", transcript.text());
         }
         let report = format!("seed {seed} ({:.1} s): {verdict}", began.elapsed().as_secs_f64());
         println!("{report}");
-        failures.extend(outcome.is_err().then_some(report));
+        failures.extend(has_failed.then_some(report));
         target.kill().await?;
     }
     println!(
         "seeds {:?} from {}: {completed} completed, {remedied} completed after a refusal, {refused} refused, \
-         {loud} loud failures, {silent} silent differences; {padded} seeds showed the documented order of \
-         control characters under PAD SPACE",
+         {stopped} stopped at an unmapped string, {loud} loud failures, {silent} silent differences; \
+         {reordered} seeds had a difference in sort order that --check warns about",
         settings.seeds, source.version
     );
     Ok(failures)

@@ -24,6 +24,7 @@ pub(super) const COLLATIONS: &[&str] = &[
 // The lists of values are separated by `|`.
 const STRINGS: &str = "'a'|'A'|'a '|''|'ä'|'ae'|'Ä'|'å'|'ü'|'y'|'z'|'ß'|'ss'|'€'|'中'|'啊'|'😀'|'a\\\\b'|'a''b'|\
     'NULL'|'\\\\N'|x'610062'|x'0d0a09'";
+pub(super) const UNMAPPED_GBK: &str = "x'a140'|x'aaa1'|x'fe50'";
 const FLOATS: &str = "-0e0|0.1|1.14|16777217|1.2345678|3.4028234e38|1.17549435e-38|1e-45|-7.0385307e-26";
 const DOUBLES: &str = "-0e0|0.1e0 + 0.2e0|1.7976931348623157e308|5e-324|9007199254740993|1e23|-1e0 / 3";
 const PRICES: &str = "1.14|1.36|-0.07|3.47|1.57|2.72|0.005|-0.001|9999.99|19.9";
@@ -99,13 +100,14 @@ impl Column {
         // These bytes have no Unicode character, or one that decoders disagree about. Most gbk columns lack
         // them, because a column that `--check` refuses does not test its collation.
         let unmapped = match collation.split('_').next() {
-            Some("gbk") if rng.percent(10) => "|x'a140'|x'aaa1'|x'fe50'",
-            Some("gbk") => "|x'815c'",
-            Some("latin1") => "|x'81'|x'9d'|x'ff'",
+            Some("gbk") if rng.percent(10) => UNMAPPED_GBK,
+            Some("gbk") => "x'815c'",
+            Some("latin1") => "x'81'|x'9d'|x'ff'",
             _ => "",
         };
+        let values = format!("{STRINGS}|{unmapped}");
         let sql_type = format!("{sql_type} {}", collate(collation));
-        Column::new(name, &sql_type, "NOT NULL", &format!("{STRINGS}{unmapped}"))
+        Column::new(name, &sql_type, "NOT NULL", values.trim_end_matches('|'))
     }
 
     pub(super) fn random(rng: &mut OracleRng, name: &str) -> Column {

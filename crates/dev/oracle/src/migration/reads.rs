@@ -3,7 +3,7 @@
 //! Rows are read with the binary protocol, which carries the bits of floating-point numbers. Strings are read
 //! as hexadecimal bytes, so that no character set conversion can hide a difference.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::objects::WRITE_PROBE;
 use super::transcript::Side;
@@ -11,11 +11,10 @@ use crate::chain::contents::surplus;
 use crate::client::{Client, Outcome, Row};
 
 const ILLEGAL_MIX_OF_COLLATIONS: u16 = 1267;
-/// The last column of [`ranking`].
-const FULL_RANK: &str = "full_rank";
 const SHOWN_ROWS: usize = 3;
-const BASE_COLUMNS: &str = "SELECT table_name, column_name, data_type FROM information_schema.columns \
-    WHERE table_schema = 'shop' AND table_name NOT LIKE 'v%' ORDER BY ordinal_position";
+const BASE_COLUMNS: &str = "SELECT table_name, column_name, data_type, collation_name \
+    FROM information_schema.columns WHERE table_schema = 'shop' AND table_name NOT LIKE 'v%' \
+    ORDER BY ordinal_position";
 const VIEWS: &str = "SELECT table_name FROM information_schema.views WHERE table_schema = 'shop'";
 const FUNCTIONS: &str = "SELECT routine_name FROM information_schema.routines WHERE routine_schema = 'shop' \
     AND routine_type = 'FUNCTION' AND routine_name LIKE 'f%'";
@@ -71,21 +70,23 @@ pub(super) async fn behaviour(primary: &Side) -> Vec<String> {
 pub(super) struct Comparison {
     /// A description of each query whose results differ.
     pub differences: Vec<String>,
-    /// Whether strings with control characters sort differently. This is a documented limit of PAD SPACE
-    /// collations, and is reported separately so that it does not hide the later stages of most seeds.
-    pub has_padding_difference: bool,
+    /// The causes of differences in the order of strings that the key format imposes, in the words with which
+    /// `--check` must warn about them.
+    pub order_warnings: BTreeSet<String>,
 }
 
 /// Runs the same queries on both servers. Neither server may be applying changes.
 pub(super) async fn compare(old: &Side, new: &Side, source_version: &str) -> Result<Comparison, String> {
     let (mut old, mut new) = (reader(old).await, reader(new).await);
     let mut found = Comparison::default();
-    for sql in queries(&mut old, source_version.starts_with("5.")).await? {
+    for Query { sql, order_warning } in queries(&mut old, source_version.starts_with("5.")).await? {
         let (expected, actual) = tokio::join!(old.execute(&sql, Vec::new()), new.execute(&sql, Vec::new()));
         match (expected, actual) {
             (Outcome::Rows(mut expected), Outcome::Rows(mut actual)) => {
-                if sql.contains(FULL_RANK) {
-                    found.has_padding_difference |= !surplus(&expected, &actual).is_empty();
+                if let Some(warning) = order_warning {
+                    if !surplus(&expected, &actual).is_empty() {
+                        found.order_warnings.insert(warning);
+                    }
                     expected
                         .iter_mut()
                         .chain(&mut actual)
@@ -139,13 +140,21 @@ fn show(rows: &[&Row]) -> String {
     format!("{} rows {shown:?}", rows.len())
 }
 
-async fn queries(old: &mut Client, is_mysql_5: bool) -> Result<Vec<String>, String> {
+struct Query {
+    sql: String,
+    /// The warning that explains a difference in the last column only.
+    order_warning: Option<String>,
+}
+
+async fn queries(old: &mut Client, is_mysql_5: bool) -> Result<Vec<Query>, String> {
+    let mut rankings = Vec::new();
     let mut queries = Vec::from(DEFINITIONS.map(String::from));
     let mut tables: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for row in old.run(BASE_COLUMNS).await.into_rows()? {
-        let [table, column, data_type] = [0, 1, 2].map(|at| row[at].clone().unwrap_or_default());
+        let [table, column, data_type, collation] =
+            [0, 1, 2, 3].map(|at| row[at].clone().unwrap_or_default());
         if data_type.ends_with("char") || data_type.ends_with("text") {
-            queries.push(ranking(&table, &column));
+            rankings.push(ranking(&table, &column, &collation));
             queries.push(format!(
                 "SELECT HEX({column}) FROM shop.{table} WHERE {column} IN ('A', 'ss', 'y')"
             ));
@@ -173,18 +182,30 @@ async fn queries(old: &mut Client, is_mysql_5: bool) -> Result<Vec<String>, Stri
     for function in old.run(FUNCTIONS).await.into_rows()?.iter().flatten().flatten() {
         queries.push(format!("SELECT shop.{function}('a')"));
     }
-    Ok(queries)
+    let queries = queries.into_iter().map(|sql| Query {
+        sql,
+        order_warning: None,
+    });
+    Ok(queries.chain(rankings).collect())
 }
 
 /// Returns a query that counts the equal and the smaller strings for each string of a column. The first rank
-/// omits the pairs with a control character.
-fn ranking(table: &str, column: &str) -> String {
+/// omits the pairs with a control character, and under `latin1_bin` those with a byte from 0x80 to 0x9F.
+fn ranking(table: &str, column: &str, collation: &str) -> Query {
     let (a, b) = (format!("a.{column}"), format!("b.{column}"));
-    format!(
+    let (digits, warning) = match collation {
+        "latin1_bin" => ("0189", format!("warning: shop.{table}: latin1_bin")),
+        _ => ("01", "PAD SPACE".to_owned()),
+    };
+    let sql = format!(
         "SELECT MD5({a}), MIN(HEX({a})), SUM({a} = {b}), \
-         SUM({a} > {b} AND HEX(CONCAT({a}, {b})) NOT REGEXP '^(..)*[01]'), SUM({a} > {b}) AS {FULL_RANK} \
+         SUM({a} > {b} AND HEX(CONCAT({a}, {b})) NOT REGEXP '^(..)*[{digits}]'), SUM({a} > {b}) \
          FROM shop.{table} a, shop.{table} b GROUP BY 1"
-    )
+    );
+    Query {
+        sql,
+        order_warning: Some(warning),
+    }
 }
 
 /// Returns the expressions that distinguish all values of a column.

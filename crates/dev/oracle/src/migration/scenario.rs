@@ -1,6 +1,7 @@
 //! Runs the commands of one migration, and compares the servers after each stage.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -8,6 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::process::Command;
 
 use super::application::{Application, Traffic};
+use super::columns::UNMAPPED_GBK;
 use super::ledger::{self, Ledger};
 use super::reads::{self, Comparison};
 use super::source::{self, APPLICATION_ACCOUNT, PASSWORD, SourceServer};
@@ -134,8 +136,8 @@ pub(super) struct Scenario<'a> {
     ledger: Ledger,
     /// The errors and obstacles that `--check` has reported.
     pub refusals: Vec<String>,
-    /// See [`Comparison::has_padding_difference`].
-    pub has_padding_difference: bool,
+    /// Whether strings have sorted differently, for a reason that `--check` has warned about.
+    pub has_order_difference: bool,
 }
 
 impl<'a> Scenario<'a> {
@@ -166,7 +168,7 @@ impl<'a> Scenario<'a> {
             is_cut_over: false,
             ledger: Ledger::default(),
             refusals: Vec::new(),
-            has_padding_difference: false,
+            has_order_difference: false,
         }
     }
 
@@ -345,6 +347,38 @@ impl<'a> Scenario<'a> {
         self.compare(&format!("at the end of {arguments}")).await
     }
 
+    /// Checks that `--check` warns about the cause of each difference in the order of strings.
+    async fn expect_warnings(&mut self, warnings: BTreeSet<String>) -> Result<(), Failure> {
+        for warning in warnings {
+            // The column can be newer than the last check.
+            if !self.old.transcript.text().contains(&warning)
+                && !self
+                    .migrate
+                    .output("--check --follow shop")
+                    .await?
+                    .1
+                    .contains(&warning)
+            {
+                return Err(Failure::Silent(format!(
+                    "strings sort differently, and --check does not print '{warning}'"
+                )));
+            }
+            self.has_order_difference = true;
+        }
+        Ok(())
+    }
+
+    /// Returns whether `problem` is the job's refusal of an unmapped string, and the application has written one
+    /// after the first check, which therefore could not report it.
+    pub(super) fn is_late_unmapped_string(&self, problem: &str) -> bool {
+        let transcript = self.old.transcript.text();
+        let (_, later) = transcript
+            .split_once("$ ilmenite migrate --follow")
+            .unwrap_or_default();
+        (problem.contains("cannot store exactly") || problem.contains("no exact UTF-8 form"))
+            && UNMAPPED_GBK.split('|').any(|value| later.contains(value))
+    }
+
     /// Checks that only the primary takes writes, waits for the replica, and compares the servers.
     async fn compare(&mut self, stage: &str) -> Result<(), Failure> {
         let (primary, replica) = self.roles();
@@ -375,11 +409,10 @@ impl<'a> Scenario<'a> {
             } else {
                 let Comparison {
                     differences,
-                    has_padding_difference,
+                    order_warnings,
                 } = reads::compare(&self.old, &self.new, &self.source.version).await?;
                 if differences.is_empty() {
-                    self.has_padding_difference |= has_padding_difference;
-                    return Ok(());
+                    return self.expect_warnings(order_warnings).await;
                 } else if has_settled {
                     return Err(Failure::Silent(format!("{stage}: {}", differences.join("\n  "))));
                 }
