@@ -85,6 +85,9 @@ pub(crate) struct MigrationObject {
     pub index_job: Option<JobId>,
     /// The number of the verification to which `state` and `cursor` belong.
     pub verification: u64,
+    /// The table's `update_ts` on this server when that verification began.
+    #[serde(default)]
+    pub verified_version: Option<u64>,
     pub cursor: Option<VerifyCursor>,
 }
 
@@ -108,6 +111,7 @@ impl MigrationObject {
             deferred_indexes: Vec::new(),
             index_job: None,
             verification: 0,
+            verified_version: None,
             cursor: None,
         }
     }

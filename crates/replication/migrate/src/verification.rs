@@ -16,12 +16,31 @@ pub(crate) async fn run(run: &Run, number: u64) -> Result<()> {
     run.update(|job| job.enter(job.resting_phase())).await
 }
 
-/// Returns whether every table has been found equal since its copy, and no other object differs.
-pub(crate) fn has_passed(objects: &[MigrationObject]) -> bool {
-    objects.iter().all(|object| match object.is_migrated_table() {
-        true => object.state == ObjectState::Equal,
+/// Returns whether every table has been found equal since its copy and its last schema change, and no other object
+/// differs. The two servers may convert values differently in a schema change.
+pub(crate) fn has_passed(context: &JobContext, objects: &[MigrationObject]) -> bool {
+    let view = context.services.catalog.view();
+    let is_settled = |object: &MigrationObject| match object.is_migrated_table() {
+        true => {
+            object.state == ObjectState::Equal && object.verified_version == version(context, &object.name)
+        }
         false => object.state != ObjectState::Different,
-    })
+    };
+    let tables = context
+        .request
+        .databases
+        .iter()
+        .flat_map(|database| view.tables(database));
+    let recorded = objects
+        .iter()
+        .filter(|object| object.has_rows() && version(context, &object.name).is_some());
+    objects.iter().all(is_settled) && tables.filter(|table| table.has_rows()).count() <= recorded.count()
+}
+
+fn version(context: &JobContext, table: &ObjectName) -> Option<u64> {
+    let view = context.services.catalog.view();
+    view.table(&table.database, &table.name)
+        .map(|info| info.update_ts)
 }
 
 /// Returns an obstacle for each object that only one server has, or whose definitions differ. Objects that were
@@ -166,6 +185,7 @@ async fn begin(
         if object.is_migrated_table() && object.verification != number {
             object.set(ObjectState::Verifying, "");
             (object.verification, object.cursor) = (number, None);
+            object.verified_version = version(context, &object.name);
             (object.rows, object.estimated_rows) = (0, estimated_rows);
         } else if object.kind != TABLE
             && matches!(object.state, ObjectState::Pending | ObjectState::Different)

@@ -99,6 +99,8 @@ async fn what_cannot_be_copied_exactly_is_reported_and_not_copied() {
         "CREATE PROCEDURE early(s TEXT) SQL SECURITY INVOKER SELECT CHARSET(s); ALTER DATABASE shop CHARSET utf8mb4",
         "CREATE TABLE unmapped (s VARCHAR(5) CHARSET gbk COLLATE gbk_bin); INSERT INTO unmapped VALUES (X'A140'), ('汉')",
         "CREATE TABLE zoned (at TIMESTAMP, day DATE AS (DATE(at)) STORED)",
+        "CREATE TABLE numbers (z DOUBLE, p DOUBLE, s CHAR(1) COLLATE latin1_bin, KEY (z))",
+        "INSERT INTO numbers (z, p) VALUES (-0e0, 1.14), (0, 1.5); ALTER TABLE numbers MODIFY p DOUBLE(8,2)",
         "CREATE TABLE emoji (e ENUM('😀'))",
         "CREATE TABLE log (n INT) ENGINE = MyISAM; INSERT INTO log VALUES (1)",
         "CREATE TABLE gone (n INT); CREATE VIEW broken AS SELECT n FROM gone; DROP TABLE gone",
@@ -127,6 +129,16 @@ async fn what_cannot_be_copied_exactly_is_reported_and_not_copied() {
         ("shop.emoji", "CREATE TEMPORARY TABLES"),
         ("shop.log", "grant LOCK TABLES"),
         ("shop.broken", "missing table"),
+        (
+            "shop.numbers",
+            "in 1 of its rows, the column `z` has a negative zero",
+        ),
+        (
+            "shop.numbers",
+            "in 1 of its rows, the column `p` has a value that is not rounded",
+        ),
+        ("shop.numbers", "latin1_bin"),
+        ("warning", "PAD SPACE"),
     ];
     assert_lines(pair.migrate(&["--check", "shop"], 0).await, &findings);
     let refusals = [
@@ -145,7 +157,7 @@ async fn what_cannot_be_copied_exactly_is_reported_and_not_copied() {
     )
     .await;
     run(new, "DROP DATABASE shop").await;
-    assert_eq!(pair.migrate(&["shop"], 0).await.matches(": equal").count(), 4);
+    assert_eq!(pair.migrate(&["shop"], 0).await.matches(": equal").count(), 5);
     assert_eq!(
         rows(new, "CALL shop.early('')").await,
         rows(old, "CALL shop.early('')").await

@@ -4,6 +4,7 @@ use mysql_async::Conn;
 use tokio_util::sync::CancellationToken;
 
 use super::fixture::{ServerPair, run_all};
+use crate::replication::support::catch_up;
 use crate::support::run;
 
 /// Definitions that MySQL shows in another form than it logs.
@@ -250,6 +251,17 @@ async fn busy_tables_are_compared_exactly_in_both_directions() {
     assert_different(&printed, "shop.log", "(1) occurs");
     run(unlogged, "DELETE FROM hits LIMIT 1; DELETE FROM log LIMIT 1").await;
     verify_while_busy(&pair, old, 0).await;
+
+    // A table that is created or altered after a verification makes the cut-over verify again.
+    for change in ["CREATE TABLE later (n INT)", "ALTER TABLE later MODIFY n BIGINT"] {
+        run(old, change).await;
+        catch_up(old, new).await;
+        run(unlogged, "INSERT INTO later VALUES (1)").await;
+        let printed = pair.migrate(&["cut-over", "--yes", "--timeout=300"], 1).await;
+        assert!(printed.contains("(1) is missing here"), "{printed}");
+        run(unlogged, "DELETE FROM later").await;
+        pair.migrate(&["verify"], 0).await;
+    }
 
     pair.migrate(&["cut-over", "--yes", "--timeout=300"], 0).await;
     verify_while_busy(&pair, new, 0).await;

@@ -15,7 +15,7 @@ use crate::definitions;
 use crate::job::{ObjectName, Severity, refused};
 use crate::object::{TABLE, VIEW};
 use crate::programs::{self, ProgramCopier};
-use crate::source_server::{cell, execute, query};
+use crate::source_server::{Flavor, cell, execute, query};
 use crate::sql_text::{literal, name, split_unquoted};
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
@@ -69,8 +69,8 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
         if !job.request.follow {
             check_engines(source, database, findings).await?;
         }
-        check_collations(source, database, findings).await?;
     }
+    check_collations(job, source, findings).await?;
     check_foreign_keys(source, &job.request.databases, findings).await
 }
 
@@ -139,6 +139,7 @@ async fn check_table(
         return Ok(());
     }
     values::check_strings(job, source, table, findings).await?;
+    values::check_floats(job, source, table, findings).await?;
     let trial = definition.replacen(&name(&table.name), "`ilmenite_migration_check`", 1);
     match session
         .query(&format!("EXPLAIN {}", collations.spell_out(&trial)))
@@ -187,23 +188,45 @@ async fn check_engines(source: &mut Conn, database: &str, findings: &mut Finding
     Ok(())
 }
 
-/// Finds unsupported collations. A definition does not name the default collation of a character set, so such
-/// a table could be created, but it would compare strings differently.
-async fn check_collations(source: &mut Conn, database: &str, findings: &mut Findings) -> Result<()> {
-    let sql = format!(
-        "SELECT TABLE_NAME, COLLATION_NAME FROM information_schema.COLUMNS \
-         WHERE TABLE_SCHEMA = {} AND COLLATION_NAME IS NOT NULL",
-        literal(database)
+/// Finds the collations that are unsupported, or that sort some strings differently. A definition does not name the
+/// default collation of a character set, so a table with an unsupported one could be created.
+async fn check_collations(job: &JobContext, source: &mut Conn, findings: &mut Findings) -> Result<()> {
+    let mut used = BTreeSet::new();
+    for database in &job.request.databases {
+        let sql = format!(
+            "SELECT TABLE_NAME, COLLATION_NAME FROM information_schema.COLUMNS \
+             WHERE TABLE_SCHEMA = {} AND COLLATION_NAME IS NOT NULL",
+            literal(database)
+        );
+        let rows = query(source, &sql).await?;
+        used.extend(
+            rows.iter()
+                .map(|row| (ObjectName::new(database, cell(row, 0)), cell(row, 1))),
+        );
+    }
+    let (sorts_as_mysql, mut has_padding) = (
+        matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb),
+        false,
     );
-    let rows = query(source, &sql).await?;
-    let used: BTreeSet<(String, String)> = rows.iter().map(|row| (cell(row, 0), cell(row, 1))).collect();
     for (table, collation) in used {
-        if Collation::by_name(&collation).is_none() {
+        let Some(supported) = Collation::by_name(&collation) else {
             let message = format!(
                 "Ilmenite does not support the collation {collation}; convert the column on the source"
             );
-            findings.add(Severity::Obstacle, ObjectName::new(database, table), message);
+            findings.add(Severity::Obstacle, table, message);
+            continue;
+        };
+        has_padding |= supported.is_pad_space();
+        if sorts_as_mysql && collation == "latin1_bin" {
+            let message = "latin1_bin sorts the bytes 0x80 to 0x9F, such as the euro sign and curly quotes, differently \
+                 here; if that order matters, convert the column to utf8mb4_bin on the source";
+            findings.add(Severity::Warning, table, message);
         }
+    }
+    if sorts_as_mysql && has_padding {
+        let message = "under PAD SPACE collations, a string that continues with control characters, such as a tab, sorts \
+             after its prefix here and before it on the source; if that order matters, use a NO PAD collation";
+        findings.add(Severity::Warning, "", message);
     }
     Ok(())
 }

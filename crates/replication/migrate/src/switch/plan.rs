@@ -71,7 +71,7 @@ pub(crate) async fn cut_over(context: &JobContext, job: &MigrationJob) -> Result
         context.request.databases.join(", "),
         &mut plan.actions,
     );
-    actions.push(match verification::has_passed(&known) {
+    actions.push(match verification::has_passed(context, &known) {
         true => "Compare the definitions on both servers.".to_owned(),
         false => {
             "Verify all tables and definitions. This does not stop writes, and has no time limit.".to_owned()

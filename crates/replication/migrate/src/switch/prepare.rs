@@ -32,7 +32,7 @@ pub(super) async fn run(run: &Run, job: &MigrationJob) -> Result<()> {
 
 async fn before_cut_over(run: &Run, job: &MigrationJob) -> Result<()> {
     let context = &run.context;
-    if !verification::has_passed(&run.objects().await?) {
+    if !verification::has_passed(context, &run.objects().await?) {
         verify(run, job).await?;
         // The plan reports the differences, and anything else that has changed meanwhile.
         plan::cut_over(context, job).await?.findings.refuse_obstacles()?;

@@ -79,6 +79,68 @@ pub(super) async fn check_strings(
     Ok(())
 }
 
+/// Scans the table for floating-point values that are copied exactly, but that queries treat differently here.
+pub(super) async fn check_floats(
+    job: &JobContext,
+    source: &mut Conn,
+    table: &ObjectName,
+    findings: &mut Findings,
+) -> Result<()> {
+    if !matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb) {
+        return Ok(());
+    }
+    let from = table.quoted();
+    let key_parts = query(source, &format!("SHOW INDEX FROM {from}")).await?;
+    let (mut counts, mut problems) = (Vec::new(), Vec::new());
+    for row in query(source, &format!("SHOW COLUMNS FROM {from}")).await? {
+        let (field, column_type) = (cell(&row, "Field"), cell(&row, "Type"));
+        let mut words = column_type.split(['(', ',', ')', ' ']);
+        let precision = match words.next() {
+            Some("float") => f32::EPSILON,
+            Some("double") => 0.0,
+            _ => continue,
+        };
+        let column = name(&field);
+        if key_parts.iter().any(|part| cell(part, "Column_name") == field) {
+            counts.push(format!("SUM(CONCAT({column} * 1e0) = '-0')"));
+            problems.push((
+                Severity::Obstacle,
+                column.clone(),
+                "a negative zero, which its index returns as 0 here",
+            ));
+        }
+        // MySQL changes a column's scale without rounding its values. It rounds only the fraction of a new value.
+        if let Some(scale) = words.nth(1).and_then(|digits| digits.parse::<u8>().ok()) {
+            let rounded = format!(
+                "FLOOR({column}) + ROUND(({column} * 1e0 - FLOOR({column})) * 1e{scale}) / 1e{scale}"
+            );
+            counts.push(format!(
+                "SUM(ABS({column} * 1e0 - ({rounded})) > ABS({column}) * {precision:e})"
+            ));
+            problems.push((
+                Severity::Warning,
+                column,
+                "a value that is not rounded to its scale, which a comparison may miss here",
+            ));
+        }
+    }
+    if counts.is_empty() {
+        return Ok(());
+    }
+    for row in query(source, &format!("SELECT {} FROM {from}", counts.join(", "))).await? {
+        for (at, (severity, column, problem)) in problems.iter().enumerate() {
+            if let Ok(count @ 1..) = cell(&row, at).parse::<u64>() {
+                let message = format!(
+                    "in {count} of its rows, the column {column} has {problem}; on the source, run \
+                     UPDATE {from} SET {column} = {column} + 0"
+                );
+                findings.add(*severity, table, message);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Reports the expressions that depend on the time zone. MySQL evaluates them in the session's zone, and this
 /// server in UTC.
 pub(super) async fn check_expressions(
