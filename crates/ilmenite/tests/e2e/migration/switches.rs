@@ -8,8 +8,9 @@ use crate::support::{code, output, rows, run, value, wait_until};
 
 const SHOP: &str = "CREATE DATABASE shop; CREATE TABLE shop.t (id INT AUTO_INCREMENT PRIMARY KEY, n INT); \
     INSERT INTO shop.t VALUES (1, 1)";
-const EVENT: &str = "CREATE EVENT shop.e ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM shop.t";
-const EVENT_STATUS: &str = "SELECT STATUS FROM information_schema.EVENTS";
+const EVENT: &str = "SET NAMES latin1 COLLATE latin1_bin; \
+    CREATE EVENT shop.e ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM shop.t; SET NAMES utf8mb4";
+const EVENT_STATUS: &str = "SELECT CONCAT(STATUS, ' ', COLLATION_CONNECTION) FROM information_schema.EVENTS";
 const WRITE: &str = "INSERT INTO shop.t (n) VALUES (0)";
 const FOLLOWER: &str = "REVOKE ALL, GRANT OPTION FROM mover; GRANT SELECT, SHOW VIEW, TRIGGER, EVENT, \
     LOCK TABLES, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO mover";
@@ -160,7 +161,7 @@ async fn switches_check_settings_filters_data_events_and_definers() {
     pair.migrate(FALL_BACK, 0).await;
     run(old, WRITE).await;
     assert!(old.last_insert_id() > Some(70_000));
-    assert_eq!(value(old, EVENT_STATUS).await, "ENABLED");
+    assert_eq!(value(old, EVENT_STATUS).await, "ENABLED latin1_bin");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -274,14 +275,14 @@ async fn old_server_that_was_reopened_manually_is_the_only_writable_one() {
         output(pair.command(&["status"]), 60).await.0 == Some(0)
     })
     .await;
-    assert_eq!(value(new, EVENT_STATUS).await, "ENABLED");
+    assert_eq!(value(new, EVENT_STATUS).await, "ENABLED latin1_bin");
     run(new, WRITE).await;
     pair.migrate(&["verify"], 0).await;
 
     pair.ilmenite.kill();
     reopen(old, &plan).await;
     assert_eq!(value(old, "SELECT COUNT(*) FROM shop.t").await, "6");
-    assert_eq!(value(old, EVENT_STATUS).await, "ENABLED");
+    assert_eq!(value(old, EVENT_STATUS).await, "ENABLED latin1_bin");
     assert_eq!(value(old, "SELECT @@event_scheduler").await, "ON");
     let directory = value(old, "SELECT @@datadir").await;
     let persisted = std::fs::read_to_string(directory + "mysqld-auto.cnf").unwrap();

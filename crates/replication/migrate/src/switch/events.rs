@@ -125,16 +125,26 @@ async fn property_on_source(source: &mut Conn, event: &ObjectName, column: &str)
     value(source, &sql).await
 }
 
-/// Returns the statement that enables an event on the old server.
-pub(super) async fn enabling_statement(source: &mut Conn, event: &ObjectName) -> Result<String> {
-    // Without this clause, the account that runs the statement would become the definer.
+/// Returns the statements that enable an event on the old server. The last one restores the session's settings.
+///
+/// ALTER EVENT gives the event the session's account as its definer, and the session's character set and
+/// collation, so the statements name the event's own.
+pub(super) async fn enabling_statements(source: &mut Conn, event: &ObjectName) -> Result<[String; 3]> {
     let definer = property_on_source(source, event, "DEFINER").await?;
     let (user, host) = definer.rsplit_once('@').unwrap_or((&definer, "%"));
-    Ok(format!(
+    let alter = format!(
         "ALTER DEFINER = {} EVENT {} ENABLE",
         authorization(user, host),
         event.quoted()
-    ))
+    );
+    let collation = property_on_source(source, event, "COLLATION_CONNECTION").await?;
+    let mut settings = format!("SET collation_connection = {}", literal(&collation));
+    // The statement is in UTF-8, so another character set would change a name that is not ASCII.
+    if alter.is_ascii() {
+        let charset = property_on_source(source, event, "CHARACTER_SET_CLIENT").await?;
+        settings += &format!(", character_set_client = {}", literal(&charset));
+    }
+    Ok([settings, alter, "SET NAMES utf8mb4".to_owned()])
 }
 
 /// Enables on the old server the events that ran here. The reverse stream has disabled them there. If one
@@ -158,15 +168,16 @@ pub(super) async fn enable_on_source(
         if is_dropped || property_on_source(source, event, "STATUS").await? == "ENABLED" {
             continue;
         }
-        let statement = enabling_statement(source, event).await?;
-        let problem =
-            format!("the old server takes writes again, but this event is disabled; run {statement} there");
-        failures.attempt(
-            execute(source, &statement).await,
-            Severity::Obstacle,
-            event,
-            &problem,
-        )?;
+        let [settings, alter, reset] = enabling_statements(source, event).await?;
+        let problem = format!(
+            "the old server takes writes again, but this event is disabled; run {settings}; {alter} there"
+        );
+        let enabled = async {
+            execute(source, &settings).await?;
+            execute(source, &alter).await
+        };
+        failures.attempt(enabled.await, Severity::Obstacle, event, &problem)?;
+        execute(source, &reset).await?;
     }
     restart_on_source(job, source).await?;
     failures.refuse_obstacles()

@@ -118,8 +118,12 @@ pub(crate) async fn cut_over(context: &JobContext, job: &MigrationJob) -> Result
         plan.recovery = [vec![heading], old.reopening_script()].concat();
         if has_scheduler {
             for event in &enabled {
-                plan.recovery
-                    .push(events::enabling_statement(&mut old.conn, event).await? + ";");
+                plan.recovery.push(
+                    events::enabling_statements(&mut old.conn, event)
+                        .await?
+                        .join("; ")
+                        + ";",
+                );
             }
             plan.recovery.push("SET GLOBAL event_scheduler = ON;".to_owned());
         }
