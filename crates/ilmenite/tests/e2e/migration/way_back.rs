@@ -7,7 +7,7 @@ use super::fixture::{ServerPair, run_all};
 use crate::support::{Server, error, rows, run, value, wait_until};
 
 const SHOP: [&str; 9] = [
-    "CREATE DATABASE shop",
+    "CREATE DATABASE shop CHARACTER SET utf8mb4",
     "USE shop",
     "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT)",
     "CREATE TABLE hits (id INT PRIMARY KEY, url VARCHAR(300)) ENGINE = MyISAM",
@@ -85,6 +85,8 @@ const ACCEPTED: &[&str] = &[
     "RENAME TABLE other.x TO other.y, w TO w2",
     "INSERT INTO visits VALUES (3, 'c'); UPDATE visits SET id = id + 10",
     "DROP TABLE other.y, u",
+    "SET collation_connection = utf8mb4_0900_ai_ci",
+    "CREATE DEFINER = mover EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1; ALTER DEFINER = mover EVENT e DISABLE",
     "CREATE TABLE f (p DOUBLE); INSERT INTO f VALUES (1.236); ALTER TABLE f MODIFY p DOUBLE(8,2)",
     "DROP TABLE w2; FLASHBACK TABLE w2",
     "CREATE TABLE copied (PRIMARY KEY (id)) SELECT * FROM w2; CREATE DEFINER = mover VIEW v AS SELECT * FROM copied",
@@ -153,7 +155,7 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
     for sql in [
         "SHOW TABLES",
         "TABLE t",
-        "TABLE visits",
+        "TABLE visits ORDER BY id",
         "TABLE cache",
         "TABLE w2",
         "TABLE v",

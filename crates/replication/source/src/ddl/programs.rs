@@ -133,10 +133,9 @@ fn alter_event(log: &mut Script, database: &str, event: &EventInfo) {
         "ENABLE"
     };
     let (name, comment) = (qualified(database, &event.name.original), quoted(&event.comment));
-    log.run(
-        database,
-        format!("ALTER DEFINER={definer} EVENT {name} {status} COMMENT {comment}"),
-    );
+    let sql = format!("ALTER DEFINER={definer} EVENT {name} {status} COMMENT {comment}");
+    // MySQL replaces the event's collation with the session's.
+    create(log, database, sql, &event.context, UTC);
 }
 
 fn create_event(log: &mut Script, database: &str, event: &EventInfo) {
@@ -162,7 +161,7 @@ fn create_event(log: &mut Script, database: &str, event: &EventInfo) {
     );
 }
 
-/// Logs a CREATE statement with the session settings that the replica will store in the program.
+/// Logs a definition with the session settings that the replica will store in the program.
 fn create(log: &mut Script, database: &str, sql: String, context: &ProgramContext, zone: &str) {
     let sql_mode = sql_mode_bits(&sql_mode_names(context.sql_mode, false).join(","));
     let mut status = QueryStatus {
