@@ -8,8 +8,8 @@
 //! 5. `step` runs each step exactly once. `adapt` fits the step to the source's dialect and the current schema,
 //!    `local_indexes` moves local indexes out of its way, and `rebuild` copies the table if the change cannot
 //!    run online or would give other values than on the source. `conversion` converts the copied values.
-//!    `repeated_times` refuses the statements that give a TIMESTAMP an unknown value, and `engines`
-//!    removes the foreign keys that the source ignores.
+//!    `repeated_times` and `lossy_text` refuse the statements whose values are unknown, and `engines` removes
+//!    the foreign keys that the source ignores.
 //!
 //! A statement that cannot be followed fails. The applier then stops, or detaches the statement's `footprint`.
 
@@ -19,6 +19,7 @@ mod conversion;
 mod engines;
 mod footprint;
 mod local_indexes;
+mod lossy_text;
 mod programs;
 mod rebuild;
 mod repeated_times;

@@ -44,7 +44,7 @@ pub(super) struct SourceSettings {
     /// The name of the default collation of new databases. It may be unknown here.
     pub server_collation: String,
     modes: Vec<&'static str>,
-    connection_collation: Option<Collation>,
+    pub connection_collation: Option<Collation>,
     utf8mb4_collation: String,
     time_zone: String,
     pub is_system_zone: bool,

@@ -27,6 +27,7 @@ impl Follower<'_> {
             self.wait_for_indexes(step).await?;
             self.engine.catalog.refresh().await?;
             let view = self.engine.catalog.view();
+            self.check_literals(step)?;
             self.check_copied_times(step, &view).await?;
             let present = self.without_missing_tables(step, &view).await?;
             let adapted = present
@@ -162,6 +163,7 @@ impl Follower<'_> {
         (name, table): (&TableName, &TableRef),
         actions: &[AlterAction],
     ) -> Result<()> {
+        self.check_empty_members(name, table, actions).await?;
         self.check_repeated_times(name, table, actions).await?;
         let background = self.background_indexes(name, actions);
         let mut copies = self.needs_copy(name, table, actions).await?;
