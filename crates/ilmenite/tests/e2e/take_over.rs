@@ -255,7 +255,15 @@ async fn migration_from_mariadb_waits_for_writers_and_can_fall_back() {
     let (said, ()) = tokio::join!(migrate(&["--follow", "shop", "--from", &from]), commit);
     assert!(said.contains("shop.t: 1 rows copied"), "{said}");
 
-    migrate(&["cut-over", "--yes", "--timeout=200"]).await;
+    // These accounts could write to a read-only MariaDB.
+    let roots = rows(
+        old,
+        "SELECT CONCAT('root@', Host) FROM mysql.user WHERE User = 'root'",
+    )
+    .await
+    .concat()
+    .join(",");
+    migrate(&["cut-over", "--yes", "--timeout=200", "--trust-accounts", &roots]).await;
     run(&mut server.connect().await, "INSERT INTO shop.t VALUES (2)").await;
     migrate(&["fall-back", "--yes", "--timeout=200"]).await;
     assert_eq!(
