@@ -105,8 +105,20 @@ fn describe(first: i32, changes: &[(i64, i32)]) -> String {
         zone.to_offset(Timestamp::UNIX_EPOCH).seconds() == first
             && offset_changes(&zone).eq(changes.iter().copied())
     };
-    let mut names = jiff::tz::db().available().map(|name| name.to_string());
-    let name = names.find(|name| TimeZone::get(name).is_ok_and(is_same));
+    let mut names: Vec<String> = jiff::tz::db().available().map(|name| name.to_string()).collect();
+    // Many zones have the same rules, and a cut-over shows the name to clients, so familiar ones come first.
+    let own = TimeZone::system();
+    names.sort_by_key(|name| {
+        (
+            own.iana_name() != Some(name),
+            !["America/", "Asia/", "Australia/", "Europe/"]
+                .iter()
+                .any(|area| name.starts_with(area)),
+        )
+    });
+    let name = names
+        .into_iter()
+        .find(|name| TimeZone::get(name).is_ok_and(is_same));
     name.unwrap_or_else(|| {
         let changes = changes
             .iter()

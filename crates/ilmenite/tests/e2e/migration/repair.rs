@@ -84,7 +84,8 @@ async fn busy_tables_are_copied_again_while_the_others_keep_following() {
     run_all(
         old,
         &[
-            "CREATE TABLE heavy ENGINE = MyISAM SELECT REPEAT('x', 14000) AS line FROM big",
+            "CREATE TABLE heavy (line TEXT) ENGINE = MyISAM",
+            "INSERT INTO heavy SELECT REPEAT('x', 14000) FROM big",
             "CREATE TABLE merged (n INT) ENGINE = MERGE UNION = (hits)",
         ],
     )

@@ -178,7 +178,8 @@ impl SourceSettings {
     /// settings, so the session has all of the source's modes. Fails if this server lacks one of them.
     pub(super) fn program_session(&self, engine: &Arc<NodeServices>, text: &str) -> Result<SessionContext> {
         let mut modes = self.modes.clone();
-        modes.retain(|mode| !IMPLIED_MODES.contains(mode));
+        // MariaDB's ANSI does not include ONLY_FULL_GROUP_BY. The source also logs the parts of that mode.
+        modes.retain(|mode| !(IMPLIED_MODES.contains(mode) || (*mode == "ANSI" && self.is_mariadb())));
         let sql_mode = SqlMode::parse(&modes.join(","))?;
         let mut ctx = self.session(engine, text)?;
         ctx.vars.set_by_name("sql_mode", &sql_mode.to_string());
