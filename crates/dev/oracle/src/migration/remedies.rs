@@ -15,10 +15,9 @@ pub(super) fn refusals(output: &str) -> Vec<String> {
     lines.filter(is_refusal).map(String::from).collect()
 }
 
-/// Returns whether an error line only counts the obstacles, or reports that the migration has started.
+/// Returns whether an error line only counts the obstacles.
 pub(super) fn is_summary(line: &str) -> bool {
     line.contains("obstacles would prevent")
-        || line.starts_with("ilmenite: this server already has a replication source")
 }
 
 /// Returns whether the refusal is resolved at the cut-over, so that the copy runs with the original setting.

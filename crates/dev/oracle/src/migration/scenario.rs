@@ -85,8 +85,9 @@ impl MigrateCommand<'_> {
     async fn run(&self, arguments: &str) -> Result<(), String> {
         let (has_succeeded, text) = self.output(arguments).await?;
         let is_routine = |line: &str| {
-            line.starts_with("warning:")
-                || line.starts_with("action:")
+            ["warning:", "action:", "recovery:"]
+                .iter()
+                .any(|kind| line.starts_with(kind))
                 || ["equal", "created", "copied", "of that name", "enabled"]
                     .iter()
                     .any(|end| line.ends_with(end))
@@ -335,10 +336,13 @@ impl<'a> Scenario<'a> {
             )));
         }
         let actual = reads::behaviour(&to).await;
+        // A fall-back leaves the old server's scheduler off if it was off, and warns about the new events.
+        let has_warned = to.transcript.text().contains("warning: event_scheduler was off");
+        let is_compared = |outcome: &str| !(has_warned && outcome.contains("@@event_scheduler"));
         if let Some((before, after)) = expected
             .iter()
             .zip(&actual)
-            .find(|(before, after)| before != after)
+            .find(|(before, after)| before != after && is_compared(before))
         {
             return Err(Failure::Silent(format!(
                 "{arguments} changed a result\n  before: {before}\n  after: {after}"
