@@ -243,6 +243,9 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
     let mut watcher = JobWatcher::connect(args.server).await?;
     let id = watcher.submit(&sql).await?;
     let (mut printed, mut shows_findings) = (HashSet::new(), args.follow || args.check || args.accounts);
+    // The findings of a job that has already copied its tables may be out of date.
+    shows_findings &=
+        !["following", "verifying", "cut over"].contains(&&*cell(&watcher.poll(id).await?, "STATE"));
     let (mut obstacles, began) = (0, Instant::now());
     let job = loop {
         let job = watcher.poll(id).await?;

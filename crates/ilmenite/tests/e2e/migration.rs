@@ -1,6 +1,7 @@
 //! Tests `ilmenite migrate` with MySQL as the source.
 
 mod accounts;
+mod check;
 mod crashes;
 mod credentials;
 mod exact_copy;

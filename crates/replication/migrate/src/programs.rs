@@ -75,13 +75,16 @@ impl ProgramCopier {
         })
     }
 
-    /// Fails if this server does not support the program's settings or a part of its text.
-    pub(crate) async fn check(&mut self, program: &MigrationObject) -> Result<()> {
-        let (statement, _) = match self.prepare(program).await {
-            Err(error) if is_dropped(&error) => return Ok(()),
-            prepared => prepared?,
-        };
-        ilmenite_program::compile_definition(&statement, self.session.context().lex_mode()).map(drop)
+    /// Returns the program's CREATE statement with its mode, or `None` if the source has dropped it. Fails if this
+    /// server does not support the program's settings.
+    pub(crate) async fn definition(
+        &mut self,
+        program: &MigrationObject,
+    ) -> Result<Option<(String, LexMode)>> {
+        match self.prepare(program).await {
+            Err(error) if is_dropped(&error) => Ok(None),
+            prepared => Ok(Some((prepared?.0, self.session.context().lex_mode()))),
+        }
     }
 
     /// Gives the session the settings with which the source created the program, and returns its CREATE

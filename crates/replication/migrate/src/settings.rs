@@ -46,14 +46,18 @@ const SECONDARY: &[&str] = &[
     "automatic_sp_privileges",
     "cte_max_recursion_depth",
     "max_sp_recursion_depth",
-    "max_allowed_packet",
     "max_execution_time",
     "innodb_lock_wait_timeout",
     "innodb_rollback_on_timeout",
+    "lock_wait_timeout",
+    "wait_timeout",
+    "interactive_timeout",
     "windowing_use_high_precision",
     "ft_min_word_len",
     "ft_max_word_len",
 ];
+/// The limits that are adopted only if the source's are higher.
+const CAPACITIES: &[&str] = &["max_allowed_packet", "max_connections", "max_prepared_stmt_count"];
 /// The variables that are adopted if the job copies the accounts.
 const OF_ACCOUNTS: &[&str] = &["activate_all_roles_on_login", "max_user_connections"];
 /// The variables that a FULLTEXT index reads when it is created, which is long before the cut-over.
@@ -139,13 +143,12 @@ pub(crate) async fn compare(
         let (source, local) = (values.get(*name)?, context.services.globals.get(name).to_string());
         let source = supported_value(name, source).unwrap_or_else(|| source.clone());
         // A lower limit could only make statements fail.
-        let is_within_limit =
-            *name == "max_allowed_packet" && source.parse::<u64>().ok() < local.parse().ok();
+        let is_within_limit = CAPACITIES.contains(name) && source.parse::<u64>().ok() < local.parse().ok();
         (source != local && !is_within_limit).then_some(SettingDifference { name, source, local })
     };
     let of_accounts = if request.accounts { OF_ACCOUNTS } else { &[] };
     let mut adoptable = Vec::new();
-    for found in [ESSENTIAL, SECONDARY, of_accounts]
+    for found in [ESSENTIAL, SECONDARY, CAPACITIES, of_accounts]
         .concat()
         .iter()
         .filter_map(difference)

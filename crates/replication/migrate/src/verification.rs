@@ -66,7 +66,9 @@ fn primary(job: &MigrationJob) -> Side {
 
 fn with_remedy(difference: &str, object: &MigrationObject, primary: Side) -> String {
     match primary {
-        Side::Local => format!("{difference}; correct the old server with sql_log_bin = 0"),
+        Side::Local => format!(
+            "{difference}; correct the old server with sql_log_bin = 0, and super_read_only off meanwhile"
+        ),
         Side::Source if object.kind == DATABASE => {
             format!("{difference}; repeat its ALTER DATABASE on the source")
         }
@@ -152,11 +154,16 @@ pub(crate) async fn forget_dropped(run: &Run) -> Result<()> {
         _ => listed.iter().any(|other| other.is_same_object(object)),
     };
     let mut dropped = run.objects().await?;
+    dropped.retain(|object| object.state == ObjectState::Failed && object.kind != ACCOUNT && !exists(object));
     // A table stays listed, because the replica's filter would also exclude a new table of that name.
-    dropped.retain(|object| {
-        object.state == ObjectState::Failed && !object.has_rows() && object.kind != ACCOUNT && !exists(object)
-    });
-    run.write(|_| {}, &[], &dropped).await
+    let (mut tables, others): (Vec<_>, Vec<_>) = dropped.into_iter().partition(MigrationObject::has_rows);
+    for table in &mut tables {
+        table.fail(&format!(
+            "the source has dropped it; run ilmenite migrate recopy {} to forget it",
+            table.name
+        ));
+    }
+    run.write(|_| {}, &tables, &others).await
 }
 
 /// Brings the list of objects up to date with both servers, records the differences of all but the source's tables,

@@ -45,7 +45,7 @@ use classify::{StatementKind, classify};
 pub(crate) use footprint::{Effect, Footprint};
 pub use programs::has_program;
 use settings::SourceSettings;
-pub use steps::ENGINE_OPTION;
+pub use steps::source_options;
 use text::SourceText;
 
 /// The number of characters of a statement that an error message quotes.

@@ -44,8 +44,8 @@ mod xa;
 
 pub use channel::Channel;
 pub use ddl::{
-    ENGINE_OPTION, SkippedObject, StatementTranslator, follow_statement, has_program, record_skipped,
-    skipped_objects,
+    SkippedObject, StatementTranslator, follow_statement, has_program, record_skipped, skipped_objects,
+    source_options,
 };
 pub use detached::{TableKey, add_connected};
 pub use filter::Filter;

@@ -193,6 +193,8 @@ async fn statements_that_cannot_be_replayed_are_followed_by_copying() {
             "CREATE TABLE land (code VARCHAR(2) PRIMARY KEY) CHARSET latin1",
             "CREATE TABLE town (code VARCHAR(2), FOREIGN KEY (code) REFERENCES land (code)) CHARSET latin1",
             "CREATE TABLE parent (id INT PRIMARY KEY)",
+            "CREATE TABLE spread (id INT PRIMARY KEY) PARTITION BY LINEAR HASH (id) PARTITIONS 5",
+            "INSERT INTO spread VALUES (5), (6), (11), (13)",
             "CREATE TABLE early (id INT PRIMARY KEY, p INT) ENGINE = MyISAM",
         ],
     )
@@ -205,6 +207,7 @@ async fn statements_that_cannot_be_replayed_are_followed_by_copying() {
 "CREATE VIEW cheap AS SELECT id FROM prices WHERE cents < 200",
 "UPDATE prices SET cents = cents + 1",
 "RENAME TABLE leaving TO staging.leaving",
+"ALTER TABLE spread TRUNCATE PARTITION p1",
 "CREATE TABLE twin LIKE staging.old", "INSERT INTO twin VALUES (1)",
 "ALTER TABLE keyless ADD id INT AUTO_INCREMENT PRIMARY KEY",
 "SET foreign_key_checks = 0", "ALTER TABLE land CONVERT TO CHARACTER SET utf8mb4", "ALTER TABLE town CONVERT TO CHARACTER SET utf8mb4", "SET foreign_key_checks = 1",

@@ -1,10 +1,12 @@
 //! Lists the source's objects that this server cannot create, or that would behave differently here.
 
+mod references;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_error::Result;
+use ilmenite_parser::{LexMode, source_tokens};
 use ilmenite_types::Collation;
 use mysql_async::Conn;
 
@@ -14,7 +16,7 @@ use crate::context::{JobContext, LocalSession};
 use crate::definitions;
 use crate::job::{ObjectName, Severity, refused};
 use crate::object::{TABLE, VIEW};
-use crate::programs::{self, ProgramCopier};
+use crate::programs::ProgramCopier;
 use crate::source_server::{Flavor, cell, execute, query};
 use crate::sql_text::{literal, name, split_unquoted};
 
@@ -33,14 +35,35 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
     let collations = DefaultCollations::adopt(source, &mut *session).await?;
     enter_trial_database(&mut *session).await?;
     let (mut folded_names, mut copier) = (BTreeMap::new(), ProgramCopier::open(job).await?);
-    for object in definitions::list(source, &job.request.databases).await? {
+    let listed = definitions::list(source, &job.request.databases).await?;
+    for object in &listed {
         let (table, kind) = (&object.name, object.kind.as_str());
+        if object.is_program() || kind == VIEW {
+            let checking = async {
+                let definition = match object.is_program() {
+                    true => copier.definition(object).await?,
+                    false => Some((
+                        references::view_as_procedure(&read_view(source, &mut *session, table).await?),
+                        LexMode::default(),
+                    )),
+                };
+                match definition {
+                    Some(definition) => {
+                        references::check(job, &mut *session, &listed, table, definition, findings).await
+                    }
+                    None => Ok(()),
+                }
+            };
+            let checked = checking.await;
+            findings.attempt(
+                checked,
+                Severity::Obstacle,
+                table,
+                &format!("Ilmenite cannot create the {kind}"),
+            )?;
+            collations.apply(&mut *session).await?;
+        }
         if object.is_program() {
-            // Before a cut-over, the job has already created the program.
-            if !programs::exists(job, &object) {
-                let problem = format!("Ilmenite cannot create the {kind}");
-                findings.attempt(copier.check(&object).await, Severity::Obstacle, table, &problem)?;
-            }
             continue;
         }
         if kind != TABLE && kind != VIEW {
@@ -54,15 +77,6 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
         }
         if kind == TABLE {
             check_table(job, source, &mut *session, &collations, table, findings).await?;
-        } else {
-            let checked = check_view(source, &mut *session, table).await;
-            findings.attempt(
-                checked,
-                Severity::Obstacle,
-                table,
-                "Ilmenite cannot create the view",
-            )?;
-            collations.apply(&mut *session).await?;
         }
     }
     for database in &job.request.databases {
@@ -87,8 +101,8 @@ async fn enter_trial_database(session: &mut dyn LocalSession) -> Result<()> {
     Ok(())
 }
 
-/// Fails if the view is invalid, or if this server does not support its collation or syntax.
-async fn check_view(source: &mut Conn, session: &mut dyn LocalSession, view: &ObjectName) -> Result<()> {
+/// Returns a view's definition. Fails if the view is invalid, or if this server does not support its collation.
+async fn read_view(source: &mut Conn, session: &mut dyn LocalSession, view: &ObjectName) -> Result<String> {
     let definition = definitions::prepare_view(source, session, view).await?;
     if query(source, "SHOW WARNINGS")
         .await?
@@ -99,7 +113,7 @@ async fn check_view(source: &mut Conn, session: &mut dyn LocalSession, view: &Ob
             "it refers to a missing table, column or function; correct or drop it on the source",
         ));
     }
-    ilmenite_parser::parse_single(definition.as_bytes(), session.context().lex_mode()).map(drop)
+    Ok(definition)
 }
 
 async fn check_table(
@@ -126,6 +140,9 @@ async fn check_table(
         let message = "the table has no primary key, so its copy starts with a brief table lock, and \
                        replicating an update or a delete may scan the table";
         findings.add(Severity::Warning, table, message);
+    }
+    if matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb) {
+        check_clauses(table, &definition, findings);
     }
     values::check_expressions(job, source, table, &definition, findings).await?;
     // Before a cut-over, the job has already created the table.
@@ -154,6 +171,26 @@ async fn check_table(
                 "Ilmenite cannot create the table",
             )
             .map(drop),
+    }
+}
+
+/// Reports the clauses that this server accepts, but with which some queries return other rows.
+fn check_clauses(table: &ObjectName, definition: &str, findings: &mut Findings) {
+    let tokens = source_tokens(definition.as_bytes(), LexMode::default());
+    let has = |first, second| {
+        tokens
+            .windows(2)
+            .any(|pair| pair[0].is(first) && pair[1].is(second))
+    };
+    if has("BY", "LINEAR") || has("BY", "KEY") {
+        let message = "KEY and LINEAR partitioning place rows in other partitions here, so statements that name a \
+                       partition affect other rows";
+        findings.add(Severity::Warning, table, message);
+    }
+    if has("FULLTEXT", "KEY") && !has("=", "InnoDB") {
+        let message = "its FULLTEXT index gets InnoDB's stopwords, word lengths and ranking here, so searches find \
+                       other rows; convert the table to InnoDB on the source to test that";
+        findings.add(Severity::Warning, table, message);
     }
 }
 

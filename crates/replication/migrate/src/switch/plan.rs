@@ -149,7 +149,14 @@ pub(crate) async fn fall_back(context: &JobContext, job: &MigrationJob) -> Resul
     findings.0.extend(schema_changes(context).await?);
     let enabled = events::enabled_here(context).await?;
     plan.has_filter = check_way_back(context, job, &mut old, &enabled, findings).await?;
-    for object in records::objects(&context.services.store, job.id).await? {
+    let known = records::objects(&context.services.store, job.id).await?;
+    if !verification::has_passed(context, &known) {
+        findings.warning(
+            "tables have been created or altered since the last verification; if there is time, run \
+             ilmenite migrate verify first",
+        );
+    }
+    for object in known {
         if object.state == ObjectState::Different {
             let message = format!("{}, and verify again", object.result);
             findings.add(Severity::Obstacle, &object.name, message);

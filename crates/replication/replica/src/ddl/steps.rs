@@ -4,7 +4,9 @@
 //! after a crash therefore has the same steps, and each step finds its receipt.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{AlterAction, Ddl, OnlineOptions, PartitionChange, TableName, TableOptions};
+use ilmenite_parser::{
+    AlterAction, Ddl, OnlineOptions, PartitionChange, SourceToken, TableName, TableOptions,
+};
 
 use super::cannot_follow;
 use super::settings::SourceSettings;
@@ -16,11 +18,24 @@ use crate::statement::Statement;
 pub(super) const LINEAR_OPTION: &str = "PARTITION_LINEAR";
 
 /// The hidden table option that records the source's engine, unless it is InnoDB.
-pub const ENGINE_OPTION: &str = "SOURCE_ENGINE";
+pub(super) const ENGINE_OPTION: &str = "SOURCE_ENGINE";
 
 fn other_engine(options: &TableOptions) -> Option<String> {
     let engine = options.engine.clone();
     engine.filter(|engine| !engine.eq_ignore_ascii_case("InnoDB"))
+}
+
+/// Returns the hidden table options for a statement of the source that has these `options` and `tokens`.
+pub fn source_options(options: &TableOptions, tokens: &[SourceToken]) -> Vec<(&'static str, Option<String>)> {
+    let is_linear = tokens
+        .windows(2)
+        .any(|pair| pair[0].is("BY") && pair[1].is("LINEAR"));
+    let mut hidden = vec![
+        (LINEAR_OPTION, is_linear.then(|| "1".to_owned())),
+        (ENGINE_OPTION, other_engine(options)),
+    ];
+    hidden.retain(|(_, value)| value.is_some());
+    hidden
 }
 
 /// Returns the table names in a statement. The first is the statement's own object.
@@ -76,10 +91,10 @@ pub(super) fn split(
     if !keep_followed(&mut ddl, statement.filter)? {
         return Ok(Vec::new());
     }
-    let mut linear = TableOptions::default();
-    if text.contains(&["BY", "LINEAR"]) {
-        linear.kept.push((LINEAR_OPTION, Some("1".to_owned())));
-    }
+    let linear = TableOptions {
+        kept: source_options(&TableOptions::default(), &text.tokens),
+        ..TableOptions::default()
+    };
     Ok(match ddl {
         Ddl::CreateDatabase { ref name, .. } if text.replaces => {
             vec![
@@ -105,13 +120,13 @@ pub(super) fn split(
             ));
         }
         Ddl::CreateTable(mut create) => {
-            create.options.kept.append(&mut linear.kept);
             if create.like.is_none() && create.options.engine.is_none() {
                 create.options.engine.clone_from(&statement.source.default_engine);
             }
-            if let Some(engine) = other_engine(&create.options) {
-                create.options.kept.push((ENGINE_OPTION, Some(engine)));
-            }
+            create
+                .options
+                .kept
+                .extend(source_options(&create.options, &text.tokens));
             let drop = text.replaces.then(|| Ddl::DropTables {
                 tables: vec![create.table.clone()],
                 if_exists: true,

@@ -113,14 +113,14 @@ pub(super) async fn job_statement(ctx: &mut SessionContext, ddl: &Ddl) -> Result
         }
         _ => translated(ctx, ddl)?,
     };
-    // The replica needs the engine of a table that a migration copies, because it affects later statements.
+    // The replica needs these clauses of a table that a migration copies, because they affect later statements.
     if let (Ddl::CreateTable(create), DdlStatement::CreateTable(new)) = (ddl, &mut statement)
         && ctx.job_origin.is_replicated()
-        && let Some(engine) = &create.options.engine
-        && !engine.eq_ignore_ascii_case("InnoDB")
     {
-        new.table
-            .set_option(ilmenite_replica::ENGINE_OPTION, Some(engine));
+        let tokens = ilmenite_parser::source_tokens(ctx.statement.text.as_bytes(), ctx.lex_mode());
+        for (name, value) in ilmenite_replica::source_options(&create.options, &tokens) {
+            new.table.set_option(name, value.as_deref());
+        }
     }
     apply_settings(ctx, &mut statement).await?;
     Ok(statement)

@@ -171,9 +171,11 @@ impl References<'_> {
 
     /// Reports a table's name in the wrong letter case, which the old server notices only when the program runs.
     fn misspelled_table(&self, pair: &[SourceToken]) -> Option<String> {
-        let names_table = ["FROM", "INTO", "JOIN", "UPDATE"]
-            .iter()
-            .any(|word| pair[0].is(word))
+        let names_table = [
+            "FROM", "IGNORE", "INSERT", "INTO", "JOIN", "REPLACE", "TABLE", "TRUNCATE", "UPDATE",
+        ]
+        .iter()
+        .any(|word| pair[0].is(word))
             && pair[1].is_name();
         let (written, table) = (&pair[1].text, self.view.table(self.database, &pair[1].text)?);
         (names_table && table.name.original != *written).then(|| {
