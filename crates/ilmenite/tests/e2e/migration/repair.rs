@@ -92,7 +92,7 @@ async fn busy_tables_are_copied_again_while_the_others_keep_following() {
     .await;
     let found = pair.migrate(&["--check", "--follow", "shop"], 1).await;
     for finding in [
-        "error: shop.heavy",
+        "would wait too long",
         "obstacle: shop.merged",
         "wait while it is copied",
     ] {
