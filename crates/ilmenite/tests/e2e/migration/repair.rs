@@ -210,6 +210,7 @@ async fn statements_that_cannot_be_replayed_are_followed_by_copying() {
 "ALTER TABLE spread TRUNCATE PARTITION p1",
 "CREATE TABLE twin LIKE staging.old", "INSERT INTO twin VALUES (1)",
 "ALTER TABLE keyless ADD id INT AUTO_INCREMENT PRIMARY KEY",
+"CREATE TABLE stepped (n INT NOT NULL UNIQUE)", "INSERT INTO stepped VALUES (1), (2)", "SET auto_increment_increment = 5", "ALTER TABLE stepped ADD id INT AUTO_INCREMENT PRIMARY KEY",
 "SET foreign_key_checks = 0", "ALTER TABLE land CONVERT TO CHARACTER SET utf8mb4", "ALTER TABLE town CONVERT TO CHARACTER SET utf8mb4", "SET foreign_key_checks = 1",
 "CREATE TABLE late (p INT, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE) ENGINE = MyISAM",
 "ALTER TABLE early ADD FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE",

@@ -130,6 +130,13 @@ impl Follower<'_> {
                     self.copied_value(name, source, column).await?
                 }
                 None if is_numbered(column) => {
+                    // InnoDB then starts with another value if it changes the table in place, which the log does not say.
+                    if self.settings.auto_increment != (1, 1) && self.has_row(name, "TRUE").await? {
+                        return Err(cannot_follow(format!(
+                            "The source's AUTO_INCREMENT values are unknown, because auto_increment_increment or \
+                             auto_increment_offset is not 1. Copy table {name} again"
+                        )));
+                    }
                     order = self.numbering_order(name, old).await?;
                     "NULL".to_owned()
                 }

@@ -50,7 +50,8 @@ pub(super) struct SourceSettings {
     pub is_system_zone: bool,
     /// The statement's time in the form of the variable `timestamp`.
     timestamp: String,
-    auto_increment: (u16, u16),
+    /// The increment and the offset.
+    pub auto_increment: (u16, u16),
 }
 
 impl SourceSettings {
