@@ -4,6 +4,9 @@
 use std::collections::HashMap;
 
 use ilmenite_error::Result;
+use ilmenite_parser::{LexMode, source_tokens};
+use ilmenite_replica::mariadb_literal_collation;
+use ilmenite_types::Collation;
 use mysql_async::{Conn, Row};
 
 use crate::context::LocalSession;
@@ -89,6 +92,15 @@ impl DefaultCollations {
     }
 }
 
+/// Returns the collation that a MariaDB table's expressions need, if it depends on the table. The definition's
+/// collations must be spelled out.
+pub(crate) fn of_mariadb_literals(definition: &str) -> Option<Collation> {
+    let tokens = source_tokens(definition.as_bytes(), LexMode::default());
+    let clause = tokens.iter().rposition(|token| token.is("COLLATE"))?;
+    let default = tokens[clause + 1..].iter().find(|token| !token.is("="))?;
+    mariadb_literal_collation(&tokens, &default.text)
+}
+
 /// Returns the query for a database's default collation.
 pub(crate) fn select_for_database(database: &str) -> String {
     format!(
@@ -128,6 +140,14 @@ pub(crate) async fn set_for_database(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_bare_strings_in_expressions_take_a_mariadb_tables_collation() {
+        let of =
+            |column: &str| of_mariadb_literals(&format!("CREATE TABLE t (c {column}) COLLATE=latin1_bin"));
+        assert_eq!(of("int AS (if(n,'a','b') = 'A')"), Some(Collation::UTF8MB4_BIN));
+        assert_eq!(of("int AS (_utf8mb4'a' = _utf8mb4'A') COMMENT 'x'"), None);
+    }
 
     #[test]
     fn omitted_collations_are_added_outside_of_quotes() {

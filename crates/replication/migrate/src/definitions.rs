@@ -9,7 +9,7 @@ use crate::context::LocalSession;
 use crate::job::{ObjectName, is_about_object, refused};
 use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
 use crate::run::Run;
-use crate::source_server::{cell, execute, query};
+use crate::source_server::{Flavor, cell, execute, query};
 use crate::sql_text::{hash, literal, name, split_unquoted};
 use crate::table_text;
 
@@ -168,17 +168,23 @@ impl<'a> ObjectCreator<'a> {
             true => definition.to_owned(),
             false => self.collations.spell_out(definition),
         };
+        let is_mariadb_table = object.kind == TABLE && self.run.context.source.flavor == Flavor::MariaDb;
+        if is_mariadb_table && let Some(collation) = collations::of_mariadb_literals(&definition) {
+            self.session
+                .context()
+                .vars
+                .set_by_name("default_collation_for_utf8mb4", collation.name());
+        }
         let created = self.session.query(&definition).await;
         // If the statement was refused, the job has created nothing, so it must never drop this name.
         object.is_owned &= !created.as_ref().is_err_and(is_about_object);
+        self.collations.apply(&mut *self.session).await?;
         created.map(drop)
     }
 
     async fn create_view(&mut self, view: &mut MigrationObject) -> Result<()> {
         let definition = prepare_view(&mut self.source, &mut *self.session, &view.name).await?;
-        let created = self.create(view, &definition).await;
-        self.collations.apply(&mut *self.session).await?;
-        created
+        self.create(view, &definition).await
     }
 
     /// Creates the views in dependency order, by retrying the failed views until a pass makes no progress.

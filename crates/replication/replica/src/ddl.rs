@@ -9,7 +9,8 @@
 //!    `local_indexes` moves local indexes out of its way, and `rebuild` copies the table if the change cannot
 //!    run online or would give other values than on the source. `conversion` converts the copied values.
 //!    `repeated_times` and `lossy_text` refuse the statements whose values are unknown, and `engines` removes
-//!    the foreign keys that the source ignores.
+//!    the foreign keys that the source ignores. `uncertain` makes a migration copy a table instead of guessing, and
+//!    `literals` finds the collation of MariaDB's expressions.
 //!
 //! A statement that cannot be followed fails. The applier then stops, or detaches the statement's `footprint`.
 
@@ -18,6 +19,7 @@ mod classify;
 mod conversion;
 mod engines;
 mod footprint;
+mod literals;
 mod local_indexes;
 mod lossy_text;
 mod programs;
@@ -28,6 +30,7 @@ mod skipped;
 mod step;
 mod steps;
 mod text;
+mod uncertain;
 
 use std::sync::Arc;
 
@@ -43,6 +46,7 @@ use crate::statement::Statement;
 pub(crate) use adapt::differs_in_case;
 use classify::{StatementKind, classify};
 pub(crate) use footprint::{Effect, Footprint};
+pub use literals::{changes_mariadb_literals, mariadb_literal_collation};
 pub use programs::has_program;
 use settings::SourceSettings;
 pub use steps::source_options;

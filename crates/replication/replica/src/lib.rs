@@ -44,8 +44,8 @@ mod xa;
 
 pub use channel::Channel;
 pub use ddl::{
-    SkippedObject, StatementTranslator, follow_statement, has_program, record_skipped, skipped_objects,
-    source_options,
+    SkippedObject, StatementTranslator, changes_mariadb_literals, follow_statement, has_program,
+    mariadb_literal_collation, record_skipped, skipped_objects, source_options,
 };
 pub use detached::{TableKey, add_connected};
 pub use filter::Filter;

@@ -445,6 +445,7 @@ impl Pass<'_> {
             position: &start.to_string(),
             filter: &self.filter.clone(),
             source: &source,
+            can_copy: self.state.config.may_detach,
             fence: &self.state.fence(self.replay.term.guard()),
         };
         let footprint = Footprint::of(&statement, &engine.catalog.view())?;

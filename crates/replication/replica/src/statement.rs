@@ -24,6 +24,8 @@ pub struct Statement<'a> {
     pub source: &'a SourceInfo,
     /// The conditions under which this node may still apply changes.
     pub fence: &'a [Precondition],
+    /// Whether a migration copies a table again if its statement cannot be followed.
+    pub can_copy: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]

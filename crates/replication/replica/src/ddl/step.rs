@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Follower;
 use super::adapt::adapt;
+use super::literals::mariadb_literal_collation;
 use super::local_indexes::{affected_by, drop_index, local_indexes, make_way, obstructing};
 use super::rebuild::changes_rows;
 use super::steps::names;
@@ -105,6 +106,12 @@ impl Follower<'_> {
 
     pub(super) async fn translate_in(&self, mut ctx: SessionContext, ddl: &Ddl) -> Result<JobRequest> {
         let mut request = self.translator.translate(&mut ctx, ddl).await?;
+        if let DdlStatement::CreateTable(new) = &mut request.statement
+            && self.settings.is_mariadb()
+            && let Some(collation) = mariadb_literal_collation(&self.text.tokens, &new.table.collate)
+        {
+            new.table.expression_collation = Some(collation.name().to_owned());
+        }
         request.settings = JobSettings {
             origin: JobOrigin::Replication,
             session: None,
@@ -165,6 +172,7 @@ impl Follower<'_> {
     ) -> Result<()> {
         self.check_empty_members(name, table, actions).await?;
         self.check_repeated_times(name, table, actions).await?;
+        self.check_certain(name, table, actions).await?;
         let background = self.background_indexes(name, actions);
         let mut copies = self.needs_copy(name, table, actions).await?;
         let mut dropped: Vec<Name> = Vec::new();

@@ -19,6 +19,7 @@ struct Source {
     info: SourceInfo,
     status: QueryStatus,
     statements: usize,
+    can_copy: bool,
 }
 
 impl Source {
@@ -40,6 +41,7 @@ impl Source {
             },
             status: QueryStatus::default(),
             statements: 0,
+            can_copy: false,
         };
         source.log(&["CREATE DATABASE d"]).await;
         let mut ctx = source.node.session();
@@ -64,6 +66,7 @@ impl Source {
             filter: &Filter::default(),
             source: &self.info,
             fence: &[],
+            can_copy: self.can_copy,
         };
         follow_statement(&self.node.engine, &SourceTranslator, &statement).await
     }
@@ -420,5 +423,39 @@ async fn mariadb_dialect_is_followed() {
     ] {
         assert!(created.contains(part) && !created.contains("CHECK"), "{created}");
     }
+    source.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_copies_a_table_instead_of_guessing_the_sources_result() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mariadb, (10, 11, 0), "utf8mb4_general_ci").await;
+    source.can_copy = true;
+    source
+        .log(&[
+            "CREATE TABLE p (id INT PRIMARY KEY)",
+            "CREATE TABLE t (p INT, j JSON, g INT AS (IF(p, 'a', 'b') = 'A')) COLLATE latin1_bin",
+            "ALTER TABLE t ADD u INT NOT NULL UNIQUE, ADD FOREIGN KEY (p) REFERENCES p (id)",
+        ])
+        .await;
+    ok(&mut ctx, "INSERT INTO p VALUES (1)").await;
+    ok(&mut ctx, "INSERT INTO t (p, u) VALUES (1, 1)").await;
+    assert_eq!(rows(&mut ctx, "SELECT g FROM t").await, ["0"]);
+    source.status.auto_increment = Some((5, 2));
+    for change in [
+        "ADD KEY k (p, u)",
+        "ADD KEY (j)",
+        "CONVERT TO CHARACTER SET utf8mb4",
+        "ADD d TEXT DEFAULT (JSON_ARRAY(1e0))",
+        "ADD id INT AUTO_INCREMENT PRIMARY KEY",
+    ] {
+        assert_eq!(
+            source.stops_at(&format!("ALTER TABLE t {change}")).await,
+            1235,
+            "{change}"
+        );
+    }
+    source
+        .log(&["ALTER TABLE t ADD KEY k (u, p), ADD d TEXT DEFAULT 'x'"])
+        .await;
     source.node.stop().await;
 }
