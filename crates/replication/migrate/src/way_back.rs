@@ -4,9 +4,11 @@
 //! DDL jobs and the binary log read it there.
 //!
 //! - `description` reads the description from the old server.
+//! - `meaning` finds the definitions that would work differently there.
 //! - `syntax` lets the old server parse a new view or stored program.
 
 mod description;
+mod meaning;
 mod syntax;
 
 use std::time::Duration;

@@ -6,6 +6,7 @@
 //! - `mysql_table` maps a table to the nearest definition that MySQL accepts.
 //! - `create` logs new databases, tables and views, including those that appear with rows, as after RESTORE.
 //! - `alter` logs ALTER TABLE, with the clauses that `clauses` finds by comparing two definitions.
+//! - `old_server` adds the comments that MySQL 5.7 and MariaDB need after a cut-over.
 //! - `partitions` logs partition operations.
 //! - `programs` logs routines, triggers and events.
 //!
@@ -16,6 +17,7 @@ mod alter;
 mod clauses;
 mod create;
 mod mysql_table;
+mod old_server;
 mod partitions;
 mod programs;
 
@@ -30,7 +32,8 @@ use ilmenite_types::Collation;
 
 use crate::schema_change::{LogAction, RowSet, SchemaChange};
 pub(crate) use alter::converts_differently;
-pub use create::logged_view_query;
+pub use alter::utc_offset;
+pub use create::{is_updatable_in_mysql, logged_view_query};
 
 const UTC: &str = "+00:00";
 /// The `sql_mode` of logged statements. The change has already passed Ilmenite's checks, so the replica must
@@ -121,7 +124,7 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
             programs::changed_triggers(&mut log, &[], &table);
         }
         DdlStatement::Program(program) if program.table().is_none() => {
-            programs::changed_programs(&mut log, change);
+            programs::changed_programs(&mut log, change, job.origin.is_client());
         }
         DdlStatement::Program(_) => {
             if let Some(old) = before.table_by_id(job.table_id) {
@@ -137,7 +140,7 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
         | DdlStatement::UnlockTables { .. }
         | DdlStatement::SetReadOnly { .. } => {}
     }
-    Ok(log.actions)
+    Ok(old_server::adapt(log.actions, after))
 }
 
 /// The log entries of one schema change, in order.

@@ -34,7 +34,7 @@ mod tests;
 mod transaction;
 mod writer;
 
-pub use ddl::logged_view_query;
+pub use ddl::{is_updatable_in_mysql, logged_view_query, utc_offset};
 pub use layout::{BINARY_LOG_TABLE_ID, file_number};
 pub use lifecycle::end_after_restore;
 pub use log::{BinaryLog, LogFile, LogPoint};

@@ -6,7 +6,7 @@ use mysql_async::prelude::Queryable;
 use super::fixture::{ServerPair, run_all};
 use crate::support::{Server, error, rows, run, value, wait_until};
 
-const SHOP: [&str; 9] = [
+const SHOP: [&str; 10] = [
     "CREATE DATABASE shop CHARACTER SET utf8mb4",
     "USE shop",
     "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT)",
@@ -16,6 +16,7 @@ const SHOP: [&str; 9] = [
     "CREATE TABLE u (id INT PRIMARY KEY)",
     "CREATE TABLE w (id INT PRIMARY KEY)",
     "INSERT INTO w VALUES (1), (2)",
+    "CREATE TABLE tree (id INT PRIMARY KEY, up INT, FOREIGN KEY (up) REFERENCES tree (id))",
 ];
 
 /// Statements that would stop the old server or break it after a fall-back, each with a part of its error.
@@ -64,6 +65,10 @@ const REFUSED: &[(&str, &str)] = &[
         "CREATE DEFINER = mover PROCEDURE p() SELECT VEC_DIMS('[1]')",
         "VEC_DIMS",
     ),
+    (
+        "CREATE DEFINER = mover VIEW v AS SELECT u.id FROM u LEFT JOIN w ON w.id = u.id WITH CHECK OPTION",
+        "CHECK OPTION",
+    ),
     ("ALTER TABLE t ADD v VECTOR(3)", "VECTOR"),
     ("EXPLAIN CREATE TABLE n (v VECTOR(3))", "VECTOR"),
     ("ALTER TABLE hits ADD KEY (url)", "MyISAM"),
@@ -88,6 +93,10 @@ const ACCEPTED: &[&str] = &[
     "SET collation_connection = utf8mb4_0900_ai_ci",
     "CREATE DEFINER = mover EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1; ALTER DEFINER = mover EVENT e DISABLE",
     "CREATE TABLE f (p DOUBLE); INSERT INTO f VALUES (1.236); ALTER TABLE f MODIFY p DOUBLE(8,2)",
+    "ALTER TABLE tree ADD KEY wider (up, id)",
+    "CREATE TABLE Camel (c CHAR(5) CHARSET latin1); INSERT INTO Camel VALUES ('a'); ALTER TABLE Camel MODIFY c BINARY(5)",
+    "CREATE DEFINER = mover VIEW humps AS SELECT * FROM camel",
+    "SET time_zone = 'UTC'; CREATE DEFINER = mover EVENT utc ON SCHEDULE EVERY 1 DAY DO DO 1",
     "DROP TABLE w2; FLASHBACK TABLE w2",
     "CREATE TABLE copied (PRIMARY KEY (id)) SELECT * FROM w2; CREATE DEFINER = mover VIEW v AS SELECT * FROM copied",
     "CREATE DEFINER = mover TRIGGER g BEFORE INSERT ON t FOR EACH ROW SET NEW.a = 7",
@@ -136,6 +145,10 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
         assert_refused(new, sql, reason).await;
     }
     assert_refused(new, &wide_table(), "InnoDB's limit").await;
+    run(new, "SET time_zone = 'Europe/Berlin'").await;
+    let event = "CREATE DEFINER = mover EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1";
+    assert_refused(new, event, "time zone tables").await;
+    run(new, "SET time_zone = DEFAULT").await;
     for script in ACCEPTED {
         run_script(new, script).await;
     }
@@ -159,6 +172,7 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
         "TABLE cache",
         "TABLE w2",
         "TABLE v",
+        "SELECT HEX(c) FROM Camel",
         "SELECT p * 1000 FROM f",
     ] {
         assert_eq!(rows(old, sql).await, rows(new, sql).await, "{sql}");

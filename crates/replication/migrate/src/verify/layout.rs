@@ -60,6 +60,8 @@ impl Column {
                 format!("{quoted} + 0")
             }
             Kind::Bit => format!("CAST({quoted} AS UNSIGNED)"),
+            // MariaDB stores a negative zero, but sends it without its sign.
+            Kind::Float if flavor == Flavor::MariaDb => format!("{quoted} * 1e0 + 0e0"),
             Kind::Float => format!("{quoted} * 1e0"),
             _ => quoted,
         };
@@ -186,6 +188,15 @@ impl Layout {
             columns: source.iter().map(column).collect(),
             key: Vec::new(),
         };
+        // MySQL 5.7 computes a virtual column in the collation of whichever session has opened the table. That
+        // must not prevent a fall-back, for which the column's definition and inputs are compared.
+        if sides.primary == Side::Local
+            && flavor == Flavor::MySql
+            && sides.job.source.version.0 < 8
+            && !layout.columns.iter().all(|column| column.is_virtual)
+        {
+            layout.columns.retain(|column| !column.is_virtual);
+        }
         let parts = sides
             .rows(Side::Source, &format!("SHOW INDEX FROM {}", layout.table))
             .await?;

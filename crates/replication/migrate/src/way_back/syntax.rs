@@ -14,6 +14,7 @@ use ilmenite_source::{BinaryLog, file_number, logged_view_query};
 use mysql_async::Conn;
 
 use super::description::applied_position;
+use super::meaning;
 use crate::job::{interrupted, is_about_object};
 use crate::records;
 use crate::source_server::{SourceServer, execute};
@@ -29,6 +30,8 @@ struct Definition<'a> {
     database: &'a str,
     sql: String,
     sql_mode: u64,
+    /// The time zone that the old server must know.
+    zone: Option<String>,
 }
 
 /// Fails if the request defines a view or stored program that the old server of a migration would reject.
@@ -41,15 +44,23 @@ pub fn check_on_old_server<'a>(
         let applies = |stream: &&ReverseStream| {
             stream.dialect != ReplicaDialect::Ilmenite && request.settings.origin.is_client()
         };
+        let stream = view.reverse_stream().filter(applies);
+        if let Some(problem) = stream.and_then(|stream| meaning::problem(&view, stream, &request.statement)) {
+            return Err(Error::unsupported_ddl(ReverseStream::refusal(problem)));
+        }
         let covered = |stream: &ReverseStream| {
             definition(&view, stream, &request.statement).filter(|new| stream.covers(new.database))
         };
-        let Some(definition) = view.reverse_stream().filter(applies).and_then(covered) else {
+        let Some(definition) = stream.and_then(covered) else {
             return Ok(());
         };
         let checked = tokio::time::timeout(TIME_LIMIT, rejection(services, &definition)).await;
         let problem = match checked.unwrap_or_else(|_| Err(interrupted("it has not caught up in time"))) {
             Ok(None) => return Ok(()),
+            Ok(Some(error)) if error.code == code::unknown_time_zone => format!(
+                "the old server lacks the event's zone ({}); load its time zone tables, or set time_zone to an offset",
+                error.message
+            ),
             Ok(Some(error)) => format!(
                 "the old server rejects the definition with error {} ({})",
                 error.code, error.message
@@ -85,7 +96,11 @@ fn definition<'a>(
                     (as_procedure(&event.body), event.context.sql_mode)
                 }
                 ProgramAction::AlterEvent { change, .. } => {
-                    (as_procedure(change.body.as_ref()?), change.context.sql_mode)
+                    let body = change
+                        .body
+                        .as_deref()
+                        .or(change.schedule.as_ref().map(|_| "DO 0"))?;
+                    (as_procedure(body), change.context.sql_mode)
                 }
                 _ => return None,
             };
@@ -104,6 +119,7 @@ fn definition<'a>(
         database: &view.schema(&schema.lower)?.name.original,
         sql,
         sql_mode,
+        zone: meaning::named_zone(view, statement),
     })
 }
 
@@ -192,6 +208,9 @@ async fn parse(old: &mut Conn, definition: &Definition<'_>) -> Result<Option<Err
     });
     execute(old, &format!("SET sql_mode = {}", literal(&modes.join(",")))).await?;
     let parsing = async {
+        if let Some(zone) = &definition.zone {
+            execute(old, &format!("SET time_zone = {}", literal(zone))).await?;
+        }
         execute(old, &format!("USE {}", name(definition.database))).await?;
         prepare(old, &definition.sql).await
     };

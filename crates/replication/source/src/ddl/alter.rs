@@ -19,7 +19,7 @@ use ilmenite_ddl::Job;
 use ilmenite_infoschema::default_text;
 use ilmenite_infoschema::show::partition_by;
 use ilmenite_table::{ExprOwner, TableExpr};
-use ilmenite_types::{Datum, FieldFlags, TypeCode, time_zone};
+use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode, time_zone};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -133,7 +133,7 @@ fn uses_time_zone(old: &TableInfo, new: &TableInfo) -> bool {
 }
 
 /// Returns the zone as a UTC offset, or `None` if its offset varies. A replica may lack the time zone tables.
-fn utc_offset(zone: &str) -> Option<String> {
+pub fn utc_offset(zone: &str) -> Option<String> {
     let zone = time_zone(zone).filter(|zone| zone.following(Timestamp::UNIX_EPOCH).next().is_none())?;
     Some(offset_at(&zone, Timestamp::UNIX_EPOCH))
 }
@@ -151,16 +151,29 @@ pub(crate) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str)
     let numbers_rows = new
         .public_columns()
         .any(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT) && is_new(column));
-    // MySQL combines a TIME with the current date.
-    let dates_a_time = continued(old, new).any(|(was, column)| {
-        let ty = &column.field_type;
-        was.field_type.tp == TypeCode::Duration
-            && matches!(ty.tp, TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp)
+    let converts = continued(old, new).any(|(was, column)| {
+        !column.is_generated() && has_own_conversion(&was.field_type, &column.field_type)
     });
     // MySQL computes generated columns in the statement's time zone, and Ilmenite in UTC.
     let has_stored = new.public_columns().any(|column| column.generated.stored);
     let has_usable_zone = utc_offset(zone).is_some_and(|offset| offset == UTC || !has_stored);
-    numbers_rows || dates_a_time || (uses_time_zone(old, new) && !has_usable_zone)
+    numbers_rows || converts || (uses_time_zone(old, new) && !has_usable_zone)
+}
+
+/// Returns whether MySQL converts some values between the types differently.
+fn has_own_conversion(old: &FieldType, new: &FieldType) -> bool {
+    match (old.tp, new.tp) {
+        // MySQL combines a TIME with the current date.
+        (TypeCode::Duration, TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp) => true,
+        // It prints and parses floating-point numbers with other digits.
+        (TypeCode::Float | TypeCode::Double, _) => new.is_string(),
+        (_, TypeCode::Json | TypeCode::Bit) => old.is_string(),
+        // It keeps the padding of a CHAR that becomes BINARY.
+        (TypeCode::String, TypeCode::String) => {
+            old.collation != new.collation && new.collation == Collation::BINARY
+        }
+        _ => false,
+    }
 }
 
 /// Returns the definition after the changes to foreign keys that MySQL accepts only in a statement of their

@@ -23,7 +23,7 @@ pub(super) fn clauses(old: &MysqlTable, new: &MysqlTable, database: &str, zone: 
         clauses.push(format!("DROP FOREIGN KEY {}", identifier(&key.name.original)));
     }
     column_clauses(old, new, zone, &mut clauses);
-    key_clauses(&old.keys, &new.keys, &mut clauses);
+    key_clauses(old, new, &mut clauses);
     for key in new
         .foreign_keys
         .iter()
@@ -142,14 +142,17 @@ fn longest_ascending(positions: &[Option<usize>]) -> Vec<bool> {
     stays
 }
 
-fn key_clauses(old: &[MysqlKey], new: &[MysqlKey], clauses: &mut Vec<String>) {
+fn key_clauses(before: &MysqlTable, after: &MysqlTable, clauses: &mut Vec<String>) {
+    let (old, new) = (&before.keys, &after.keys);
     let is_renamed = |was: &MysqlKey, key: &MysqlKey| {
         was.id == key.id && was.name != key.name && was.shape == key.shape && was.visible == key.visible
     };
     let is_kept = |was: &MysqlKey, key: &MysqlKey| {
         was.name == key.name
             && was.shape == key.shape
-            && !new.iter().any(|other| is_renamed(was, other))
+            // An index that is dropped and added again is no longer implicit.
+&& !after.may_supersede(before, key)
+&& !new.iter().any(|other| is_renamed(was, other))
             && !old.iter().any(|other| is_renamed(other, key))
     };
     let continues = |was: &MysqlKey, key: &MysqlKey| is_renamed(was, key) || is_kept(was, key);

@@ -52,7 +52,7 @@ pub(super) fn new_objects(log: &mut Script, change: &SchemaChange<'_>, has_rows:
     for new in &tables {
         programs::changed_triggers(log, &[], new);
     }
-    programs::changed_programs(log, change);
+    programs::changed_programs(log, change, false);
     // MySQL resolves a view's query when it creates the view, so a view follows the functions that it calls
     // and the views that it reads.
     while !views.is_empty() {
@@ -155,7 +155,7 @@ fn tokens(view: &ViewInfo) -> Vec<SourceToken> {
 /// Returns whether MySQL certainly accepts a CHECK OPTION for the view. Unlike Ilmenite, it refuses one for a
 /// view with an outer join, without a plain column, or with a subquery on its own table. Any subquery or
 /// nested view can hide these.
-fn is_updatable_in_mysql(view: &ViewInfo, schema: &SchemaView) -> bool {
+pub fn is_updatable_in_mysql(view: &ViewInfo, schema: &SchemaView) -> bool {
     let tokens = tokens(view);
     let is_base_table = |name: &String| {
         let table = name

@@ -11,12 +11,12 @@
 
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{
-    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, PartitionDefinition, PartitionInfo, ReplicaDialect,
-    SchemaView, TableInfo,
+    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, Name, PartitionDefinition, PartitionInfo,
+    ReplicaDialect, SchemaView, TableInfo,
 };
 use ilmenite_infoschema::show::{column_line, key_line};
 use ilmenite_infoschema::{Key, KeyPart, keys};
-use ilmenite_parser::own_function_in;
+use ilmenite_parser::{LexMode, SourceTokenKind, own_function_in, source_tokens};
 use jiff::tz::TimeZone;
 
 /// A table's definition as a MySQL replica has it.
@@ -30,7 +30,9 @@ pub(super) struct MysqlTable {
     pub collate: String,
     pub comment: String,
     pub partition: Option<PartitionInfo>,
-    /// Whether a migration's old server replicates the table, and is MariaDB.
+    /// Whether a migration's old server replicates the table.
+    pub is_on_old_server: bool,
+    /// Whether that server is MariaDB.
     pub is_on_mariadb: bool,
 }
 
@@ -72,6 +74,16 @@ impl MysqlTable {
         let stream = view.reverse_stream().filter(|stream| stream.covers(database));
         let is_on_mariadb = stream.is_some_and(|stream| stream.dialect == ReplicaDialect::MariaDb);
         table.indexes.retain(|index| !index.local || stream.is_none());
+        // On MariaDB, a string has utf8mb4_general_ci with an introducer, and the table's collation without one.
+        if is_on_mariadb && table.literal_collation().name() != "utf8mb4_general_ci" {
+            let generated = table
+                .columns
+                .iter_mut()
+                .map(|column| &mut column.generated.expression);
+            generated
+                .chain(table.checks.list.iter_mut().map(|check| &mut check.condition))
+                .for_each(remove_introducers);
+        }
         let keys = keys(&table);
         let is_portable = |partition: &&PartitionInfo| {
             !partition
@@ -101,8 +113,36 @@ impl MysqlTable {
             collate: table.collate.clone(),
             comment: table.comment.clone(),
             partition,
+            is_on_old_server: stream.is_some(),
             is_on_mariadb,
         }
+    }
+
+    /// Returns whether the change from `old` makes the old server drop `key` if it created that index for a
+    /// foreign key. The definition that a migration copies does not say so.
+    pub(super) fn may_supersede(&self, old: &MysqlTable, key: &MysqlKey) -> bool {
+        let mut added = self
+            .keys
+            .iter()
+            .filter(|new| old.keys.iter().all(|was| was.id != new.id));
+        let mut foreign = self
+            .foreign_keys
+            .iter()
+            .filter(|new| old.foreign_keys.iter().all(|was| was.id != new.id));
+        let Some((first @ KeyValue::Column(id), None, false)) = key.shape.parts.first() else {
+            return false;
+        };
+        let is_first = |name: &Name| {
+            self.column(*id)
+                .is_some_and(|column| column.name.lower == name.lower)
+        };
+        let count = key.shape.parts.len();
+        self.is_on_old_server
+            && !key.shape.unique
+            && key.shape.fulltext.is_none()
+            && (added.any(|new| {
+                new.name != key.name && new.shape.parts.len() >= count && new.shape.parts[0].0 == *first
+            }) || foreign.any(|new| new.columns.len() >= count && is_first(&new.columns[0])))
     }
 
     pub(super) fn column(&self, lineage: ColumnId) -> Option<&ColumnInfo> {
@@ -116,6 +156,19 @@ pub(super) fn column_text(column: &ColumnInfo, zone: &TimeZone) -> String {
     match line[name.len()..].strip_prefix(" geomcollection") {
         Some(rest) => format!("{name} geometrycollection{rest}"),
         None => line,
+    }
+}
+
+/// Removes the introducers of the strings that every character set has, unless a COLLATE clause needs them.
+fn remove_introducers(expression: &mut String) {
+    let tokens = source_tokens(expression.as_bytes(), LexMode::default());
+    if tokens.iter().any(|token| token.is("COLLATE")) {
+        return;
+    }
+    for pair in tokens.windows(2).rev() {
+        if pair[0].is("_utf8mb4") && pair[1].kind == SourceTokenKind::String && pair[1].text.is_ascii() {
+            expression.replace_range(pair[0].range.clone(), "");
+        }
     }
 }
 

@@ -15,12 +15,13 @@ use ilmenite_catalog::{
 use ilmenite_types::{Collation, time_zone};
 use jiff::Timestamp;
 
-use super::alter::offset_at;
+use super::alter::{offset_at, utc_offset};
 use super::{Located, Script, UTC, qualified};
 use crate::schema_change::{LogAction, SchemaChange};
 
-/// Logs the routines and events that the change has created, altered or dropped.
-pub(super) fn changed_programs(log: &mut Script, change: &SchemaChange<'_>) {
+/// Logs the routines and events that the change has created, altered or dropped. `is_by_client` is whether a
+/// client's statement has defined them.
+pub(super) fn changed_programs(log: &mut Script, change: &SchemaChange<'_>, is_by_client: bool) {
     let ids: BTreeSet<_> = change.diffs.iter().flat_map(|diff| &diff.programs).collect();
     for id in ids {
         let (old, new) = (change.before.program_by_id(*id), change.after.program_by_id(*id));
@@ -47,7 +48,17 @@ pub(super) fn changed_programs(log: &mut Script, change: &SchemaChange<'_>) {
         }
         match new {
             Some((schema, DatabaseProgram::Routine(new))) => create_routine(log, &schema.name.original, new),
-            Some((schema, DatabaseProgram::Event(new))) => create_event(log, &schema.name.original, new),
+            Some((schema, DatabaseProgram::Event(new))) => {
+                let database = &schema.name.original;
+                // The old server of a migration has accepted the zone of a client's new schedule or body.
+                let is_zone_known = is_by_client
+                    && change
+                        .before
+                        .reverse_stream()
+                        .is_some_and(|stream| stream.covers(database))
+                    && !matches!(old, Some((_, DatabaseProgram::Event(old))) if (old.schedule, &old.body) == (new.schedule, &new.body));
+                create_event(log, database, new, is_zone_known);
+            }
             None => {}
         }
     }
@@ -138,7 +149,7 @@ fn alter_event(log: &mut Script, database: &str, event: &EventInfo) {
     create(log, database, sql, &event.context, UTC);
 }
 
-fn create_event(log: &mut Script, database: &str, event: &EventInfo) {
+fn create_event(log: &mut Script, database: &str, event: &EventInfo, is_zone_known: bool) {
     let mut event = event.clone();
     // The replica gives an enabled event this status, whose keyword depends on the replica's version.
     if event.status == EventStatus::ReplicaSideDisabled {
@@ -150,8 +161,10 @@ fn create_event(log: &mut Script, database: &str, event: &EventInfo) {
         starts_seconds: first,
         ..
     }) = event.schedule;
-    let offset = time_zone(&event.time_zone).zip(Timestamp::from_second(first).ok());
-    event.time_zone = offset.map_or_else(|| UTC.to_owned(), |(zone, first)| offset_at(&zone, first));
+    if !is_zone_known || event.time_zone == "SYSTEM" || utc_offset(&event.time_zone).is_some() {
+        let offset = time_zone(&event.time_zone).zip(Timestamp::from_second(first).ok());
+        event.time_zone = offset.map_or_else(|| UTC.to_owned(), |(zone, first)| offset_at(&zone, first));
+    }
     create(
         log,
         database,

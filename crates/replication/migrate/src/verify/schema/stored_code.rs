@@ -4,6 +4,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_parser::{LexMode, source_tokens};
+use ilmenite_source::{logged_view_query, utc_offset};
 use ilmenite_types::Collation;
 
 use super::equivalence::lex_mode;
@@ -12,11 +13,18 @@ use super::tokens::{Tokens, after, group, has, in_utf8mb3, normal, normal_type, 
 use crate::collations::current_name;
 use crate::job::{ObjectName, is_about_object, refused};
 use crate::object::{EVENT, MigrationObject, TRIGGER};
+use crate::source_server::Flavor;
 use crate::sql_text::literal;
 use crate::verify::sides::{Side, Sides, text};
 
-/// The names in `sql_mode` that only stand for other modes, or that have no effect in a program.
-const NEUTRAL_MODES: [&str; 3] = ["ANSI", "TRADITIONAL", "NO_AUTO_CREATE_USER"];
+/// The names in `sql_mode` that only stand for other modes, or that have no effect in a program. MariaDB adds
+/// TIME_ROUND_FRACTIONAL to the programs in a MySQL log, because MySQL rounds by default.
+const NEUTRAL_MODES: [&str; 4] = [
+    "ANSI",
+    "TRADITIONAL",
+    "NO_AUTO_CREATE_USER",
+    "TIME_ROUND_FRACTIONAL",
+];
 
 /// Columns of `information_schema`, each with the name of its property.
 type Attributes = &'static [(&'static str, &'static str)];
@@ -68,14 +76,19 @@ pub(super) async fn describe_view(
     side: Side,
     view: &ObjectName,
 ) -> Result<Properties> {
-    let [_, sql, _, collation] = show_create(sides, side, "VIEW", view).await?;
+    let [_, mut sql, _, collation] = show_create(sides, side, "VIEW", view).await?;
     let catalog = sides.job.services.catalog.view();
     let info = catalog
         .table(&view.database, &view.name)
         .filter(|_| side == Side::Local);
-    let sql_mode = info
-        .and_then(|info| Some(info.view.as_ref()?.sql_mode))
-        .unwrap_or(0);
+    let info = info.and_then(|info| info.view.as_deref());
+    let sql_mode = info.map_or(0, |info| info.sql_mode);
+    // The source's table names may be case-sensitive.
+    if let Some(info) = info
+        && sides.job.source.flavor != Flavor::Ilmenite
+    {
+        sql = sql.replacen(&info.select, &logged_view_query(info, &catalog), 1);
+    }
     let tokens = source_tokens(sql.as_bytes(), lex_mode(sql_mode));
     let (header, mut query) = split(&tokens, "AS");
     let mut properties = Properties::default();
@@ -149,8 +162,9 @@ pub(super) async fn describe_program(
                 normal(until(after(&tokens, "SCHEDULE"), &["PRESERVE"])) + " preserve",
             );
             // The copy replaces SYSTEM with the zone of the source's machine.
+            let zone = third.trim_start_matches("SYSTEM");
             properties
-                .add("the time zone", third.trim_start_matches("SYSTEM"))
+                .add("the time zone", utc_offset(zone).as_deref().unwrap_or(zone))
                 .is_optional = true;
             ("EVENT", EVENT_ATTRIBUTES, after(after(&tokens, "SCHEDULE"), "DO"))
         }
