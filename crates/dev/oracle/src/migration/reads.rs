@@ -79,7 +79,7 @@ pub(super) struct Comparison {
 pub(super) async fn compare(old: &Side, new: &Side, source_version: &str) -> Result<Comparison, String> {
     let (mut old, mut new) = (reader(old).await, reader(new).await);
     let mut found = Comparison::default();
-    for Query { sql, order_warning } in queries(&mut old, source_version.starts_with("5.")).await? {
+    for Query { sql, order_warning } in queries(&mut old, source_version).await? {
         let (expected, actual) = tokio::join!(old.execute(&sql, Vec::new()), new.execute(&sql, Vec::new()));
         match (expected, actual) {
             (Outcome::Rows(mut expected), Outcome::Rows(mut actual)) => {
@@ -146,7 +146,7 @@ struct Query {
     order_warning: Option<String>,
 }
 
-async fn queries(old: &mut Client, is_mysql_5: bool) -> Result<Vec<Query>, String> {
+async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> {
     let mut rankings = Vec::new();
     let mut queries = Vec::from(DEFINITIONS.map(String::from));
     let mut tables: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -162,7 +162,7 @@ async fn queries(old: &mut Client, is_mysql_5: bool) -> Result<Vec<Query>, Strin
         tables
             .entry(table)
             .or_default()
-            .push(exact(&column, &data_type, is_mysql_5));
+            .push(exact(&column, &data_type, version));
     }
     if tables.contains_key("doc") {
         queries.push(format!(
@@ -209,11 +209,11 @@ fn ranking(table: &str, column: &str, collation: &str) -> Query {
 }
 
 /// Returns the expressions that distinguish all values of a column.
-fn exact(column: &str, data_type: &str, is_mysql_5: bool) -> String {
+fn exact(column: &str, data_type: &str, version: &str) -> String {
     match data_type {
         "json" => {
             let mut text = format!("CONCAT({column}, ',')");
-            if is_mysql_5 {
+            if version.starts_with("5.") {
                 // MySQL 5.7 prints the double 1.0 as 1.
                 for end in [',', ']', '}'] {
                     text = format!("REPLACE({text}, '.0{end}', '{end}')");
@@ -222,6 +222,10 @@ fn exact(column: &str, data_type: &str, is_mysql_5: bool) -> String {
             let types =
                 ["$[0]", "$[1]", "$.a[0]"].map(|path| format!("JSON_TYPE(JSON_EXTRACT({column}, '{path}'))"));
             format!("{text}, {}", types.join(", "))
+        }
+        // MariaDB sends a stored negative zero without its sign, so the sign is read separately.
+        "float" | "double" if version.contains("MariaDB") => {
+            format!("{column} + 0e0, ATAN2({column}, -1) < 0")
         }
         "enum" | "set" => format!("CAST({column} AS UNSIGNED), HEX(CONCAT({column}))"),
         name if ["char", "text", "binary", "blob"]
