@@ -31,10 +31,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The idle time after which TCP starts to probe whether the source is still there.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// The session settings. They override the source's defaults where those would change a query's result.
+///
+/// Lock waits are short, because a schema change can wait for one of the job's connections while it blocks
+/// another. The source does not detect that deadlock, and the application queues behind it.
 const SETTINGS: [&str; 2] = [
     "SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', \
      autocommit = 1, sql_select_limit = 18446744073709551615, sql_quote_show_create = 1, \
-     net_write_timeout = 86400, wait_timeout = 604800",
+     net_write_timeout = 86400, wait_timeout = 604800, lock_wait_timeout = 5",
     "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
 ];
 

@@ -56,6 +56,16 @@ async fn imports(conn: &mut Conn, table: &str) -> usize {
         .count()
 }
 
+async fn end_throttling(new: &mut Conn) {
+    run(new, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
+    let import = value(
+        new,
+        "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs WHERE QUERY LIKE '%IMPORT%'",
+    )
+    .await;
+    run(new, &format!("ADMIN ALTER DDL JOBS {import} MAX_WRITE_SPEED = 0")).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MySQL"]
 async fn busy_tables_are_copied_again_while_the_others_keep_following() {
@@ -151,13 +161,7 @@ async fn busy_tables_are_copied_again_while_the_others_keep_following() {
             .1
             .contains("recopying")
     );
-    run(new, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 0").await;
-    let import = value(
-        new,
-        "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs WHERE QUERY LIKE '%IMPORT%'",
-    )
-    .await;
-    run(new, &format!("ADMIN ALTER DDL JOBS {import} MAX_WRITE_SPEED = 0")).await;
+    end_throttling(new).await;
     pair.migrate(&["recopy", "shop.child", "shop.cache"], 0).await;
     stop.cancel();
     writer.await.unwrap();
@@ -295,4 +299,39 @@ async fn job_continues_with_a_new_password_and_after_a_failover_of_the_source() 
         rows(&mut pair.ilmenite.connect().await, "SELECT id FROM shop.t").await,
         [["1"], ["2"]]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
+async fn snapshot_does_not_block_a_schema_change_after_it_has_read_a_table() {
+    let pair = ServerPair::start(&["--cte-max-recursion-depth=10000"]).await;
+    let (old, new) = (
+        &mut pair.connect_mysql().await,
+        &mut pair.ilmenite.connect().await,
+    );
+    run_all(old, &["CREATE DATABASE shop", "USE shop", "CREATE TABLE parent (id INT PRIMARY KEY)",
+"CREATE TABLE child (p INT, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE)", "INSERT INTO parent VALUES (1)",
+"INSERT INTO child WITH RECURSIVE s (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < 10000) \
+             SELECT 1 FROM s"]).await;
+    run(new, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 128").await;
+    run(
+        new,
+        &format!(
+            "ADMIN CREATE MIGRATION FROM '{}' DATABASES shop WITH follow",
+            pair.url
+        ),
+    )
+    .await;
+    wait_until(120, "the child has been read", || async {
+        pair.ilmenite.log().contains("step=write&ingest")
+    })
+    .await;
+    run_all(
+        old,
+        &["SET lock_wait_timeout = 20", "RENAME TABLE parent TO elder"],
+    )
+    .await;
+    end_throttling(new).await;
+    pair.migrate(&["--follow", "shop"], 0).await;
+    assert_repaired(&pair).await;
 }

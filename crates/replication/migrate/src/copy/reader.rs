@@ -171,6 +171,10 @@ impl RecordSource for TableReader {
         let mut cursor = RangeCursor::default();
         match self.read_range(&mut lease.conn, part, &mut cursor, sink).await {
             Ok(()) => {
+                lease
+                    .unlock()
+                    .await
+                    .map_err(|error| self.lose_snapshot(&error.message))?;
                 lease.release();
                 Ok(())
             }

@@ -30,6 +30,8 @@ pub(crate) struct Snapshot {
     idle: Mutex<Vec<Conn>>,
     permits: Semaphore,
     connections: u32,
+    /// Whether each connection has a savepoint from before its first read.
+    has_savepoints: bool,
 }
 
 /// The use of one connection. A lease that is dropped without `release` takes its connection with it, because
@@ -41,6 +43,14 @@ pub(crate) struct SnapshotLease<'a> {
 }
 
 impl SnapshotLease<'_> {
+    /// Releases the metadata locks of the reads so far, so that they do not block schema changes on the source.
+    pub(crate) async fn unlock(&mut self) -> Result<()> {
+        match self.snapshot.has_savepoints {
+            true => execute(&mut self.conn, "ROLLBACK TO SAVEPOINT unread").await,
+            false => Ok(()),
+        }
+    }
+
     pub(crate) fn release(self) {
         self.snapshot.idle.lock().push(self.conn);
     }
@@ -77,7 +87,10 @@ impl Snapshot {
         begin(&mut conns).await?;
         let position = source.position(&mut control).await?;
         execute(&mut control, "UNLOCK TABLES").await?;
-        Ok((Snapshot::new(conns), position))
+        for conn in &mut conns {
+            execute(conn, "SAVEPOINT unread").await?;
+        }
+        Ok((Snapshot::with_savepoints(conns, true), position))
     }
 
     /// Locks `tables` against writers until the result is dropped, for engines that have no snapshots. Returns
@@ -100,7 +113,12 @@ impl Snapshot {
     }
 
     pub(crate) fn new(conns: Vec<Conn>) -> Arc<Snapshot> {
+        Snapshot::with_savepoints(conns, false)
+    }
+
+    fn with_savepoints(conns: Vec<Conn>, has_savepoints: bool) -> Arc<Snapshot> {
         Arc::new(Snapshot {
+            has_savepoints,
             permits: Semaphore::new(conns.len()),
             connections: conns.len() as u32,
             idle: Mutex::new(conns),
