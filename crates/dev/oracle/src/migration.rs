@@ -61,6 +61,7 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
     let mut source = SourceServer::start(&settings.source).await?;
     let [mut completed, mut remedied, mut refused, mut loud, mut silent] = [0; 5];
     let (mut failures, mut stopped, mut reordered) = (Vec::new(), 0, 0);
+    let mut stale = 0;
     for seed in settings.seeds.clone() {
         let began = Instant::now();
         if let Err(problem) = source.reset().await {
@@ -89,6 +90,7 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
             Err(Failure::Silent(problem)) => (&mut silent, format!("SILENT DIFFERENCE: {problem}")),
         };
         *count += 1;
+        stale += u64::from(scenario.has_stale_index);
         reordered += u64::from(scenario.has_order_difference);
         if has_failed || settings.verbose {
             println!("-- The statements of seed {seed}\n{}", transcript.text());
@@ -101,7 +103,8 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
     println!(
         "seeds {:?} from {}: {completed} completed, {remedied} completed after a refusal, {refused} refused, \
          {stopped} stopped at an unmapped string, {loud} loud failures, {silent} silent differences; \
-         {reordered} seeds had a difference in sort order that --check warns about",
+         {reordered} seeds had a difference in sort order that --check warns about, and {stale} a wrong \
+         FULLTEXT index on the old server",
         settings.seeds, source.version
     );
     Ok(failures)

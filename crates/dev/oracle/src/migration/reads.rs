@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::objects::WRITE_PROBE;
 use super::transcript::Side;
 use crate::chain::contents::surplus;
+use crate::chain::programs::SEARCH;
 use crate::client::{Client, Outcome, Row};
 
 const ILLEGAL_MIX_OF_COLLATIONS: u16 = 1267;
@@ -15,6 +16,9 @@ const SHOWN_ROWS: usize = 3;
 const BASE_COLUMNS: &str = "SELECT table_name, column_name, data_type, collation_name \
     FROM information_schema.columns WHERE table_schema = 'shop' AND table_name NOT LIKE 'v%' \
     ORDER BY ordinal_position";
+/// Selects the rows of [`SEARCH`] without the FULLTEXT index.
+const SEARCH_BY_SCAN: &str = "SELECT id FROM shop.doc WHERE (title LIKE '%apple%' OR title LIKE '%caf%') \
+    AND title NOT LIKE '%melon%'";
 const VIEWS: &str = "SELECT table_name FROM information_schema.views WHERE table_schema = 'shop'";
 const FUNCTIONS: &str = "SELECT routine_name FROM information_schema.routines WHERE routine_schema = 'shop' \
     AND routine_type = 'FUNCTION' AND routine_name LIKE 'f%'";
@@ -73,6 +77,8 @@ pub(super) struct Comparison {
     /// The causes of differences in the order of strings that the key format imposes, in the words with which
     /// `--check` must warn about them.
     pub order_warnings: BTreeSet<String>,
+    /// Whether the old server's FULLTEXT index contradicts its own rows.
+    pub has_stale_index: bool,
 }
 
 /// Runs the same queries on both servers. Neither server may be applying changes.
@@ -83,6 +89,10 @@ pub(super) async fn compare(old: &Side, new: &Side, source_version: &str) -> Res
         let (expected, actual) = tokio::join!(old.execute(&sql, Vec::new()), new.execute(&sql, Vec::new()));
         match (expected, actual) {
             (Outcome::Rows(mut expected), Outcome::Rows(mut actual)) => {
+                if sql.ends_with(SEARCH) && expected != actual {
+                    expected = old.execute(SEARCH_BY_SCAN, Vec::new()).await.into_rows()?;
+                    found.has_stale_index = true;
+                }
                 if let Some(warning) = order_warning {
                     if !surplus(&expected, &actual).is_empty() {
                         found.order_warnings.insert(warning);
@@ -165,10 +175,7 @@ async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> 
             .push(exact(&column, &data_type, version));
     }
     if tables.contains_key("doc") {
-        queries.push(format!(
-            "SELECT id FROM shop.doc {}",
-            crate::chain::programs::SEARCH
-        ));
+        queries.push(format!("SELECT id FROM shop.doc {SEARCH}"));
     }
     queries.extend(
         tables

@@ -139,6 +139,7 @@ pub(super) struct Scenario<'a> {
     pub refusals: Vec<String>,
     /// Whether strings have sorted differently, for a reason that `--check` has warned about.
     pub has_order_difference: bool,
+    pub has_stale_index: bool,
 }
 
 impl<'a> Scenario<'a> {
@@ -170,6 +171,7 @@ impl<'a> Scenario<'a> {
             ledger: Ledger::default(),
             refusals: Vec::new(),
             has_order_difference: false,
+            has_stale_index: false,
         }
     }
 
@@ -414,8 +416,10 @@ impl<'a> Scenario<'a> {
                 let Comparison {
                     differences,
                     order_warnings,
+                    has_stale_index,
                 } = reads::compare(&self.old, &self.new, &self.source.version).await?;
                 if differences.is_empty() {
+                    self.has_stale_index |= has_stale_index;
                     return self.expect_warnings(order_warnings).await;
                 } else if has_settled {
                     return Err(Failure::Silent(format!("{stage}: {}", differences.join("\n  "))));
