@@ -39,6 +39,14 @@ pub(crate) async fn findings(context: &JobContext, old: &mut Conn) -> Result<Vec
             message: without_semi_sync(context),
         });
     }
+    if context.source.flavor == Flavor::MariaDb {
+        findings.push(Finding {
+            severity: Severity::Warning,
+            object: String::new(),
+            message: "a FLOAT or DOUBLE that is written here as -0 reads as 0 on MariaDB after a fall-back"
+                .to_owned(),
+        });
+    }
     let (storage, view) = (
         description::storage(context, old).await?,
         context.services.catalog.view(),

@@ -94,8 +94,8 @@ const ACCEPTED: &[&str] = &[
     "CREATE DEFINER = mover EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1; ALTER DEFINER = mover EVENT e DISABLE",
     "CREATE TABLE f (p DOUBLE); INSERT INTO f VALUES (1.236); ALTER TABLE f MODIFY p DOUBLE(8,2)",
     "ALTER TABLE tree ADD KEY wider (up, id)",
-    "CREATE TABLE Camel (c CHAR(5) CHARSET latin1); INSERT INTO Camel VALUES ('a'); ALTER TABLE Camel MODIFY c BINARY(5)",
-    "CREATE DEFINER = mover VIEW humps AS SELECT * FROM camel",
+    "CREATE TABLE aCamel (c CHAR(5) CHARSET latin1); INSERT INTO aCamel VALUES ('a'); ALTER TABLE aCamel MODIFY c BINARY(5)",
+    "CREATE DEFINER = mover VIEW humps AS SELECT * FROM acamel",
     "SET time_zone = 'UTC'; CREATE DEFINER = mover EVENT utc ON SCHEDULE EVERY 1 DAY DO DO 1",
     "DROP TABLE w2; FLASHBACK TABLE w2",
     "CREATE TABLE copied (PRIMARY KEY (id)) SELECT * FROM w2; CREATE DEFINER = mover VIEW v AS SELECT * FROM copied",
@@ -172,7 +172,7 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
         "TABLE cache",
         "TABLE w2",
         "TABLE v",
-        "SELECT HEX(c) FROM Camel",
+        "SELECT HEX(c) FROM aCamel",
         "SELECT p * 1000 FROM f",
     ] {
         assert_eq!(rows(old, sql).await, rows(new, sql).await, "{sql}");
