@@ -148,6 +148,14 @@ pub(crate) async fn check(
             );
         }
     }
+    for copy in copies
+        .iter()
+        .filter(|copy| copy.is_skipped() && copy.source.key.0 != "root")
+    {
+        let message = "this server has a user of that name, which keeps its own password and privileges; drop it \
+                       here if the source's are wanted";
+        findings.add(Severity::Warning, &copy.record.name, message);
+    }
     for row in query(source, "SELECT Host FROM mysql.user WHERE User = ''").await? {
         let message =
             "the anonymous account is not copied, so its clients must log in to accounts of their own names";

@@ -98,6 +98,7 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     // A view may call a function.
     programs::copy(run, MigrationObject::is_routine).await?;
     create_views(context, &mut creator, &mut objects).await?;
+    indexes::defer(run, objects.clone()).await?;
     programs::copy(run, MigrationObject::is_program).await?;
     // A grant on a table needs the table.
     accounts::copy(run).await?;
@@ -106,7 +107,7 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     run.enter(Phase::Copying).await
 }
 
-/// Stores the objects, and creates the tables among them without their secondary indexes. Unless the start
+/// Stores the objects, and creates the tables  among them. Unless the start
 /// position `is_visible`, it also waits until readers see the transactions before that position.
 pub(crate) async fn create_tables(
     run: &Run,
@@ -140,7 +141,6 @@ pub(crate) async fn create_tables(
         }
     }
     objects.retain(|object| !dropped.contains(object));
-    indexes::defer(&run.context, objects).await?;
     run.write(|_| {}, objects, &dropped).await
 }
 
@@ -330,9 +330,4 @@ pub(crate) async fn wait_for_applier(context: &JobContext, position: &Position) 
         .is_none()
     {}
     Ok(())
-}
-
-pub(crate) async fn build_indexes(run: &Run) -> Result<()> {
-    indexes::build(run).await?;
-    crate::recopy::enter_next_phase(run).await
 }

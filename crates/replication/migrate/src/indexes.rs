@@ -17,16 +17,18 @@ use crate::object::{INDEX, MigrationObject};
 use crate::run::Run;
 use crate::sql_text::{name, split_unquoted};
 
-/// Defers the indexes of the new tables, and decides which tables need exact snapshots.
-pub(crate) async fn defer(context: &JobContext, objects: &mut [MigrationObject]) -> Result<()> {
+/// Defers the indexes of the new tables, and decides which tables need exact snapshots. The views must
+/// exist already, because an index hint or MATCH needs its index.
+pub(crate) async fn defer(run: &Run, mut objects: Vec<MigrationObject>) -> Result<()> {
+    let context = &run.context;
+    objects.retain(MigrationObject::is_migrated_table);
     let mut session = context.session().await?;
     session.query("SET foreign_key_checks = 1").await?;
     let view = context.services.catalog.view();
     let info_of = |table: &MigrationObject| view.table(&table.name.database, &table.name.name).cloned();
-    let tables = objects.iter().filter(|table| table.is_migrated_table());
-    let groups = cascade_groups(&tables.filter_map(info_of).collect::<Vec<_>>());
-    for table in objects {
-        let Some(info) = info_of(table).filter(|_| table.is_migrated_table()) else {
+    let groups = cascade_groups(&objects.iter().filter_map(info_of).collect::<Vec<_>>());
+    for table in &mut objects {
+        let Some(info) = info_of(table) else {
             continue;
         };
         table.snapshot_group = groups.get(&info.id).copied();
@@ -42,7 +44,7 @@ pub(crate) async fn defer(context: &JobContext, objects: &mut [MigrationObject])
             table.snapshot_group.get_or_insert(info.id);
         }
     }
-    Ok(())
+    run.write(|_| {}, &objects, &[]).await
 }
 
 /// Maps each table that a cascading foreign key connects to the smallest table id of its connected group.

@@ -39,8 +39,11 @@ pub(crate) async fn watch(run: &Run) -> Result<()> {
     run.update(|job| job.phase = Phase::Recopying).await
 }
 
-/// Ends a copy. The job begins another round if a table needs one, and otherwise follows the source.
-pub(crate) async fn enter_next_phase(run: &Run) -> Result<()> {
+/// Ends the first copy or a round with the indexes and the objects that need them. The job then begins another
+/// round if a table needs one, and otherwise follows the source.
+pub(crate) async fn finish_copy(run: &Run, job: &MigrationJob) -> Result<()> {
+    Box::pin(indexes::build(run)).await?;
+    Box::pin(dependents::copy(run, &job.recopy)).await?;
     let detached = run.context.channel.detached_tables().await?;
     let mut failed = run.objects().await?;
     failed.retain(|object| object.state == ObjectState::Failed);
@@ -98,11 +101,7 @@ pub(crate) async fn advance(run: &Run, job: &MigrationJob) -> Result<()> {
             follow::replay(run, job, Some(job.recopy.tables.clone())).await?;
             RecopyStep::Indexing
         }
-        RecopyStep::Indexing => {
-            Box::pin(indexes::build(run)).await?;
-            Box::pin(dependents::copy(run, &job.recopy)).await?;
-            return enter_next_phase(run).await;
-        }
+        RecopyStep::Indexing => return finish_copy(run, job).await,
     };
     run.update(move |job| job.recopy.step = next).await
 }
@@ -178,7 +177,8 @@ async fn prepare(run: &Run, job: &MigrationJob) -> Result<()> {
     let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
     objects.retain(|object| is_record_of(object, &tables));
     follow::create_tables(run, &mut creator, &mut objects, false).await?;
-    follow::create_views(context, &mut creator, &mut objects).await
+    follow::create_views(context, &mut creator, &mut objects).await?;
+    indexes::defer(run, objects).await
 }
 
 /// Returns the child and the parent of each cascading foreign key on the source.

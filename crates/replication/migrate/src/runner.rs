@@ -105,7 +105,7 @@ fn phase<'a>(run: &'a Run, job: &'a MigrationJob) -> BoxFuture<'a, Result<()>> {
         Phase::Copying if job.request.follow => follow::copy(run).boxed(),
         Phase::Copying => one_time::copy(run).boxed(),
         Phase::CatchingUp => follow::catch_up(run, job).boxed(),
-        Phase::Indexing => follow::build_indexes(run).boxed(),
+        Phase::Indexing => recopy::finish_copy(run, job).boxed(),
         Phase::Following => recopy::watch(run).boxed(),
         Phase::Recopying => recopy::advance(run, job).boxed(),
         Phase::Verifying => {

@@ -5,7 +5,12 @@ use super::fixture::{ServerPair, run_all};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MySQL"]
 async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
-    let pair = ServerPair::start(&["--max-prepared-stmt-count=100000", "--wait-timeout=600"]).await;
+    let pair = ServerPair::start(&[
+        "--max-prepared-stmt-count=100000",
+        "--wait-timeout=600",
+        "--persisted-globals-load=OFF",
+    ])
+    .await;
     run_all(
         &mut pair.connect_mysql().await,
         &[
@@ -26,7 +31,10 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
         ],
     )
     .await;
-    let found = pair.migrate(&["--check", "--follow", "shop"], 1).await;
+    run_all(&mut pair.ilmenite.connect().await, &["CREATE USER mover"]).await;
+    let found = pair
+        .migrate(&["--check", "--follow", "--accounts", "shop"], 1)
+        .await;
     for (start, cause) in [
         ("obstacle: shop.audited", "the table audit.trail"),
         ("obstacle: shop.parsed", "the function extractvalue"),
@@ -38,6 +46,9 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
         ("warning: shop.notes", "stopwords"),
         ("warning: max_prepared_stmt_count", "adopts"),
         ("warning: wait_timeout", "adopts"),
+        ("warning: shop.notes", "a rollback"),
+        ("warning: the source forgets read-only mode", "restarts"),
+        ("warning: `mover`", "keeps its own password"),
     ] {
         assert!(
             found

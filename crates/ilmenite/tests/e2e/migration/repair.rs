@@ -199,6 +199,8 @@ async fn statements_that_cannot_be_replayed_are_followed_by_copying() {
             "CREATE TABLE parent (id INT PRIMARY KEY)",
             "CREATE TABLE spread (id INT PRIMARY KEY) PARTITION BY LINEAR HASH (id) PARTITIONS 5",
             "INSERT INTO spread VALUES (5), (6), (11), (13)",
+            "CREATE TABLE notes (id INT PRIMARY KEY, body TEXT, FULLTEXT (body))",
+            "CREATE VIEW found AS SELECT id FROM notes WHERE MATCH (body) AGAINST ('word')",
             "CREATE TABLE early (id INT PRIMARY KEY, p INT) ENGINE = MyISAM",
         ],
     )

@@ -31,6 +31,9 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
                 findings.add(Severity::Obstacle, table, message);
                 continue;
             }
+            let message =
+                format!("unlike with the engine {engine}, a rollback or an error undoes its changes here");
+            findings.add(Severity::Warning, &table, message);
             let keys = unless_refused(query(source, &format!("SHOW INDEX FROM {}", table.quoted())).await)?;
             if keys.is_none_or(|keys| keys.iter().any(|key| cell(key, "Key_name") == "PRIMARY")) {
                 continue;

@@ -93,10 +93,7 @@ async fn close_after_restart(
     old: &mut OldServer<'_>,
     seen_closed: Instant,
 ) -> Result<bool> {
-    if old.can_persist()
-        || old.uptime().await? > seen_closed.elapsed() + INTERVAL
-        || old.reverse_row().await?.is_none()
-    {
+    if old.uptime().await? > seen_closed.elapsed() + INTERVAL || old.reverse_row().await?.is_none() {
         return Ok(false);
     }
     let mut control = OldServer::control(run, job.switch.timeout_seconds).await?;

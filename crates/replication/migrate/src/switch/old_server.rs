@@ -93,7 +93,7 @@ impl<'a> OldServer<'a> {
         source.flavor != Flavor::MySql || source.is_mysql_since((5, 7, 28))
     }
 
-    pub(super) fn can_persist(&self) -> bool {
+    fn can_persist(&self) -> bool {
         self.context.source.is_mysql_since((8, 0, 0))
     }
 

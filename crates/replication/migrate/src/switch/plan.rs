@@ -446,10 +446,16 @@ async fn check_source(context: &JobContext, old: &mut OldServer<'_>, findings: &
              single server first");
     }
     filters::check_log(context, old, findings).await?;
-    if source.flavor != Flavor::Ilmenite && !source.is_mysql_since((8, 0, 0)) {
+    if source.flavor != Flavor::Ilmenite && variables.get("persisted_globals_load") != "ON" {
         let message = "the source forgets read-only mode when it restarts; add read_only to its \
              configuration file after the cut-over";
         findings.add(Severity::Warning, "", message);
+    }
+    if !has_global_privilege(&own_grants(&mut old.conn).await?, &["SHOW DATABASES", "SELECT"]) {
+        findings.warning(
+            "the databases that the source account cannot see become read-only too; grant SHOW DATABASES to \
+             list them",
+        );
     }
     let shown = query(&mut old.conn, "SHOW DATABASES").await?;
     let mut others: Vec<String> = shown.iter().map(|row| cell(row, 0)).collect();

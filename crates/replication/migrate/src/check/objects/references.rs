@@ -22,6 +22,8 @@ const MISSING: [u16; 5] = [
     UNKNOWN_SYSTEM_TABLE,
 ];
 const UNKNOWN_SYSTEM_TABLE: u16 = 1109;
+/// The keywords that look like calls, but need particular arguments.
+const CALL_KEYWORDS: [&str; 4] = ["DEFAULT", "GROUPING", "ROW", "VALUES"];
 
 /// Returns a procedure that runs the query of a CREATE VIEW statement.
 pub(super) fn view_as_procedure(definition: &str) -> String {
@@ -83,7 +85,10 @@ pub(super) async fn check(
         let is_word = name
             .chars()
             .all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
-        let is_known = ilmenite_expr::function_names().any(|(_, known)| known.eq_ignore_ascii_case(name));
+        let is_known = ilmenite_expr::function_names()
+            .map(|(_, known)| known)
+            .chain(CALL_KEYWORDS)
+            .any(|known| known.eq_ignore_ascii_case(name));
         if !is_stored
             && !is_known
             && is_word
