@@ -16,8 +16,8 @@ use ilmenite_base::rng;
 use ilmenite_error::{Result, code};
 use mysql_async::Conn;
 
-use crate::check::{Findings, unless_refused};
 use crate::context::{JobContext, LocalSession};
+use crate::findings::{Findings, unless_refused};
 use crate::job::{Severity, interrupted, is_about_object, refused};
 use crate::object::{ACCOUNT, MigrationObject, ObjectState};
 use crate::run::Run;

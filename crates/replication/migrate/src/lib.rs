@@ -4,7 +4,8 @@
 //!    `records`), and `status` displays it.
 //! 2. On the owner, `service` starts a `runner` for each job that has work to do. A runner may be dropped at
 //!    any await point, so each phase begins by reading the stored state through its `run` handle.
-//! 3. `check` looks for problems. `definitions` creates the databases, tables and views with the source's
+//! 3. `preflight` and `check` look for problems.
+//!    `definitions` creates the databases, tables and views with the source's
 //!    `collations`. `programs` copies the routines, triggers and events, and `accounts` the accounts. Each of
 //!    them has a row of its own (`object`).
 //! 4. `copy` fills a table with an import job that reads key ranges from the source.
@@ -26,12 +27,14 @@ mod commands;
 mod context;
 mod copy;
 mod definitions;
+mod findings;
 mod follow;
 mod indexes;
 mod job;
 mod json_types;
 mod object;
 mod one_time;
+mod preflight;
 mod programs;
 mod recopy;
 mod records;
@@ -48,6 +51,7 @@ mod switch;
 mod table_text;
 mod verification;
 mod verify;
+mod verify_cursor;
 mod way_back;
 
 pub use commands::execute;

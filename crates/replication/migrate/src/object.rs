@@ -7,7 +7,7 @@ use ilmenite_replica::Position;
 use serde::{Deserialize, Serialize};
 
 use crate::job::{Comparison, ObjectName};
-use crate::verify::VerifyCursor;
+use crate::verify_cursor::VerifyCursor;
 
 pub(crate) const TABLE: &str = "table";
 pub(crate) const VIEW: &str = "view";

@@ -16,7 +16,7 @@ use crate::context::{JobContext, SessionFactory};
 use crate::job::{MigrationJob, Phase, RecopyStep, Severity, refused};
 use crate::run::Run;
 use crate::source_server::{SOURCE_OUTAGE, URL_LOST};
-use crate::{check, copy, follow, one_time, recopy, records, switch, verification};
+use crate::{copy, follow, one_time, preflight, recopy, records, switch, verification};
 
 /// An attempt that lasts this long has made progress, so its failure starts a new series of retries.
 const PROGRESS_TIME: Duration = Duration::from_secs(120);
@@ -143,7 +143,7 @@ async fn record_failure(run: &Run, job: &MigrationJob, message: String) -> Resul
 
 async fn check(run: &Run) -> Result<()> {
     let request = &run.context.request;
-    let mut findings = check::run(&run.context).await?;
+    let mut findings = preflight::run(&run.context).await?;
     findings.sort_by_key(|finding| finding.severity);
     findings.truncate(MAX_FINDINGS);
     let errors = findings

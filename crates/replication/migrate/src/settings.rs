@@ -8,8 +8,8 @@ use ilmenite_replica::source_info;
 use ilmenite_vars::{SetValue, VariableEffect};
 use mysql_async::Conn;
 
-use crate::check::Findings;
 use crate::context::JobContext;
+use crate::findings::Findings;
 use crate::job::Severity;
 use crate::run::Run;
 use crate::source_server::{Flavor, cell, query};

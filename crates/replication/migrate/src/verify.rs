@@ -22,12 +22,12 @@ use std::time::{Duration, Instant};
 
 use ilmenite_error::Result;
 use mysql_async::Conn;
-use serde::{Deserialize, Serialize};
 
 use crate::context::JobContext;
 use crate::job::{Comparison, ObjectName, is_about_object};
+use crate::verify_cursor::{ScanPosition, VerifyCursor};
 use layout::Layout;
-use scan::{ScanPosition, Suspects};
+use scan::Suspects;
 pub(crate) use schema::{DATABASE, Difference, compare_definitions, compare_table_definition};
 pub(crate) use sides::Side;
 use sides::Sides;
@@ -45,21 +45,6 @@ const ROUNDS: u32 = 11;
 const EXACT_ROUNDS: u32 = 2;
 /// The number of consecutive steps that may fail because the table's definition is changing.
 const MAX_FAILURES: u32 = 3;
-
-/// The stored progress of one table's comparison.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct VerifyCursor {
-    /// The number of the source's rows that have been compared.
-    pub rows: u64,
-    hash: u64,
-    /// The definition of the chunks that `position` refers to.
-    chunking: String,
-    position: ScanPosition,
-    differences: u64,
-    examples: Vec<String>,
-    failures: u32,
-}
 
 impl VerifyCursor {
     fn comparison(&self) -> Option<Comparison> {

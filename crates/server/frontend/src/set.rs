@@ -273,18 +273,7 @@ async fn variable(
     if def.name == "sql_log_bin" && text == "OFF" && !accept_unlogged(ctx)? {
         return Ok(());
     }
-    if def.name == SEMI_SYNC_ENABLED && text == "ON" {
-        semi_sync::check_available(&ctx.engine)?;
-    }
-    // Any session may lower its memory quota. Raising it above the global value requires the privilege to
-    // change that global value.
-    if def.name == "tidb_mem_quota_query" && quota(&text) > quota(&ctx.engine.globals.get(def.name)) {
-        ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
-    }
-    if def.name == "sql_require_primary_key" && &*text == "OFF" && &*ctx.engine.globals.get(def.name) == "ON"
-    {
-        ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
-    }
+    check_value(ctx, def.name, &text)?;
     if matches!(def.name, "last_insert_id" | "identity") {
         changes.push(PendingAssignment::LastInsertId(text.parse().unwrap_or(0)));
         return Ok(());
@@ -306,6 +295,22 @@ async fn variable(
     } else {
         PendingAssignment::Session { at, text }
     });
+    Ok(())
+}
+
+/// Fails if this value of a variable needs a privilege or a feature that is missing.
+fn check_value(ctx: &SessionContext, name: &str, text: &str) -> Result<()> {
+    if name == SEMI_SYNC_ENABLED && text == "ON" {
+        semi_sync::check_available(&ctx.engine)?;
+    }
+    // Any session may lower its memory quota. Raising it above the global value requires the privilege to
+    // change that global value.
+    if name == "tidb_mem_quota_query" && quota(text) > quota(&ctx.engine.globals.get(name)) {
+        ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
+    }
+    if name == "sql_require_primary_key" && text == "OFF" && &*ctx.engine.globals.get(name) == "ON" {
+        ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
+    }
     Ok(())
 }
 

@@ -50,7 +50,9 @@ fn status(ctx: &SessionContext, filter: &VirtualFilter, session: Option<&StatusC
     let mut values: Vec<(&str, String)> = numbers.map(|(name, number)| (name, number.to_string())).collect();
     let tls = ctx.tls.clone().unwrap_or_default();
     values.extend([("Ssl_cipher", tls.cipher), ("Ssl_version", tls.version.into())]);
-    let semi_sync = engine.semi_sync_status();
+    let is_enabled = engine.globals.flag(ilmenite_session::SEMI_SYNC_ENABLED)
+        && engine.catalog.view().binary_log().is_some();
+    let semi_sync = engine.semi_sync.borrow().status(is_enabled);
     values.extend(
         semi_sync
             .iter()

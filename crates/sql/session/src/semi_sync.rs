@@ -3,8 +3,6 @@
 
 use ilmenite_store::Timestamp;
 
-use crate::NodeServices;
-
 /// The variable that makes commits wait for a replica.
 pub const SEMI_SYNC_ENABLED: &str = "rpl_semi_sync_source_enabled";
 
@@ -23,25 +21,22 @@ pub struct SemiSyncState {
     pub wait_micros: u64,
 }
 
-impl NodeServices {
+impl SemiSyncState {
     /// Returns the status variables, under their current names and their names before MySQL 8.0.26.
-    pub fn semi_sync_status(&self) -> Vec<(String, String)> {
-        let state = *self.semi_sync.borrow();
-        let is_on = self.globals.flag(SEMI_SYNC_ENABLED)
-            && state.degraded_until.is_none()
-            && self.catalog.view().binary_log().is_some();
+    pub fn status(&self, is_enabled: bool) -> Vec<(String, String)> {
+        let is_on = is_enabled && self.degraded_until.is_none();
         let numbers = [
-            ("clients", state.replicas),
-            ("no_times", state.timeouts),
-            ("no_tx", state.unacknowledged_commits),
+            ("clients", self.replicas),
+            ("no_times", self.timeouts),
+            ("no_tx", self.unacknowledged_commits),
             (
                 "tx_avg_wait_time",
-                state.wait_micros / state.acknowledged_commits.max(1),
+                self.wait_micros / self.acknowledged_commits.max(1),
             ),
-            ("tx_wait_time", state.wait_micros),
-            ("tx_waits", state.acknowledged_commits),
-            ("wait_sessions", state.waiting_sessions),
-            ("yes_tx", state.acknowledged_commits),
+            ("tx_wait_time", self.wait_micros),
+            ("tx_waits", self.acknowledged_commits),
+            ("wait_sessions", self.waiting_sessions),
+            ("yes_tx", self.acknowledged_commits),
         ];
         let values = numbers
             .into_iter()

@@ -3,8 +3,8 @@
 use ilmenite_error::Result;
 use mysql_async::Conn;
 
-use super::{Findings, unless_refused};
 use crate::context::JobContext;
+use crate::findings::{Findings, unless_refused};
 use crate::job::{ObjectName, Severity};
 use crate::source_server::{cell, query};
 use crate::sql_text::literal;

@@ -3,8 +3,9 @@
 use ilmenite_error::Result;
 use mysql_async::Conn;
 
-use super::{Findings, has_global_privilege};
+use super::has_global_privilege;
 use crate::context::JobContext;
+use crate::findings::Findings;
 use crate::job::{Severity, is_about_object};
 use crate::settings::Variables;
 use crate::source_server::{Flavor, cell, execute, query};

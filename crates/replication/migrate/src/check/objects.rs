@@ -10,10 +10,10 @@ use ilmenite_parser::{LexMode, source_tokens};
 use ilmenite_types::Collation;
 use mysql_async::Conn;
 
-use super::Findings;
 use crate::collations::DefaultCollations;
 use crate::context::{JobContext, LocalSession};
 use crate::definitions;
+use crate::findings::Findings;
 use crate::job::{ObjectName, Severity, refused};
 use crate::object::{TABLE, VIEW};
 use crate::programs::ProgramCopier;

@@ -15,8 +15,8 @@ use super::{
     return_to, writers,
 };
 use crate::accounts::{self, REVERSE_USER};
-use crate::check::Findings;
 use crate::context::JobContext;
+use crate::findings::Findings;
 use crate::job::{MigrationJob, Phase, SwitchStep, refused};
 use crate::run::Run;
 use crate::sql_text::literal;

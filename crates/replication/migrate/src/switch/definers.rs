@@ -5,8 +5,8 @@ use ilmenite_auth::AccountKey;
 use ilmenite_error::Result;
 use mysql_async::Conn;
 
-use crate::check::{Findings, unless_refused};
 use crate::context::JobContext;
+use crate::findings::{Findings, unless_refused};
 use crate::job::{MigrationJob, ObjectName, Severity};
 use crate::settings::database_list;
 use crate::source_server::{Flavor, cell, query, value};

@@ -15,8 +15,9 @@ use ilmenite_catalog::{EventStatus, Name, ProgramContext};
 use ilmenite_error::{Result, code};
 use mysql_async::Conn;
 
-use crate::check::{Findings, has_global_privilege, own_grants, unless_refused};
+use crate::check::{has_global_privilege, own_grants};
 use crate::context::JobContext;
+use crate::findings::{Findings, unless_refused};
 use crate::job::{MigrationJob, ObjectName, Severity};
 use crate::run::Run;
 use crate::settings::database_list;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use ilmenite_error::Result;
 
 use super::old_server::OldServer;
-use crate::check::{Findings, unless_refused};
 use crate::context::JobContext;
+use crate::findings::{Findings, unless_refused};
 use crate::source_server::{Flavor, cell, query};
 
 /// The filters, by their names in SHOW REPLICA STATUS. MariaDB also has variables of these names.

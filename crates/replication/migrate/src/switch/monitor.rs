@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout};
 
 use super::old_server::OldServer;
 use super::{events, filters};
-use crate::check::Findings;
 use crate::context::JobContext;
+use crate::findings::Findings;
 use crate::follow::protect_tables;
 use crate::job::{MigrationJob, Phase, interrupted, refused};
 use crate::run::Run;

@@ -9,8 +9,8 @@ use ilmenite_source::LogPoint;
 use mysql_async::{Conn, Row};
 
 use crate::accounts::REVERSE_USER;
-use crate::check::unless_refused;
 use crate::context::JobContext;
+use crate::findings::unless_refused;
 use crate::job::{WriteMode, interrupted, refused};
 use crate::replica_status::{self, has_old_terms};
 use crate::run::Run;

@@ -4,7 +4,7 @@ use ilmenite_error::Result;
 
 use super::old_server::OldServer;
 use super::{definers, monitor, plan};
-use crate::check::Findings;
+use crate::findings::Findings;
 use crate::job::{MigrationJob, Phase};
 use crate::run::Run;
 use crate::{accounts, settings, verification};

@@ -8,8 +8,9 @@ use ilmenite_auth::AccountKey;
 use ilmenite_error::Result;
 use mysql_async::Conn;
 
-use crate::check::{Findings, has_global_privilege};
+use crate::check::has_global_privilege;
 use crate::context::JobContext;
+use crate::findings::Findings;
 use crate::job::Severity;
 use crate::settings::database_list;
 use crate::source_server::{Flavor, cell, query, value};

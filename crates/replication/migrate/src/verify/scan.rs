@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_error::Result;
-use serde::{Deserialize, Serialize};
 
 use super::layout::{BUCKETS, Layout};
 use super::sides::{Cell, Rows, Side, Sides, text};
 use super::suspect::{RowVersions, Suspect};
 use crate::job::refused;
+use crate::verify_cursor::ScanPosition;
 
 const CHUNK_ROWS: u64 = 10_000;
 /// The number of keys in one query.
@@ -16,18 +16,6 @@ const KEYS_PER_QUERY: usize = 250;
 /// The number of rows that one query reads from hash buckets, unless a single bucket is larger.
 const BUCKET_ROWS_PER_QUERY: u64 = 50_000;
 const MAX_BUCKET_ROWS: u64 = 250_000;
-
-/// The part of a table that is compared next.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum ScanPosition {
-    #[default]
-    Start,
-    /// The rows after a key, which is given as SQL literals.
-    AfterKey(Vec<String>),
-    Bucket(u64),
-    End,
-}
 
 /// The identity of a row: its location, and also its values if the table has no key.
 type RowId = (Vec<String>, Vec<Cell>);

@@ -8,8 +8,8 @@ use ilmenite_parser::{LexMode, TableName, source_tokens};
 use ilmenite_replica::has_program;
 use ilmenite_types::Collation;
 
-use crate::check::Findings;
 use crate::context::{JobContext, LocalSession};
+use crate::findings::Findings;
 use crate::job::{ObjectName, Severity, is_about_object};
 use crate::object::MigrationObject;
 

@@ -5,9 +5,9 @@ use ilmenite_parser::{LexMode, SourceToken, SourceTokenKind, source_tokens};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
-use crate::check::Findings;
 use crate::context::JobContext;
 use crate::copy::{lossy_charset, stored_text};
+use crate::findings::Findings;
 use crate::job::{ObjectName, Severity};
 use crate::source_server::{Flavor, cell, query, source_error, value};
 use crate::sql_text::{hex_literal, name, split_unquoted};
