@@ -87,6 +87,7 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     protect_tables(context, &[], &info, Position::default()).await?;
     creator.create_databases().await?;
     let start = context.source.position(&mut creator.source).await?;
+    fail::fail_point!("migrate::start_read");
     // The definitions are read after G0, so the log has every later change.
     let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
     // Only MySQL's GTID set, and any position of Ilmenite, is known to contain only visible transactions.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_base::RetryPolicy;
+use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_binlog::{Query, ServerUuid};
 use ilmenite_catalog::OwnerTerm;
 use ilmenite_error::{Error, Result, code};
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::apply::Applier;
 use crate::ddl::{self, Effect, Footprint, StatementTranslator};
+use crate::detached::TableKey;
 use crate::errors::{FATAL, UNKNOWN_XID, is_retryable, permanent};
 use crate::filter::Filter;
 use crate::metrics::METRICS;
@@ -43,6 +44,13 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// The number of records after which the loop yields, so that it can be cancelled while it only skips.
 const RECORDS_PER_YIELD: u64 = 1024;
+
+/// The errors for rows whose table has another definition here, or none.
+const MISFIT_CODES: [u16; 3] = [
+    code::replica_table_mismatch,
+    code::no_such_table,
+    code::wrong_object,
+];
 
 /// The retries after temporary errors. Every commit starts them afresh.
 const RETRIES: RetryPolicy = RetryPolicy {
@@ -73,6 +81,8 @@ struct Attempts {
     /// The transaction that was started last.
     current: Option<TransactionStart>,
     has_committed: bool,
+    /// The tables that the next commit detaches, because their rows do not fit their copies.
+    misfits: Vec<TableKey>,
 }
 
 impl Replay {
@@ -84,6 +94,7 @@ impl Replay {
             batched: 0,
             current: None,
             has_committed: false,
+            misfits: Vec::new(),
         };
         let mut retries = None;
         loop {
@@ -143,7 +154,12 @@ impl Replay {
     }
 
     async fn attempt(&self, attempts: &mut Attempts) -> Result<()> {
-        let state = State::read(&self.engine.store).await?;
+        let mut state = State::read(&self.engine.store).await?;
+        state.progress.detached.extend(
+            attempts.misfits.clone(),
+            &self.engine.catalog.view(),
+            &state.config.filter,
+        );
         let mark = state
             .progress
             .spool
@@ -309,6 +325,7 @@ impl Pass<'_> {
         METRICS.transactions.inc_by(committed);
         self.attempts.single = self.attempts.single.saturating_sub(committed);
         self.attempts.has_committed = true;
+        self.attempts.misfits.clear();
         self.replay
             .activity
             .send_if_modified(|activity| activity.wait_reason.take().is_some());
@@ -410,7 +427,19 @@ impl Pass<'_> {
                     self.attempts.applier.begin().await?;
                     self.has_rows = true;
                 }
-                self.attempts.applier.apply(&map, &rows, mode).await
+                match self.attempts.applier.apply(&map, &rows, mode).await {
+                    // The copy has seen a schema change that follows these rows in the log.
+                    Err(error)
+                        if MISFIT_CODES.contains(&error.code) && self.scope(start).is_during_copy(&map) =>
+                    {
+                        tracing::warn!(%error, "a followed table will be copied again");
+                        self.attempts
+                            .misfits
+                            .push(TableKey::new(&map.database, &map.table));
+                        Err(error.with_class(ErrorClass::Transient))
+                    }
+                    applied => applied,
+                }
             }
             Action::Statement {
                 query,

@@ -19,7 +19,7 @@ const FAILPOINTS: [(&str, &str); 5] = [
         "source",
         "produce schema_change store stored rotate purge purged serve",
     ),
-    ("migrate", "table_imported catching_up indexes_queued"),
+    ("migrate", "start_read table_imported catching_up indexes_queued"),
     (
         "migrate::cut_over",
         "prepared mode_stored closed applied reversed opening opened reverting reverted",

@@ -337,3 +337,52 @@ async fn snapshot_does_not_block_a_schema_change_after_it_has_read_a_table() {
     pair.migrate(&["--follow", "shop"], 0).await;
     assert_repaired(&pair).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
+async fn rows_that_precede_the_copied_definition_do_not_stop_the_job() {
+    let mut pair = ServerPair::start(&[]).await;
+    pair.ilmenite.kill();
+    pair.ilmenite
+        .set_failpoints(&["migrate::start_read=sleep(3000)".into()]);
+    pair.ilmenite.restart().await;
+    let (old, new) = (
+        &mut pair.connect_mysql().await,
+        &mut pair.ilmenite.connect().await,
+    );
+    run_all(
+        old,
+        &[
+            "CREATE DATABASE shop",
+            "USE shop",
+            "CREATE TABLE t (id INT PRIMARY KEY, n INT)",
+            "CREATE TABLE gone LIKE t",
+        ],
+    )
+    .await;
+    run(
+        new,
+        &format!(
+            "ADMIN CREATE MIGRATION FROM '{}' DATABASES shop WITH follow",
+            pair.url
+        ),
+    )
+    .await;
+    wait_until(120, "the database exists", || async {
+        pair.ilmenite.log().contains("CREATE DATABASE")
+    })
+    .await;
+    run_all(
+        old,
+        &[
+            "DO SLEEP(1)",
+            "INSERT INTO t VALUES (1, 1)",
+            "INSERT INTO gone VALUES (1, 1)",
+            "ALTER TABLE t DROP n",
+            "DROP TABLE gone",
+        ],
+    )
+    .await;
+    pair.migrate(&["--follow", "shop"], 0).await;
+    assert_repaired(&pair).await;
+}

@@ -46,7 +46,8 @@ pub(super) async fn check_here(
         let (user, host) = definer.rsplit_once('@').unwrap_or((&definer, "%"));
         let will_exist = to_be_copied.iter().any(|(copied, _)| copied == user);
         if !will_exist && context.services.accounts().definer(user, host).is_none() {
-            let message = format!("its definer {definer} does not exist here; create the account");
+            let message =
+                format!("its definer {definer} does not exist here; create the account with its privileges");
             findings.add(Severity::Obstacle, object, message);
         }
     }

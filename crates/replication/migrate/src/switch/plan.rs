@@ -447,6 +447,18 @@ async fn check_source(context: &JobContext, old: &mut OldServer<'_>, findings: &
              single server first");
     }
     filters::check_log(context, old, findings).await?;
+    if source.is_mysql_since((8, 0, 22)) {
+        let sql = format!(
+            "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA_EXTENSIONS \
+             WHERE SCHEMA_NAME IN ({}) AND OPTIONS LIKE '%READ ONLY=1%'",
+            settings::database_list(context)
+        );
+        for row in query(&mut old.conn, &sql).await? {
+            let message =
+                "Ilmenite has no READ ONLY databases; remove the option, and revoke privileges instead";
+            findings.add(Severity::Obstacle, cell(&row, 0), message);
+        }
+    }
     if source.flavor != Flavor::Ilmenite && variables.get("persisted_globals_load") != "ON" {
         let message = "the source forgets read-only mode when it restarts; add read_only to its \
              configuration file after the cut-over";

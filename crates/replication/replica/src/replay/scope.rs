@@ -82,6 +82,10 @@ impl Scope<'_> {
         }
     }
 
+    pub(super) fn is_during_copy(&self, map: &TableMap) -> bool {
+        matches!(self.table_state(&map.database, &map.table), TableState::Copied(_))
+    }
+
     fn mode(&self, database: &str, table: &str) -> Option<ApplyMode> {
         self.filter
             .follows(database, table)
