@@ -60,7 +60,7 @@ impl From<String> for Failure {
 pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, String> {
     let mut source = SourceServer::start(&settings.source).await?;
     let [mut completed, mut remedied, mut refused, mut loud, mut silent] = [0; 5];
-    let (mut failures, mut stopped, mut reordered) = (Vec::new(), 0, 0);
+    let (mut failures, mut stopped, mut warned) = (Vec::new(), 0, 0);
     let mut stale = 0;
     for seed in settings.seeds.clone() {
         let began = Instant::now();
@@ -91,7 +91,7 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
         };
         *count += 1;
         stale += u64::from(scenario.has_stale_index);
-        reordered += u64::from(scenario.has_order_difference);
+        warned += u64::from(scenario.has_known_difference);
         if has_failed || settings.verbose {
             println!("-- The statements of seed {seed}\n{}", transcript.text());
         }
@@ -103,7 +103,7 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
     println!(
         "seeds {:?} from {}: {completed} completed, {remedied} completed after a refusal, {refused} refused, \
          {stopped} stopped at an unmapped string, {loud} loud failures, {silent} silent differences; \
-         {reordered} seeds had a difference in sort order that --check warns about, and {stale} a wrong \
+         {warned} seeds had a difference that --check warns about, and {stale} a wrong \
          FULLTEXT index on the old server",
         settings.seeds, source.version
     );

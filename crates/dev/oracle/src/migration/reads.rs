@@ -74,9 +74,8 @@ pub(super) async fn behaviour(primary: &Side) -> Vec<String> {
 pub(super) struct Comparison {
     /// A description of each query whose results differ.
     pub differences: Vec<String>,
-    /// The causes of differences in the order of strings that the key format imposes, in the words with which
-    /// `--check` must warn about them.
-    pub order_warnings: BTreeSet<String>,
+    /// The causes of the known differences, in the words with which `--check` must warn about them.
+    pub required_warnings: BTreeSet<String>,
     /// Whether the old server's FULLTEXT index contradicts its own rows.
     pub has_stale_index: bool,
 }
@@ -85,7 +84,11 @@ pub(super) struct Comparison {
 pub(super) async fn compare(old: &Side, new: &Side, source_version: &str) -> Result<Comparison, String> {
     let (mut old, mut new) = (reader(old).await, reader(new).await);
     let mut found = Comparison::default();
-    for Query { sql, order_warning } in queries(&mut old, source_version).await? {
+    for Query {
+        sql,
+        required_warning,
+    } in queries(&mut old, source_version).await?
+    {
         let (expected, actual) = tokio::join!(old.execute(&sql, Vec::new()), new.execute(&sql, Vec::new()));
         match (expected, actual) {
             (Outcome::Rows(mut expected), Outcome::Rows(mut actual)) => {
@@ -93,9 +96,9 @@ pub(super) async fn compare(old: &Side, new: &Side, source_version: &str) -> Res
                     expected = old.execute(SEARCH_BY_SCAN, Vec::new()).await.into_rows()?;
                     found.has_stale_index = true;
                 }
-                if let Some(warning) = order_warning {
+                if let Some(warning) = required_warning {
                     if !surplus(&expected, &actual).is_empty() {
-                        found.order_warnings.insert(warning);
+                        found.required_warnings.insert(warning);
                     }
                     expected
                         .iter_mut()
@@ -153,7 +156,7 @@ fn show(rows: &[&Row]) -> String {
 struct Query {
     sql: String,
     /// The warning that explains a difference in the last column only.
-    order_warning: Option<String>,
+    required_warning: Option<String>,
 }
 
 async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> {
@@ -163,6 +166,18 @@ async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> 
     for row in old.run(BASE_COLUMNS).await.into_rows()? {
         let [table, column, data_type, collation] =
             [0, 1, 2, 3].map(|at| row[at].clone().unwrap_or_default());
+        if version.contains("MariaDB")
+            && column.starts_with("g_")
+            && ["float", "double"].contains(&&*data_type)
+        {
+            // MariaDB drops the sign of a zero before it computes a generated column from it.
+            let sql = format!("SELECT id, {column} + 0e0, ATAN2({column}, -1) < 0 FROM shop.{table}");
+            rankings.push(Query {
+                sql,
+                required_warning: Some("written here as -0".into()),
+            });
+            continue;
+        }
         if data_type.ends_with("char") || data_type.ends_with("text") {
             rankings.push(ranking(&table, &column, &collation));
             queries.push(format!(
@@ -191,7 +206,7 @@ async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> 
     }
     let queries = queries.into_iter().map(|sql| Query {
         sql,
-        order_warning: None,
+        required_warning: None,
     });
     Ok(queries.chain(rankings).collect())
 }
@@ -211,7 +226,7 @@ fn ranking(table: &str, column: &str, collation: &str) -> Query {
     );
     Query {
         sql,
-        order_warning: Some(warning),
+        required_warning: Some(warning),
     }
 }
 

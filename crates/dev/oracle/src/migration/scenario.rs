@@ -137,8 +137,8 @@ pub(super) struct Scenario<'a> {
     ledger: Ledger,
     /// The errors and obstacles that `--check` has reported.
     pub refusals: Vec<String>,
-    /// Whether strings have sorted differently, for a reason that `--check` has warned about.
-    pub has_order_difference: bool,
+    /// Whether results have differed for a reason that `--check` has warned about.
+    pub has_known_difference: bool,
     pub has_stale_index: bool,
 }
 
@@ -170,7 +170,7 @@ impl<'a> Scenario<'a> {
             is_cut_over: false,
             ledger: Ledger::default(),
             refusals: Vec::new(),
-            has_order_difference: false,
+            has_known_difference: false,
             has_stale_index: false,
         }
     }
@@ -366,10 +366,10 @@ impl<'a> Scenario<'a> {
                     .contains(&warning)
             {
                 return Err(Failure::Silent(format!(
-                    "strings sort differently, and --check does not print '{warning}'"
+                    "the results differ, and --check does not print '{warning}'"
                 )));
             }
-            self.has_order_difference = true;
+            self.has_known_difference = true;
         }
         Ok(())
     }
@@ -415,12 +415,12 @@ impl<'a> Scenario<'a> {
             } else {
                 let Comparison {
                     differences,
-                    order_warnings,
+                    required_warnings,
                     has_stale_index,
                 } = reads::compare(&self.old, &self.new, &self.source.version).await?;
                 if differences.is_empty() {
                     self.has_stale_index |= has_stale_index;
-                    return self.expect_warnings(order_warnings).await;
+                    return self.expect_warnings(required_warnings).await;
                 } else if has_settled {
                     return Err(Failure::Silent(format!("{stage}: {}", differences.join("\n  "))));
                 }
