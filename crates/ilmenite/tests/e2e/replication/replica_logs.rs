@@ -109,7 +109,14 @@ impl Peer {
             let sql = String::from_utf8_lossy(&command[1..]);
             let values: &[&str] = match sql.split([',', '(']).next() {
                 _ if command[0] == COM_BINLOG_DUMP => break DumpRequest::decode(command[0], &command[1..]),
-                Some("SELECT VERSION") => &[version, "1", "utf8mb4_general_ci", "utf8mb4_general_ci", "0"],
+                Some("SELECT VERSION") => &[
+                    version,
+                    "1",
+                    "utf8mb4_general_ci",
+                    "utf8mb4_general_ci",
+                    "0",
+                    "InnoDB",
+                ],
                 Some("SELECT COUNT") => &["0", ""],
                 Some("SELECT TIMESTAMPDIFF") => &["0"],
                 Some("SELECT @@GLOBAL.server_uuid") => &["00000000-0000-0000-0000-000000000001", "OFF"],
