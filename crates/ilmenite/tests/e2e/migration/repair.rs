@@ -223,7 +223,7 @@ async fn statements_that_cannot_be_replayed_are_followed_by_copying() {
 "INSERT INTO parent VALUES (1), (2)", "INSERT INTO late VALUES (1)", "INSERT INTO early VALUES (1, 1)", "DELETE FROM parent WHERE id = 1",
 "CREATE TABLE Shop.parent (id INT PRIMARY KEY)", "INSERT INTO Shop.parent VALUES (9)", "DROP DATABASE Shop",
 "CREATE TABLE tags (s SET('', 'a')) CHARSET latin1", "INSERT INTO tags VALUES (1), (3)", "ALTER TABLE tags CONVERT TO CHARACTER SET utf8mb4",
-"SET collation_connection = latin1_swedish_ci", "CREATE TABLE moods (e ENUM('ä', '😀')) CHARSET utf8mb4", "INSERT INTO moods VALUES (2)",
+"CREATE EVENT tidy ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1", "SET collation_connection = latin1_swedish_ci, sql_mode = ''", "ALTER EVENT tidy COMMENT 'changed'", "CREATE TABLE moods (e ENUM('ä', '😀')) CHARSET utf8mb4", "INSERT INTO moods VALUES (2)",
 "SET sql_generate_invisible_primary_key = ON", "CREATE TABLE numbered (n INT)", "INSERT INTO numbered VALUES (5)",
 ]).await;
     assert_repaired(&pair).await;

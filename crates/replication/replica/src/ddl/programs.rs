@@ -16,6 +16,7 @@ use ilmenite_parser::{Ddl, LexMode, Statement, parse_single};
 
 use super::classify::SourceObject;
 use super::{Follower, cannot_follow};
+use crate::Flavor;
 
 /// Returns whether this server has a program of this kind, such as `TRIGGER`, and name.
 pub fn has_program(view: &SchemaView, kind: &str, database: &str, name: &str) -> bool {
@@ -88,7 +89,17 @@ impl Follower<'_> {
             return Ok(());
         }
         let mut request = self.translate_definition(program).await?;
-        omit_missing_position(&mut request, &self.engine.catalog.view());
+        let view = self.engine.catalog.view();
+        omit_missing_position(&mut request, &view);
+        // MySQL's ALTER EVENT always stores the session's collations. This server does so only with a new body.
+        if let DdlStatement::Program(altered) = &mut request.statement
+            && let ProgramAction::AlterEvent { change, .. } = &mut altered.action
+            && change.body.is_none()
+            && self.settings.flavor != Flavor::Ilmenite
+            && let Some(event) = view.event(&program.database, &program.name)
+        {
+            (change.body, change.context.sql_mode) = (Some(event.body.clone()), event.context.sql_mode);
+        }
         self.submit(id, &request, Vec::new()).await
     }
 
