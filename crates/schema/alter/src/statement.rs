@@ -586,6 +586,8 @@ pub struct JobSettings {
     pub service_scope: String,
     /// The time limit for each wait for transactions (`lock_wait_timeout`). `None` means no limit.
     pub lock_wait_seconds: Option<u64>,
+    /// The longest time for which the job's table locks may delay a statement (`ilmenite_ddl_max_block_ms`).
+    pub max_block_ms: u64,
     /// The submitting session. Its table locks do not block the job.
     pub session: Option<SessionId>,
     /// The submitting client as `user@host`. Empty for a job that the server submits.
@@ -596,7 +598,7 @@ pub struct JobSettings {
     pub foreign_key_checks: bool,
     /// The session's time zone, under a name that has the same meaning on every node.
     pub time_zone: String,
-    /// Whether built indexes stay invisible until `ADMIN COMPLETE DDL JOBS`
+    /// Whether a change that scans or writes rows stays invisible until `ADMIN COMPLETE DDL JOBS`
     /// (`ilmenite_ddl_postpone_publish`).
     pub postpones: bool,
     /// Whether the job records events for the webhook, that is, whether `ilmenite_ddl_webhook_url` is set.
@@ -629,6 +631,7 @@ impl Default for JobSettings {
             verify: VerifyLevel::Full,
             service_scope: String::new(),
             lock_wait_seconds: None,
+            max_block_ms: 500,
             session: None,
             submitted_by: String::new(),
             by_administrator: false,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::followed::{FollowedTables, admit};
-use crate::job::{Job, JobStage, JobState, JobStore, JobType};
+use crate::job::{Job, JobStage, JobState, JobStore, JobType, Rollback};
 use crate::preview::import::{ImportPreview, preview_import};
 use crate::preview::{DdlPreview, preview};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
@@ -251,13 +251,7 @@ impl Ddl {
         let too_late = |id| DdlError::CancelFinished { id };
         self.each(ids, too_late, shows, |job| match job.state {
             JobState::Cancelling | JobState::RollingBack => Err(DdlError::CannotCancel { id: job.id }),
-            _ if matches!(
-                job.stage,
-                JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
-            ) =>
-            {
-                Err(DdlError::CannotCancel { id: job.id })
-            }
+            _ if job.rollback() == Rollback::Impossible => Err(DdlError::CannotCancel { id: job.id }),
             _ => {
                 job.is_outcome_ready &= !job.is_postponed();
                 job.state = JobState::Cancelling;
@@ -288,12 +282,7 @@ impl Ddl {
                 id: job.id,
                 reason: "the build has finished and the job is waiting for ADMIN COMPLETE DDL JOBS".into(),
             }),
-            JobState::Queueing | JobState::Running
-                if !matches!(
-                    job.stage,
-                    JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
-                ) =>
-            {
+            JobState::Queueing | JobState::Running if job.rollback() != Rollback::Impossible => {
                 job.state = JobState::Pausing;
                 job.pause_reason = BY_WORD.into();
                 Ok(())
@@ -332,20 +321,18 @@ impl Ddl {
         .await
     }
 
-    /// Implements ADMIN COMPLETE DDL JOBS. For a job that has built its indexes but postponed their
-    /// publication, it verifies the indexes again and makes them visible.
+    /// Implements ADMIN COMPLETE DDL JOBS. A postponed job verifies its data again and publishes its change.
     pub async fn complete(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         self.each(
             ids,
             too_late_to_alter,
             |_| false,
             |job| {
-                if !job.statement.adds_index() {
-                    let reason = "the job does not add an index".into();
+                if !job.is_reorg() && !job.will_be_postponed() {
+                    let reason = "the job does not scan or write rows, so it is never postponed".into();
                     return Err(DdlError::CannotAlter { id: job.id, reason });
                 }
-                // If the job is still building, clearing this flag makes it publish its indexes as soon as
-                // they are built.
+                // A job that is still working publishes its change as soon as it can.
                 job.postpones = false;
                 if job.is_postponed() {
                     // The job goes back to the queue instead of running immediately, because a session may
@@ -353,7 +340,7 @@ impl Ddl {
                     job.state = JobState::Queueing;
                     job.is_outcome_ready = false;
                     job.reorg.round += 1;
-                    job.stage = JobStage::Reconcile;
+                    job.advance();
                 }
                 Ok(())
             },

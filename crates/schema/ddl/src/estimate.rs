@@ -528,6 +528,19 @@ impl Estimator<'_> {
         Ok(())
     }
 
+    /// Returns the job's service scope if the job has tasks and no live node has that scope.
+    pub(crate) async fn missing_scope(&self, job: &Job) -> Result<Option<String>> {
+        let scope = &job.reorg.target_scope;
+        if scope.is_empty() || !job.is_reorg() {
+            return Ok(None);
+        }
+        let nodes = self.catalog.live_nodes().await?;
+        Ok(nodes
+            .iter()
+            .all(|node| node.service_scope != *scope)
+            .then(|| scope.clone()))
+    }
+
     async fn workers(&self, job: &Job) -> Result<AvailableWorkers> {
         let (scope, here) = (&job.reorg.target_scope, self.catalog.local_id());
         // As in `submit_backfill`, a local sort is pinned to this node, because other nodes cannot read its

@@ -6,8 +6,11 @@ mod event;
 mod kind;
 mod locked_copy;
 mod pauses;
+mod plan;
 mod rows;
 mod scheduling;
+mod stage;
+mod stored;
 mod undo_record;
 
 pub(crate) use cost::BUILD_STEPS;
@@ -16,12 +19,14 @@ pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
 pub(crate) use locked_copy::LockedCopy;
+pub(crate) use plan::Rollback;
+pub use plan::{ChangeWorkKind, JobPlan};
+pub use stage::JobStage;
 
 use ilmenite_alter::schema::SubJob;
 use ilmenite_alter::{
     Conflict, DdlError, DdlStatement, InvolvedObject, JobId, JobOrigin, JobSettings, JobWarning,
 };
-use ilmenite_base::json_codec;
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
 use ilmenite_store::Timestamp;
 use ilmenite_task::RetryStatus;
@@ -120,49 +125,6 @@ impl From<JobState> for u8 {
     }
 }
 
-/// The next step of a job. Each step is one transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum JobStage {
-    /// Resolves names, checks the statement and makes the first schema change.
-    #[default]
-    Begin,
-    /// The tables that the first change needs, such as those being dropped or renamed, are locked. Waits for
-    /// the transactions that already use them, then makes the change.
-    Locked,
-    /// New constraints are enforced for all writes. Takes a snapshot and submits the task that validates the
-    /// existing rows. A job that builds indexes validates the rows during its table scan instead.
-    Validate,
-    /// The validation task is running.
-    Validating,
-    /// New indexes are delete-only. Moves them to write-only.
-    DeleteOnly,
-    /// New indexes are write-only. Takes the snapshot, moves them to write-reorganization and submits the
-    /// backfill task.
-    WriteOnly,
-    /// The backfill task is running.
-    Backfill,
-    /// All index entries are ingested. Waits for every transaction that checked a unique key before the
-    /// ingestion finished.
-    Barrier,
-    /// Submits the task that reconciles unique keys and verifies the indexes.
-    Reconcile,
-    /// The reconciliation and verification task is running.
-    Verify,
-    /// The indexes are built and verified, but still invisible. The job waits for `ADMIN COMPLETE DDL JOBS`,
-    /// which verifies them again and publishes them.
-    Postponed,
-    /// Makes the whole change visible.
-    Publish,
-    /// Removes the objects that the statement drops, one schema state per step.
-    Dropping,
-    /// Removes the objects that the statement added, one schema state per step, after an error or a
-    /// cancellation.
-    RollingBack,
-    /// Moves the job to the history.
-    Finish,
-}
-
 /// The settings and counters of a job's index build.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -195,7 +157,12 @@ pub struct Job {
     #[serde(rename = "type")]
     pub kind: JobType,
     pub state: JobState,
+    #[serde(default)]
+    pub plan: JobPlan,
     pub stage: JobStage,
+    /// The number of times that `stage` occurs earlier in the plan.
+    #[serde(default)]
+    pub(crate) stage_repetition: usize,
     /// The schema state of the objects that are being added or dropped.
     pub schema_state: SchemaState,
     pub schema_id: SchemaId,
@@ -219,12 +186,6 @@ pub struct Job {
     /// The error that caused the job's rollback.
     #[serde(rename = "err", default)]
     pub error: Option<DdlError>,
-    /// Whether all existing rows must be validated before the change becomes visible.
-    #[serde(default)]
-    pub validates: bool,
-    /// Whether the job repartitions the table by copying its rows.
-    #[serde(default)]
-    pub copies_rows: bool,
     /// The shadow table that an import fills and that will replace the existing table.
     #[serde(rename = "successor", default, skip_serializing_if = "Option::is_none")]
     pub shadow_table: Option<Box<TableInfo>>,
@@ -232,10 +193,6 @@ pub struct Job {
     /// hidden row ids from then on.
     #[serde(default)]
     pub leaves_key: bool,
-    /// Whether the job's foreign keys are still to be added to the table, because they need indexes that the
-    /// job is building.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub foreign_keys_wait: bool,
     /// The state of the row copy that the job makes under a table lock before it publishes the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) locked_copy: Option<LockedCopy>,
@@ -283,6 +240,9 @@ pub struct Job {
     /// The time limit for each wait for transactions, in seconds (`lock_wait_timeout`).
     #[serde(default)]
     pub lock_wait_seconds: Option<u64>,
+    /// The longest time for which the job's table locks may delay a statement (`ilmenite_ddl_max_block_ms`).
+    #[serde(default = "default_max_block_ms")]
+    pub max_block_ms: u64,
     /// The statement's clause that rules out a blocking copy, such as `LOCK=NONE`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub online_clause: Option<String>,
@@ -332,7 +292,7 @@ pub struct Job {
     /// means that it must be resumed manually.
     #[serde(default)]
     pub goes_on_at_ms: u64,
-    /// Whether the built indexes stay invisible until `ADMIN COMPLETE DDL JOBS`
+    /// Whether a change that scans or writes rows stays invisible until `ADMIN COMPLETE DDL JOBS`
     /// (`ilmenite_ddl_postpone_publish`).
     #[serde(default)]
     pub postpones: bool,
@@ -354,7 +314,9 @@ pub struct Job {
     pub conflicts: Vec<Conflict>,
 }
 
-json_codec!(Job);
+fn default_max_block_ms() -> u64 {
+    JobSettings::default().max_block_ms
+}
 
 fn utc() -> String {
     "+00:00".into()
@@ -379,7 +341,9 @@ impl Job {
     ) -> Self {
         let involving = statement.involving();
         let (schema_name, table_name) = statement.subject();
-        let postpones = settings.postpones && statement.adds_index();
+        // A replica needs the change for the rows that follow it, and an undo is expected to take effect.
+        let postpones =
+            settings.postpones && !settings.origin.is_replicated() && statement.undoes().is_none();
         let announces = settings.announces && !statement.is_about_locks();
         let undo_seconds = if statement.undoes().is_some() {
             0
@@ -390,7 +354,9 @@ impl Job {
             id,
             kind: JobType::of(&statement),
             state: JobState::Queueing,
+            plan: JobPlan::default(),
             stage: JobStage::Begin,
+            stage_repetition: 0,
             schema_state: SchemaState::None,
             schema_id: 0,
             table_id: 0,
@@ -415,11 +381,8 @@ impl Job {
             },
             warnings: Vec::new(),
             error: None,
-            validates: false,
-            copies_rows: false,
             shadow_table: None,
             leaves_key: false,
-            foreign_keys_wait: false,
             locked_copy: None,
             retry: None,
             error_count: 0,
@@ -436,6 +399,7 @@ impl Job {
             changed_tables: Vec::new(),
             skip_wait: false,
             lock_wait_seconds: settings.lock_wait_seconds,
+            max_block_ms: settings.max_block_ms,
             online_clause: settings.online_clause.clone(),
             session: settings.session.clone(),
             submitted_by: settings.submitted_by.clone(),
@@ -464,7 +428,7 @@ impl Job {
     /// Returns whether the job scans or writes a table's rows. Such jobs run distributed tasks and have a
     /// separate concurrency limit.
     pub fn is_reorg(&self) -> bool {
-        self.adds_index() || self.validates || self.copies_rows || self.statement.imports()
+        self.plan.work() != ChangeWorkKind::Schema || self.statement.adds_index() || self.statement.imports()
     }
 
     /// Returns whether the build must write sorted runs to object storage even if its entries would fit in
@@ -495,7 +459,7 @@ impl Job {
     pub(crate) fn replaces(&self) -> bool {
         let replaces =
             |s: &SubJob| s.shadow_of.is_some() || s.numbered_column().is_some() || s.fills_from_default;
-        self.leaves_key || self.copies_rows || self.subjobs.iter().any(replaces)
+        self.leaves_key || self.plan == JobPlan::Copy || self.subjobs.iter().any(replaces)
     }
 
     /// Returns whether the job is an import that ingests into the existing table instead of a shadow table.
@@ -513,7 +477,7 @@ impl Job {
 
     /// Returns whether a step of this job may need table locks.
     pub(crate) fn needs_locks(&self) -> bool {
-        self.statement.needs_locks() || self.replaces()
+        self.statement.begins_with_locks() || self.statement.may_build()
     }
 
     pub fn conflicts_with(&self, other: &Job) -> bool {
@@ -541,18 +505,15 @@ impl Job {
         format!("ddl/backfill/{}/{}/finish", self.id, self.reorg.round)
     }
 
-    /// Restarts the build in a new round (attempt), whose first step takes a new snapshot. Entries that were
-    /// already ingested are harmless, because their timestamps are older than the new snapshot and later
-    /// writes supersede them.
-    pub(crate) fn restart_build(&mut self) {
-        self.snapshot = Timestamp::ZERO;
-        self.reorg.round += 1;
-        self.stage = match self.stage {
-            JobStage::Validate | JobStage::Validating => JobStage::Validate,
-            JobStage::Verify if self.validates && !self.builds_indexes() => JobStage::Validate,
-            _ => JobStage::WriteOnly,
-        };
-        self.row_count = 0;
+    /// Returns whether the job checks the existing rows against foreign keys that it adds.
+    pub(crate) fn validates_foreign_keys(&self) -> bool {
+        let are_validated_on_copy = self
+            .locked_copy
+            .as_ref()
+            .is_some_and(|copy| copy.validates_foreign_keys);
+        !self.loose_foreign_keys
+            && !are_validated_on_copy
+            && self.subjobs.iter().any(|s| s.added_foreign_key().is_some())
     }
 
     /// Resumes a paused job by queueing it again.
@@ -581,12 +542,7 @@ impl Job {
     /// Returns the job's time window and its next opening in Unix milliseconds, if the window is closed and
     /// the job is building or validating.
     pub(crate) fn waits_for_window(&self, now: Timestamp) -> Option<(BuildWindow, u64)> {
-        use JobStage::*;
-        let builds = matches!(
-            self.stage,
-            Validate | Validating | DeleteOnly | WriteOnly | Backfill | Barrier | Reconcile | Verify
-        );
-        if !builds || self.state != JobState::Running || self.reorg.window.is_empty() {
+        if !self.stage.works_on_rows() || self.state != JobState::Running || self.reorg.window.is_empty() {
             return None;
         }
         let window = BuildWindow::parse(&self.reorg.window, &self.time_zone)?;

@@ -47,7 +47,8 @@ pub use ilmenite_backfill::{
     READING_BYTES, RowSource, StorageLocation, sizing,
 };
 pub use job::{
-    BuildCost, DeleteRange, EventKind, Job, JobEvent, JobStage, JobState, JobType, ReorgMeta, VerifiedIndex,
+    BuildCost, ChangeWorkKind, DeleteRange, EventKind, Job, JobEvent, JobPlan, JobStage, JobState, JobType,
+    ReorgMeta, VerifiedIndex,
 };
 pub use preview::DdlPreview;
 pub use preview::data_loss::{DataLoss, discarded_by_alter};
@@ -60,7 +61,6 @@ pub use throttle::ThrottleLimits;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};
 pub use window::BuildWindow;
 pub use worker::binary_log::{exceeds_innodb_page, published_job};
-pub use worker::dry_run::ChangeWorkKind;
 
 /// Declares a failpoint. The action `return` injects a transient error, like that of an unreachable store,
 /// and `return(permanent)` injects a permanent error.

@@ -9,11 +9,11 @@ pub(crate) mod data_loss;
 pub(crate) mod import;
 
 use ilmenite_alter::{JobRequest, JobWarning, Result};
-use ilmenite_catalog::TableId;
+use ilmenite_catalog::{LockMode, TableId};
 
 use crate::estimate::{BuildEstimate, COUNTED_ON_REQUEST, Estimator};
-use crate::job::JobType;
-use crate::worker::dry_run::{ChangeWorkKind, DryRun, dry_run};
+use crate::job::{ChangeWorkKind, JobType};
+use crate::worker::dry_run::{DryRun, dry_run};
 use data_loss::{DataLoss, data_losses};
 
 /// The result of a schema change's dry run.
@@ -28,6 +28,14 @@ pub struct DdlPreview {
     pub schema_versions: u32,
     /// The estimated cost of the online scan or build, or `None` if the change has neither.
     pub build: Option<BuildEstimate>,
+    /// The table locks that the job takes, each with the table's qualified name.
+    pub locks: Vec<(String, LockMode)>,
+    /// Whether the job stops for `ADMIN COMPLETE DDL JOBS`.
+    pub is_postponed: bool,
+    /// Whether `ADMIN UNDO DDL JOBS` can undo the job.
+    pub can_be_undone: bool,
+    /// The service scope of the job's tasks, if no live node has it. The job would wait for such a node.
+    pub missing_scope: Option<String>,
     pub losses: Vec<DataLoss>,
     pub warnings: Vec<JobWarning>,
 }
@@ -38,6 +46,8 @@ pub(crate) async fn preview(estimator: &Estimator<'_>, request: &JobRequest) -> 
         work,
         table,
         schema_versions,
+        locks,
+        is_postponed,
     } = dry_run(estimator.store, estimator.catalog, request).await?;
     let view = estimator.catalog.view();
     let tables = job.involving.iter().flat_map(|involved| match &involved.table {
@@ -50,6 +60,13 @@ pub(crate) async fn preview(estimator: &Estimator<'_>, request: &JobRequest) -> 
         tables: tables.map(|table| table.id).collect(),
         schema_versions,
         build: None,
+        locks: locks
+            .into_iter()
+            .filter_map(|(id, mode)| Some((view.qualified_name(id)?, mode)))
+            .collect(),
+        is_postponed,
+        can_be_undone: job.undo.is_some(),
+        missing_scope: estimator.missing_scope(&job).await?,
         losses: data_losses(estimator, &job).await?,
         warnings: job.warnings.clone(),
     };

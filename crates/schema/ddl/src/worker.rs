@@ -3,7 +3,7 @@
 //! Jobs on the same table or database run in id order, and jobs on different tables run concurrently. Each
 //! step is one transaction (see `step`), which commits only if the owner's term is still valid and the job's
 //! row is unchanged. After a step, the worker waits until every node has the new schema version (see
-//! `driver`). Any node can therefore take over between two steps, and a former owner cannot change anything.
+//! `version_wait`). Any node can therefore take over between two steps, and a former owner cannot change anything.
 //!
 //! Notifications wake the worker, and polling is the fallback for changes made on other nodes.
 
@@ -12,6 +12,7 @@ mod alter;
 pub(crate) mod binary_log;
 mod build;
 mod cleanup;
+mod commit;
 mod create;
 mod driver;
 pub(crate) mod dry_run;
@@ -21,6 +22,7 @@ mod foreign_keys;
 mod global_index_cleanup;
 mod import;
 mod local_indexes;
+mod lock_attempts;
 mod locked_copy;
 mod locks;
 mod new_foreign_keys;
@@ -38,6 +40,7 @@ mod submit;
 mod table_recovery;
 mod undo;
 mod validate;
+mod version_wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

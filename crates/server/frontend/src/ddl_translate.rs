@@ -264,8 +264,8 @@ fn alter_database(
     })
 }
 
-/// Validates the ALGORITHM and LOCK clauses, and rejects those whose guarantee cannot be met. ALGORITHM=COPY
-/// is accepted with a warning, and the change runs in place.
+/// Validates the ALGORITHM and LOCK clauses, and rejects those whose guarantee cannot be met. ALGORITHM=COPY,
+/// LOCK=SHARED and LOCK=EXCLUSIVE are accepted with a warning, and the change runs online.
 fn check_online(online: &OnlineOptions, metadata_only: bool, warnings: &mut Warnings) -> Result<()> {
     match online.algorithm.as_deref() {
         Some("COPY") if online.lock.as_deref() == Some("NONE") => {
@@ -289,12 +289,10 @@ fn check_online(online: &OnlineOptions, metadata_only: bool, warnings: &mut Warn
         }
         _ => {}
     }
-    match online.lock.as_deref() {
-        Some(lock @ ("SHARED" | "EXCLUSIVE")) => {
-            Err(Error::alter_not_supported(format!("LOCK={lock}"), "LOCK=NONE"))
-        }
-        _ => Ok(()),
+    if let Some(lock @ ("SHARED" | "EXCLUSIVE")) = online.lock.as_deref() {
+        warnings.warn(&Error::alter_not_supported(format!("LOCK={lock}"), "LOCK=NONE"));
     }
+    Ok(())
 }
 
 /// Storage engines of other MySQL-compatible servers. A table that names one is created as an ordinary table,

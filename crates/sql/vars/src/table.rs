@@ -153,6 +153,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     both("ilmenite_ddl_async", Bool, "OFF"),
     global("ilmenite_ddl_history_days", uint(0, 36_500), "0"),
     both("ilmenite_ddl_manual_recovery", Bool, "OFF"),
+    both("ilmenite_ddl_max_block_ms", uint(1, 31_536_000_000), "500"),
     global("ilmenite_ddl_max_time_percent", uint(1, 100), "100"),
     global(
         "ilmenite_ddl_memory_budget",

@@ -1,7 +1,6 @@
 //! The properties of a statement that determine how its job is scheduled, locked and displayed.
 
 use ilmenite_catalog::{LockMode, Name, ReadOnly};
-use ilmenite_types::FieldFlags;
 use serde::{Deserialize, Serialize};
 
 use super::program::ProgramChange;
@@ -106,10 +105,9 @@ impl DdlStatement {
         }
     }
 
-    /// Returns whether a step of the statement's job may need table locks. Examples are a statement after
-    /// which a table name refers to a different table or to none, one that sets an AUTO_INCREMENT counter,
-    /// and one that adds members to an ENUM or SET.
-    pub fn needs_locks(&self) -> bool {
+    /// Returns whether the job's first step locks the tables that the statement names, for example because a
+    /// name then refers to a different table or to none. Only its steps know the locks of an ALTER TABLE.
+    pub fn begins_with_locks(&self) -> bool {
         match self {
             DdlStatement::DropDatabase { .. }
             | DdlStatement::DropTables { .. }
@@ -121,21 +119,8 @@ impl DdlStatement {
             | DdlStatement::RenameTables { .. } => true,
             DdlStatement::AlterPartitions { change, .. } => !change.copies_rows(),
             DdlStatement::Program(change) => change.table().is_some(),
-            DdlStatement::AlterTable { actions, .. } => actions.iter().any(|action| match action {
-                AlterAction::AutoIncrement(_) => true,
-                AlterAction::ModifyColumn { column, .. } => {
-                    let ty = &column.field_type;
-                    ty.flags.has(FieldFlags::AUTO_INCREMENT) || ty.elems.is_some()
-                }
-                _ => action.new_name().is_some(),
-            }),
             _ => self.is_about_locks() && !self.unlocks(),
         }
-    }
-
-    /// Returns whether the job's first step locks the tables that the statement names.
-    pub fn begins_with_locks(&self) -> bool {
-        self.needs_locks() && !matches!(self, DdlStatement::AlterTable { .. })
     }
 
     /// Returns whether the statement changes only table locks or the read-only mode, and no table definition.

@@ -52,7 +52,7 @@ impl Job {
             && limit.is_some_and(|limit| self.start_ts.plus(limit) < now)
     }
 
-    /// Returns whether the job has built its indexes and waits for ADMIN COMPLETE DDL JOBS.
+    /// Returns whether the job has finished its work on the rows and waits for ADMIN COMPLETE DDL JOBS.
     pub(crate) fn is_postponed(&self) -> bool {
         self.state == JobState::Running && self.stage == JobStage::Postponed
     }

@@ -9,7 +9,7 @@ use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
 
 use super::local_indexes::begin_local_change;
 use super::step::Step;
-use crate::job::JobStage;
+use crate::job::{JobPlan, JobStage};
 
 impl Step<'_> {
     /// Validates the whole ALTER TABLE and creates its new objects. An ALTER TABLE without new objects is
@@ -41,11 +41,9 @@ impl Step<'_> {
             self.check_rename(&table, &to).await?;
         }
         self.delete_forgotten(&before, &table)?;
-        self.check_postponable()?;
         self.check_planned_table(&schema, &preview)?;
         let adds_index = self.job.builds_indexes();
         let adds_column = self.job.subjobs.iter().any(|s| s.added_column().is_some());
-        let adds_foreign_key = self.job.subjobs.iter().any(|s| s.added_foreign_key().is_some());
         for subjob in &self.job.subjobs {
             self.job.warnings.extend(subjob.skipped.clone());
         }
@@ -64,26 +62,22 @@ impl Step<'_> {
             });
         }
         self.plan_numbering(&before, &preview).await?;
-        let copy = self.job.locked_copy.as_ref();
-        let are_validated_on_copy = copy.is_some_and(|copy| copy.validates_foreign_keys);
         // Foreign keys are added here only so that the existing rows can be validated. With
         // `foreign_key_checks` off there is no validation, and the publish step adds them.
-        if adds_foreign_key && !self.job.loose_foreign_keys && !are_validated_on_copy {
-            match adds_index {
-                true => self.job.foreign_keys_wait = true,
-                false => self.add_foreign_keys(&schema, &mut table).await?,
-            }
+        if self.job.validates_foreign_keys() && !adds_index {
+            self.add_foreign_keys(&schema, &mut table).await?;
         }
-        self.job.validates = needs_validation_scan(&table);
-        if !adds_index && !adds_column && !self.job.validates && !self.job.replaces() {
-            return self.publish_to(schema, table).await;
-        }
-        self.names.update_table(self.txn, &schema, &table).await?;
-        (self.job.schema_state, self.job.stage) = match adds_index {
-            true => (SchemaState::DeleteOnly, JobStage::DeleteOnly),
-            false if self.job.validates => (SchemaState::WriteOnly, JobStage::Validate),
-            false => (SchemaState::WriteOnly, JobStage::Publish),
+        let (plan, state) = match (adds_index, ilmenite_table::rewrites_rows(&table)) {
+            (true, true) => (JobPlan::IndexedRewrite, SchemaState::DeleteOnly),
+            (true, false) => (JobPlan::IndexBuild, SchemaState::DeleteOnly),
+            (false, true) => (JobPlan::Rewrite, SchemaState::WriteOnly),
+            _ if needs_validation_scan(&table) => (JobPlan::Scan, SchemaState::WriteOnly),
+            _ if adds_column || self.job.replaces() => (JobPlan::Prepared, SchemaState::WriteOnly),
+            _ => return self.publish_to(schema, table).await,
         };
+        self.names.update_table(self.txn, &schema, &table).await?;
+        self.job.schema_state = state;
+        self.job.follow(plan);
         Ok(())
     }
 

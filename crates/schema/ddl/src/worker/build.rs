@@ -126,7 +126,6 @@ impl Worker {
         job: &mut Job,
         table: TableInfo,
     ) -> StepResult<()> {
-        job.stage = JobStage::Verify;
         self.submit(txn, job, table, job.finish_key(), FINISH_KIND, None)
             .await
     }
@@ -376,18 +375,7 @@ impl Worker {
         if meta.import.is_none() && totals.read_subtasks > 0 {
             next.actual_cost = Some(self.taken_by_backfill(&meta, &task, &totals).await?);
         }
-        let unique = meta.indexes().any(|i| i.unique);
-        if unique && ingested > 0 {
-            next.stage = JobStage::Barrier;
-            return Ok(StepAction::Touch(JobStage::Reconcile));
-        }
-        // The build ingested no unique index entries, so no concurrent uniqueness check can have missed one.
-        // The job need not wait for open transactions or reconcile keys.
-        if meta.verify == VerifyLevel::Full {
-            Ok(StepAction::StartFinish)
-        } else {
-            Ok(StepAction::Publish)
-        }
+        Ok(StepAction::after_task(next))
     }
 
     /// Stores the distinct value counts of the new indexes as statistics. Errors are only logged, because
@@ -456,7 +444,7 @@ impl Worker {
                 }));
         }
         self.add_taken_by_finish(next, &task).await?;
-        Ok(StepAction::Publish)
+        Ok(StepAction::after_task(next))
     }
 
     /// Builds the error for an index that did not match its table at `ts`, including the first inconsistent

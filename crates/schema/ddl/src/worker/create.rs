@@ -6,7 +6,7 @@ use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
 use super::schema_objects::unknown_table;
 use super::step::Step;
-use crate::job::JobStage;
+use crate::job::JobPlan;
 
 impl Step<'_> {
     pub(super) async fn create_table(&mut self, create: &CreateTable) -> Result<()> {
@@ -50,7 +50,7 @@ impl Step<'_> {
             self.link_new_table(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
             self.job.schema_state = SchemaState::WriteOnly;
-            self.job.stage = JobStage::Publish;
+            self.job.follow(JobPlan::Prepared);
             return Ok(());
         }
         self.link_new_table(&schema, &mut table).await?;

@@ -3,38 +3,31 @@
 use std::time::Duration;
 
 use ilmenite_alter::{DdlError, JobId};
-use ilmenite_base::{ErrorClass, RetryPolicy};
-use ilmenite_catalog::{LockMode, OwnerTerm, SchemaState, SchemaVersion, TableId};
+use ilmenite_base::ErrorClass;
+use ilmenite_catalog::OwnerTerm;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 use ilmenite_task::{TaskError, TaskState};
 use tokio_util::sync::CancellationToken;
 
 use super::failure::StepFailures;
+use super::lock_attempts::WaitHistory;
 use super::outcome::{StepAction, StepError, StepResult};
-use super::step::Step;
-use super::step_catalog::StepCatalog;
 use super::{RunningJob, Worker};
-use crate::job::{EventKind, Job, JobStage, JobState, history_key, job_key, source_key, storage_key};
-
-/// The retry policy for a step whose transaction conflicts with another. The step counts as failed only after
-/// these retries.
-const CONFLICT: RetryPolicy = RetryPolicy {
-    max_attempts: 20,
-    max_elapsed: Duration::from_secs(60),
-    base_delay: Duration::from_millis(1),
-    max_delay: Duration::from_millis(20),
+use crate::job::{
+    EventKind, Job, JobStage, JobState, Rollback, history_key, job_key, source_key, storage_key,
 };
+
 /// The delay before rereading a job's row that was changed concurrently.
 const LOST_PAUSE: Duration = Duration::from_millis(5);
-/// The interval at which to check for blocking transactions once `lock_wait_timeout` has elapsed.
-const OUTLASTED_PAUSE: Duration = Duration::from_millis(100);
+/// The time that an interrupted step has to notice the interrupt, before it is abandoned.
+const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
 
 impl Worker {
     /// Runs a job's steps until the job finishes or pauses, or the owner's term ends. `untouched` means that
     /// the job bypassed the queue order, only to be paused or cancelled before its first step.
     pub(super) async fn drive(&self, id: JobId, term: OwnerTerm, live: &RunningJob, untouched: bool) {
-        let mut waited_for = 0;
+        let mut waits = WaitHistory::default();
         let mut failures = StepFailures::default();
         loop {
             let interrupt = live.arm();
@@ -60,10 +53,8 @@ impl Worker {
                 // The job was resumed in the meantime, so it must wait in the queue again.
                 return;
             }
-            match self
-                .round(&stored, &term, live, &mut waited_for, &interrupt)
-                .await
-            {
+            let round = self.round(&stored, &term, live, &mut waits, &interrupt);
+            match unless_stuck(&interrupt, round).await {
                 Ok(DriverControl::Next) => failures = StepFailures::default(),
                 Ok(DriverControl::End) => return,
                 Err(StepError::Interrupted) => {}
@@ -101,7 +92,7 @@ impl Worker {
         stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
         live: &RunningJob,
-        waited_for: &mut i64,
+        waits: &mut WaitHistory,
         interrupt: &CancellationToken,
     ) -> StepResult<DriverControl> {
         let job = &stored.value;
@@ -114,13 +105,13 @@ impl Worker {
                 self.pause(stored, term).await?;
                 return Ok(DriverControl::End);
             }
-            JobState::Cancelling if job.stage == JobStage::Begin => {
+            JobState::Cancelling if job.rollback() == Rollback::Unnecessary => {
                 self.cancel_unstarted(stored, term).await?;
                 return Ok(DriverControl::Next);
             }
             // A job in its first schema state, such as delete-only, has caused no data to be written, so its
             // rollback need not wait for any transaction.
-            JobState::Cancelling if self.is_first_state(job) => {
+            JobState::Cancelling if job.rollback() == Rollback::Immediate => {
                 self.cancel_immediately(stored, term, interrupt).await?;
                 return Ok(DriverControl::Next);
             }
@@ -137,11 +128,8 @@ impl Worker {
             self.write(stored, next, term, StepAction::JobOnly).await?;
             return Ok(DriverControl::Next);
         }
-        if job.last_schema_version > *waited_for && !job.skip_wait {
-            self.wait_synced(job, job.last_schema_version, &job.changed_tables, live, interrupt)
-                .await?;
-            *waited_for = job.last_schema_version;
-        }
+        self.wait_for_next_step(stored, term, live, waits, interrupt)
+            .await?;
         if job.state == JobState::Cancelling {
             next.error.get_or_insert(DdlError::JobCancelled);
             self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
@@ -155,42 +143,18 @@ impl Worker {
             next.real_start_ts = self.store.timestamp().await?;
         }
         let action = match job.stage {
-            JobStage::Begin | JobStage::Locked => self.make_ready(job, term, live, interrupt).await?,
-            JobStage::DeleteOnly => StepAction::Advance(SchemaState::WriteOnly, JobStage::WriteOnly),
-            JobStage::Validate => {
-                self.stop_earlier_rounds(job, term, interrupt).await?;
-                StepAction::StartValidation
-            }
             JobStage::Validating => self.watch_validation(stored, &mut next, term, interrupt).await?,
-            JobStage::WriteOnly => {
-                self.stop_earlier_rounds(job, term, interrupt).await?;
-                let estimate = self.estimator().estimate_of_build(job).await;
-                next.estimated = estimate.as_ref().map(|estimate| estimate.cost);
-                next.layout = estimate.and_then(|estimate| estimate.layout);
-                StepAction::StartBuild
-            }
             JobStage::Backfill => self.watch_backfill(stored, &mut next, term, interrupt).await?,
-            JobStage::Barrier => StepAction::Touch(JobStage::Reconcile),
-            JobStage::Reconcile => StepAction::StartFinish,
             JobStage::Verify => self.watch_finish(stored, &mut next, term, interrupt).await?,
             JobStage::Postponed => return Ok(DriverControl::End),
-            JobStage::Publish => StepAction::Publish,
-            JobStage::Dropping => {
-                next.row_count += self.clear_partitions(job, interrupt).await?;
-                StepAction::Drop
-            }
-            JobStage::RollingBack => {
-                let why = job.error.as_ref().unwrap_or(&DdlError::JobCancelled);
-                self.stop_tasks(job, why, term, interrupt).await?;
-                StepAction::RollBack
-            }
             JobStage::Finish => {
                 self.finish(stored, term).await?;
                 return Ok(DriverControl::End);
             }
+            stage => StepAction::of(stage),
         };
-        let action = match self.postponed(job, action).await? {
-            StepAction::Publish if job.foreign_keys_wait => StepAction::AddForeignKeys,
+        self.prepare(&mut next, action, term, live, interrupt).await?;
+        let action = match action {
             StepAction::Publish => self.copy_before_publish(&mut next, term, interrupt).await?,
             action => action,
         };
@@ -223,270 +187,43 @@ impl Worker {
             .map(drop)
     }
 
-    /// Returns whether the table is still compatible with the definition that transactions from before the
-    /// job use, so that the job can roll back without waiting. For an import, this holds until the job ends.
-    pub(super) fn is_first_state(&self, job: &Job) -> bool {
-        matches!(job.stage, JobStage::Locked | JobStage::DeleteOnly)
-            || job.statement.imports()
-            || (job.stage == JobStage::Publish && job.reorg.round == 0 && !job.is_reorg())
-    }
-
-    /// Commits one step, which performs the action, updates the job's row and bumps the schema version in one
-    /// transaction. Transient errors are retried.
-    pub(super) async fn write(
+    /// Performs the waits and the work that precede the transaction of `action`.
+    async fn prepare(
         &self,
-        stored: &StoredMetadataRow<Job>,
-        next: Job,
-        term: &OwnerTerm,
+        job: &mut Job,
         action: StepAction,
-    ) -> StepResult<Job> {
-        let mut attempts = CONFLICT.begin();
-        loop {
-            match self.try_write(stored, next.clone(), term, action).await {
-                Err(StepError::Failed(error)) if error.class() == ErrorClass::Transient => {
-                    if !attempts.again().await {
-                        return Err(StepError::Failed(error));
-                    }
-                }
-                result => return result,
-            }
-        }
-    }
-
-    async fn try_write(
-        &self,
-        stored: &StoredMetadataRow<Job>,
-        mut job: Job,
         term: &OwnerTerm,
-        action: StepAction,
-    ) -> StepResult<Job> {
-        crate::failpoint("ddl::step::before")?;
-        let _versions = self.version_lock.lock().await;
-        if matches!(action, StepAction::StartValidation | StepAction::StartBuild) {
-            self.take_snapshot(&mut job).await?;
+        live: &RunningJob,
+        interrupt: &CancellationToken,
+    ) -> StepResult<()> {
+        // An import that restarts returns to its first stage, and any other job to the start of its task.
+        if matches!(
+            action,
+            StepAction::Begin | StepAction::StartValidation | StepAction::StartBuild
+        ) {
+            self.stop_earlier_rounds(job, term, interrupt).await?;
         }
-        let needed = self.needed_locks(&job, action).await?;
-        let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
-        let names = StepCatalog::new(&self.catalog, &job);
-        let mut step = Step::new(&mut txn, names, &mut job);
-        let mut table = None;
-        let gone = step.job.delete_ranges;
         match action {
-            _ if !needed.is_empty() => step.lock(&needed).await?,
-            StepAction::Begin => step.begin().await?,
-            StepAction::Advance(state, stage) => {
-                step.advance_indexes(state, stage).await?;
-            }
-            StepAction::StartBuild if step.job.statement.imports() => {
-                table = Some(step.begin_filling().await?)
+            StepAction::Begin => {
+                if job.stage == JobStage::Begin {
+                    self.wait_for_earlier(job, live, interrupt).await?;
+                }
+                self.check_coming_rows(job, interrupt).await?;
             }
             StepAction::StartBuild => {
-                table = Some(
-                    step.advance_indexes(SchemaState::WriteReorganization, JobStage::Backfill)
-                        .await?
-                        .1,
-                );
+                let estimate = self.estimator().estimate_of_build(job).await;
+                job.estimated = estimate.as_ref().map(|estimate| estimate.cost);
+                job.layout = estimate.and_then(|estimate| estimate.layout);
             }
-            StepAction::StartValidation | StepAction::StartFinish => table = Some(step.table_built().await?),
-            StepAction::Touch(stage) => step.touch_table(stage).await?,
-            StepAction::Postpone => step.postpone().await?,
-            StepAction::AddForeignKeys => step.add_waiting_foreign_keys().await?,
-            StepAction::LockForCopy => step.lock_for_copy().await?,
-            StepAction::Publish => step.publish().await?,
-            StepAction::Drop => step.drop_further().await?,
-            StepAction::BeginRollback => step.begin_rollback().await?,
-            StepAction::RollBack => step.roll_back_further().await?,
-            StepAction::RollBackAtOnce => step.roll_back_immediately().await?,
-            StepAction::JobOnly => {}
-        }
-        if needed.is_empty() {
-            // The step needs a table lock that the dry run in `needed_locks` did not predict, so it is
-            // retried. This can happen if the AUTO_INCREMENT counter has advanced since the dry run.
-            if may_lock(step.job, action) && step.names.locks.needs_more() {
-                return Err(StepError::Lost);
+            StepAction::Postpone => self.release_holds(job, None).await?,
+            StepAction::Drop => job.row_count += self.clear_partitions(job, interrupt).await?,
+            StepAction::RollBack => {
+                let why = job.error.as_ref().unwrap_or(&DdlError::JobCancelled);
+                self.stop_tasks(job, why, term, interrupt).await?;
             }
-            step.settle_locks(action).await?;
-            step.note_for_binary_log(action).await?;
+            _ => {}
         }
-        let version = step.finish().await?;
-        if let Some((version, tables)) = version {
-            job.last_schema_version = version;
-            job.changed_tables = tables;
-            // The job need not wait for a schema version that restores the schema from before the job. It
-            // does wait if that version only releases locks, because other sessions stay blocked until their
-            // nodes load it.
-            let is_as_before = match job.statement.imports() {
-                true => job.state == JobState::RollbackDone,
-                false => action == StepAction::RollBackAtOnce && gone == 0,
-            };
-            job.skip_wait = is_as_before && !job.changed_tables.is_empty();
-        }
-        let submits = table.is_some();
-        if let Some(table) = table {
-            match action {
-                StepAction::StartValidation => self.submit_validation(&mut txn, &mut job, table).await?,
-                StepAction::StartBuild => self.submit_backfill(&mut txn, &mut job, table).await?,
-                _ => self.submit_finish(&mut txn, &mut job, table).await?,
-            }
-        }
-        if job.state.is_finished() && job.end_ts == Timestamp::ZERO {
-            job.end_ts = txn.start_ts();
-        }
-        if job.state == JobState::Paused && stored.value.state != JobState::Paused {
-            job.announce(&mut txn, EventKind::Paused, Some(job.pause_reason.clone()))?;
-        } else if job.stage == JobStage::Postponed && stored.value.stage != JobStage::Postponed {
-            job.announce(&mut txn, EventKind::Postponed, None)?;
-        }
-        txn.put(stored.key.clone(), encode(&job)?, Check::None)?;
-        self.commit(txn, stored, term).await?;
-        if submits {
-            self.tasks.wake();
-        }
-        Ok(job)
-    }
-
-    /// Returns the tables that must be locked before `action`. They are found by a dry run in a transaction
-    /// that is never committed, so an invalid statement locks nothing.
-    pub(super) async fn needed_locks(
-        &self,
-        job: &Job,
-        action: StepAction,
-    ) -> StepResult<Vec<(TableId, LockMode)>> {
-        if !may_lock(job, action) {
-            return Ok(Vec::new());
-        }
-        let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
-        let mut job = job.clone();
-        let names = StepCatalog::new(&self.catalog, &job);
-        let mut step = Step::new(&mut txn, names, &mut job);
-        match action {
-            StepAction::Begin => step.begin().await?,
-            _ => step.publish().await?,
-        }
-        Ok(step.names.locks.into_needed())
-    }
-
-    /// Commits a step, provided that the job's row is unchanged and that the owner's term and the node's
-    /// lease are still valid.
-    async fn commit(
-        &self,
-        mut txn: Transaction,
-        stored: &StoredMetadataRow<Job>,
-        term: &OwnerTerm,
-    ) -> StepResult<()> {
-        for condition in [stored.unchanged(), term.guard()] {
-            txn.require(condition.key, condition.value);
-        }
-        let committed = txn.commit(self.catalog.commit_options()?).await;
-        if matches!(committed, Err(ilmenite_store::Error::CommitTooLate { .. })) {
-            self.catalog.lease_refused();
-        }
-        committed?;
-        crate::failpoint("ddl::step::after")?;
         Ok(())
-    }
-
-    /// Waits until every node has loaded `version` and every transaction that uses an older version of
-    /// `tables` has ended. The blockers are published in `live` during the wait.
-    async fn wait_synced(
-        &self,
-        job: &Job,
-        version: SchemaVersion,
-        tables: &[TableId],
-        live: &RunningJob,
-        interrupt: &CancellationToken,
-    ) -> StepResult<()> {
-        crate::failpoint("ddl::wait::before")?;
-        let waiting = self
-            .catalog
-            .wait_synced(job.id, version, tables, interrupt, |blockers| {
-                live.status.lock().blockers = blockers;
-            });
-        let waited = tokio::select! {
-            biased;
-            waited = waiting => Some(waited),
-            () = transactions_outlast(job, live) => None,
-        };
-        live.status.lock().blockers.clear();
-        let Some(waited) = waited else {
-            return Err(StepError::Outlasted);
-        };
-        match waited {
-            // Lock statements and imports do not wait for read-only transactions, which may still use an
-            // older table version. The tables therefore cannot be recorded as up to date on all nodes.
-            Ok(()) if job.statement.is_about_locks() || job.statement.imports() => Ok(()),
-            Ok(()) => {
-                // Record the table versions that all nodes now have. They can be taken from the current
-                // schema, because no other job can have changed these tables during the wait.
-                let view = self.catalog.view();
-                let mut synced = self.synced.lock();
-                for table in tables {
-                    match view.table_by_id(*table) {
-                        Some(info) => synced.insert(*table, info.update_ts),
-                        None => synced.remove(table),
-                    };
-                }
-                Ok(())
-            }
-            Err(_) if interrupt.is_cancelled() => Err(StepError::Interrupted),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Performs the waits and checks that precede the job's first schema change. It runs again after the job
-    /// has locked its tables.
-    async fn make_ready(
-        &self,
-        job: &Job,
-        term: &OwnerTerm,
-        live: &RunningJob,
-        interrupt: &CancellationToken,
-    ) -> StepResult<StepAction> {
-        // An import that restarts returns to the first stage, so the tasks of its earlier attempt may still
-        // be running.
-        self.stop_earlier_rounds(job, term, interrupt).await?;
-        if job.stage != JobStage::Locked {
-            self.wait_for_earlier(job, live, interrupt).await?;
-        }
-        self.check_coming_rows(job, interrupt).await?;
-        Ok(StepAction::Begin)
-    }
-
-    /// Waits until all nodes have the current version of the job's tables. They may not have it yet, because
-    /// an earlier job that was cancelled in its first schema state does not wait for its rollback version
-    /// (`skip_wait`). Another change on top of that version could leave nodes two versions apart.
-    async fn wait_for_earlier(
-        &self,
-        job: &Job,
-        live: &RunningJob,
-        interrupt: &CancellationToken,
-    ) -> StepResult<()> {
-        self.catalog.refresh().await?;
-        if job.statement.begins_with_locks() {
-            // No wait is needed if the job's first step only takes locks. That step changes no table, and the
-            // job waits for all nodes to load the resulting schema version before it changes anything.
-            return Ok(());
-        }
-        let view = self.catalog.view();
-        let mut tables = Vec::new();
-        for involved in &job.involving {
-            match &involved.table {
-                Some(name) => tables.extend(view.table(&involved.schema, name)),
-                None => tables.extend(view.tables(&involved.schema)),
-            }
-        }
-        let unknown: Vec<TableId> = {
-            let synced = self.synced.lock();
-            let of = tables
-                .iter()
-                .filter(|table| synced.get(&table.id) != Some(&table.update_ts));
-            of.map(|table| table.id).collect()
-        };
-        if unknown.is_empty() {
-            return Ok(());
-        }
-        self.wait_synced(job, view.version(), &unknown, live, interrupt)
-            .await
     }
 
     /// Moves the job to the history, and removes its tasks, garbage collection holds and auxiliary rows.
@@ -598,24 +335,24 @@ impl Worker {
     }
 }
 
-/// Completes when transactions have blocked the job for longer than its session's `lock_wait_timeout`.
-async fn transactions_outlast(job: &Job, live: &RunningJob) {
-    let Some(seconds) = job.lock_wait_seconds.filter(|_| !job.is_outcome_ready) else {
-        return std::future::pending().await;
+/// Abandons `work` if it outlives an interrupt, for example because a call to the store hangs. That is as safe
+/// as a crash of the node, because a step commits only if the job's row is unchanged.
+async fn unless_stuck<T>(
+    interrupt: &CancellationToken,
+    work: impl Future<Output = StepResult<T>>,
+) -> StepResult<T> {
+    let is_stuck = async {
+        interrupt.cancelled().await;
+        tokio::time::sleep(INTERRUPT_GRACE).await;
     };
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
-    // An unresponsive node does not count as a blocking transaction. The wait for such a node ends when its
-    // lease expires.
-    while !live.status.lock().blockers.iter().any(|b| b.connection_id != 0) {
-        tokio::time::sleep(OUTLASTED_PAUSE).await;
+    tokio::select! {
+        biased;
+        result = Box::pin(work) => result,
+        () = is_stuck => Err(StepError::Interrupted),
     }
 }
 
 enum DriverControl {
     Next,
     End,
-}
-
-fn may_lock(job: &Job, action: StepAction) -> bool {
-    matches!(action, StepAction::Begin | StepAction::Publish) && job.needs_locks()
 }

@@ -1,39 +1,29 @@
-//! Runs a job's first step in a transaction that is never committed. This finds the errors that would reject
+//! Runs a job's steps in a transaction that is never committed. This finds the errors that would reject
 //! the statement, and the work that the job would do.
 
 use ilmenite_alter::{DdlStatement, JobRequest, PartitionChange, Result};
-use ilmenite_catalog::{Catalog, TableInfo};
+use ilmenite_catalog::{Catalog, LockMode, TableId, TableInfo};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 
 use super::import::check_replacing;
 use super::outcome::StepAction;
 use super::step::Step;
 use super::step_catalog::StepCatalog;
-use crate::job::{Job, JobStage};
+use crate::job::{ChangeWorkKind, Job, JobStage};
 
-/// The kind of work that a schema change requires.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChangeWorkKind {
-    /// Only metadata changes.
-    Schema,
-    /// All rows are scanned for validation.
-    Check,
-    /// A copy or index entries are written online for every row.
-    Build,
-    /// All rows are copied while writes are blocked.
-    LockedCopy,
-    /// The incoming rows of EXCHANGE PARTITION are validated while both tables are locked.
-    LockedCheck,
-}
-
-/// The state of a schema change after its first step.
+/// The outcome of a schema change whose tasks all succeed.
 pub(crate) struct DryRun {
+    /// The job after its last step.
     pub job: Job,
     pub work: ChangeWorkKind,
-    /// The definition of the table that the job scans or builds online, if any.
+    /// The definition of the table that the job scans or builds online, if any, after its first step.
     pub table: Option<TableInfo>,
     /// The minimum number of schema versions that the change creates.
     pub schema_versions: u32,
+    /// The table locks that the job takes.
+    pub locks: Vec<(TableId, LockMode)>,
+    /// Whether the job stops for `ADMIN COMPLETE DDL JOBS`.
+    pub is_postponed: bool,
 }
 
 /// The state of an import after its first step.
@@ -50,38 +40,40 @@ pub(crate) async fn dry_run(store: &StoreRef, catalog: &Catalog, request: &JobRe
     let mut job = Job::new(0, statement, String::new(), settings, txn.start_ts());
     job.involve_relatives(&catalog.view());
     let names = StepCatalog::new(catalog, &job);
-    let mut step = Step::new(&mut txn, names, &mut job);
-    step.begin().await?;
-    step.note_for_binary_log(StepAction::Begin).await?;
-    let work = match step.job.stage {
-        _ if step.job.locked_copy.is_some() => ChangeWorkKind::LockedCopy,
-        _ if validates_exchange(&request.statement) => ChangeWorkKind::LockedCheck,
-        JobStage::DeleteOnly => ChangeWorkKind::Build,
-        _ if step.job.replaces() => ChangeWorkKind::Build,
-        JobStage::Validate => ChangeWorkKind::Check,
-        _ => ChangeWorkKind::Schema,
-    };
-    let table = match work {
-        ChangeWorkKind::Schema | ChangeWorkKind::LockedCopy | ChangeWorkKind::LockedCheck => None,
-        _ => Some(step.own_table().await?.1),
-    };
-    let mut schema_versions = match step.job.stage {
-        JobStage::Finish | JobStage::Dropping => 1,
-        // Delete-only, write-only, write-reorganization and public.
-        JobStage::DeleteOnly => 4,
-        _ => 2,
-    };
-    schema_versions += u32::from(step.job.foreign_keys_wait);
-    while step.job.stage == JobStage::Dropping {
-        step.drop_further().await?;
-        schema_versions += 1;
+    Step::new(&mut txn, names, &mut job).simulate().await
+}
+
+impl Step<'_> {
+    /// Performs all steps of the job's plan in this step's transaction, without their tasks and waits.
+    pub(super) async fn simulate(&mut self) -> Result<DryRun> {
+        let (mut locks, mut table, mut schema_versions, mut is_postponed) = (Vec::new(), None, 0, false);
+        let mut work = validates_exchange(&self.job.statement).then_some(ChangeWorkKind::LockedCheck);
+        while self.job.stage != JobStage::Finish {
+            let (action, writes) = (StepAction::of(self.job.stage), self.names.writes());
+            if matches!(action, StepAction::JobOnly | StepAction::Postpone) {
+                is_postponed |= action == StepAction::Postpone;
+                self.job.advance();
+                continue;
+            }
+            self.perform(action).await?;
+            self.note_for_binary_log(action).await?;
+            locks.extend(self.missing_locks(action));
+            schema_versions += u32::from(action == StepAction::Begin || self.names.writes() > writes);
+            if self.job.locked_copy.is_some() {
+                work = Some(ChangeWorkKind::LockedCopy);
+            } else if action == StepAction::Begin && self.job.plan.work() != ChangeWorkKind::Schema {
+                table = Some(self.own_table().await?.1);
+            }
+        }
+        Ok(DryRun {
+            job: self.job.clone(),
+            work: work.unwrap_or(self.job.plan.work()),
+            table,
+            schema_versions,
+            locks,
+            is_postponed,
+        })
     }
-    Ok(DryRun {
-        job,
-        work,
-        table,
-        schema_versions,
-    })
 }
 
 /// Performs the dry run of an import. `needs_shadow_table` rules out importing in place.

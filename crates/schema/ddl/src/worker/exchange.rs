@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::outcome::{StepAction, StepError, StepResult};
-use crate::job::{Job, JobStage};
+use crate::job::Job;
 
 impl Worker {
     pub(super) async fn check_coming_rows(&self, job: &Job, interrupt: &CancellationToken) -> StepResult<()> {
@@ -28,7 +28,16 @@ impl Worker {
         };
         // The check must wait until the tables are locked. If the job's session already holds the locks, the
         // job has none to take and can check immediately.
-        if job.stage != JobStage::Locked && !self.needed_locks(job, StepAction::Begin).await?.is_empty() {
+        let mut txn =
+            ilmenite_store::Transaction::begin(&self.store, ilmenite_store::TxnMode::Optimistic).await?;
+        let mut trial = job.clone();
+        let mut step = super::step::Step::new(
+            &mut txn,
+            super::step_catalog::StepCatalog::new(&self.catalog, job),
+            &mut trial,
+        );
+        step.perform(StepAction::Begin).await?;
+        if !step.names.locks.take_needed().is_empty() {
             return Ok(());
         }
         let view = self.catalog.view();

@@ -14,20 +14,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::outcome::{StepAction, StepError, StepResult};
-use crate::job::{Job, JobStage, JobState};
+use crate::job::{Job, JobStage, JobState, Rollback};
 
 /// The backoff for a job row that cannot be read or written. It is unlimited, because the job cannot end
 /// until its row is accessible.
 const UNREADABLE: RetryPolicy =
     RetryPolicy::endless(Duration::from_millis(200), Duration::from_millis(12_800));
-
-/// Returns whether the job can still start a rollback.
-fn is_reversible(job: &Job) -> bool {
-    !matches!(
-        job.stage,
-        JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
-    ) && !job.state.is_finished()
-}
 
 impl Worker {
     /// Handles a step's error by scheduling a retry or failing the job. Returns `false` if the driver should
@@ -45,7 +37,9 @@ impl Worker {
             return false;
         }
         tracing::warn!(job = job.id, stage = ?job.stage, class = error.class().as_str(), %error, "a step of a DDL job failed");
-        let status = self.retry_status(&error, failures, !is_reversible(job)).await;
+        let status = self
+            .retry_status(&error, failures, job.rollback() == Rollback::Impossible)
+            .await;
         let (mut next, action) = (job.clone(), StepAction::JobOnly);
         next.error_count += 1;
         match status {
@@ -81,13 +75,13 @@ impl Worker {
                 next.error.get_or_insert(DdlError::JobCancelled);
                 next.is_outcome_ready = true;
             }
-            _ if is_reversible(&next) => {
+            _ if next.rollback() != Rollback::Impossible => {
                 next.state = JobState::Cancelling;
                 next.error = Some(DdlError::LockWaitTimeout);
                 // If new indexes must be removed one schema state at a time, the rollback has to wait for the
                 // same blocking transactions. The client then gets its error now, before the rollback ends.
                 // In all other cases the rollback is immediate.
-                next.is_outcome_ready = next.stage != JobStage::Begin && !self.is_first_state(&next);
+                next.is_outcome_ready = next.rollback() == Rollback::Stepwise;
             }
             _ => {
                 let note = Error::ddl_outlasted(next.id);
@@ -139,7 +133,7 @@ impl Worker {
             .get_or_insert(if cancelled { DdlError::JobCancelled } else { error })
             .clone();
         next.retry = None;
-        let action = if next.stage == JobStage::Begin {
+        let action = if next.rollback() == Rollback::Unnecessary {
             next.state = JobState::Cancelled;
             next.stage = JobStage::Finish;
             StepAction::JobOnly
@@ -220,10 +214,7 @@ impl Worker {
         let Ok(Some(stored)) = self.rows.job(id).await else {
             return;
         };
-        if matches!(
-            stored.value.stage,
-            JobStage::Dropping | JobStage::RollingBack | JobStage::Finish
-        ) {
+        if stored.value.rollback() == Rollback::Impossible {
             // The job cannot roll back, so the dispatcher will retry it. Sleeping limits the retries to one
             // per poll interval.
             tokio::time::sleep(self.poll).await;

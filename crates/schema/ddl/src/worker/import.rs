@@ -8,7 +8,7 @@ use ilmenite_table::row_handles;
 use super::Worker;
 use super::outcome::{StepError, StepResult};
 use super::step::Step;
-use crate::job::{Job, JobStage};
+use crate::job::{Job, JobPlan, JobStage};
 use ilmenite_backfill::BackfillTotals;
 use ilmenite_backfill::conflicts_table::{conflicts_table, last_captured_id};
 
@@ -209,7 +209,7 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         self.job.schema_state = SchemaState::WriteReorganization;
-        self.job.stage = JobStage::WriteOnly;
+        self.job.follow(JobPlan::Import);
         Ok(())
     }
 
@@ -274,7 +274,6 @@ impl Step<'_> {
         {
             import.state.conflicts_id = Some(self.names.new_id(self.txn).await?);
         }
-        self.job.stage = JobStage::Backfill;
         Ok(filled)
     }
 

@@ -92,7 +92,7 @@ impl Worker {
         };
         let mut locks = StepLocks::new(self.catalog.view(), job);
         copy.locked.iter().for_each(|id| locks.need(*id, LockMode::Read));
-        if locks.needs_more() {
+        if !locks.take_needed().is_empty() {
             return Ok(StepAction::LockForCopy);
         } else if copy.is_complete {
             return Ok(StepAction::Publish);

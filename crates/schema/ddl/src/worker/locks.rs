@@ -27,7 +27,8 @@ pub(super) struct StepLocks {
     heir: Option<LockHolder>,
     /// The tables that this step removes, each with the table that replaces it, if any.
     gone: Vec<(TableId, Option<TableId>)>,
-    /// The tables locked by this step. The job must wait for the transactions that use them.
+    /// The tables that this step locks, or unlocks after a failed attempt. The job must wait for the
+    /// transactions that use them.
     taken: Vec<TableId>,
     changed: bool,
 }
@@ -46,12 +47,17 @@ impl StepLocks {
         }
     }
 
-    pub(super) fn needs_more(&self) -> bool {
-        !self.needed.is_empty()
+    pub(super) fn take_needed(&mut self) -> Vec<(TableId, LockMode)> {
+        std::mem::take(&mut self.needed)
     }
 
-    pub(super) fn into_needed(self) -> Vec<(TableId, LockMode)> {
-        self.needed
+    /// Returns the tables on which the job holds a lock of at least `mode`.
+    pub(super) fn held(&self, mode: LockMode) -> Vec<TableId> {
+        let held = self
+            .view
+            .locks()
+            .filter(|lock| lock.mode >= mode && lock.holders.contains(&self.job));
+        held.map(|lock| lock.table_id).collect()
     }
 
     /// Declares that the step requires the job or its session to hold a lock of at least `mode` on `table`.
@@ -198,7 +204,25 @@ impl StepLocks {
     }
 }
 
+/// Returns the weakest mode of the locks that belong to a job's lock attempt. An import that has filled its
+/// shadow table needs its read locks until it ends.
+pub(super) fn attempted_mode(job: &Job) -> LockMode {
+    match job.statement.imports() && job.stage != JobStage::Locked {
+        true => LockMode::Write,
+        false => LockMode::Read,
+    }
+}
+
 impl Step<'_> {
+    /// Returns the locks that `action`, which the step has performed, needs and the job does not hold.
+    pub(super) fn missing_locks(&mut self, action: StepAction) -> Vec<(TableId, LockMode)> {
+        let needed = self.names.locks.take_needed();
+        match action {
+            StepAction::Begin | StepAction::Publish if self.job.needs_locks() => needed,
+            _ => Vec::new(),
+        }
+    }
+
     /// Takes the locks that the next step needs. The job makes no other progress in this step, and then waits
     /// for the transactions that already use the tables.
     pub(super) async fn lock(&mut self, tables: &[(TableId, LockMode)]) -> Result<()> {
@@ -208,6 +232,18 @@ impl Step<'_> {
             self.job.state = JobState::Running;
         }
         Ok(())
+    }
+
+    /// Ends a lock attempt. The job then waits for the transactions that use the tables, without blocking
+    /// others.
+    pub(super) async fn unlock(&mut self) -> Result<()> {
+        let locks = &mut self.names.locks;
+        let mode = attempted_mode(self.job);
+        locks.taken = locks.held(mode);
+        match mode {
+            LockMode::Write => locks.keep_to_read(self.txn).await,
+            LockMode::Read => locks.settle(self.txn).await,
+        }
     }
 
     /// Releases the job's locks at the end of a step. The locks are kept across steps that update only the

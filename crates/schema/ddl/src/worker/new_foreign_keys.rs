@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::step::Step;
-use crate::job::{Job, JobStage};
+use crate::job::Job;
 
 pub(super) fn is_new(job: &Job, key: &ForeignKey) -> bool {
     let mut added = job.subjobs.iter().filter_map(SubJob::added_foreign_key);
@@ -109,8 +109,6 @@ impl Step<'_> {
         let (schema, mut table) = self.own_table().await?;
         self.add_foreign_keys(&schema, &mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.job.foreign_keys_wait = false;
-        self.job.stage = JobStage::Validate;
         Ok(())
     }
 

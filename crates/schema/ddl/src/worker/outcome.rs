@@ -1,9 +1,8 @@
 //! The actions that a job step can perform, and the ways in which a step can fail.
 
 use ilmenite_alter::DdlError;
-use ilmenite_catalog::SchemaState;
 
-use crate::job::JobStage;
+use crate::job::{Job, JobStage};
 
 /// The reason why a step did not commit.
 #[derive(Debug)]
@@ -65,15 +64,17 @@ pub(super) type StepResult<T> = Result<T, StepError>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepAction {
     Begin,
-    Advance(SchemaState, JobStage),
+    MakeWriteOnly,
     StartValidation,
     StartBuild,
-    Touch(JobStage),
+    Barrier,
     StartFinish,
     /// Adds the foreign keys that were deferred until the indexes were built.
     AddForeignKeys,
     /// Locks out writers before rows are copied.
     LockForCopy,
+    /// Releases the locks of a lock attempt that has taken too long.
+    Unlock,
     Publish,
     Postpone,
     Drop,
@@ -82,4 +83,42 @@ pub(super) enum StepAction {
     RollBackAtOnce,
     /// Writes only the job's row, with the caller's changes.
     JobOnly,
+}
+
+impl StepAction {
+    /// Returns the action of a stage. A stage that waits for a task changes only the job's row.
+    pub(super) fn of(stage: JobStage) -> StepAction {
+        match stage {
+            JobStage::Begin | JobStage::Locked => StepAction::Begin,
+            JobStage::Validate => StepAction::StartValidation,
+            JobStage::DeleteOnly => StepAction::MakeWriteOnly,
+            JobStage::WriteOnly => StepAction::StartBuild,
+            JobStage::Barrier => StepAction::Barrier,
+            JobStage::Reconcile => StepAction::StartFinish,
+            JobStage::ForeignKeys => StepAction::AddForeignKeys,
+            JobStage::Postponed => StepAction::Postpone,
+            JobStage::Publish => StepAction::Publish,
+            JobStage::Dropping => StepAction::Drop,
+            JobStage::RollingBack => StepAction::RollBack,
+            JobStage::Validating | JobStage::Backfill | JobStage::Verify | JobStage::Finish => {
+                StepAction::JobOnly
+            }
+        }
+    }
+
+    /// Moves a job whose task has succeeded to its next stage, and returns that stage's action.
+    pub(super) fn after_task(job: &mut Job) -> StepAction {
+        job.advance();
+        StepAction::of(job.stage)
+    }
+
+    /// Returns whether the job moves to the next stage of its plan after this action. The other actions choose
+    /// the plan, end the job or stay in their stage.
+    pub(super) fn ends_stage(self) -> bool {
+        use StepAction::*;
+        matches!(
+            self,
+            MakeWriteOnly | StartValidation | StartBuild | Barrier | StartFinish | AddForeignKeys
+        )
+    }
 }

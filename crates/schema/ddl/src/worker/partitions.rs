@@ -13,7 +13,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_table::{greatest_auto_id, ranges_only_in};
 
 use super::step::Step;
-use crate::job::{JobStage, JobState, JobStore};
+use crate::job::{JobPlan, JobStage, JobState, JobStore};
 
 impl Step<'_> {
     pub(super) async fn change_partitions(
@@ -71,7 +71,7 @@ impl Step<'_> {
         (self.job.schema_id, self.job.table_id) = (schema.id, table.id);
         let copy = self.job.locked_copy.take();
         if copy.is_none() && !have_same_layout(&table, &other) {
-            self.job.stage = JobStage::Publish;
+            self.job.follow(JobPlan::Prepared);
             return self.plan_locked_copy(vec![table.id, other.id]).await;
         }
         // The data of dropped indexes may still await deletion, so neither table may reuse the other's index
@@ -171,9 +171,8 @@ impl Step<'_> {
             row_ids,
         }));
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.job.copies_rows = true;
         self.job.schema_state = SchemaState::DeleteOnly;
-        self.job.stage = JobStage::DeleteOnly;
+        self.job.follow(JobPlan::Copy);
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, PartitionC
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
+use super::outcome::StepAction;
 use super::programs::check_triggers_stay;
 use super::schema_objects::{TEMPORARY, check_kind, unknown_table};
 use super::step_catalog::StepCatalog;
@@ -24,6 +25,37 @@ pub(super) struct Step<'a> {
 impl<'a> Step<'a> {
     pub(super) fn new(txn: &'a mut Transaction, names: StepCatalog, job: &'a mut Job) -> Self {
         Step { txn, names, job }
+    }
+
+    /// Makes the changes of `action`. Returns the table on which to start a task, if the action starts one.
+    pub(super) async fn perform(&mut self, action: StepAction) -> Result<Option<TableInfo>> {
+        let mut table = None;
+        match action {
+            StepAction::Begin => self.begin().await?,
+            StepAction::MakeWriteOnly => drop(self.advance_indexes(SchemaState::WriteOnly).await?),
+            StepAction::StartBuild if self.job.statement.imports() => {
+                table = Some(self.begin_filling().await?)
+            }
+            StepAction::StartBuild => {
+                table = Some(self.advance_indexes(SchemaState::WriteReorganization).await?)
+            }
+            StepAction::StartValidation | StepAction::StartFinish => table = Some(self.table_built().await?),
+            StepAction::Barrier => self.touch_table().await?,
+            StepAction::Postpone => self.postpone().await?,
+            StepAction::AddForeignKeys => self.add_waiting_foreign_keys().await?,
+            StepAction::LockForCopy => self.lock_for_copy().await?,
+            StepAction::Unlock => self.unlock().await?,
+            StepAction::Publish => self.publish().await?,
+            StepAction::Drop => self.drop_further().await?,
+            StepAction::BeginRollback => self.begin_rollback().await?,
+            StepAction::RollBack => self.roll_back_further().await?,
+            StepAction::RollBackAtOnce => self.roll_back_immediately().await?,
+            StepAction::JobOnly => {}
+        }
+        if action.ends_stage() {
+            self.job.advance();
+        }
+        Ok(table)
     }
 
     /// Performs the job's first step, which resolves names to ids and makes the first schema change.
@@ -279,11 +311,7 @@ impl<'a> Step<'a> {
     }
 
     /// Moves the indexes being built, or the new partitioning, to `state`. Returns the updated table.
-    pub(super) async fn advance_indexes(
-        &mut self,
-        state: SchemaState,
-        stage: JobStage,
-    ) -> Result<(SchemaInfo, TableInfo)> {
+    async fn advance_indexes(&mut self, state: SchemaState) -> Result<TableInfo> {
         let (schema, mut table) = self.own_table().await?;
         for index in &mut table.indexes {
             if self.job.subjobs.iter().any(|s| s.added_index() == Some(index.id)) {
@@ -295,16 +323,14 @@ impl<'a> Step<'a> {
         }
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.schema_state = state;
-        self.job.stage = stage;
-        Ok((schema, table))
+        Ok(table)
     }
 
     /// Writes a new version of the table with an unchanged definition, as a barrier. Once the job has waited
     /// for this version, every earlier transaction on the table has ended.
-    pub(super) async fn touch_table(&mut self, stage: JobStage) -> Result<()> {
+    async fn touch_table(&mut self) -> Result<()> {
         let (schema, table) = self.own_table().await?;
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.job.stage = stage;
         Ok(())
     }
 
@@ -341,7 +367,13 @@ impl<'a> Step<'a> {
     pub(super) fn settle_built(&mut self, table: &mut TableInfo) -> Result<()> {
         if self.job.snapshot == Timestamp::ZERO {
             // The job has no snapshot, so either it built no index, or it already finalized its indexes when
-            // it began waiting for `ADMIN COMPLETE DDL JOBS`.
+            // it began waiting for `ADMIN COMPLETE DDL JOBS`. An index that has just taken over a shadow's
+            // entries still has the timestamp of its old entries.
+            let shadows = self.job.subjobs.iter().filter(|s| s.shadow_of.is_some());
+            let shadows: Vec<i64> = shadows.filter_map(|s| s.added_index()).collect();
+            for index in table.indexes.iter_mut().filter(|i| shadows.contains(&i.id)) {
+                index.readable_since = self.txn.start_ts().0;
+            }
             return Ok(());
         }
         let built: Vec<i64> = self.job.subjobs.iter().filter_map(|s| s.added_index()).collect();

@@ -189,6 +189,11 @@ impl StepCatalog {
         Ok(Meta::new(txn).delete_program(id)?)
     }
 
+    /// Returns the number of times that this step has written a database or a table.
+    pub(super) fn writes(&self) -> usize {
+        self.changes.len()
+    }
+
     /// Returns whether this step has changed a database, a table or a stored program.
     pub(super) fn has_changes(&self) -> bool {
         !self.changes.is_empty() || !self.programs.is_empty()

@@ -1,17 +1,15 @@
 //! Submits and monitors the task that validates a table's existing rows.
 
 use futures::TryStreamExt;
-use ilmenite_alter::VerifyLevel;
 use ilmenite_catalog::{OwnerTerm, TableInfo};
 use ilmenite_store::Transaction;
 use ilmenite_store::rows::StoredMetadataRow;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::build::job_error;
 use super::outcome::{StepAction, StepResult};
-use crate::job::{Job, JobStage};
-use ilmenite_backfill::meta::{BuildMeta, parse};
+use crate::job::Job;
+use ilmenite_backfill::meta::parse;
 use ilmenite_backfill::validate::{VALIDATE_KIND, ValidateOutput};
 
 impl Worker {
@@ -21,7 +19,6 @@ impl Worker {
         job: &mut Job,
         table: TableInfo,
     ) -> StepResult<()> {
-        job.stage = JobStage::Validating;
         self.submit(txn, job, table, job.validate_key(), VALIDATE_KIND, None)
             .await
     }
@@ -43,11 +40,6 @@ impl Worker {
             rows += parse::<ValidateOutput>(&subtask.output.unwrap_or_default())?.rows;
         }
         next.row_count = rows;
-        let meta = task.meta.parsed::<BuildMeta>().map_err(job_error)?;
-        let has_rewritten = !meta.only_foreign_keys && ilmenite_table::rewrites_rows(&meta.table);
-        Ok(match has_rewritten && meta.verify == VerifyLevel::Full {
-            true => StepAction::StartFinish,
-            false => StepAction::Publish,
-        })
+        Ok(StepAction::after_task(next))
     }
 }

@@ -133,7 +133,7 @@ fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
         ChangeWorkKind::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
         ChangeWorkKind::Schema => ("instant", "only the schema changes, no row is read or written"),
         ChangeWorkKind::Check => ("online", "every row is validated; reads and writes continue"),
-        ChangeWorkKind::Build => (
+        ChangeWorkKind::Build | ChangeWorkKind::Rewrite => (
             "online",
             "every row is indexed or rewritten; reads and writes continue",
         ),

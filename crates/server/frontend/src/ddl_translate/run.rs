@@ -275,6 +275,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         window: ctx.variable("ilmenite_ddl_window", Scope::Any)?.to_string(),
         manual_recovery: &*ctx.variable("ilmenite_ddl_manual_recovery", Scope::Any)? == "ON",
         shuffles: globals.flag("ilmenite_ddl_shuffle"),
+        max_block_ms: number("ilmenite_ddl_max_block_ms")?,
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
         online_clause: None,

@@ -1,0 +1,145 @@
+//! Commits a job's step in one transaction, or takes the table locks that the step needs first.
+
+use std::time::Duration;
+
+use ilmenite_base::{ErrorClass, RetryPolicy};
+use ilmenite_catalog::OwnerTerm;
+use ilmenite_store::rows::{StoredMetadataRow, encode};
+use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
+
+use super::Worker;
+use super::outcome::{StepAction, StepError, StepResult};
+use super::step::Step;
+use super::step_catalog::StepCatalog;
+use crate::job::{EventKind, Job, JobStage, JobState};
+
+/// The retry policy for a step whose transaction conflicts with another. The step counts as failed only after
+/// these retries.
+const CONFLICT: RetryPolicy = RetryPolicy {
+    max_attempts: 20,
+    max_elapsed: Duration::from_secs(60),
+    base_delay: Duration::from_millis(1),
+    max_delay: Duration::from_millis(20),
+};
+
+/// The longest wait for another job's step. Steps take turns only to avoid conflicts in the store, so one
+/// that hangs need not delay the others further.
+const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Worker {
+    /// Commits one step, which performs the action, updates the job's row and bumps the schema version in one
+    /// transaction. Transient errors are retried.
+    pub(super) async fn write(
+        &self,
+        stored: &StoredMetadataRow<Job>,
+        next: Job,
+        term: &OwnerTerm,
+        action: StepAction,
+    ) -> StepResult<Job> {
+        let mut attempts = CONFLICT.begin();
+        loop {
+            match self.try_write(stored, next.clone(), term, action).await {
+                Err(StepError::Failed(error)) if error.class() == ErrorClass::Transient => {
+                    if !attempts.again().await {
+                        return Err(StepError::Failed(error));
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_write(
+        &self,
+        stored: &StoredMetadataRow<Job>,
+        mut job: Job,
+        term: &OwnerTerm,
+        action: StepAction,
+    ) -> StepResult<Job> {
+        crate::failpoint("ddl::step::before")?;
+        let _turn = match action {
+            // Statements are waiting for this step.
+            StepAction::Unlock => None,
+            _ => tokio::time::timeout(TURN_TIMEOUT, self.version_lock.lock())
+                .await
+                .ok(),
+        };
+        if matches!(action, StepAction::StartValidation | StepAction::StartBuild) {
+            self.take_snapshot(&mut job).await?;
+        }
+        let (unchanged, gone) = (job.clone(), job.delete_ranges);
+        let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+        let mut step = Step::new(&mut txn, StepCatalog::new(&self.catalog, &job), &mut job);
+        let table = step.perform(action).await?;
+        let needed = step.missing_locks(action);
+        if needed.is_empty() {
+            step.settle_locks(action).await?;
+            step.note_for_binary_log(action).await?;
+        } else {
+            // The step is discarded, and repeated under the locks. An invalid statement has failed by now, so
+            // it locks nothing.
+            job = unchanged;
+            txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+            step = Step::new(&mut txn, StepCatalog::new(&self.catalog, &job), &mut job);
+            step.lock(&needed).await?;
+        }
+        let version = step.finish().await?;
+        if let Some((version, tables)) = version {
+            job.last_schema_version = version;
+            job.changed_tables = tables;
+            // The job need not wait for a schema version that restores the schema from before the job. It
+            // does wait if that version only releases locks, because other sessions stay blocked until their
+            // nodes load it.
+            let is_as_before = match job.statement.imports() {
+                true => job.state == JobState::RollbackDone,
+                false => action == StepAction::RollBackAtOnce && gone == 0,
+            };
+            job.skip_wait = is_as_before && !job.changed_tables.is_empty();
+        } else if action == StepAction::RollBackAtOnce && stored.value.stage == JobStage::Locked {
+            // The job was between two lock attempts, and no longer waits for the tables' transactions.
+            job.changed_tables.clear();
+        }
+        let submits = table.is_some();
+        if let Some(table) = table {
+            match action {
+                StepAction::StartValidation => self.submit_validation(&mut txn, &mut job, table).await?,
+                StepAction::StartBuild => self.submit_backfill(&mut txn, &mut job, table).await?,
+                _ => self.submit_finish(&mut txn, &mut job, table).await?,
+            }
+        }
+        if job.state.is_finished() && job.end_ts == Timestamp::ZERO {
+            job.end_ts = txn.start_ts();
+        }
+        if job.state == JobState::Paused && stored.value.state != JobState::Paused {
+            job.announce(&mut txn, EventKind::Paused, Some(job.pause_reason.clone()))?;
+        } else if job.stage == JobStage::Postponed && stored.value.stage != JobStage::Postponed {
+            job.announce(&mut txn, EventKind::Postponed, None)?;
+        }
+        txn.put(stored.key.clone(), encode(&job)?, Check::None)?;
+        self.commit(txn, stored, term).await?;
+        if submits {
+            self.tasks.wake();
+        }
+        Ok(job)
+    }
+
+    /// Commits a step, provided that the job's row is unchanged and that the owner's term and the node's
+    /// lease are still valid.
+    pub(super) async fn commit(
+        &self,
+        mut txn: Transaction,
+        stored: &StoredMetadataRow<Job>,
+        term: &OwnerTerm,
+    ) -> StepResult<()> {
+        for condition in [stored.unchanged(), term.guard()] {
+            txn.require(condition.key, condition.value);
+        }
+        let committed = txn.commit(self.catalog.commit_options()?).await;
+        if matches!(committed, Err(ilmenite_store::Error::CommitTooLate { .. })) {
+            self.catalog.lease_refused();
+        }
+        committed?;
+        crate::failpoint("ddl::step::after")?;
+        Ok(())
+    }
+}
