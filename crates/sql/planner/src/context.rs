@@ -242,6 +242,12 @@ impl<'a> PlanEnv<'a> {
         self.context.database().ok_or_else(Error::no_database_selected)
     }
 
+    /// Returns whether the index exists for the optimizer and for hints.
+    pub(crate) fn is_visible(&self, index: &IndexInfo) -> bool {
+        index.state == ilmenite_catalog::SchemaState::Public
+            && (!index.invisible || self.may(Optimization::InvisibleIndexes))
+    }
+
     /// Returns whether the index can be used at the statement's snapshot. An index built after the snapshot
     /// lacks entries for row versions that the snapshot sees.
     pub(crate) fn may_read(&self, index: &IndexInfo) -> bool {

@@ -119,10 +119,7 @@ impl Binder<'_> {
             return self.warn_of(&hint);
         };
         let indexes: Vec<String> = names.map(str::to_lowercase).collect();
-        let is_there = |index: &String| {
-            (index == "primary" && table.info.has_clustered_key()) || table.info.index(index).is_some()
-        };
-        if !indexes.iter().all(is_there) {
+        if !indexes.iter().all(|index| self.has_visible_index(table, index)) {
             return self.warn_of(&hint);
         }
         if name == "NO_INDEX_MERGE" {
@@ -147,6 +144,48 @@ impl Binder<'_> {
         self.env.may(Optimization::IndexMerge) && self.blocks[level].hints.by_one_key & (1 << source) == 0
     }
 
+    /// Resolves the USE INDEX, FORCE INDEX and IGNORE INDEX clauses that follow a table name.
+    pub(crate) fn index_hints(
+        &self,
+        table: &ResolvedTable,
+        hints: &[ast::TableIndexHints],
+    ) -> Result<IndexHints> {
+        let mut result = IndexHints::default();
+        for hint in hints {
+            let mut names = Vec::with_capacity(hint.index_names.len());
+            for name in &hint.index_names {
+                let lower = name.value.to_lowercase();
+                if !self.has_visible_index(table, &lower) {
+                    return Err(Error::key_does_not_exist(&name.value, &table.info.name));
+                }
+                names.push(lower);
+            }
+            // Ignore a FOR ORDER BY or FOR GROUP BY hint, because it does not restrict the indexes used to find
+            // rows.
+            if matches!(
+                hint.for_clause,
+                Some(ast::TableIndexHintForClause::OrderBy | ast::TableIndexHintForClause::GroupBy)
+            ) {
+                continue;
+            }
+            match hint.hint_type {
+                TableIndexHintType::Ignore => result.ignore.extend(names),
+                TableIndexHintType::Use | TableIndexHintType::Force => {
+                    result.only.get_or_insert_default().extend(names);
+                }
+            }
+        }
+        Ok(result)
+    }
+
+    fn has_visible_index(&self, table: &ResolvedTable, lowercase_name: &str) -> bool {
+        (lowercase_name == "primary" && table.info.has_clustered_key())
+            || table
+                .info
+                .index(lowercase_name)
+                .is_some_and(|index| self.env.is_visible(index))
+    }
+
     fn source_called(&self, level: usize, table: &str) -> Option<usize> {
         let sources = &self.blocks[level].sources;
         sources.iter().position(|source| same_name(&source.alias, table))
@@ -167,37 +206,4 @@ pub(crate) fn forbids_semi_join(query: &ast::Query) -> bool {
     };
     let mut all = comments.iter().flat_map(|comment| hints(&comment.text).flatten());
     all.any(|hint| hint.name.eq_ignore_ascii_case("NO_SEMIJOIN") && hint.names().next().is_none())
-}
-
-/// Resolves the USE INDEX, FORCE INDEX and IGNORE INDEX clauses that follow a table name.
-pub(crate) fn index_hints(table: &ResolvedTable, hints: &[ast::TableIndexHints]) -> Result<IndexHints> {
-    let mut result = IndexHints::default();
-    for hint in hints {
-        let mut names = Vec::with_capacity(hint.index_names.len());
-        for name in &hint.index_names {
-            let lower = name.value.to_lowercase();
-            let clustered_key = lower == "primary" && table.info.has_clustered_key();
-            let public =
-                |index: &ilmenite_catalog::IndexInfo| index.state == ilmenite_catalog::SchemaState::Public;
-            if !clustered_key && table.info.index(&lower).is_none_or(|index| !public(index)) {
-                return Err(Error::key_does_not_exist(&name.value, &table.info.name));
-            }
-            names.push(lower);
-        }
-        // Ignore a FOR ORDER BY or FOR GROUP BY hint, because it does not restrict the indexes used to find
-        // rows.
-        if matches!(
-            hint.for_clause,
-            Some(ast::TableIndexHintForClause::OrderBy | ast::TableIndexHintForClause::GroupBy)
-        ) {
-            continue;
-        }
-        match hint.hint_type {
-            TableIndexHintType::Ignore => result.ignore.extend(names),
-            TableIndexHintType::Use | TableIndexHintType::Force => {
-                result.only.get_or_insert_default().extend(names);
-            }
-        }
-    }
-    Ok(result)
 }

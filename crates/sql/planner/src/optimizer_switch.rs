@@ -19,10 +19,11 @@ pub(crate) enum Optimization {
     SubqueryRanges,
     TableElimination,
     IndexExtensions,
+    InvisibleIndexes,
 }
 
 /// The switch names. They match MySQL's or MariaDB's names where those systems have the same optimization.
-const NAMES: [(Optimization, &str); 14] = [
+const NAMES: [(Optimization, &str); 15] = [
     (Optimization::DerivedPushdown, "derived_condition_pushdown"),
     (Optimization::DerivedMerge, "derived_merge"),
     (Optimization::HashJoin, "hash_join"),
@@ -37,13 +38,21 @@ const NAMES: [(Optimization, &str); 14] = [
     (Optimization::SubqueryByKey, "subquery_to_derived"),
     (Optimization::TableElimination, "table_elimination"),
     (Optimization::IndexExtensions, "use_index_extensions"),
+    (Optimization::InvisibleIndexes, "use_invisible_indexes"),
 ];
 
-/// The set of enabled optimizations. All are enabled by default. `Display` formats the set as a value of
-/// `optimizer_switch`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+const OFF_BY_DEFAULT: u16 = 1 << Optimization::InvisibleIndexes as u16;
+
+/// The set of enabled optimizations. `Display` formats the set as a value of `optimizer_switch`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OptimizerSwitches {
     off: u16,
+}
+
+impl Default for OptimizerSwitches {
+    fn default() -> Self {
+        OptimizerSwitches { off: OFF_BY_DEFAULT }
+    }
 }
 
 impl OptimizerSwitches {
@@ -67,7 +76,8 @@ impl OptimizerSwitches {
             let bit = known.map_or(0, |(optimization, _)| 1 << *optimization as u16);
             unknown.extend(known.is_none().then_some(name));
             match value.trim().to_ascii_lowercase().as_str() {
-                "on" | "default" => self.off &= !bit,
+                "default" => self.off = (self.off & !bit) | (OFF_BY_DEFAULT & bit),
+                "on" => self.off &= !bit,
                 "off" => self.off |= bit,
                 _ => return None,
             }

@@ -274,7 +274,8 @@ pub(crate) const VARIABLES: &[VarDef] = &[
         Text,
         "derived_condition_pushdown=on,derived_merge=on,hash_join=on,index_join=on,index_merge=on,\
          outer_join_simplification=on,partial_aggregation=on,partial_order=on,semijoin=on,skip_scan=on,\
-         subquery_ranges=on,subquery_to_derived=on,table_elimination=on,use_index_extensions=on",
+         subquery_ranges=on,subquery_to_derived=on,table_elimination=on,use_index_extensions=on,\
+         use_invisible_indexes=off",
     ),
     both("optimizer_trace", Text, "enabled=off,one_line=off").no_effect(),
     both(

@@ -564,3 +564,20 @@ async fn chained_ctes_with_two_references_are_planned_once() {
     assert!(subqueries <= 30, "{subqueries}");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invisible_index_is_chosen_only_with_its_switch() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    ok(ctx, "CREATE TABLE t (a INT, UNIQUE hidden (a) INVISIBLE)").await;
+    for switch in ["off", "on", "default"] {
+        ok(
+            ctx,
+            &format!("SET optimizer_switch = 'use_invisible_indexes={switch}'"),
+        )
+        .await;
+        let shown = super::plan(ctx, "SELECT * FROM t WHERE a = 1").await.unwrap();
+        assert_eq!(shown.contains("hidden"), switch == "on", "{shown}");
+    }
+    node.stop().await;
+}

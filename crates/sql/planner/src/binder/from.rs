@@ -18,7 +18,6 @@ use super::{
     same_name,
 };
 use crate::condition::split_and;
-use crate::hints::index_hints;
 use crate::recursive_cte::refers_to;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
@@ -470,7 +469,7 @@ impl Binder<'_> {
             .context
             .table(database, table, !self.views.is_empty())?
             .clone();
-        let hints = index_hints(&found, hints)?;
+        let hints = self.index_hints(&found, hints)?;
         Ok(Source {
             alias,
             database: Some(database.to_owned()),

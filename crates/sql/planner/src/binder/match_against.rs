@@ -4,7 +4,7 @@
 //! If the columns belong to a derived table, its query is replanned with the search as an additional, hidden
 //! result column.
 
-use ilmenite_catalog::{IndexInfo, SchemaState};
+use ilmenite_catalog::IndexInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{ColumnName, Expr, Op, SearchMode};
 use ilmenite_plan::{FulltextSearch, Privilege, ResultColumn, Slot};
@@ -171,8 +171,7 @@ impl Binder<'_> {
 
     fn can_search(&self, index: &IndexInfo, columns: &[usize]) -> bool {
         index.is_fulltext()
-            && index.state == SchemaState::Public
-            && !index.invisible
+            && self.env.is_visible(index)
             && self.env.may_read(index)
             && index.columns.len() == columns.len()
             && index.columns.iter().all(|part| columns.contains(&part.offset))

@@ -11,7 +11,7 @@ mod skip_scan;
 
 use std::cell::OnceCell;
 
-use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::{IndexInfo, TableInfo};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{
     AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, PartitionedScan, ResolvedTable,
@@ -309,9 +309,8 @@ impl<'a> AccessPathSelector<'a> {
                 Some(only) => only.contains(&index.name.lower),
                 None => true,
             };
-            index.state == SchemaState::Public
+            self.binder.env.is_visible(index)
                 && index.has_column_keys()
-                && !index.invisible
                 && !info.is_clustered(index)
                 && self.binder.env.may_read(index)
                 && self
