@@ -161,15 +161,6 @@ impl Ddl {
         })
     }
 
-    /// Returns the SQL text of the given jobs, for ADMIN SHOW DDL JOB QUERIES.
-    pub async fn queries(&self, ids: &[JobId]) -> Result<Vec<(JobId, String)>> {
-        let mut queries = Vec::new();
-        for &id in ids {
-            queries.extend(self.job_details(id).await?.map(|job| (id, job.query)));
-        }
-        Ok(queries)
-    }
-
     /// Returns the number of jobs that are not in the history yet.
     pub fn running(&self) -> BoxFuture<'_, Result<usize>> {
         Box::pin(async move { Ok(self.worker.rows.jobs().await?.len()) })

@@ -65,7 +65,7 @@ impl QueryBatch {
 /// The results of a batch in statement order, and the account's relevant privileges.
 pub(crate) struct BatchResults {
     pub results: Vec<Result<ResultSet>>,
-    pub may_control_jobs: bool,
+    pub has_super_privilege: bool,
     /// Whether the account may see other users' activity.
     pub has_process_privilege: bool,
     /// The tables that follow a replication source, which any account may know of the tables that it can see.
@@ -167,7 +167,7 @@ async fn execute_all(
     }
     Ok(BatchResults {
         results,
-        may_control_jobs: session.may(Privilege::Super),
+        has_super_privilege: session.may(Privilege::Super),
         has_process_privilege: session.may(Privilege::Process),
         followed: engine.followed.clone(),
     })

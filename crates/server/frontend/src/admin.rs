@@ -12,6 +12,7 @@ use ilmenite_catalog::{TableInfo, TableRef};
 use ilmenite_ddl::JobRow;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
+use ilmenite_infoschema::{check_job_control, visible_job_outcome, visible_job_query, visible_jobs};
 use ilmenite_migrate::SessionFactory;
 use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};
 use ilmenite_plan::Privilege;
@@ -40,15 +41,12 @@ pub(crate) async fn run(
     if let Admin::Unsupported(what) = statement {
         return Err(Error::not_supported_yet(what));
     }
-    // The migration statements check their own privileges.
-    if !matches!(statement, Admin::Migration(_)) {
-        ctx.check(Privilege::Super, "", "")?;
-    }
+    check_privileges(ctx, statement).await?;
     match statement {
         Admin::ShowDdl => show_ddl(ctx).await?.send(sink).await,
         Admin::ShowDdlJobs { limit, filter } => {
             let limit = limit.unwrap_or(HISTORY_JOBS).min(MAX_HISTORY_JOBS);
-            let jobs = ctx.engine.ddl.jobs(limit as usize).await?;
+            let jobs = visible_jobs(ctx, limit as usize).await?;
             let mut rows = job_rows(ctx, &jobs)?;
             if let Some(filter) = filter {
                 rows.filter(ctx, filter)?;
@@ -57,14 +55,15 @@ pub(crate) async fn run(
         }
         Admin::ShowDdlJobQueries { ids } => {
             let mut rows = RowSet::new(vec![text_column("QUERY", 65535)]);
-            for (_, query) in ctx.engine.ddl.queries(ids).await? {
-                rows.rows.push(vec![Datum::text(query)]);
+            for id in ids {
+                let query = visible_job_query(ctx, *id).await?;
+                rows.rows.extend(query.map(|query| vec![Datum::text(query)]));
             }
             rows.send(sink).await
         }
         Admin::ShowDdlJobQueriesLimit { limit, offset } => {
             let wanted = limit.saturating_add(*offset).min(MAX_HISTORY_JOBS);
-            let jobs = ctx.engine.ddl.jobs(wanted as usize).await?;
+            let jobs = visible_jobs(ctx, wanted as usize).await?;
             let mut rows = RowSet::new(vec![int_column("JOB_ID"), text_column("QUERY", 65535)]);
             let shown = jobs
                 .into_iter()
@@ -129,6 +128,30 @@ pub(crate) async fn run(
         }
         Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
     }
+}
+
+/// Checks the privileges on all of a statement's jobs before any job is affected.
+async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()> {
+    match statement {
+        // The migration statements check their own privileges, and the listings are filtered.
+        Admin::Migration(_)
+        | Admin::ShowDdlJobs { .. }
+        | Admin::ShowDdlJobQueries { .. }
+        | Admin::ShowDdlJobQueriesLimit { .. } => {}
+        Admin::WaitForJobs(ids)
+        | Admin::CancelJobs(ids)
+        | Admin::PauseJobs(ids)
+        | Admin::ResumeJobs(ids)
+        | Admin::CompleteJobs(ids)
+        | Admin::UndoJobs(ids) => {
+            for id in ids {
+                ctx.statement.check()?;
+                check_job_control(ctx, *id).await?;
+            }
+        }
+        _ => ctx.check(Privilege::Super, "", "")?,
+    }
+    Ok(())
 }
 
 /// Converts the error of a table check. If the statement was killed or timed out, returns that reason
@@ -259,9 +282,9 @@ pub(crate) fn job_rows(ctx: &SessionContext, jobs: &[JobRow]) -> Result<RowSet> 
 async fn wait_for(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     let mut results = Vec::with_capacity(ids.len());
     for id in ids {
-        let waited = ctx.engine.ddl.wait(*id, &ctx.statement.cancel).await;
+        let outcome = visible_job_outcome(ctx, *id).await;
         ctx.statement.check()?;
-        results.push((*id, waited.map(|_| ())));
+        results.push((*id, outcome));
     }
     // Reload the schema so that this session's next statement sees the changes.
     ctx.engine.catalog.refresh().await?;
@@ -275,12 +298,14 @@ async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     // Reject the statement if the session holds table locks, because it could deadlock: the job would wait
     // for the session's locks while the session waits for the job.
     ctx.table_locks.check_none()?;
-    let mut results = ctx.engine.ddl.complete(ids).await;
-    for (id, result) in &mut results {
-        if result.is_ok() {
-            *result = ctx.engine.ddl.wait(*id, &ctx.statement.cancel).await.map(|_| ());
-            ctx.statement.check()?;
-        }
+    let mut results = Vec::with_capacity(ids.len());
+    for (id, requested) in ctx.engine.ddl.complete(ids).await {
+        let outcome = match requested {
+            Ok(()) => visible_job_outcome(ctx, id).await,
+            Err(error) => Err(error.into()),
+        };
+        ctx.statement.check()?;
+        results.push((id, outcome));
     }
     ctx.engine.catalog.refresh().await?;
     ctx.txn.note_job_commit();
@@ -295,6 +320,7 @@ async fn undo(ctx: &mut SessionContext, ids: &[JobId]) -> Result<RowSet> {
     for id in ids {
         let undone = async {
             let statement = ctx.engine.ddl.undoing(*id).await?;
+            ilmenite_infoschema::check_statement_privileges(ctx, &statement)?;
             ctx.table_locks.check_ddl(&statement)?;
             let fallback = statement.without_restored_constraints();
             match (submit_and_wait(ctx, statement).await, fallback) {

@@ -31,6 +31,7 @@ mod imports;
 mod insert_select_as_import;
 mod introspection;
 mod isolation;
+mod job_privileges;
 mod large_queries;
 mod load_data_as_import;
 mod locking_reads;

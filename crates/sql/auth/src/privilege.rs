@@ -177,9 +177,6 @@ impl UserPrivileges {
         }
         if database.is_empty() {
             return Err(match privilege {
-                Privilege::Super | Privilege::Config => {
-                    Error::specific_access_denied("SUPER or SYSTEM_VARIABLES_ADMIN")
-                }
                 Privilege::SystemUser => Error::specific_access_denied(privilege.as_str()),
                 part if part.is_dynamic() => {
                     Error::specific_access_denied(format!("SUPER or {}", part.as_str()))

@@ -1,10 +1,12 @@
 //! Defines the tables that describe running and finished schema changes: DDL_JOBS, DDL_SUBTASKS, DDL_SAMPLES,
 //! DDL_BLOCKERS and DDL_CONFLICTS.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_codec::key::decode_table_id;
-use ilmenite_ddl::{BlockerRow, BuildCost, ConflictRow, JobRow};
+use ilmenite_ddl::{BuildCost, ConflictRow, JobRow};
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_plan::Privilege;
@@ -14,9 +16,10 @@ use ilmenite_table::row_text;
 use ilmenite_types::{Datum, Time, TimeKind};
 
 use crate::define::{VirtualRowSource, VirtualTableDefinition, maybe_text};
-
-/// The number of finished jobs that these tables list, unless the query selects a single job by id.
-const HISTORY_JOBS: usize = 1000;
+use crate::job_privileges::{controlled_job, has_super};
+use crate::job_visibility::{
+    HIDDEN_ERROR, HISTORY_JOBS, redact, sees_blocker, sees_job, sees_object, sees_values,
+};
 
 pub(crate) const TABLES: &[VirtualTableDefinition] = &[
     VirtualTableDefinition {
@@ -65,7 +68,8 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             SUBMITTED_BY varchar(288)
             BLOCKED_BY_JOBS text
             BASELINE_P99_SECONDS double
-            PAUSES text",
+            PAUSES text
+            MAY_CONTROL varchar(3)",
         source: VirtualRowSource::Store(jobs),
     },
     VirtualTableDefinition {
@@ -137,37 +141,6 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
         source: VirtualRowSource::Store(conflicts),
     },
 ];
-
-/// Returns whether the user may see jobs on this table, or on the whole database if `table` is empty.
-fn sees(ctx: &SessionContext, database: &str, table: &str) -> bool {
-    let grants = &ctx.privileges.grants;
-    if table.is_empty() {
-        grants.sees_database(database)
-    } else {
-        grants.sees_table(database, table)
-    }
-}
-
-/// Returns whether the job belongs to a dropped database whose name has been reused. Privileges on that name
-/// apply only to the new database. Jobs and databases share one id counter, so a database with a higher id
-/// than the job was created after it.
-fn is_of_earlier_database(ctx: &SessionContext, job: &JobRow) -> bool {
-    let view = ctx.engine.catalog.view();
-    view.schema(&job.db_name)
-        .is_some_and(|now| now.id > job.job_id && now.id != job.schema_id)
-}
-
-/// Returns whether the user may see the job's SQL text, which reveals as much as SHOW CREATE.
-fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
-    let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
-    match &job.job_type {
-        kind if kind.contains("view") => grants.has(Privilege::ShowView, database, table),
-        kind if kind.contains("routine") => ctx.privileges.sees_all_routine_bodies(),
-        kind if kind.contains("trigger") => grants.has(Privilege::Trigger, database, table),
-        kind if kind.contains("event") => grants.has(Privilege::Event, database, ""),
-        _ => table.is_empty() || grants.sees_all_of(database, table),
-    }
-}
 
 /// Converts milliseconds since the Unix epoch to a DATETIME(6) in the session's time zone.
 pub(crate) fn datetime(ctx: &SessionContext, millis: u64) -> Datum {
@@ -290,50 +263,58 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
         let admitted = |job: &JobRow| {
             filter.admits("DB_NAME", &job.db_name)
                 && filter.admits("TABLE_NAME", &job.table_name)
-                && sees(ctx, &job.db_name, &job.table_name)
-                && (ctx.is_administrator() || !is_of_earlier_database(ctx, job))
+                && sees_job(ctx, job)
         };
-        let rows = jobs.into_iter().filter(admitted).map(|mut job| {
-            let blockers = blockers.iter().filter(|b| b.job_id == job.job_id);
-            let is_others = |b: &BlockerRow| ctx.only_of().is_some_and(|user| user != b.blocker.user);
-            let waits_for: Vec<String> = blockers
-                .clone()
-                .map(|row| match (&row.blocker, is_others(row)) {
-                    (_, true) => "a connection of another user".into(),
-                    (b, false) => format!("connection {} ({}): {}", b.connection_id, b.user, b.statement),
-                })
-                .collect();
-            if !sees_definition(ctx, &job) {
-                job.query.clear();
+        let mut rows = Vec::new();
+        for mut job in jobs {
+            if !admitted(&job) {
+                continue;
             }
-            let sees_values = ctx
-                .privileges
-                .grants
-                .has(Privilege::Select, &job.db_name, &job.table_name);
-            if !sees_values || blockers.into_iter().any(is_others) {
-                job.comments = std::mem::take(&mut job.public_comments);
-            }
-            if !sees_values {
-                let errors = job
-                    .error
-                    .iter_mut()
-                    .chain(job.retry.iter_mut().map(|r| &mut r.error.message));
-                errors.for_each(|error| {
-                    *error = "(hidden because it may contain row values; requires SELECT on the table)".into()
-                });
-            }
-            let blocked_by = (!waits_for.is_empty()).then(|| waits_for.join("; "));
-            job_row(ctx, job, blocked_by)
-        });
-        Ok(rows.collect())
+            ctx.statement.check()?;
+            let may_control = has_super(ctx) || controlled_job(ctx, job.job_id).await?.is_some();
+            let blocked_by = redact(ctx, &mut job, &blockers);
+            let mut row = job_row(ctx, job, blocked_by);
+            row.push(Datum::text(if may_control { "YES" } else { "NO" }));
+            rows.push(row);
+        }
+        Ok(rows)
     }
     .boxed()
 }
 
+/// The jobs whose subtasks, samples and blockers the user may see, and for each whether it may read errors.
+struct WatchedJobs(BTreeMap<i64, bool>);
+
+impl WatchedJobs {
+    async fn among(ctx: &SessionContext, ids: BTreeSet<i64>) -> Result<Self> {
+        let mut watched = BTreeMap::new();
+        for id in ids {
+            ctx.statement.check()?;
+            if ctx.only_of().is_none() {
+                watched.insert(id, true);
+            } else if let Some(job) = controlled_job(ctx, id).await? {
+                watched.insert(id, sees_values(ctx, &job.schema_name, &job.table_name));
+            }
+        }
+        Ok(WatchedJobs(watched))
+    }
+
+    fn contains(&self, id: i64) -> bool {
+        self.0.contains_key(&id)
+    }
+
+    fn error(&self, id: i64, message: Option<&str>) -> Datum {
+        let is_readable = self.0.get(&id) == Some(&true);
+        maybe_text(message.map(|message| if is_readable { message } else { HIDDEN_ERROR }))
+    }
+}
+
 fn subtasks<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
-        ctx.check(Privilege::Process, "", "")?;
-        let subtasks = ctx.engine.ddl.subtasks().await?;
+        let mut subtasks = ctx.engine.ddl.subtasks().await?;
+        let ids = subtasks.iter().map(|row| row.job_id).collect();
+        let watched = WatchedJobs::among(ctx, ids).await?;
+        subtasks.retain(|row| watched.contains(row.job_id));
         let rows = subtasks.into_iter().map(|row| {
             let subtask = row.subtask;
             let retry = subtask.retrying.or(subtask.retry);
@@ -355,7 +336,7 @@ fn subtasks<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, 
                 Datum::UInt(progress.object_bytes),
                 maybe_datetime(ctx, subtask.start_time_ms),
                 maybe_datetime(ctx, subtask.end_time_ms),
-                maybe_text(error.as_ref().map(|e| e.message.as_str())),
+                watched.error(row.job_id, error.as_ref().map(|e| e.message.as_str())),
                 maybe_text(error.as_ref().map(|e| e.class.as_str())),
                 retry
                     .as_ref()
@@ -371,13 +352,14 @@ fn subtasks<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, 
 
 fn samples<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
-        ctx.check(Privilege::Process, "", "")?;
         let jobs = match only_job(filter) {
             Some(id) => Vec::from_iter(ctx.engine.ddl.samples_of(id).await?),
             None => ctx.engine.ddl.samples(HISTORY_JOBS).await?,
         };
+        let ids = jobs.iter().map(|job| job.job_id).collect();
+        let watched = WatchedJobs::among(ctx, ids).await?;
         let mut rows = Vec::new();
-        for job in jobs {
+        for job in jobs.into_iter().filter(|job| watched.contains(job.job_id)) {
             rows.extend(job.samples.into_iter().map(|sample| {
                 let seconds = sample.end_ms.saturating_sub(sample.start_ms).max(1) as f64 / 1000.0;
                 vec![
@@ -389,9 +371,11 @@ fn samples<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<
                     Datum::Double(sample.bytes as f64 / seconds),
                     match sample.p99_micros {
                         0 => Datum::Null,
+                        // The latency is that of all users' statements.
+                        _ if ctx.only_of().is_some() => Datum::Null,
                         micros => Datum::Double(micros as f64 / 1e6),
                     },
-                    maybe_text(sample.error),
+                    watched.error(job.job_id, sample.error.as_deref()),
                 ]
             }));
         }
@@ -402,25 +386,29 @@ fn samples<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<
 
 fn blockers<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
-        let sees_all = ctx.privileges.grants.has(Privilege::Process, "", "");
-        let rows = ctx
-            .engine
-            .ddl
-            .blockers()
-            .await?
+        let blockers = ctx.engine.ddl.blockers().await?;
+        let ids = blockers.iter().map(|row| row.job_id).collect();
+        let watched = WatchedJobs::among(ctx, ids).await?;
+        let view = ctx.engine.catalog.view();
+        let sees_table = |id| {
+            let found = view.schema_of(id).zip(view.table_by_id(id));
+            found.is_some_and(|(schema, table)| sees_object(ctx, &schema.name.original, &table.name.original))
+        };
+        let rows = blockers
             .into_iter()
-            .filter(|row| sees_all || row.blocker.user == ctx.user)
+            .filter(|row| sees_blocker(ctx, row) || watched.contains(row.job_id))
             .map(|row| {
+                let is_visible = sees_blocker(ctx, &row);
                 let blocker = row.blocker;
                 vec![
                     Datum::Int(row.job_id),
                     Datum::text(blocker.node),
                     Datum::UInt(blocker.connection_id),
-                    Datum::text(blocker.user),
-                    Datum::text(blocker.statement),
+                    maybe_text(is_visible.then_some(blocker.user)),
+                    maybe_text(is_visible.then_some(blocker.statement)),
                     Datum::Double(blocker.age_ms as f64 / 1000.0),
                     Datum::Int(blocker.table_id),
-                    Datum::text(blocker.table),
+                    maybe_text((is_visible || sees_table(blocker.table_id)).then_some(blocker.table)),
                 ]
             });
         Ok(rows.collect())

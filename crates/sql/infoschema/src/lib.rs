@@ -7,6 +7,7 @@
 //! - `server`, `cluster`, `variables`, `status`, `connections`, `transactions`, `data_locks`, `statements`,
 //!   `hot_ranges` and `ddl`: the tables that describe the server and its activity.
 //! - `privileges` and `mysql`: the tables of accounts and grants, and the rest of the `mysql` schema.
+//! - `job_visibility` and `job_privileges`: which jobs an account may see and control.
 //! - `empty`: tables that exist only for client compatibility.
 //! - `keys`, `keywords`, `key_text`, `partitions` and `types`: listing and formatting helpers.
 //! - [`show`]: SHOW and DESCRIBE, most of which read a virtual table.
@@ -21,6 +22,8 @@ mod define;
 mod empty;
 mod events;
 mod hot_ranges;
+mod job_privileges;
+mod job_visibility;
 mod key_text;
 mod keys;
 mod keywords;
@@ -47,6 +50,8 @@ mod variables;
 mod views;
 
 pub use columns::default_text;
+pub use job_privileges::{check_job_control, check_statement_privileges};
+pub use job_visibility::{visible_job_outcome, visible_job_query, visible_jobs};
 pub use keys::{Key, KeyPart, keys};
 pub use registry::{SystemTables, all_tables, resolve};
 pub use routines::declared_type_text;

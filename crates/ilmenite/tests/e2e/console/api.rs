@@ -166,7 +166,7 @@ const HOSTILE: &str = r#"
 403 | ann:right     | POST /kill | | {"act": "connection", "connection": $CONNECTION}
 403 | ann:right     | GET /nodes | |
 403 | ann:right     | GET /settings/nodes | |
-403 | ann:right     | GET /jobs/$JOB/trace | |
+404 | ann:right     | GET /jobs/$JOB/trace | |
 404 | ann:right     | GET /jobs/$JOB | |
 400 | root:         | GET /jobs/1%20OR%201 | |
 400 | root:         | GET /jobs/99999999999999999999 | |

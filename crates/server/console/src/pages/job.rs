@@ -81,12 +81,11 @@ impl Page for Job {
                 return html! {};
             };
             let blockers = blockers.as_ref().ok().filter(|blockers| !blockers.is_empty());
-            let has_charts =
-                results.has_process_privilege && !samples.as_ref().is_ok_and(ResultSet::is_empty);
+            let has_charts = !samples.as_ref().is_ok_and(ResultSet::is_empty);
             html! {
                 (heading(job))
-                @if results.may_control_jobs { (controls(job, viewer)) }
-                @if let Some(statement) = recovery_statement(job) {
+                @if job.text("MAY_CONTROL") == "YES" { (controls(job, results.has_super_privilege, viewer)) }
+                @if let Some(statement) = recovery_statement(job, results.has_super_privilege) {
                     p { a href=(address("", &statement)) { "Recover the dropped data…" } }
                 }
                 @for part in jobs.rows().skip(1) {
@@ -358,10 +357,10 @@ fn blocker_table(id: i64, blockers: &ResultSet, viewer: &SessionUser) -> Markup 
                         // Connection ID 0 means that the job is blocked by a node with an outdated schema, so
                         // there is no connection to show or kill.
                         td.number { @if connection != "0" { (connection) } }
-                        td { (blocker.text("USER")) }
+                        td { (blocker.get("USER").unwrap_or("Another user")) }
                         td { code { (blocker.text("STATEMENT")) } }
                         td.number { @if let Some(age) = blocker.number("AGE_SECONDS") { (widgets::duration(age)) } }
-                        td { @if connection != "0" {
+                        td { @if connection != "0" && blocker.get("USER").is_some() {
                             (running::kill_button(viewer, connection, false, &format!("/jobs/{id}")))
                         } }
                     }

@@ -19,7 +19,7 @@ pub(super) async fn submit(Path(id): Path<i64>, form: FormPost) -> Result<Redire
 }
 
 /// Renders the buttons that apply in the job's current state.
-pub(super) fn controls(job: Row<'_>, viewer: &SessionUser) -> Markup {
+pub(super) fn controls(job: Row<'_>, has_super: bool, viewer: &SessionUser) -> Markup {
     let (id, state, offer) = (job.text("JOB_ID"), job.text("STATE"), job.text("OFFERS"));
     if job.get("END_TIME").is_some() && offer != "undo" {
         return html! {};
@@ -43,7 +43,7 @@ pub(super) fn controls(job: Row<'_>, viewer: &SessionUser) -> Markup {
                     button.bad name="act" value="cancel" { "Cancel job " (id) }
                 })))
             }
-            @if job.get("PHASE").is_some() {
+            @if has_super && job.get("PHASE").is_some() {
                 (widgets::confirmed("speed", "Speed", "Takes effect within a second. An empty field keeps its current setting.", form(html! {
                     label for="threads" { "Threads per node" }
                     input id="threads" name="threads" inputmode="numeric" pattern="[0-9]*" autocomplete="off";
@@ -57,14 +57,19 @@ pub(super) fn controls(job: Row<'_>, viewer: &SessionUser) -> Markup {
 }
 
 /// Returns the statement that recovers the data that the job dropped, while the data is retained.
-pub(super) fn recovery_statement(job: Row<'_>) -> Option<String> {
+pub(super) fn recovery_statement(job: Row<'_>, has_super: bool) -> Option<String> {
     if job.text("OFFERS") != "recover" {
         return None;
     }
     let (database, table) = (identifier(job.text("DB_NAME")), job.text("TABLE_NAME"));
     let id = job.text("JOB_ID");
     match (job.text("JOB_TYPE"), job.text("STATE")) {
-        ("drop table", "synced") => Some(format!("RECOVER TABLE BY JOB {id}")),
+        ("drop table", "synced") if has_super => Some(format!("RECOVER TABLE BY JOB {id}")),
+        // With a table name, the statement needs only privileges on that table.
+        ("drop table", "synced") => Some(format!(
+            "FLASHBACK TABLE {database}.{} BY JOB {id}",
+            identifier(table)
+        )),
         ("drop schema", "synced") => Some(format!("FLASHBACK DATABASE {database} BY JOB {id}")),
         ("truncate table", "synced") => {
             let (table, to) = (identifier(table), identifier(&format!("{table}_before")));

@@ -196,7 +196,7 @@ async fn ddl_and_admin_statements_require_privileges() {
         ("CREATE INDEX i ON t (a)", 1142),
         ("DROP TABLE t", 1142),
         ("CREATE DATABASE d", 1044),
-        ("ADMIN SHOW DDL JOBS", 1227),
+        ("ADMIN SHOW DDL", 1227),
         ("ADMIN CANCEL DDL JOBS 1", 1227),
     ] {
         assert_eq!(code(&mut ctx, text).await, expected, "{text}");

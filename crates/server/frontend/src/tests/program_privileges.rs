@@ -6,16 +6,17 @@ use ilmenite_session::SessionContext;
 use super::{fails, ok, rows};
 use crate::testing::Node;
 
-async fn all(s: &mut SessionContext, script: &str) {
+pub(super) async fn all(s: &mut SessionContext, script: &str) {
     for sql in script.split(';') {
         ok(s, sql).await;
     }
 }
 
 /// Returns a session with the current grants of the account `user`@`%`.
-fn session_of(node: &Node, user: &str) -> SessionContext {
+pub(super) fn session_of(node: &Node, user: &str) -> SessionContext {
     let (accounts, mut ctx) = (node.engine.accounts(), node.session());
     let account = accounts.find(user, "%").unwrap();
+    ctx.user = user.into();
     ctx.act_as(UserPrivileges::new(&accounts, account, "localhost", Vec::new()));
     ctx
 }
