@@ -248,6 +248,11 @@ pub enum ExplainTarget {
     LoadData(Box<LoadData>),
     ImportInto(Box<ImportInto>),
     Connection(u64),
+    /// `FOR SCRIPT text, … [WITH VALIDATION]`.
+    Script {
+        texts: Vec<sql::Expr>,
+        validates: bool,
+    },
 }
 
 /// A statement that manages SQL plan bindings, with the SQL text of the bound statements.

@@ -2,7 +2,7 @@
 
 use ilmenite_base::redact::{has_storage_scheme, names_secret, redact_uri};
 
-use crate::ast::{Account, Admin, ReplicaStatement, SetItem, Statement};
+use crate::ast::{Account, Admin, ExplainTarget, ReplicaStatement, SetItem, Statement};
 use crate::lexer::lossy;
 
 /// Returns whether a string in this kind of statement may be a password or a storage URI.
@@ -17,6 +17,7 @@ fn may_set_secrets(statement: &Statement) -> bool {
             _ => false,
         }),
         Statement::Prepare { .. } | Statement::QueryInto { .. } => true,
+        Statement::Explain(explain) => matches!(explain.target, ExplainTarget::Script { .. }),
         Statement::Backup(_) | Statement::BackupLogs(_) => true,
         Statement::Admin(Admin::AlterJobSource { .. } | Admin::Migration(_)) => true,
         Statement::Replica(ReplicaStatement::ChangeSource(_)) => true,

@@ -172,7 +172,12 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         ]
         .iter()
         .any(|word| c.peek_word(word));
-    let target = if is_query {
+    let target = if c.words(&["FOR", "SCRIPT"]) {
+        ExplainTarget::Script {
+            texts: c.list(Cursor::expr)?,
+            validates: c.words(&["WITH", "VALIDATION"]),
+        }
+    } else if is_query {
         ExplainTarget::Query(query(c, text)?)
     } else if begins_schema_change(c, has_format) || begins_load(c) {
         match one(c, text)? {

@@ -572,7 +572,7 @@ impl Catalog {
             )));
         }
         let began = Instant::now();
-        let advanced = held.advance(&self.store, ts, version).await?;
+        let advanced = held.advance(&MetaReader::at(&self.store, ts), version).await?;
         let (next, changes) = match advanced {
             Some(advanced) => (advanced.view, Some((advanced.changed, advanced.rebased))),
             None => {

@@ -370,7 +370,10 @@ impl SchemaView {
 
     /// Loads all schemas as of `ts`.
     pub(crate) async fn load(store: &StoreRef, ts: Timestamp) -> Result<SchemaView> {
-        let meta = MetaReader::at(store, ts);
+        SchemaView::load_from(&MetaReader::at(store, ts)).await
+    }
+
+    async fn load_from(meta: &MetaReader<'_>) -> Result<SchemaView> {
         let mut view = SchemaView::empty();
         view.version = meta.schema_version().await?;
         for schema in meta.schemas().await? {
@@ -383,7 +386,7 @@ impl SchemaView {
         for (schema, program) in meta.programs().await? {
             view.programs.put(schema, program);
         }
-        view.load_locks(&meta).await?;
+        view.load_locks(meta).await?;
         Ok(view)
     }
 
@@ -393,28 +396,30 @@ impl SchemaView {
         store: &'a StoreRef,
         ts: Timestamp,
     ) -> BoxFuture<'a, Result<SchemaView>> {
+        self.advanced_by(MetaReader::at(store, ts))
+    }
+
+    /// Works like `advanced_to` for the schema that `meta` reads, which may include uncommitted changes.
+    pub fn advanced_by<'a>(&'a self, meta: MetaReader<'a>) -> BoxFuture<'a, Result<SchemaView>> {
         Box::pin(async move {
-            let version = MetaReader::at(store, ts).schema_version().await?;
-            match self.advance(store, ts, version).await? {
+            match self.advance(&meta, meta.schema_version().await?).await? {
                 Some(advanced) => Ok(advanced.view),
-                None => SchemaView::load(store, ts).await,
+                None => SchemaView::load_from(&meta).await,
             }
         })
     }
 
-    /// Advances this snapshot to `version`, the current version at `ts`, by reloading the objects that
+    /// Advances this snapshot to `version`, the current version in `meta`, by reloading the objects that
     /// changed or were unreadable. Returns `None` if a full reload is needed because the diffs are
     /// unavailable or too many.
     pub(crate) async fn advance(
         &self,
-        store: &StoreRef,
-        ts: Timestamp,
+        meta: &MetaReader<'_>,
         version: SchemaVersion,
     ) -> Result<Option<AdvancedView>> {
         if self.version == 0 || version - self.version > MAX_DIFFS {
             return Ok(None);
         }
-        let meta = MetaReader::at(store, ts);
         let mut touched: BTreeSet<_> = self.unreadable().collect();
         let mut rebased = Vec::new();
         let mut programs = BTreeSet::new();
@@ -472,7 +477,7 @@ impl SchemaView {
             }
         }
         if locks {
-            next.load_locks(&meta).await?;
+            next.load_locks(meta).await?;
         }
         next.version = version;
         Ok(Some(AdvancedView {

@@ -278,7 +278,7 @@ fn check_constraints(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec
 }
 
 fn referential_constraints(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let mut rows = Vec::new();
     for (schema, table) in stored_tables(ctx, filter) {
         let schema = &schema.name.original;

@@ -46,7 +46,7 @@ const EVENTS: VirtualTableDefinition = VirtualTableDefinition {
 
 fn events<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     Box::pin(async move {
-        let view = ctx.engine.catalog.view();
+        let view = ctx.schema();
         let mut visible: Vec<_> = view.all_events().collect();
         visible.retain(|(schema, _)| {
             filter.admits("EVENT_SCHEMA", &schema.name.original)

@@ -166,7 +166,7 @@ fn is_open(schema: &str) -> bool {
 /// Returns the schemas that the user may see, sorted by name. `column` is the filter column that holds the
 /// schema name.
 pub(crate) fn schema_entries(ctx: &SessionContext, filter: &VirtualFilter, column: &str) -> Vec<SchemaEntry> {
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let mut found: BTreeMap<String, SchemaEntry> = ctx
         .engine
         .virtual_tables
@@ -203,7 +203,7 @@ pub(crate) fn table_entries(
     schema_column: &str,
     table_column: &str,
 ) -> Vec<TableLike> {
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     if let (Some(schema), Some(table)) = (filter.only(schema_column), filter.only(table_column)) {
         let (schema, table) = (schema.trim_end(), table.trim_end());
         let own = own_table(ctx, schema, table).filter(|_| filter.of_session);
@@ -248,7 +248,7 @@ pub(crate) fn stored_tables(ctx: &SessionContext, filter: &VirtualFilter) -> Vec
 /// Looks up a temporary table. Temporary tables are visible to SHOW but not to `information_schema` queries.
 fn own_table(ctx: &SessionContext, schema: &str, table: &str) -> Option<TableLike> {
     let own = ctx.temp_tables.find(schema, table)?;
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     Some(TableLike::Stored(view.schema(schema)?.clone(), own.clone()))
 }
 
@@ -280,7 +280,7 @@ pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<Table
             "SELECT", &user.user, &user.host, &name.name,
         ));
     }
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     match lookup(ctx, &view, schema, &name.name) {
         Some(found) => {
             if let TableLike::Stored(_, table) | TableLike::View(_, table) = &found {

@@ -156,7 +156,7 @@ fn visible_routines(
     filter: &VirtualFilter,
     schema_column: &str,
 ) -> Vec<(SchemaRef, Arc<RoutineInfo>)> {
-    let (view, mut found) = (ctx.engine.catalog.view(), Vec::new());
+    let (view, mut found) = (ctx.schema(), Vec::new());
     for schema in view.schemas() {
         if !filter.admits(schema_column, &schema.name.original) {
             continue;
@@ -254,7 +254,7 @@ fn parameters(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> 
 }
 
 fn view_routine_usage(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
-    let (catalog, mut rows) = (ctx.engine.catalog.view(), Vec::new());
+    let (catalog, mut rows) = (ctx.schema(), Vec::new());
     for entry in table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME") {
         let TableLike::View(schema, table) = &entry else {
             continue;

@@ -4,6 +4,7 @@
 mod account;
 mod backups;
 mod create;
+mod definitions;
 mod diagnostics;
 pub(crate) mod imports;
 mod partition;
@@ -28,6 +29,7 @@ use crate::privileges::PRIVILEGES;
 use crate::variables::{fill_gtids, variables};
 
 pub use create::{check_line, column_line, create_database_text, create_table_text, create_text, key_line};
+pub use definitions::object_definitions;
 pub use imports::{find_import_job, import_jobs};
 pub use partition::{partition_by, partition_definition};
 

@@ -50,7 +50,7 @@ pub(crate) fn created(ctx: &SessionContext, trigger: &TriggerInfo) -> Datum {
 
 /// Lists the triggers by table, event, timing and firing order. A dump recreates them in this order.
 fn triggers(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
-    let (view, mut rows) = (ctx.engine.catalog.view(), Vec::new());
+    let (view, mut rows) = (ctx.schema(), Vec::new());
     for schema in view.schemas() {
         let database = schema.name.original.as_str();
         if !filter.admits("TRIGGER_SCHEMA", database) || !filter.admits("EVENT_OBJECT_SCHEMA", database) {

@@ -72,7 +72,7 @@ impl SessionContext {
 
     /// Returns the default collation of the current database.
     fn database_collation(&self) -> Option<Collation> {
-        let view = self.engine.catalog.view();
+        let view = self.schema();
         let schema = view.schema(self.database.as_deref()?)?;
         Some(Collation::stored(&schema.charset, &schema.collate))
     }

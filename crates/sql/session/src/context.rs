@@ -9,7 +9,7 @@ use ilmenite_alter::JobOrigin;
 use ilmenite_auth::quote::authorization;
 use ilmenite_auth::{TlsClient, UserPrivileges};
 use ilmenite_base::memory::MemoryTracker;
-use ilmenite_catalog::{TableRef, TriggerInfo};
+use ilmenite_catalog::{SchemaView, TableRef, TriggerInfo};
 use ilmenite_error::{Error, Result, Warnings};
 use ilmenite_executor::{Row, Settings, StatementContext, StatementEnv, VirtualFilter, VirtualRows};
 use ilmenite_expr::{SqlMode, StoredFunctionCall, UserNames, UserVariable};
@@ -56,6 +56,8 @@ pub struct SessionContext {
     pub program_state: ProgramState,
     /// The session's temporary tables.
     pub temp_tables: TemporaryTables,
+    /// The schema that replaces the catalog's in a context from [`SessionContext::simulating`].
+    pub simulated_schema: Option<Arc<SchemaView>>,
     /// Whether the client set `CLIENT_FOUND_ROWS`, which makes UPDATE report matched rows instead of changed
     /// rows.
     pub client_found_rows: bool,
@@ -129,6 +131,7 @@ impl SessionContext {
             table_locks: TableLocks::default(),
             program_state: ProgramState::default(),
             temp_tables: TemporaryTables::default(),
+            simulated_schema: None,
             client_found_rows: false,
             job_origin: JobOrigin::Client,
             is_replicating: false,
@@ -203,7 +206,7 @@ impl SessionContext {
     /// Sets the current database. Fails with error 1049 if the database does not exist, or 1044 if the user
     /// has no access to it.
     pub fn use_database(&mut self, name: &str) -> Result<()> {
-        let view = self.engine.catalog.view();
+        let view = self.schema();
         let found = match view.schema(name) {
             Some(schema) => schema.name.original.clone(),
             None if virtual_schema(name).is_some() => name.to_lowercase(),

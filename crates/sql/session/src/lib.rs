@@ -12,6 +12,7 @@
 //! - [`txn`]: the transaction. [`statement`] plans and runs queries and DML in it.
 //! - [`table_locks`], [`temporary_tables`] and `sequences`: the session's table locks, private tables and
 //!   sequence values.
+//! - [`simulation`] plans statements against a schema that exists only in a preview.
 //! - [`rowset`], [`scratch`] and [`backup_error`]: small result sets, temporary directories and error
 //!   conversion for the statements in higher crates.
 //!
@@ -65,6 +66,7 @@ pub mod secrets;
 mod security_context;
 mod semi_sync;
 mod sequences;
+pub mod simulation;
 pub mod statement;
 mod statement_variables;
 mod status;

@@ -49,7 +49,8 @@ pub struct TemporaryTable {
     /// The node's lease incarnation when the table's rows were last known to exist. The incarnation changes
     /// whenever other nodes may have considered this node dead and deleted its temporary tables.
     incarnation: Mutex<Option<u64>>,
-    _in_use: PrivateTableGuard,
+    /// `None` in a simulation, where the table is only a definition.
+    _in_use: Option<PrivateTableGuard>,
 }
 
 /// Tracks the temporary and not yet published tables that this node's sessions hold (`used`), and those that
@@ -161,10 +162,36 @@ impl SessionContext {
             database: database.to_owned(),
             name: name.to_owned(),
             incarnation: Mutex::new(catalog.incarnation()),
-            _in_use: PrivateTableGuard::new(&self.engine.temp_tables, info.id),
+            _in_use: Some(PrivateTableGuard::new(&self.engine.temp_tables, info.id)),
             info: info.clone(),
         });
         Ok(info)
+    }
+
+    /// Adds the definition of a temporary table to a simulation. Does nothing in an ordinary session.
+    pub fn simulate_own(&mut self, database: &str, mut info: TableInfo) {
+        if self.simulated_schema.is_none() {
+            return;
+        }
+        // No stored table has a negative id.
+        let tables = &mut self.temp_tables.tables;
+        info.id = tables.iter().map(|table| table.info.id).min().unwrap_or(0) - 1;
+        tables.push(TemporaryTable {
+            database: database.to_owned(),
+            name: info.name.original.clone(),
+            incarnation: Mutex::new(self.engine.catalog.incarnation()),
+            _in_use: None,
+            info: Arc::new(info),
+        });
+    }
+
+    /// Removes a temporary table from a simulation. Does nothing in an ordinary session.
+    pub fn simulate_drop_own(&mut self, database: &str, name: &str) {
+        if self.simulated_schema.is_some()
+            && let Some(at) = self.temp_tables.position(database, name)
+        {
+            self.temp_tables.tables.swap_remove(at);
+        }
     }
 
     /// Reserves consecutive ids for tables that are filled first and added to the schema afterwards, as in

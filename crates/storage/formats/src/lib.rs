@@ -41,7 +41,7 @@ pub use file::{Column, Compression, FileFormat, FileSchema, FileWriter};
 pub use inference::{TypeInference, column_definitions};
 pub use literal::LiteralConverter;
 pub use parquet::{ParquetFile, ParquetRows, ReadAt};
-pub use script::split_script;
+pub use script::{ScriptPiece, ScriptReader, decode_script, split_script};
 pub use text::CsvDialect;
 pub use values::{DateFormat, FieldInterpreter, Interpretation, ValueNotation};
 

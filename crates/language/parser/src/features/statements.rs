@@ -173,6 +173,11 @@ pub(super) const FEATURES: &[Feature] = &[
     done(Statement, "EXPLAIN", "EXPLAIN SELECT 1"),
     done(
         Statement,
+        "EXPLAIN FOR SCRIPT",
+        "EXPLAIN FOR SCRIPT 'DROP TABLE t'",
+    ),
+    done(
+        Statement,
         "EXPLAIN ALTER TABLE",
         "EXPLAIN ALTER TABLE t ADD INDEX i (a)",
     ),

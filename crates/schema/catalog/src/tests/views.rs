@@ -101,7 +101,7 @@ async fn applying_diffs_matches_a_full_load() {
         let ts = t.store.timestamp().await.unwrap();
         let full = SchemaView::load(&t.store, ts).await.unwrap();
         view = view
-            .advance(&t.store, ts, full.version())
+            .advance(&crate::MetaReader::at(&t.store, ts), full.version())
             .await
             .unwrap()
             .unwrap()
@@ -188,7 +188,13 @@ async fn a_node_far_behind_loads_everything() {
             .unwrap()
             .is_some()
     );
-    assert!(behind.advance(&t.store, ts, version).await.unwrap().is_none());
+    assert!(
+        behind
+            .advance(&crate::MetaReader::at(&t.store, ts), version)
+            .await
+            .unwrap()
+            .is_none()
+    );
     assert_eq!(node.refreshed().await.unwrap().version(), version);
 }
 

@@ -107,7 +107,7 @@ pub(crate) async fn read_stopword_table(
     if *ctx.engine.globals.get(variable) != *name {
         ctx.check(Privilege::Select, database, table)?;
     }
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let table = view.table(database, table);
     let table = table.filter(|table| table.has_rows() && table.obstacle.is_none());
     let table = table.ok_or_else(|| refused("there is no such table"))?;

@@ -81,7 +81,7 @@ pub(crate) fn nothing_to_drop(ctx: &SessionContext, ddl: &ProgramDdl) -> Option<
     else {
         return None;
     };
-    let (view, database) = (ctx.engine.catalog.view(), ctx.database_of(name).unwrap_or(""));
+    let (view, database) = (ctx.schema(), ctx.database_of(name).unwrap_or(""));
     let exists = match database_program_kind(*kind) {
         Some(kind) => view.program(database, kind, &name.name).is_some(),
         None => view.trigger(database, &name.name).is_some(),

@@ -57,7 +57,7 @@ pub(crate) async fn run(
         submit_and_wait(ctx, statement).await?;
         return Ok(done(ctx, ddl));
     }
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let statement = job_statement(ctx, ddl).await?;
     if let DdlStatement::AlterTable { table, actions } = &statement
         && actions.is_empty()
@@ -147,7 +147,7 @@ fn with_warnings<T>(
     ctx: &mut SessionContext,
     work: impl FnOnce(&TranslateContext<'_>, &mut Warnings) -> Result<T>,
 ) -> Result<T> {
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let mut warnings = std::mem::take(&mut ctx.warnings);
     let result = in_context(ctx, &view, |translate_ctx| work(translate_ctx, &mut warnings));
     ctx.warnings = warnings;

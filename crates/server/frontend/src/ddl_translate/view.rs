@@ -151,7 +151,7 @@ fn column_names(create: &CreateView, columns: &[ResultColumn]) -> Result<Vec<Nam
 /// Determines the view's definer. ALTER VIEW keeps the existing definer by default. A definer other than the
 /// current user requires SUPER, and a nonexistent account adds a note.
 fn definer(ctx: &mut SessionContext, create: &CreateView, database: &str) -> Result<Definer> {
-    let schema = ctx.engine.catalog.view();
+    let schema = ctx.schema();
     let altered = schema.table(database, &create.view.name).filter(|_| create.alter);
     let definer = match (&create.definer, altered.and_then(|table| table.view.as_ref())) {
         (None, Some(view)) => view.definer.clone(),

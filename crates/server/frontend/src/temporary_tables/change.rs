@@ -109,14 +109,14 @@ pub(crate) fn temporary_table(
     if is_there(ctx, exists, create)? {
         return Ok(None);
     }
-    if ctx.engine.catalog.view().schema(&database).is_none() {
+    if ctx.schema().schema(&database).is_none() {
         return Err(Error::unknown_database(database));
     }
     let info = match translated(ctx, &Ddl::CreateTable(create.clone()))? {
         DdlStatement::CreateTable(new) => build_table(&new)?,
         DdlStatement::CreateTableLike { like, .. } => {
             let (schema, table) = (&like.schema.original, &like.table.original);
-            let view = ctx.engine.catalog.view();
+            let view = ctx.schema();
             let found = ctx
                 .temp_tables
                 .find(schema, table)
@@ -262,7 +262,7 @@ pub(crate) fn altered(
         match action {
             Action::RenameTable(to) => {
                 moved.clone_from(&to.schema.original);
-                if ctx.engine.catalog.view().schema(&moved).is_none() {
+                if ctx.schema().schema(&moved).is_none() {
                     return Err(Error::unknown_database(moved));
                 }
                 let there = ctx.temp_tables.find(&moved, &to.table.original);

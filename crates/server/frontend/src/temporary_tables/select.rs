@@ -38,7 +38,7 @@ pub(crate) async fn to_fill(
 ) -> Result<Option<CreateSelectPlan>> {
     let database = ctx.database_of(&create.table)?.to_owned();
     let name = &create.table.name;
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let exists = match create.temporary {
         true => ctx.temp_tables.find(&database, name).is_some(),
         false => view.table(&database, name).is_some(),
@@ -161,7 +161,7 @@ pub(crate) fn table_like(
     create: &CreateTable,
     like: &TableInfo,
 ) -> Result<Option<TableInfo>> {
-    let (view, name) = (ctx.engine.catalog.view(), &create.table.name);
+    let (view, name) = (ctx.schema(), &create.table.name);
     let exists = view.table(ctx.database_of(&create.table)?, name).is_some();
     match is_there(ctx, exists, create)? {
         true => Ok(None),

@@ -177,7 +177,7 @@ fn create_view_text(name: &str, view: &ViewInfo) -> String {
     text
 }
 
-fn create_sequence_text(name: &str, of: &SequenceInfo) -> String {
+pub(super) fn create_sequence_text(name: &str, of: &SequenceInfo) -> String {
     let cache = match of.cache {
         true => format!("cache {}", of.cache_size),
         false => "nocache".to_owned(),

@@ -44,6 +44,7 @@ pub fn build_options(ctx: &SessionContext) -> BuildOptions {
 /// Creates a statement's evaluation context. `begin_run` adds the variables and subqueries after planning.
 /// `writes` is whether the statement modifies rows.
 pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> EvalContext {
+    let is_real = ctx.simulated_schema.is_none();
     let eval = EvalContext::new(StatementFacts {
         now_micros: ctx.now().as_microsecond(),
         time_zone: ctx.vars.time_zone.clone(),
@@ -63,8 +64,8 @@ pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> Eva
         default_week_format: ctx.vars.default_week_format,
         cancel: ctx.statement.cancel.clone(),
         memory: ctx.memory.clone(),
-        locks: Some(ctx.engine.user_locks.clone()),
-        sequences: Some(ctx.sequences.clone()),
+        locks: is_real.then(|| ctx.engine.user_locks.clone() as _),
+        sequences: is_real.then(|| ctx.sequences.clone() as _),
         gtids: ctx.engine.gtids.get().cloned(),
         // The fields are listed explicitly, because `..Default::default()` would allocate unused defaults for
         // the other fields on every statement.

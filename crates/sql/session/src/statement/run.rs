@@ -26,6 +26,9 @@ pub async fn run_planned(
     mut work: StatementTxn,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
+    if ctx.simulated_schema.is_some() {
+        crate::simulation::check_runnable(planned)?;
+    }
     ctx.vars.guards.check(planned)?;
     check_planned_targets(ctx, planned, &work)?;
     if ctx.is_nested() {

@@ -187,7 +187,7 @@ impl StatementTables {
             if !named.access.writes || keys.is_empty() {
                 continue;
             }
-            check_related_tables_not_replaced(&ctx.engine.catalog.view(), &named.found.info)?;
+            check_related_tables_not_replaced(&ctx.schema(), &named.found.info)?;
             let follows =
                 |r: &ForeignKeyBackReference| r.on_delete.changes_rows() || r.on_update.changes_rows();
             let parents = keys.own.iter().filter_map(|key| Some((key.parent?.table, false)));
@@ -197,7 +197,7 @@ impl StatementTables {
                 if known.any(|known| known.access.writes >= writes) {
                     continue;
                 }
-                let view = ctx.engine.catalog.view();
+                let view = ctx.schema();
                 if let Some((schema, table)) = view.schema_of(id).zip(view.table_by_id(id)) {
                     let access = Access {
                         writes,
@@ -226,7 +226,7 @@ impl StatementTables {
         }
         if let Some(info) = ctx.temp_tables.find(database, table).filter(|_| !access.in_view) {
             ctx.temp_tables.check_whole(info.id, &ctx.engine.catalog).await?;
-            let known = ctx.engine.known_tables.get(&ctx.engine.store, info).await?;
+            let known = ctx.table_stats(info).await?;
             let found = ResolvedTable {
                 database: database.into(),
                 info: info.clone(),
@@ -240,7 +240,7 @@ impl StatementTables {
         }
         let (mut attempts, mut lock_wait) = (0, None);
         while attempts < RESOLVE_ATTEMPTS {
-            let view = ctx.engine.catalog.view();
+            let view = ctx.schema();
             let Some(found) = view.table(database, table) else {
                 view.check_absent(database)?;
                 return Ok(Vec::new());
@@ -251,7 +251,11 @@ impl StatementTables {
             if !access.tied {
                 ctx.check_own_locks(&view, database, found, access.writes)?;
             }
-            match ctx.txn.pin(&view, found.id, access.writes)? {
+            let pinned = match ctx.simulated_schema {
+                Some(_) => PinOutcome::As(found.clone()),
+                None => ctx.txn.pin(&view, found.id, access.writes)?,
+            };
+            match pinned {
                 PinOutcome::As(info) => {
                     let schema = view
                         .schema(database)
@@ -273,8 +277,7 @@ impl StatementTables {
                         behind = source.names(ctx)?;
                         found.view = Some(Arc::new(source.for_use(ctx)?));
                     } else {
-                        let known = &ctx.engine.known_tables;
-                        let known = known.get(&ctx.engine.store, &found.info).await?;
+                        let known = ctx.table_stats(&found.info).await?;
                         (found.rows, found.statistics) = (known.rows, known.statistics);
                         found.partition_rows = known.partition_rows;
                     }
@@ -473,7 +476,7 @@ impl PlanContext for PlanView<'_> {
         database: &str,
         name: &str,
     ) -> Result<Option<Arc<ilmenite_catalog::RoutineInfo>>> {
-        let view = self.ctx.engine.catalog.view();
+        let view = self.ctx.schema();
         Ok(view
             .routine(database, ilmenite_catalog::RoutineKind::Function, name)
             .cloned())

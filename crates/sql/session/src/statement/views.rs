@@ -131,7 +131,7 @@ fn describe(
     table: &TableInfo,
     source: ViewSource<'_>,
 ) -> Result<(PlannedStatement, StatementTables)> {
-    let schema = ctx.engine.catalog.view();
+    let schema = ctx.schema();
     let tables = StatementTables::unpinned(ctx, &schema, source)?;
     let rights = UserPrivileges::internal();
     let view = PlanView {
@@ -184,7 +184,7 @@ fn updatable(ctx: &SessionContext, source: ViewSource<'_>, query: &Query, depth:
     let Some(from) = is_updatable(query, source.view.algorithm).filter(|_| depth < MAX_VIEWS) else {
         return Ok(false);
     };
-    let schema = ctx.engine.catalog.view();
+    let schema = ctx.schema();
     let mut pending: Vec<&TableWithJoins> = from.iter().collect();
     while let Some(item) = pending.pop() {
         for factor in std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation)) {

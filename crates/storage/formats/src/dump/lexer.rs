@@ -147,19 +147,8 @@ impl<'t> DumpLexer<'t> {
         Ok(line.split(u8::is_ascii_whitespace).next())
     }
 
-    /// Skips the text up to and including `delimiter`. Returns `false` if the input ends first.
-    pub(crate) fn skip_to(&mut self, delimiter: &[u8]) -> DumpParseResult<bool> {
-        while self.skip_space()?.is_some() {
-            if self.takes_text(delimiter)? {
-                return Ok(true);
-            }
-            self.token(delimiter[0])?;
-        }
-        Ok(false)
-    }
-
     /// Consumes `text` if it is at the current position, and returns whether it was.
-    pub(super) fn takes_text(&mut self, text: &[u8]) -> DumpParseResult<bool> {
+    pub(crate) fn takes_text(&mut self, text: &[u8]) -> DumpParseResult<bool> {
         let found = self.comes(text)?;
         self.at += if found { text.len() } else { 0 };
         Ok(found)
@@ -167,7 +156,7 @@ impl<'t> DumpLexer<'t> {
 
     /// Consumes the word, string or punctuation at the current position, and returns its text and whether it
     /// was quoted. A word ends before the byte `stop`, with which a delimiter starts.
-    pub(super) fn token(&mut self, stop: u8) -> DumpParseResult<(Bytes, bool)> {
+    pub(crate) fn token(&mut self, stop: u8) -> DumpParseResult<(Bytes, bool)> {
         let is_of_token = |byte: u8| (is_of_word(byte) || b"@.".contains(&byte)) && byte != stop;
         let start = self.at;
         match self.peek(0)? {
@@ -180,7 +169,7 @@ impl<'t> DumpLexer<'t> {
     }
 
     /// Parses the quoted string at the current position and returns its unescaped contents.
-    fn quoted(&mut self, quote: u8, escapes: bool) -> DumpParseResult<Bytes> {
+    pub(crate) fn quoted(&mut self, quote: u8, escapes: bool) -> DumpParseResult<Bytes> {
         self.at += 1;
         let (start, mut value) = (self.at, Vec::new());
         loop {

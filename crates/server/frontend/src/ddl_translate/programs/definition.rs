@@ -30,7 +30,7 @@ pub(super) fn variable_type(
 
 /// Returns the database's default collation. Fails with error 1049 if the database does not exist.
 pub(super) fn database_collation(ctx: &SessionContext, database: &str) -> Result<Collation> {
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let schema = view.schema(database);
     let schema = schema.ok_or_else(|| Error::unknown_database(database))?;
     Ok(Collation::stored(&schema.charset, &schema.collate))

@@ -77,7 +77,7 @@ pub(super) async fn alter(
         }),
         None => None,
     };
-    let old = ctx.engine.catalog.view().event(database, name).cloned();
+    let old = ctx.schema().event(database, name).cloned();
     let old = old.ok_or_else(|| Error::unknown_event(name))?;
     let mut change = EventChange {
         rename,

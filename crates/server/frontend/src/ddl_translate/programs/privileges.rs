@@ -39,7 +39,7 @@ pub(crate) fn check_program_privileges(ctx: &SessionContext, ddl: &ProgramDdl) -
             may_alter(*kind, name)?;
             // A routine that changes to SQL SECURITY DEFINER gains its definer's privileges, so the statement
             // needs the same authority as naming that definer.
-            let view = ctx.engine.catalog.view();
+            let view = ctx.schema();
             match view.routine(ctx.database_of(name)?, routine_kind(*kind), &name.name) {
                 Some(old)
                     if old.security == ViewSecurity::Invoker && characteristics.invoker == Some(false) =>

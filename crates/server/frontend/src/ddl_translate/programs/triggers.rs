@@ -28,7 +28,7 @@ pub(super) fn create(
         return Err(Error::trigger_on_view_or_temporary(table));
     }
     // The job reports a missing table, and a view or sequence.
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     if let Some((table, references)) = view.table(database, table).zip(references)
         && table.has_rows()
         && !ctx.is_replicating
@@ -85,7 +85,7 @@ pub(super) fn drop(
     name: &str,
     if_exists: bool,
 ) -> Result<ProgramAction> {
-    let view = ctx.engine.catalog.view();
+    let view = ctx.schema();
     let table = match view.trigger(database, name) {
         Some((table, _)) => {
             ctx.check(ilmenite_plan::Privilege::Trigger, database, &table.name.original)?;
