@@ -114,6 +114,10 @@ pub fn duplicate_under(table: &TableInfo, key: &[u8], value: &Bytes) -> Result<D
     Ok(error_of(table, &conflict))
 }
 
+pub(crate) fn duplicate_in_partitions() -> DdlError {
+    DdlError::unsupported("repartitioning of a table in which two partitions contain rows with the same key")
+}
+
 /// Fails with a duplicate-entry error if the sort found duplicates among keys that lack `prefix`.
 pub(crate) fn fail_on_duplicates(
     meta: &BuildMeta,
@@ -140,10 +144,7 @@ pub(super) fn add_duplicates(
     let conflicts = match index_id {
         COPIES if meta.import.is_some() => conflicts_of_rows(&meta.table, duplicates)?,
         // Two partitions can contain the same key after `EXCHANGE PARTITION ... WITHOUT VALIDATION`.
-        COPIES => {
-            let what = "repartitioning of a table in which two partitions contain rows with the same key";
-            return Err(DdlError::unsupported(what).into());
-        }
+        COPIES => return Err(duplicate_in_partitions().into()),
         _ => {
             let index = meta.index(index_id)?;
             let codec = IndexCodec::new(&meta.table, index).map_err(DdlError::from)?;

@@ -51,6 +51,7 @@
 //! - `scan_plan` and `sort_plan`: the planners, which work in pages of bounded size. `sizing` has their
 //!   rules.
 //! - `read`, `merge`, `ingest`, `reconcile` and `verify`: the subtasks. `checkpoint` lets them resume.
+//! - `preflight`: finds the rows that would fail a schema change, without making the change.
 //! - `import` and `conflict_resolution`: IMPORT INTO, which loads a table from a [`RowSource`].
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
@@ -74,6 +75,7 @@ pub mod meta;
 mod objects;
 mod ordered_ingest;
 mod plan;
+pub mod preflight;
 mod range_merge;
 mod read;
 mod reconcile;

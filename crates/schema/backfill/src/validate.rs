@@ -32,6 +32,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
 use ilmenite_base::ErrorClass;
+use ilmenite_catalog::TableInfo;
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_store::KvBatch;
@@ -57,15 +58,7 @@ pub(crate) trait RowCheck: Send {
 fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck>>> {
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
     if !meta.only_foreign_keys {
-        if let Some(types) = ilmenite_table::TypeChangeValidator::of(&meta.table)? {
-            checks.push(Box::new(new_types::NewTypesCheck::new(types)));
-        }
-        if let Some(parts) = index_parts::IndexPartsCheck::new(&meta.table)? {
-            checks.push(Box::new(parts));
-        }
-        if let Some(new) = ilmenite_table::CheckConstraintValidator::of(&meta.table)? {
-            checks.push(Box::new(new));
-        }
+        checks = value_checks(&meta.table)?;
     }
     let all = meta
         .import
@@ -77,6 +70,39 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
         )));
     }
     Ok(checks)
+}
+
+/// Returns the checks of new types, index parts and CHECK constraints.
+pub(crate) fn value_checks(table: &TableInfo) -> Result<Vec<Box<dyn RowCheck>>> {
+    let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
+    if let Some(types) = ilmenite_table::TypeChangeValidator::of(table)? {
+        checks.push(Box::new(new_types::NewTypesCheck::new(types)));
+    }
+    if let Some(parts) = index_parts::IndexPartsCheck::new(table)? {
+        checks.push(Box::new(parts));
+    }
+    if let Some(new) = ilmenite_table::CheckConstraintValidator::of(table)? {
+        checks.push(Box::new(new));
+    }
+    Ok(checks)
+}
+
+/// Works like `RowCheck::check`, and returns every row that violates the constraint.
+pub(crate) async fn all_violations(
+    check: &mut dyn RowCheck,
+    rows: &StoredRowBatch,
+    first: u64,
+) -> Result<Vec<Violation>, TaskError> {
+    let (mut all, mut start) = (Vec::new(), 0);
+    while let Some(mut violation) = check
+        .check(&rows.starting_at(start), first + start as u64)
+        .await?
+    {
+        violation.at += start;
+        start = violation.at + 1;
+        all.push(violation);
+    }
+    Ok(all)
 }
 
 /// A row that violates a constraint.
@@ -92,15 +118,21 @@ pub(crate) struct Violation {
 
 impl Violation {
     /// Turns the failure to compute a value of row `at` into a violation, if the row's values are the cause.
-    fn of_expression(at: usize, error: ilmenite_table::Error) -> Result<Option<Violation>, TaskError> {
+    /// `cause` has the name of the column or constraint and those values.
+    pub(crate) fn of_expression(
+        at: usize,
+        error: ilmenite_table::Error,
+        cause: Option<(String, String)>,
+    ) -> Result<Violation, TaskError> {
         match error {
             ilmenite_table::Error::Expression(error) if error.class() == ErrorClass::User => {
-                Ok(Some(Violation {
+                let (rule, values) = cause.unwrap_or_default();
+                Ok(Violation {
                     at,
                     error: error.into(),
-                    rule: String::new(),
-                    values: String::new(),
-                }))
+                    rule,
+                    values,
+                })
             }
             error => Err(DdlError::from(error).into()),
         }
@@ -116,7 +148,7 @@ pub(crate) struct StoredRowBatch {
 }
 
 impl StoredRowBatch {
-    fn new(batch: KvBatch) -> Self {
+    pub(crate) fn new(batch: KvBatch) -> Self {
         let (data, entries) = batch.into_parts();
         StoredRowBatch { data, entries }
     }
@@ -138,7 +170,21 @@ impl StoredRowBatch {
         self.data.slice(start as usize..end as usize)
     }
 
-    fn key(&self, at: usize) -> &[u8] {
+    /// Returns the rows from position `start` on.
+    pub(crate) fn starting_at(&self, start: usize) -> Self {
+        StoredRowBatch {
+            data: self.data.clone(),
+            entries: self.entries[start..].to_vec(),
+        }
+    }
+
+    pub(crate) fn with_handles(&self) -> Result<Vec<(HandleRef<'_>, Bytes)>> {
+        (0..self.len())
+            .map(|at| Ok((self.handle(at)?, self.row(at))))
+            .collect()
+    }
+
+    pub(crate) fn key(&self, at: usize) -> &[u8] {
         let (start, end, _) = self.entries[at];
         &self.data[start as usize..end as usize]
     }

@@ -21,6 +21,7 @@ use crate::preview::import::{ImportPreview, preview_import};
 use crate::preview::{DdlPreview, preview};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
 use crate::worker::Worker;
+use ilmenite_backfill::preflight::{PreflightKind, PreflightRequests};
 use ilmenite_backfill::shuffle::{ShuffleKind, ShuffleTransport};
 use ilmenite_backfill::validate::ValidateKind;
 use ilmenite_backfill::{Backfill, BackfillKind, FinishKind, ImportRowSample};
@@ -54,6 +55,7 @@ pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
         Arc::new(building(true)),
         Arc::new(ShuffleKind(building(false))),
         Arc::new(FinishKind(backfill.clone())),
+        Arc::new(PreflightKind(backfill.clone())),
     ]
 }
 
@@ -81,6 +83,7 @@ impl Ddl {
         let worker = Arc::new(Worker {
             pacer: BuildThrottler::new(config.catalog.clone(), config.backfill.config.memory.clone()),
             changed: config.catalog.notifier(Topic::Jobs),
+            preflight: PreflightRequests::new(config.backfill.clone(), config.tasks.clone()),
             ended: Default::default(),
             to_reap: Default::default(),
             rows: JobStore::new(config.store.clone()),
@@ -102,6 +105,8 @@ impl Ddl {
         let (backfill, tasks) = (worker.backfill.clone(), worker.tasks.clone());
         let keeping = async move { backfill.inboxes.keep(&tasks).await };
         tokio::spawn(worker.stop.clone().run_until_cancelled_owned(keeping));
+        let sweeping = worker.preflight.clone().run_sweeper();
+        tokio::spawn(worker.stop.clone().run_until_cancelled_owned(sweeping));
         Arc::new(Ddl {
             worker,
             followed: Mutex::default(),

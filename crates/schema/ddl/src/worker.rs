@@ -70,6 +70,7 @@ pub(crate) struct Worker {
     pub catalog: Arc<Catalog>,
     pub tasks: Arc<Tasks>,
     pub backfill: Arc<ilmenite_backfill::Backfill>,
+    pub preflight: Arc<ilmenite_backfill::preflight::PreflightRequests>,
     pub pacer: Arc<crate::throttle::BuildThrottler>,
     pub rows: JobStore,
     pub retry: RetryPolicy,

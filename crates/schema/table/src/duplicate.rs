@@ -31,6 +31,18 @@ pub fn decode_duplicate(table: &TableInfo, index: &IndexInfo, values: &[Datum]) 
     text
 }
 
+/// Formats values as `v1-v2`.
+pub fn values_text<'a>(values: impl Iterator<Item = (&'a FieldType, &'a Datum)>) -> String {
+    let mut text = String::new();
+    for (position, (field_type, value)) in values.enumerate() {
+        if position > 0 {
+            text.push('-');
+        }
+        push_value(field_type, -1, value, &mut text);
+    }
+    text
+}
+
 pub(crate) fn push_value(field_type: &FieldType, prefix: i32, value: &Datum, out: &mut String) {
     if let (true, Datum::Bytes(packed)) = (field_type.array, value) {
         let text = array_text(packed, field_type);

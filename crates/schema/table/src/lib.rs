@@ -85,7 +85,7 @@ pub use check::{
 pub use convert::RowConverter;
 pub use default_value::default_value_at;
 pub use digest::RangeDigest;
-pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text, value_text};
+pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text, value_text, values_text};
 pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
 };
@@ -109,4 +109,4 @@ pub use scan::{options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
-pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter};
+pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};

@@ -102,6 +102,15 @@ impl RepartitionCopier {
         })
     }
 
+    /// Omits all index entries.
+    pub fn only_rows(self) -> RepartitionCopier {
+        RepartitionCopier {
+            extension: RowExtender::default(),
+            encoders: Vec::new(),
+            ..self
+        }
+    }
+
     /// Restricts the emitted index entries to those whose keys must be unique.
     pub fn only_unique(self) -> RepartitionCopier {
         RepartitionCopier {

@@ -30,8 +30,8 @@ use crate::partition::Partitioner;
 use crate::repartition_copier::RepartitionCopier;
 use crate::type_change::TypeChangeValidator;
 use batch_encoding::Encoders;
-pub use foreign_key::ChildKeyEncoder;
 use foreign_key::ForeignKeyLink;
+pub use foreign_key::{ChildKeyEncoder, foreign_key_layout};
 pub use orphans::{Orphan, OrphanRowFinder};
 use row_write::RowChangeWriter;
 

@@ -40,10 +40,7 @@ impl ForeignKeysCheck {
 #[async_trait]
 impl RowCheck for ForeignKeysCheck {
     async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
-        let mut stored = Vec::with_capacity(rows.len());
-        for at in 0..rows.len() {
-            stored.push((rows.handle(at)?, rows.row(at)));
-        }
+        let stored = rows.with_handles()?;
         let orphan = self.orphans.first(&self.store, self.snapshot, &stored).await;
         let Some(orphan) = orphan.map_err(DdlError::from)? else {
             return Ok(None);

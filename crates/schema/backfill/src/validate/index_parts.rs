@@ -31,7 +31,7 @@ impl RowCheck for IndexPartsCheck {
                 self.extension
                     .extend_shared(&rows.row(at), rows.handle(at)?, &mut self.buffer)
             {
-                return Violation::of_expression(at, error);
+                return Violation::of_expression(at, error, self.extension.failed_column()).map(Some);
             }
         }
         Ok(None)

@@ -1,7 +1,6 @@
 //! Validates existing rows against CHECK constraints that are new or newly enforced.
 
 use async_trait::async_trait;
-use ilmenite_alter::DdlError;
 use ilmenite_error::Error;
 use ilmenite_table::CheckConstraintValidator;
 use ilmenite_task::TaskError;
@@ -13,8 +12,11 @@ impl RowCheck for CheckConstraintValidator {
     async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::at(at);
-            let broken = self.broken_by(&rows.row(at), rows.handle(at)?);
-            if let Some(broken) = broken.map_err(DdlError::from)? {
+            let broken = match self.broken_by(&rows.row(at), rows.handle(at)?) {
+                Ok(broken) => broken,
+                Err(error) => return Violation::of_expression(at, error, None).map(Some),
+            };
+            if let Some(broken) = broken {
                 return Ok(Some(Violation {
                     at,
                     error: Error::check_violated(&broken.check).into(),

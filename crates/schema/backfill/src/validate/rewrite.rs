@@ -67,7 +67,9 @@ impl RowCheck for RowRewriter {
             {
                 Ok(longer) if longer == row => {}
                 Ok(longer) => self.written.push(rows.key(at), longer),
-                Err(error) => return Violation::of_expression(at, error),
+                Err(error) => {
+                    return Violation::of_expression(at, error, self.extension.failed_column()).map(Some);
+                }
             }
         }
         Ok(None)

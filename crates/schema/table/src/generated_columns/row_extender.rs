@@ -10,7 +10,7 @@ use ilmenite_catalog::{ColumnInfo, IndexId, TableInfo};
 use ilmenite_codec::row::{Cell, RowWriter};
 use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, FieldType};
 
 use super::index_set::IndexSet;
 use super::{
@@ -35,6 +35,8 @@ pub struct RowExtender {
 #[derive(Clone)]
 struct RowExtenderState {
     plan: Arc<RowExtenderPlan>,
+    /// The position of the column whose value a schema change last failed to compute.
+    failed: Option<usize>,
     given: Vec<Datum>,
     row: Vec<Datum>,
     writer: RowWriter,
@@ -54,6 +56,8 @@ struct RowExtenderPlan {
     context: EvalContext,
     /// Whether conversion errors are reported in the form that MySQL uses for ALTER TABLE.
     alters: bool,
+    /// The types of all columns if `alters` is set, for describing a failure.
+    types: Vec<FieldType>,
 }
 
 struct ExtenderOutputColumn {
@@ -166,8 +170,15 @@ impl RowExtender {
             conditions: conditions.into_iter().map(|(at, made)| (at, made.expr)).collect(),
             context,
             alters,
+            types: table
+                .columns
+                .iter()
+                .filter(|_| alters)
+                .map(|column| column.field_type.clone())
+                .collect(),
         };
         let work = RowExtenderState {
+            failed: None,
             given: Vec::new(),
             row: vec![Datum::Null; table.columns.len()],
             plan: Arc::new(plan),
@@ -220,6 +231,20 @@ impl RowExtender {
         let parts = table.columns.iter().filter(is_part).collect();
         let context = EvalContext::for_tables();
         RowExtender::made(table, lacking, parts, conditions, context, false)
+    }
+
+    /// Returns the name of the column that a schema change has just failed to compute, and the values of its
+    /// inputs, formatted as `v1-v2`.
+    pub fn failed_column(&self) -> Option<(String, String)> {
+        let RowExtenderState {
+            plan, failed, row, ..
+        } = &**self.work.as_ref()?;
+        let column = plan
+            .computed
+            .iter()
+            .find(|column| Some(column.position) == *failed)?;
+        let inputs = column.reads.iter().map(|at| (&plan.types[*at], &row[*at]));
+        Some((column.name.clone(), crate::values_text(inputs)))
     }
 
     /// Returns the positions in the table of the columns that are read from the stored row.
@@ -304,6 +329,7 @@ impl RowExtenderState {
             let value = column.value(&self.row, &plan.context);
             self.row[column.position] = match value {
                 Err(Error::Expression(error)) if plan.alters => {
+                    self.failed = Some(column.position);
                     return Err(column.in_words_of_alter(error, plan.context.row_number()).into());
                 }
                 value => value?,

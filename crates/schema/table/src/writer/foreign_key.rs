@@ -60,7 +60,7 @@ impl ForeignKeyLink {
                 side: ForeignKeySide::Child,
                 foreign_key: key.id,
                 other,
-                layout: layout(table, &columns, &key.parent_types, other.table)?,
+                layout: foreign_key_layout(table, &columns, &key.parent_types, other.table)?,
             });
         }
         for referral in &keys.referred_by {
@@ -72,7 +72,7 @@ impl ForeignKeyLink {
                 },
                 foreign_key: referral.foreign_key,
                 other: referral.child,
-                layout: layout(table, &referral.columns, &referral.child_types, table.id)?,
+                layout: foreign_key_layout(table, &referral.columns, &referral.child_types, table.id)?,
             });
         }
         Ok(ties)
@@ -158,7 +158,7 @@ impl ForeignKeyLink {
 
 /// Returns the layout that encodes `columns` for lookups in the other table. `other_types` are the types of
 /// that table's columns, or empty if they have the same keys.
-fn layout(
+pub fn foreign_key_layout(
     table: &TableInfo,
     columns: &[ColumnId],
     other_types: &[FieldType],

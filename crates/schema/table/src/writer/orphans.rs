@@ -8,7 +8,7 @@ use ilmenite_codec::{HandleRef, IndexEncoder, RowDecoder};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
 use super::foreign_key::{ForeignKeyLink, ForeignKeySide};
-use crate::duplicate::push_value;
+use crate::duplicate::values_text;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 
@@ -57,7 +57,21 @@ impl OrphanRowFinder {
         ts: Timestamp,
         rows: &[(HandleRef<'_>, Bytes)],
     ) -> Result<Option<Orphan>> {
-        let mut first: Option<(usize, i64)> = None;
+        Ok(self
+            .all(store, ts, rows)
+            .await?
+            .into_iter()
+            .min_by_key(|orphan| orphan.row))
+    }
+
+    /// Works like `first`, and returns all such rows for each foreign key.
+    pub async fn all(
+        &mut self,
+        store: &StoreRef,
+        ts: Timestamp,
+        rows: &[(HandleRef<'_>, Bytes)],
+    ) -> Result<Vec<Orphan>> {
+        let mut found = Vec::new();
         for (tie, encoder) in &mut self.ties {
             let mut refers: Vec<(usize, Bytes)> = Vec::with_capacity(rows.len());
             for (at, (handle, stored)) in rows.iter().enumerate() {
@@ -69,22 +83,18 @@ impl OrphanRowFinder {
             }
             let keys: BTreeSet<Bytes> = refers.iter().map(|(_, key)| key.clone()).collect();
             let missing = missing(store, ts, keys.into_iter().collect(), tie.is_exact()).await?;
-            let orphan = refers.iter().find(|(_, key)| missing.contains(key));
-            if let Some((at, _)) = orphan
-                && first.is_none_or(|(known, _)| *at < known)
-            {
-                first = Some((*at, tie.foreign_key));
-            }
+            let orphans = refers.iter().filter(|(_, key)| missing.contains(key));
+            found.extend(orphans.map(|(at, _)| (*at, tie.foreign_key)));
         }
-        let Some((row, foreign_key)) = first else {
-            return Ok(None);
+        let describe = |(row, foreign_key): (usize, i64)| {
+            let (handle, stored) = &rows[row];
+            Ok(Orphan {
+                row,
+                foreign_key,
+                values: self.values(foreign_key, *handle, stored)?,
+            })
         };
-        let (handle, stored) = &rows[row];
-        Ok(Some(Orphan {
-            row,
-            foreign_key,
-            values: self.values(foreign_key, *handle, stored)?,
-        }))
+        found.into_iter().map(describe).collect()
     }
 
     fn values(&self, foreign_key: i64, handle: HandleRef<'_>, stored: &Bytes) -> Result<String> {
@@ -98,14 +108,9 @@ impl OrphanRowFinder {
             .collect::<Result<Vec<_>>>()?;
         let mut values = Vec::new();
         RowDecoder::new(&readers, &handle_layout(&self.table)?)?.decode(stored, handle, None, &mut values)?;
-        let mut text = String::new();
-        for (column, value) in columns.iter().zip(&values) {
-            if !text.is_empty() {
-                text.push('-');
-            }
-            push_value(&column.field_type, -1, value, &mut text);
-        }
-        Ok(text)
+        Ok(values_text(
+            columns.iter().map(|column| &column.field_type).zip(&values),
+        ))
     }
 }
 

@@ -1,0 +1,146 @@
+//! Finds the rows that would fail a schema change, without making the change (`ilmenite explain --validate`).
+//!
+//! A [`RowValidation`] receives the statements of a script in order, each after its dry run:
+//!
+//! 1. `planning` turns the statement into *stages*, which check or transform rows with the code that its job
+//!    would use. It puts the transformations of the earlier statements in front of them (`history`), so that
+//!    the stages see the rows as those statements would leave them.
+//! 2. `requests` submits a task, waits for it and removes it.
+//! 3. The task's `scan` step reads the stored rows at the script's snapshot and passes them through the
+//!    stages (`transform`, `checks`, `keys`). It sorts the keys that have to be compared between rows.
+//! 4. The `compare` step merges the keys, and finds duplicates and references without a parent.
+//! 5. `report` adds up the subtasks' `findings` and looks up the primary keys of the examples.
+//!
+//! The caller's open transaction protects the snapshot from garbage collection.
+
+mod checks;
+mod compare;
+mod findings;
+mod history;
+mod keys;
+mod planning;
+mod report;
+mod requests;
+mod scan;
+mod stage;
+mod task;
+mod transform;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use ilmenite_alter::JobRequest;
+use ilmenite_alter::schema::SubJob;
+use ilmenite_catalog::{SchemaView, TableId, TableInfo, pending_deletion};
+use ilmenite_codec::record_range;
+use ilmenite_error::{Error, Result};
+use ilmenite_store::Timestamp;
+use tokio_util::sync::CancellationToken;
+
+use history::RowHistory;
+use planning::ValidationPlan;
+pub use report::{ProblemExample, RowProblem, ValidationOutcome};
+pub use requests::PreflightRequests;
+pub use task::PreflightKind;
+use task::PreflightMeta;
+
+/// A statement that has passed its dry run.
+pub struct PlannedChange<'a> {
+    pub request: &'a JobRequest,
+    pub subjobs: &'a [SubJob],
+    /// The job's table after its first step, with the shadow columns and the new indexes and constraints.
+    pub table: Option<&'a TableInfo>,
+    pub before: &'a SchemaView,
+    pub after: &'a SchemaView,
+}
+
+/// A function that fails unless the client may read the table with this database name and table name.
+pub type ReadAuthorizer<'a> = dyn Fn(&str, &str) -> Result<()> + Send + Sync + 'a;
+
+/// The validation of one script against the rows of one snapshot.
+pub struct RowValidation {
+    requests: Arc<PreflightRequests>,
+    snapshot: Timestamp,
+    history: RowHistory,
+}
+
+impl RowValidation {
+    /// `schema` is the real schema at `snapshot`.
+    pub fn new(requests: Arc<PreflightRequests>, snapshot: Timestamp, schema: Arc<SchemaView>) -> Self {
+        RowValidation {
+            requests,
+            snapshot,
+            history: RowHistory::new(schema),
+        }
+    }
+
+    /// Returns the problems that the rows would cause for `change`. If there are none, later calls see the
+    /// rows as the change would leave them.
+    pub fn check<'a>(
+        &'a mut self,
+        change: &'a PlannedChange<'a>,
+        authorize: &'a ReadAuthorizer<'a>,
+        cancel: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<ValidationOutcome>> {
+        Box::pin(async move {
+            let ValidationPlan {
+                pipelines,
+                key_rules,
+                steps,
+            } = planning::plan(&mut self.history, change)?;
+            let settings = &change.request.settings;
+            let meta = PreflightMeta {
+                snapshot: self.snapshot,
+                batch_rows: settings.batch_size,
+                pipelines,
+                key_rules,
+            };
+            for id in meta.sources() {
+                let source = self.history.source(id)?;
+                authorize(&source.schema, &source.table.name.original)?;
+            }
+            let mut outcome = ValidationOutcome::default();
+            if let Some(changed) = meta.pipelines.first()
+                && self.has_rows(&changed.sources).await?
+            {
+                let totals = self.requests.run(&meta, settings, cancel).await?;
+                outcome = totals
+                    .describe(self.requests.store(), self.snapshot, &self.history)
+                    .await?;
+            }
+            self.check_not_deleted(&meta).await?;
+            if outcome.problems.is_empty() {
+                self.history.extend(steps);
+            }
+            Ok(outcome)
+        })
+    }
+
+    async fn has_rows(&self, ids: &[TableId]) -> Result<bool> {
+        for id in ids {
+            if ilmenite_table::row_handles(self.requests.store(), *id, self.snapshot)
+                .await?
+                .is_some()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Fails if a concurrent job has dropped data that was read, because its deletion also affects old
+    /// snapshots.
+    async fn check_not_deleted(&self, meta: &PreflightMeta) -> ilmenite_alter::Result<()> {
+        if meta.pipelines.is_empty() {
+            return Ok(());
+        }
+        let deleted = pending_deletion::since(self.requests.store(), self.snapshot).await?;
+        let parent_indexes = meta.looked_up_parents().filter_map(checks::parent_index_range);
+        for (start, end) in meta.sources().map(record_range).chain(parent_indexes) {
+            if deleted.iter().any(|range| range.start < end && start < range.end) {
+                return Err(Error::table_changed().into());
+            }
+        }
+        Ok(())
+    }
+}

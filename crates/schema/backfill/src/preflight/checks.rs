@@ -1,0 +1,164 @@
+//! Implements the stages that check each row independently of the table's other rows.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_alter::{DdlError, Result};
+use ilmenite_catalog::{ColumnInfo, ForeignKeyTarget, KeyPath, TableInfo};
+use ilmenite_codec::{HandleRef, RowDecoder, index_range};
+use ilmenite_error::Error;
+use ilmenite_store::{StoreRef, Timestamp};
+use ilmenite_table::{
+    OrphanRowFinder, Partitioner, RowExtender, StoredRowPartitioner, handle_layout, row_column, values_text,
+};
+use ilmenite_task::TaskError;
+use serde::{Deserialize, Serialize};
+
+use super::findings::Phase;
+use super::stage::{RowStage, StagedBatch};
+use crate::validate::{RowCheck, Violation, all_violations, value_checks};
+
+pub(super) struct ValuesStage(Vec<Box<dyn RowCheck>>);
+
+impl ValuesStage {
+    pub(super) fn new(table: &TableInfo) -> Result<Self> {
+        value_checks(table).map(ValuesStage)
+    }
+}
+
+#[async_trait]
+impl RowStage for ValuesStage {
+    async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
+        for check in &mut self.0 {
+            for violation in all_violations(&mut **check, &batch.rows, 1).await? {
+                batch.report(Phase::Scan, violation);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A formatter for the values that determine a row's partition.
+pub(super) struct PartitioningValues {
+    columns: Vec<ColumnInfo>,
+    extender: RowExtender,
+    decoder: RowDecoder,
+}
+
+impl PartitioningValues {
+    pub(super) fn new(table: &TableInfo) -> Result<Self> {
+        let partitioner = Partitioner::of(table)?;
+        let offsets = partitioner.as_ref().map_or(&[][..], |of| of.columns());
+        let columns: Vec<ColumnInfo> = offsets.iter().map(|at| table.columns[*at].clone()).collect();
+        let stored = columns.iter().map(row_column).collect::<Result<Vec<_>, _>>()?;
+        Ok(PartitioningValues {
+            extender: RowExtender::new(table, |column| {
+                column.is_virtual() && offsets.contains(&column.offset)
+            })?,
+            decoder: RowDecoder::new(&stored, &handle_layout(table)?)?,
+            columns,
+        })
+    }
+
+    /// Returns the names of the columns, and the row's values.
+    pub(super) fn describe(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Result<(String, String)> {
+        let row = self.extender.extended(row, handle)?;
+        let mut values = Vec::new();
+        self.decoder.decode(&row, handle, None, &mut values)?;
+        let names: Vec<&str> = self.columns.iter().map(|column| &*column.name.original).collect();
+        let types = self.columns.iter().map(|column| &column.field_type);
+        Ok((names.join(", "), values_text(types.zip(&values))))
+    }
+}
+
+pub(super) struct PlacementStage {
+    partitioner: StoredRowPartitioner,
+    values: PartitioningValues,
+}
+
+impl PlacementStage {
+    pub(super) fn new(table: &TableInfo) -> Result<Self> {
+        Ok(PlacementStage {
+            partitioner: StoredRowPartitioner::of(table)?.ok_or_else(Error::not_partitioned)?,
+            values: PartitioningValues::new(table)?,
+        })
+    }
+}
+
+#[async_trait]
+impl RowStage for PlacementStage {
+    async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
+        for at in 0..batch.rows.len() {
+            ilmenite_base::background::at(at);
+            let (handle, row) = (batch.rows.handle(at)?, batch.rows.row(at));
+            let error = match self.partitioner.place(&row, handle) {
+                Ok(partition) if partition == Some(batch.table_id(at)) => continue,
+                Ok(_) => Error::exchange_of_misfit().into(),
+                Err(error) => error,
+            };
+            let cause = self.values.describe(&row, handle).ok();
+            batch.report(Phase::Scan, Violation::of_expression(at, error, cause)?);
+        }
+        Ok(())
+    }
+}
+
+/// A new foreign key whose parent rows and index are in the store, so that the parent need not be scanned.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ParentLookup {
+    /// The child table, without its other foreign keys.
+    pub child: TableInfo,
+    pub parent: ForeignKeyTarget,
+    pub violation: ReferenceViolation,
+}
+
+/// The description of a row that violates a foreign key.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ReferenceViolation {
+    pub constraint: String,
+    pub error: DdlError,
+    pub phase: Phase,
+}
+
+pub(super) fn parent_index_range(parent: ForeignKeyTarget) -> Option<(Vec<u8>, Vec<u8>)> {
+    match parent.path {
+        KeyPath::Unique(index) | KeyPath::Index(index) => Some(index_range(parent.table, index)),
+        KeyPath::IntHandle | KeyPath::Clustered | KeyPath::ClusteredPrefix => None,
+    }
+}
+
+pub(super) struct ParentLookupStage<'a> {
+    finder: OrphanRowFinder,
+    violation: &'a ReferenceViolation,
+    store: &'a StoreRef,
+    snapshot: Timestamp,
+}
+
+impl<'a> ParentLookupStage<'a> {
+    pub(super) fn new(lookup: &'a ParentLookup, store: &'a StoreRef, snapshot: Timestamp) -> Result<Self> {
+        let finder = OrphanRowFinder::of(&lookup.child, true)?;
+        Ok(ParentLookupStage {
+            finder: finder.ok_or_else(|| DdlError::bug("a new foreign key is missing from its table"))?,
+            violation: &lookup.violation,
+            store,
+            snapshot,
+        })
+    }
+}
+
+#[async_trait]
+impl RowStage for ParentLookupStage<'_> {
+    async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
+        let rows = batch.rows.with_handles()?;
+        let orphans = self.finder.all(self.store, self.snapshot, &rows).await;
+        for orphan in orphans.map_err(DdlError::from)? {
+            let violation = Violation {
+                at: orphan.row,
+                error: self.violation.error.clone(),
+                rule: self.violation.constraint.clone(),
+                values: orphan.values,
+            };
+            batch.report(self.violation.phase, violation);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,248 @@
+//! Transforms rows in memory in the way that a job would transform them in the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_alter::{DdlError, Result};
+use ilmenite_catalog::{ColumnInfo, TableId, TableInfo};
+use ilmenite_codec::row::{Cell, RowWriter};
+use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView, encode_record_key};
+use ilmenite_error::Error;
+use ilmenite_store::KvBatch;
+use ilmenite_table::{HandleMaker, RepartitionCopier, RowConverter, RowExtender, handle_layout, row_column};
+use ilmenite_task::TaskError;
+use ilmenite_types::Datum;
+use serde::{Deserialize, Serialize};
+
+use super::checks::PartitioningValues;
+use super::findings::Phase;
+use super::stage::{RowStage, StagedBatch};
+use crate::validate::Violation;
+
+/// A transformation of the rows of the tables or partitions `from`, which are in `to` afterwards. Except for
+/// a repartitioning, the two lists correspond by position.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct RowStep {
+    pub from: Vec<TableId>,
+    pub to: Vec<TableId>,
+    pub transform: Transform,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Transform {
+    /// Stores consecutive numbers in a new AUTO_INCREMENT column.
+    Number { column: Box<ColumnInfo>, first: u64 },
+    /// Computes the shadow columns and new stored columns of a table that is being altered.
+    Rewrite(Box<TableInfo>),
+    /// Replaces the handles of `from` with those of `to`, and leaves the rows' values unchanged.
+    Rekey {
+        from: Box<TableInfo>,
+        to: Box<TableInfo>,
+    },
+    /// Converts rows to the storage layout of another table with the same definition.
+    Convert {
+        from: Box<TableInfo>,
+        to: Box<TableInfo>,
+    },
+    /// Moves rows to the new partitions of a table that is being repartitioned.
+    Repartition(Box<TableInfo>),
+}
+
+impl RowStep {
+    pub(super) fn between(from: &TableInfo, to: &TableInfo, transform: Transform) -> Self {
+        RowStep {
+            from: from.physical_ids().collect(),
+            to: to.physical_ids().collect(),
+            transform,
+        }
+    }
+
+    /// Replaces the ids that this step fills with the ids whose rows it needs for them. Returns whether there
+    /// were any.
+    pub(super) fn trace_back(&self, ids: &mut BTreeSet<TableId>) -> bool {
+        let filled: Vec<usize> = (0..self.to.len())
+            .filter(|at| ids.remove(&self.to[*at]))
+            .collect();
+        match self.transform {
+            _ if filled.is_empty() => return false,
+            Transform::Number { .. } | Transform::Repartition(_) => ids.extend(&self.from),
+            _ => ids.extend(filled.iter().filter_map(|at| self.from.get(*at))),
+        }
+        true
+    }
+}
+
+enum Transformer<'a> {
+    Number(Box<RowNumberer<'a>>),
+    Rewrite(RowExtender),
+    Rekey(Box<(RowDecoder, HandleMaker, Vec<Datum>)>),
+    Convert(Box<RowConverter>),
+    Repartition(Box<(RepartitionCopier, PartitioningValues)>),
+}
+
+pub(super) struct TransformStage<'a> {
+    /// The destination of each table or partition that the step applies to.
+    destinations: BTreeMap<TableId, TableId>,
+    transformer: Transformer<'a>,
+    /// The number of rows so far, which also serves as a new hidden row id.
+    rows: i64,
+    key: Vec<u8>,
+    value: Vec<u8>,
+}
+
+impl<'a> TransformStage<'a> {
+    pub(super) fn new(step: &'a RowStep) -> Result<Self> {
+        let transformer = match &step.transform {
+            Transform::Number { column, first } => Transformer::Number(Box::new(RowNumberer {
+                column,
+                first: *first,
+                codec: ColumnCodec::new(&column.field_type)?,
+                writer: RowWriter::new(),
+            })),
+            Transform::Rewrite(table) => Transformer::Rewrite(RowExtender::of_new_columns(table)?),
+            Transform::Rekey { from, to } => {
+                let columns = to.columns.iter().map(row_column).collect::<Result<Vec<_>, _>>()?;
+                let decoder = RowDecoder::new(&columns, &handle_layout(from)?)?;
+                Transformer::Rekey(Box::new((decoder, HandleMaker::new(to)?, Vec::new())))
+            }
+            Transform::Convert { from, to } => Transformer::Convert(Box::new(RowConverter::new(from, to)?)),
+            Transform::Repartition(table) => {
+                let (copier, target) = RepartitionCopier::of(table)?
+                    .zip(table.after_repartitioning())
+                    .ok_or_else(|| DdlError::bug("a repartitioning has no target layout"))?;
+                Transformer::Repartition(Box::new((copier.only_rows(), PartitioningValues::new(&target)?)))
+            }
+        };
+        Ok(TransformStage {
+            destinations: step
+                .from
+                .iter()
+                .copied()
+                .zip(step.to.iter().copied().cycle())
+                .collect(),
+            transformer,
+            rows: 0,
+            key: Vec::new(),
+            value: Vec::new(),
+        })
+    }
+
+    fn transform(
+        &mut self,
+        (from, to): (TableId, TableId),
+        handle: HandleRef<'_>,
+        row: &Bytes,
+        out: &mut KvBatch,
+    ) -> ilmenite_table::Result<()> {
+        self.rows += 1;
+        let (new_handle, row) = match &mut self.transformer {
+            Transformer::Number(numberer) => {
+                numberer.number(row, self.rows as u64, &mut self.value)?;
+                (None, &self.value[..])
+            }
+            Transformer::Rewrite(extender) => (None, extender.extend_shared(row, handle, &mut self.value)?),
+            Transformer::Rekey(state) => {
+                let (decoder, handles, values) = &mut **state;
+                values.clear();
+                decoder.decode(row, handle, None, values)?;
+                (Some(handles.handle(values, Some(self.rows), None)?), &row[..])
+            }
+            Transformer::Convert(converter) => {
+                let handle = converter.convert(row, handle, self.rows, &mut self.value)?;
+                (Some(handle), &self.value[..])
+            }
+            Transformer::Repartition(state) => {
+                return match state.0.copy(from, row, handle, out)? {
+                    true => Ok(()),
+                    false => Err(state.0.no_place(row, handle)),
+                };
+            }
+        };
+        self.key.clear();
+        encode_record_key(
+            to,
+            new_handle.as_ref().map_or(handle, |new| new.as_ref()),
+            &mut self.key,
+        );
+        out.push(&self.key, row);
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl RowStage for TransformStage<'_> {
+    async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
+        batch.replace_rows(|batch, at, out| {
+            let (from, handle, row) = (batch.table_id(at), batch.rows.handle(at)?, batch.rows.row(at));
+            let Some(&to) = self.destinations.get(&from) else {
+                out.push(batch.rows.key(at), &row);
+                return Ok(());
+            };
+            let Err(error) = self.transform((from, to), handle, &row, out) else {
+                return Ok(());
+            };
+            let (phase, cause) = match &mut self.transformer {
+                Transformer::Number(numberer) => {
+                    let number = u128::from(numberer.first) + self.rows as u128 - 1;
+                    (
+                        Phase::Numbering,
+                        Some((numberer.column.name.original.clone(), number.to_string())),
+                    )
+                }
+                Transformer::Rewrite(extender) => (Phase::Scan, extender.failed_column()),
+                Transformer::Repartition(state) => (Phase::Scan, state.1.describe(&row, handle).ok()),
+                Transformer::Rekey(_) | Transformer::Convert(_) => (Phase::Scan, None),
+            };
+            batch.report(phase, Violation::of_expression(at, error, cause)?);
+            Ok(())
+        })
+    }
+}
+
+struct RowNumberer<'a> {
+    column: &'a ColumnInfo,
+    first: u64,
+    codec: ColumnCodec,
+    writer: RowWriter,
+}
+
+impl RowNumberer<'_> {
+    /// Replaces `out` with the row and its number. `position` counts the rows from 1.
+    fn number(&mut self, row: &[u8], position: u64, out: &mut Vec<u8>) -> ilmenite_table::Result<()> {
+        let (id, ty) = (self.column.id, &self.column.field_type);
+        let number = self
+            .first
+            .checked_add(position - 1)
+            .filter(|number| *number <= ty.integer_range().1);
+        let number = number.ok_or_else(|| Error::out_of_range(&self.column.name, position))?;
+        let number = if ty.is_unsigned() {
+            Datum::UInt(number)
+        } else {
+            Datum::Int(number as i64)
+        };
+        self.writer.clear();
+        // The writer needs the cells in the order of their ids.
+        self.copy_cells(row, |other| other < id)?;
+        self.writer
+            .value(id as u32, |data| self.codec.encode_cell(&number, None, data))?;
+        self.copy_cells(row, |other| other > id)?;
+        out.clear();
+        self.writer.finish(out);
+        Ok(())
+    }
+
+    fn copy_cells(&mut self, row: &[u8], is_wanted: impl Fn(i64) -> bool) -> ilmenite_table::Result<()> {
+        for cell in RowView::new(row)?.cells() {
+            match cell? {
+                (id, _) if !is_wanted(id) => {}
+                (id, Cell::Value(bytes)) => self.writer.value(id as u32, |data| {
+                    data.extend_from_slice(bytes);
+                    Ok(())
+                })?,
+                (id, _) => self.writer.null(id as u32),
+            }
+        }
+        Ok(())
+    }
+}
