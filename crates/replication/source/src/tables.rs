@@ -41,9 +41,10 @@ impl LoggedTable {
             let mut unique = indexes().filter(|index| index.unique || index.primary);
             handle == Some(*at) || unique.any(|index| depends_on(table, index, public[*at]))
         };
-        let columns = public.iter().map(|column| TableColumn {
+        let types: Vec<_> = public.iter().map(|column| column.published_type()).collect();
+        let columns = public.iter().zip(&types).map(|(column, field_type)| TableColumn {
             name: &column.name.original,
-            field_type: &column.field_type,
+            field_type,
             visible: !column.invisible,
         });
         let (name, columns) = (&table.name.original, columns.collect::<Vec<_>>());

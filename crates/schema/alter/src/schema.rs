@@ -6,6 +6,7 @@
 
 mod alter;
 mod clause_order;
+mod coexistence;
 mod column;
 mod column_defaults;
 mod column_diff;
@@ -30,7 +31,8 @@ mod uncluster;
 mod undo;
 
 pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback_step};
-pub use column_diff::{gains_members, lossy_columns};
+pub use coexistence::{overwrites_new_values, with_replaced_objects};
+pub use column_diff::lossy_columns;
 pub use create_table::{build_table, copy_table};
 pub use exchange::{check_exchange, have_same_layout};
 pub use foreign_key::{

@@ -15,6 +15,7 @@ mod retained;
 mod routine;
 mod sequence;
 mod temporary;
+mod transition;
 mod trigger;
 mod unsupported;
 mod view;
@@ -40,6 +41,7 @@ pub use repartitioning::RepartitionTarget;
 pub use retained::{NonUndoableJobs, RetainedColumn, RetainedIndex};
 pub use routine::{DataAccess, ParameterMode, RoutineInfo, RoutineKind, RoutineParameter, RoutineResult};
 pub use sequence::SequenceInfo;
+pub use transition::{ColumnReplacement, ColumnTransition};
 pub use trigger::{TriggerEvent, TriggerInfo, TriggerTiming};
 pub use unsupported::{UnsupportedScope, UnusableReason};
 pub use view::{Definer, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
@@ -206,6 +208,12 @@ pub struct ColumnInfo {
         skip_serializing_if = "Option::is_none"
     )]
     pub changing_name: Option<Name>,
+    #[serde(
+        rename = "ilmenite_transition",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub transition: Option<ColumnTransition>,
     /// The column's original id, if a type change has assigned it a new one.
     #[serde(
         rename = "ilmenite_first_id",
@@ -247,6 +255,7 @@ impl ColumnInfo {
             comment: String::new(),
             changing_type: None,
             changing_name: None,
+            transition: None,
             first_id: None,
             invisible: false,
             generated: GeneratedColumnInfo::default(),
@@ -544,6 +553,7 @@ impl TableInfo {
         self.columns.retain(|column| is_public(column.state));
         for column in &mut self.columns {
             (column.changing_type, column.changing_name) = (None, None);
+            column.remove_unpublished_members();
         }
         self.checks.list.retain(CheckInfo::is_defined);
         for check in &mut self.checks.list {

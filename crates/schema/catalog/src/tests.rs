@@ -85,6 +85,7 @@ fn column(id: ColumnId, name: &str, tp: TypeCode) -> ColumnInfo {
         comment: String::new(),
         changing_type: None,
         changing_name: None,
+        transition: None,
         first_id: None,
         invisible: false,
         generated: Default::default(),

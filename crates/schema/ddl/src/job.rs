@@ -454,12 +454,17 @@ impl Job {
     }
 
     /// Returns whether publishing the change replaces columns, indexes or rows with copies that the job
-    /// built, or adds or drops a clustered primary key. Such a job needs an exclusive table lock while it
-    /// publishes.
+    /// built, or adds or drops a clustered primary key.
     pub(crate) fn replaces(&self) -> bool {
-        let replaces =
-            |s: &SubJob| s.shadow_of.is_some() || s.numbered_column().is_some() || s.fills_from_default;
-        self.leaves_key || self.plan == JobPlan::Copy || self.subjobs.iter().any(replaces)
+        let replaces = |s: &SubJob| s.shadow_of.is_some() || s.fills_from_default;
+        self.changes_row_keys() || self.subjobs.iter().any(replaces)
+    }
+
+    /// Returns whether the rows get other keys, or their keys get another meaning. Such a job needs an exclusive
+    /// table lock while it publishes.
+    pub(crate) fn changes_row_keys(&self) -> bool {
+        let numbers = |s: &SubJob| s.numbered_column().is_some();
+        self.leaves_key || self.plan == JobPlan::Copy || self.subjobs.iter().any(numbers)
     }
 
     /// Returns whether the job is an import that ingests into the existing table instead of a shadow table.

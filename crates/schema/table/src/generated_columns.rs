@@ -3,9 +3,11 @@
 //! Expressions are compiled once per table version and do not depend on the session's time zone, SQL mode or
 //! current time. A row's index entry is therefore the same no matter which session or job computes it.
 
+mod back_conversion;
 mod check_constraints;
 mod index_set;
 mod multi_valued;
+mod new_members;
 mod row_extender;
 mod table_expr;
 
@@ -17,9 +19,11 @@ use jiff::tz::TimeZone;
 
 use crate::error::{Error, Result};
 
+pub use back_conversion::BackConversion;
 pub use check_constraints::CheckConstraintValidator;
 pub use multi_valued::ArrayElementConverter;
 pub(crate) use multi_valued::{array_of, array_text, cell_type};
+use new_members::NewMemberGuard;
 pub use row_extender::RowExtender;
 use table_expr::ReferencingObject;
 pub use table_expr::{AS_IT_WAS, ExprOwner, TableExpr, newest_column};
@@ -43,6 +47,12 @@ struct CompiledGeneratedColumn {
     /// Whether a failed conversion is tolerated. This is set for an expression index that casts JSON to a
     /// number: a non-numeric value is indexed as 0, and the row is still written.
     forgives: bool,
+    /// Whether this is a virtual column whose type is not being changed.
+    is_plain_virtual: bool,
+    /// The column's state, if it remains only for transactions that use the previous definition.
+    replaced: Option<SchemaState>,
+    /// The name of the expression index that this hidden column belongs to.
+    index: Option<String>,
 }
 
 impl CompiledGeneratedColumn {
@@ -58,6 +68,8 @@ impl CompiledGeneratedColumn {
         let TableExpr { expr, reads, .. } = made;
         let of_document = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
         let forgives = column.generated.hidden && of_document && !column.field_type.is_string();
+        let mut indexes = table.indexes.iter().filter(|_| column.generated.hidden);
+        let index = indexes.find(|index| index.columns.iter().any(|part| part.offset == column.offset));
         Ok(CompiledGeneratedColumn {
             position: column.offset,
             reads,
@@ -68,6 +80,9 @@ impl CompiledGeneratedColumn {
             converts,
             is_copy: column.state != SchemaState::Public && expression.contains(crate::AS_IT_WAS),
             forgives,
+            is_plain_virtual: column.is_virtual() && !is_looked_at(table, column),
+            replaced: column.is_replaced().then_some(column.state),
+            index: index.map(|index| index.name.original.clone()),
         })
     }
 
@@ -87,7 +102,7 @@ impl CompiledGeneratedColumn {
             Err(error) if self.forgives && error.code == code::truncated_wrong_value => {
                 self.value.eval_exact(row, &EvalContext::for_tables())?
             }
-            value => value?,
+            value => value.map_err(|error| self.in_words_of_index(error, context.row_number()))?,
         };
         if let Some(elements) = &self.elements {
             return elements.pack(&value, context.row_number());
@@ -117,8 +132,19 @@ impl CompiledGeneratedColumn {
         Ok(value)
     }
 
+    /// Translates an evaluation error to the one that MySQL reports for an expression index.
+    fn in_words_of_index(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
+        match (&self.index, error.code) {
+            (Some(index), code::truncated_wrong_value | code::data_truncated) => {
+                ilmenite_error::Error::truncated_for_index(index, row)
+            }
+            (Some(index), code::out_of_range) => ilmenite_error::Error::out_of_range_for_index(index, row),
+            _ => error,
+        }
+    }
+
     fn in_words_of_alter(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
-        if !self.converts {
+        if !self.converts || (self.is_plain_virtual && error.code == code::column_cannot_be_null) {
             return error;
         }
         crate::type_change::in_words_of_alter(
@@ -128,6 +154,18 @@ impl CompiledGeneratedColumn {
             &self.name,
             row,
         )
+    }
+}
+
+/// Returns whether two values are stored identically. JSON 1 and 1.0 are not, nor are the doubles 0 and -0,
+/// although they compare as equal.
+#[inline]
+pub fn is_same_value(old: &Datum, new: &Datum) -> bool {
+    match (old, new) {
+        (Datum::Json(old), Datum::Json(new)) => old.as_slice() == new.as_slice(),
+        (Datum::Double(old), Datum::Double(new)) => old.to_bits() == new.to_bits(),
+        (Datum::Float(old), Datum::Float(new)) => old.to_bits() == new.to_bits(),
+        (old, new) => old == new,
     }
 }
 
@@ -163,7 +201,8 @@ pub fn is_looked_at(table: &TableInfo, column: &ColumnInfo) -> bool {
         let first = table.column(&column.name.lower);
         first.is_some_and(|first| first.id != column.id)
     };
-    column.state != SchemaState::Public && column.is_generated() && (column.generated.stored || is_copy())
+    let is_new = column.state != SchemaState::Public && !column.is_replaced();
+    is_new && column.is_generated() && (column.generated.stored || is_copy())
 }
 
 /// Compiles a table's generated columns and returns them in dependency order, regardless of their order in
@@ -198,10 +237,12 @@ pub(crate) struct RowExpressions {
     /// The positions of the TIMESTAMP columns that expressions read or compute. They are converted to UTC for
     /// evaluation.
     timestamps: Vec<usize>,
+    new_members: Vec<NewMemberGuard>,
+    back_conversions: Vec<BackConversion>,
 }
 
 impl RowExpressions {
-    /// Returns `None` if the table has neither generated columns nor enforced CHECK constraints.
+    /// Returns `None` if the table has nothing to compute or check.
     pub(crate) fn new(table: &TableInfo) -> Result<Option<Self>> {
         let columns = compile(table)?;
         let mut concerned: Vec<usize> = columns.iter().map(|column| column.position).collect();
@@ -216,7 +257,17 @@ impl RowExpressions {
                 checks.push((name.clone(), made.expr));
             }
         }
-        if columns.is_empty() && checks.is_empty() {
+        let new_members: Vec<_> = table.columns.iter().filter_map(NewMemberGuard::of).collect();
+        let mut back_conversions = Vec::new();
+        for column in &table.columns {
+            back_conversions.extend(BackConversion::of(table, column)?);
+        }
+        concerned.extend(
+            back_conversions
+                .iter()
+                .flat_map(|conversion| [conversion.old, conversion.new]),
+        );
+        if columns.is_empty() && checks.is_empty() && new_members.is_empty() && back_conversions.is_empty() {
             return Ok(None);
         }
         let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
@@ -225,6 +276,8 @@ impl RowExpressions {
             timestamps: timestamps.filter(|at| concerned.contains(at)).collect(),
             columns,
             checks,
+            new_members,
+            back_conversions,
         }))
     }
 
@@ -232,10 +285,11 @@ impl RowExpressions {
     /// constraint.
     ///
     /// The row's TIMESTAMP values are in `zone`, or in UTC if `zone` is `None`. `context` belongs to the
-    /// statement that writes the row.
+    /// statement that writes the row. `old` is the row before an update, in UTC.
     pub(crate) fn fill(
         &self,
         row: &mut [Datum],
+        old: Option<&[Datum]>,
         zone: Option<&TimeZone>,
         context: &EvalContext,
     ) -> Result<()> {
@@ -245,8 +299,23 @@ impl RowExpressions {
         of_tables
             .row_number
             .store(number, std::sync::atomic::Ordering::Relaxed);
+        for guard in &self.new_members {
+            guard.check(row, old, context)?;
+        }
+        for conversion in &self.back_conversions {
+            conversion.fill(row, old, number)?;
+        }
         for column in &self.columns {
+            let has_same_inputs =
+                || old.is_some_and(|old| column.reads.iter().all(|at| is_same_value(&old[*at], &row[*at])));
             row[column.position] = match column.is_copy {
+                // A transaction on the next definition may have stored a value that the old type only approximates.
+                true if row[column.position] != Datum::Null && has_same_inputs() => continue,
+                false if column.replaced.is_some() && has_same_inputs() => continue,
+                // No transaction reads the column any longer, so it must not reject the row.
+                false if column.replaced == Some(SchemaState::DeleteOnly) => column
+                    .value(row, &EvalContext::for_tables())
+                    .unwrap_or(Datum::Null),
                 // Always convert strictly for a column whose type is changing. Queries see the unconverted
                 // value until the type change completes, so the data loss from a lenient conversion would go
                 // unnoticed when the row is written.
@@ -269,6 +338,13 @@ impl RowExpressions {
     /// evaluated, and a value that does not fit is adjusted. TIMESTAMP values are in UTC.
     pub(crate) fn fill_missing(&self, row: &mut [Datum], is_missing: &dyn Fn(usize) -> bool) -> Result<()> {
         let context = EvalContext::for_tables();
+        for conversion in self
+            .back_conversions
+            .iter()
+            .filter(|conversion| is_missing(conversion.old))
+        {
+            conversion.fill(row, None, 1)?;
+        }
         for column in self.columns.iter().filter(|column| is_missing(column.position)) {
             row[column.position] = match column.is_copy {
                 true => column.value(row, &crate::type_change::strict(1))?,

@@ -95,6 +95,7 @@ pub use generated_columns::{
     AS_IT_WAS, ArrayElementConverter, CheckConstraintValidator, ExprOwner, RowExtender, TableExpr,
     is_looked_at, newest_column,
 };
+pub use generated_columns::{BackConversion, is_same_value};
 pub use handle_maker::HandleMaker;
 pub use ilmenite_coprocessor::Checksum as TableChecksum;
 pub use key_bounds::{greatest_auto_id, row_handles};

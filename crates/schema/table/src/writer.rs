@@ -166,7 +166,16 @@ impl TableWriter {
     /// context.
     pub fn derive(&self, datums: &mut [Datum], zone: Option<&TimeZone>, context: &EvalContext) -> Result<()> {
         match &self.derived {
-            Some(derived) => derived.fill(datums, zone, context),
+            Some(derived) => derived.fill(datums, None, zone, context),
+            None => Ok(()),
+        }
+    }
+
+    /// Works like `derive` for an update of the row `old`, of which `datums` is a modified copy. During a type
+    /// change, it preserves the values that the update does not change. TIMESTAMP values are in UTC.
+    pub fn derive_updated(&self, datums: &mut [Datum], old: &[Datum], context: &EvalContext) -> Result<()> {
+        match &self.derived {
+            Some(derived) => derived.fill(datums, Some(old), None, context),
             None => Ok(()),
         }
     }

@@ -6,6 +6,7 @@ mod backup_submission;
 mod backup_subtasks;
 mod blocking_functions;
 mod cardinalities;
+mod coexisting_definitions;
 mod column_attributes;
 mod data_preservation;
 mod ddl_with_locks_and_backups;

@@ -473,11 +473,12 @@ impl WriteContext<'_> {
             let new = match set {
                 None => None,
                 Some(values) => {
-                    let mut new = child.decode(handle.as_ref(), &stored, None)?;
+                    let old = child.decode(handle.as_ref(), &stored, None)?;
+                    let mut new = old.clone();
                     for (column, value) in followers.columns.iter().zip(values) {
                         new[*column] = without_padding(&child.info().columns[*column].field_type, value);
                     }
-                    child.writer.derive(&mut new, None, self.eval)?;
+                    child.writer.derive_updated(&mut new, &old, self.eval)?;
                     let to = match child.generates_handles() {
                         true => handle.clone(),
                         false => child.handle(&new, None, None)?,

@@ -16,7 +16,9 @@ use ilmenite_types::{Datum, TimeKind};
 use super::insert::WRITE_ROWS;
 use super::runtime::{MemoryGuard, Runtime};
 use super::table_cache::WritableTable;
-use super::write::{WriteContext, changed_handle, check_row, column_value, derived, follow, id_of, to_utc};
+use super::write::{
+    WriteContext, changed_handle, check_row, column_value, derived_update, follow, id_of, to_utc,
+};
 use crate::env::StatementEnv;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
@@ -34,15 +36,11 @@ pub(crate) struct UpdateCounts {
 /// An input row and, for each target table, its new values and whether they differ from the old values.
 pub(crate) type ChangedRow = (Row, Vec<Option<(Vec<Datum>, bool)>>);
 
-/// Returns whether any stored value differs. JSON 1 and 1.0 differ, as do the doubles 0 and -0, although they
-/// compare as equal.
+/// Returns whether any stored value differs.
 pub(crate) fn changed(old: &[Datum], new: &[Datum]) -> bool {
-    old.iter().zip(new).any(|pair| match pair {
-        (Datum::Json(old), Datum::Json(new)) => old.as_slice() != new.as_slice(),
-        (Datum::Double(old), Datum::Double(new)) => old.to_bits() != new.to_bits(),
-        (Datum::Float(old), Datum::Float(new)) => old.to_bits() != new.to_bits(),
-        (old, new) => old != new,
-    })
+    old.iter()
+        .zip(new)
+        .any(|(old, new)| !ilmenite_table::is_same_value(old, new))
 }
 
 /// Applies the assignments of UPDATE or ON DUPLICATE KEY UPDATE to the rows of one target table.
@@ -168,7 +166,7 @@ impl<'p> RowAssigner<'p> {
             return Ok((new, None));
         }
         if differs {
-            if !derived(self.table, &mut new, None, eval)? {
+            if !derived_update(self.table, &mut new, old, eval)? {
                 new = old.to_vec();
             }
             let checks = self.checks.iter().filter(|check| check.target == self.target);
@@ -350,7 +348,7 @@ async fn changed_before(
             now[assignment.column] = to_utc(value, ty, &eval.time_zone)?;
         }
     }
-    if !derived(table, &mut now, None, eval)? {
+    if !derived_update(table, &mut now, &old, eval)? {
         now.clone_from(&old);
     }
     Ok((found, old, now))

@@ -304,7 +304,21 @@ pub(crate) fn derived(
     zone: Option<&TimeZone>,
     eval: &EvalContext,
 ) -> Result<bool> {
-    match table.writer.derive(row, zone, eval).map_err(Error::from) {
+    is_accepted(table.writer.derive(row, zone, eval), eval)
+}
+
+/// Works like [`derived`] for an update of the row `old`. TIMESTAMP values are in UTC.
+pub(crate) fn derived_update(
+    table: &WritableTable,
+    row: &mut [Datum],
+    old: &[Datum],
+    eval: &EvalContext,
+) -> Result<bool> {
+    is_accepted(table.writer.derive_updated(row, old, eval), eval)
+}
+
+fn is_accepted(derived: ilmenite_table::Result<()>, eval: &EvalContext) -> Result<bool> {
+    match derived.map_err(Error::from) {
         Ok(()) => Ok(true),
         Err(error) if FORGIVEN.contains(&error.code) && eval.ignores() => {
             eval.warn(error);

@@ -216,7 +216,7 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
             if !sees_all && privileges.is_empty() {
                 continue;
             }
-            let ty = &column.field_type;
+            let ty = &*column.published_type();
             let (chars, octets) = lengths(ty).unzip();
             let (digits, scale) = precision(ty);
             let fsp = match ty.tp {

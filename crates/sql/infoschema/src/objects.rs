@@ -108,6 +108,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
             comment: String::new(),
             changing_type: None,
             changing_name: None,
+            transition: None,
             first_id: None,
             invisible: false,
             generated: Default::default(),

@@ -110,7 +110,7 @@ impl TargetTable {
         let is_partitioned = table.partition.is_some() || table.repartition_target.is_some();
         let is_derived = |column: &ColumnInfo| match column.is_virtual() {
             true => is_partitioned && column.is_shown(),
-            false => column.is_generated() && !column.is_shown(),
+            false => column.is_replaced() || (column.is_generated() && !column.is_shown()),
         };
         let is_auto = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
         Ok(TargetTable {

@@ -274,11 +274,14 @@ fn remove_dropped(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     drop_unused(table)
 }
 
-/// Advances the dropped indexes and columns by one schema state. Returns the state reached, or `None` if
-/// everything has already been removed. Columns are removed together with the indexes' last step.
+/// Advances the dropped and replaced indexes and columns by one schema state. Returns the state reached, or
+/// `None` if everything has already been removed. Columns are removed together with the indexes' last step.
 pub fn drop_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option<SchemaState>> {
-    let indexes: Vec<IndexId> = subjobs.iter().flat_map(SubJob::dropped_indexes).collect();
-    let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::dropped_column).collect();
+    let indexes: Vec<IndexId> = subjobs.iter().flat_map(SubJob::removed_indexes).collect();
+    let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::removed_column).collect();
+    for column in table.columns.iter_mut().filter(|column| column.is_replaced()) {
+        column.state = SchemaState::DeleteOnly;
+    }
     walk_out(table, &indexes, &columns)
 }
 

@@ -129,14 +129,6 @@ fn rounds(old: &FieldType, new: &FieldType) -> bool {
     loses_part || (has_digits && scale(new).is_some_and(|new| scale(old).is_none_or(|old| old > new)))
 }
 
-/// Returns whether an ENUM or SET column gains members. A transaction that uses the old definition would read
-/// values without the new members and write those truncated values back.
-pub fn gains_members(before: &TableInfo, after: &TableInfo) -> bool {
-    let members = |column: &ColumnInfo| column.field_type.elems.as_ref().map_or(0, |all| all.len());
-    let gains = |new: &ColumnInfo| known(before, new).is_some_and(|old| members(old) < members(new));
-    after.columns.iter().any(gains)
-}
-
 fn known<'t>(before: &'t TableInfo, new: &ColumnInfo) -> Option<&'t ColumnInfo> {
     let old = before.column_by_id(new.id);
     old.filter(|old| old.state == SchemaState::Public)

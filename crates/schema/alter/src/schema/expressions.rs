@@ -187,6 +187,7 @@ pub(super) fn hide_expressions(
             comment: String::new(),
             changing_type: None,
             changing_name: None,
+            transition: None,
             first_id: None,
             invisible: false,
             generated: GeneratedColumnInfo {

@@ -207,8 +207,7 @@ fn restore_index(table: &mut TableInfo, id: IndexId) -> Result<()> {
     add_index(table, id, false)
 }
 
-fn drop_column(table: &mut TableInfo, id: ColumnId) -> Result<()> {
-    let column = column_mut(table, id)?;
+pub(super) fn make_write_only(column: &mut ColumnInfo) {
     column.state = SchemaState::WriteOnly;
     if column.field_type.is_not_null() && column.default.is_none() && !column.is_generated() {
         // Give the dropped NOT NULL column a value for new rows to store, because nodes on the previous
@@ -218,6 +217,10 @@ fn drop_column(table: &mut TableInfo, id: ColumnId) -> Result<()> {
             .take()
             .or_else(|| implicit_default(&column.field_type));
     }
+}
+
+fn drop_column(table: &mut TableInfo, id: ColumnId) -> Result<()> {
+    make_write_only(column_mut(table, id)?);
     reorder_columns(table, |table| {
         if let Some(at) = table.columns.iter().position(|c| c.id == id) {
             let column = table.columns.remove(at);
@@ -234,6 +237,7 @@ fn modify_column(
 ) -> Result<()> {
     let column = column_mut(table, id)?;
     column.name = new.name.clone();
+    column.transition = None;
     let old_type = std::mem::replace(&mut column.field_type, new.field_type.clone());
     let (collation, offset) = (old_type.collation, column.offset);
     if collation.name() == new.field_type.collation.name() {

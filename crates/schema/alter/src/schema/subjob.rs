@@ -64,6 +64,17 @@ impl SubJob {
         own.into_iter().chain(self.index_ids.iter().copied())
     }
 
+    /// Returns the indexes that this action drops permanently or replaces with a shadow index.
+    pub fn removed_indexes(&self) -> impl Iterator<Item = IndexId> + '_ {
+        self.dropped_indexes()
+            .chain(self.added_index().and(self.shadow_of))
+    }
+
+    /// Returns the column that this action drops or replaces with a shadow column, if any.
+    pub fn removed_column(&self) -> Option<ColumnId> {
+        self.dropped_column().or(self.added_column().and(self.shadow_of))
+    }
+
     /// Returns the index that this action builds, if any.
     pub fn added_index(&self) -> Option<IndexId> {
         matches!(self.action, AlterAction::AddIndex(_))

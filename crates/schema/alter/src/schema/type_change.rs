@@ -7,9 +7,8 @@
 //! copy in the code): an invisible column that is computed from the original and stored in every row. Each
 //! generated column, CHECK constraint or index that depends on the column also gets a shadow copy. These
 //! copies read the shadow column, because names in new objects resolve to new columns
-//! ([`ilmenite_table::TableExpr`]). The publish step holds an exclusive lock on the table while the copies'
-//! values and entries replace those of the originals, so the old and new definitions are never in use at the
-//! same time.
+//! ([`ilmenite_table::TableExpr`]). The publish step replaces the originals' values and entries with those of
+//! the copies. The module `coexistence` keeps the originals up to date while transactions still use them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +19,7 @@ use ilmenite_catalog::{
 use ilmenite_table::AS_IT_WAS;
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
+use super::coexistence::begin_new_members;
 use super::column_diff::{TableColumnDiff, compare};
 use super::expressions::condition_reads;
 use super::index::{check_parts, over_partitions};
@@ -53,7 +53,7 @@ pub(super) fn begin_retype(
     for change in changes {
         let (offset, new) = (change.old.offset, change.new);
         if change.copies {
-            let copy = add_copy(before, offset, new, zone)?;
+            let copy = add_copy(before, offset, new, zone);
             copied.insert(offset, copy.offset);
             copies.push(stand_in(
                 AlterAction::AddColumn {
@@ -67,8 +67,12 @@ pub(super) fn begin_retype(
                 },
                 new.id,
             ));
-        } else if change.looks {
-            before.columns[offset].changing_type = Some(new.field_type.clone());
+        } else {
+            let column = &mut before.columns[offset];
+            column.changing_type = change.looks.then(|| new.field_type.clone());
+            if !column.is_generated() {
+                begin_new_members(column, &new.field_type);
+            }
         }
     }
     copy_checks(before, after, &differing);
@@ -90,6 +94,7 @@ fn stand_in(action: AlterAction, about: ResolvedIds, of: i64) -> SubJob {
 pub(super) fn end_retype(table: &mut TableInfo) {
     for column in &mut table.columns {
         column.changing_type = None;
+        column.remove_unpublished_members();
     }
     let names = table
         .checks
@@ -126,7 +131,7 @@ fn copy_checks(before: &mut TableInfo, after: &TableInfo, differing: &BTreeSet<S
 /// Adds the shadow column for the column at `offset`, whose final definition is `new`. The shadow column has
 /// the real column name so that error messages show it. Lookups by name still find the original, which comes
 /// first.
-fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) -> Result<ColumnInfo> {
+fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) -> ColumnInfo {
     let of = &table.columns[offset];
     let mut field_type = new.field_type.clone();
     for flag in [
@@ -141,7 +146,7 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
     let generated = match new.is_generated() {
         true => new.generated.clone(),
         false => GeneratedColumnInfo {
-            expression: converted(of, &field_type, zone)?,
+            expression: converted(of, &field_type, zone),
             stored: true,
             reads: [(of.name.lower.clone(), GoSetMember {})].into(),
             hidden: false,
@@ -166,41 +171,39 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
         },
         changing_type: None,
         changing_name: None,
+        transition: None,
         first_id: None,
         invisible: false,
         unknown: Default::default(),
     };
     table.columns.push(copy.clone());
-    Ok(copy)
+    copy
 }
 
 /// Returns the SQL expression that yields the column's current value for a shadow column of type `ty`.
-fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Result<String> {
-    let name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
+pub(super) fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> String {
+    let mut name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
     let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
+    if is_instant(ty) && !column.field_type.is_time() {
+        name = format!("CAST({name} AS DATETIME({}))", ty.decimal.clamp(0, 6));
+    }
     let moved = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
     // CONVERT_TZ returns NULL for the zero date, which is the same in every time zone, so fall back to the
     // original value.
     let or_as_it_is = |value: String| format!("COALESCE({value}, {name})");
     // Expressions in table definitions see TIMESTAMP values in UTC.
     match (is_instant(&column.field_type), is_instant(ty)) {
-        (true, false) => Ok(or_as_it_is(moved(&name, "+00:00", zone))),
-        (false, true) if column.field_type.is_time() => {
+        (true, false) => or_as_it_is(moved(&name, "+00:00", zone)),
+        (false, true) => {
             // CONVERT_TZ does not convert a time before the minimum TIMESTAMP. In a zone east of UTC, the
             // unconverted local time could be mistaken for a valid UTC TIMESTAMP, so the zone offset is
             // subtracted explicitly.
             let first = "'1970-01-01 00:00:01'";
             let (first_here, in_utc) = (moved(first, "+00:00", zone), moved(&name, zone, "+00:00"));
             let early = format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_here}, {first}), {name})");
-            Ok(or_as_it_is(format!(
-                "IF({name} < {first_here}, {early}, {in_utc})"
-            )))
+            or_as_it_is(format!("IF({name} < {first_here}, {early}, {in_utc})"))
         }
-        (false, true) => Err(DdlError::unsupported(format!(
-            "modify column '{}': convert it to DATETIME first, and then to TIMESTAMP",
-            column.name
-        ))),
-        _ => Ok(name),
+        _ => name,
     }
 }
 
@@ -322,7 +325,7 @@ pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
 }
 
 /// Swaps a shadow column or index into place, so that the original with id `of` uses the shadow's values or
-/// entries from now on. The job must hold an exclusive lock on the table.
+/// entries from now on.
 pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Result<()> {
     let gone = || {
         DdlError::bug(format!(

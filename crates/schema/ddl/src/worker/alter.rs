@@ -1,8 +1,9 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_alter, check_foreign_key_values, check_referential_actions, drop_step, gains_members,
-    index_warnings, leaves_clustered_key, lossy_columns, needs_validation_scan, publish_alter,
+    SubJob, begin_alter, check_foreign_key_values, check_referential_actions, drop_step, index_warnings,
+    leaves_clustered_key, lossy_columns, needs_validation_scan, overwrites_new_values, publish_alter,
+    with_replaced_objects,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -67,12 +68,18 @@ impl Step<'_> {
         if self.job.validates_foreign_keys() && !adds_index {
             self.add_foreign_keys(&schema, &mut table).await?;
         }
+        let adds_members = table
+            .columns
+            .iter()
+            .any(|column| column.published_members().is_some());
         let (plan, state) = match (adds_index, ilmenite_table::rewrites_rows(&table)) {
             (true, true) => (JobPlan::IndexedRewrite, SchemaState::DeleteOnly),
             (true, false) => (JobPlan::IndexBuild, SchemaState::DeleteOnly),
             (false, true) => (JobPlan::Rewrite, SchemaState::WriteOnly),
             _ if needs_validation_scan(&table) => (JobPlan::Scan, SchemaState::WriteOnly),
-            _ if adds_column || self.job.replaces() => (JobPlan::Prepared, SchemaState::WriteOnly),
+            _ if adds_column || adds_members || self.job.replaces() => {
+                (JobPlan::Prepared, SchemaState::WriteOnly)
+            }
             _ => return self.publish_to(schema, table).await,
         };
         self.names.update_table(self.txn, &schema, &table).await?;
@@ -105,15 +112,28 @@ impl Step<'_> {
         {
             table.rows_since = self.txn.start_ts().0;
         }
-        if gains_members(&before, &table) {
+        if overwrites_new_values(&before, &table) {
             self.names.locks.need(table.id, LockMode::Write);
         }
-        let alone = self.job.replaces();
-        if alone {
-            self.replace(&mut table)?;
+        if self.job.replaces() {
+            while !matches!(
+                drop_step(&mut table, &self.job.subjobs)?,
+                None | Some(SchemaState::None)
+            ) {}
         }
         self.keep_for_undo(&schema, &before, &mut table)?;
         self.update_foreign_keys(&schema, &before, &mut table).await?;
+        let alone = self.job.replaces() && !self.serve_previous_definition(&before, &mut table)?;
+        if alone {
+            self.names.locks.need(table.id, LockMode::Write);
+            let removed: Vec<_> = self
+                .job
+                .subjobs
+                .iter()
+                .flat_map(SubJob::removed_indexes)
+                .collect();
+            self.delete_indexes(&table, &removed)?;
+        }
         if let Some(copy) = self.job.locked_copy.take() {
             let old = table.clone();
             table.id = copy.targets[0];
@@ -148,7 +168,7 @@ impl Step<'_> {
             .job
             .subjobs
             .iter()
-            .any(|s| s.dropped_indexes().next().is_some() || s.dropped_column().is_some());
+            .any(|s| s.removed_indexes().next().is_some() || s.removed_column().is_some());
         let adds = self.job.adds();
         if drops && !alone {
             self.job.stage = JobStage::Dropping;
@@ -163,18 +183,13 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Removes dropped and replaced objects in one step, which is safe because the job holds an exclusive
-    /// lock on the table.
-    fn replace(&mut self, table: &mut TableInfo) -> Result<()> {
-        self.names.locks.need(table.id, LockMode::Write);
-        while !matches!(
-            drop_step(table, &self.job.subjobs)?,
-            None | Some(SchemaState::None)
-        ) {}
-        let subjobs = &self.job.subjobs;
-        let mut gone: Vec<i64> = subjobs.iter().flat_map(SubJob::dropped_indexes).collect();
-        let copies = subjobs.iter().filter(|s| s.added_index().is_some());
-        gone.extend(copies.filter_map(|copy| copy.shadow_of));
-        self.delete_indexes(table, &gone)
+    /// Adds the objects that transactions on the definition `before` still read to the final definition `table`.
+    /// Returns `false` if the two definitions cannot be in use concurrently.
+    fn serve_previous_definition(&self, before: &TableInfo, table: &mut TableInfo) -> Result<bool> {
+        if self.job.changes_row_keys() {
+            return Ok(false);
+        }
+        let both = with_replaced_objects(before, table, &self.job.subjobs, &self.job.time_zone)?;
+        Ok(both.map(|both| *table = both).is_some())
     }
 }

@@ -415,7 +415,7 @@ impl<'a> Step<'a> {
                 .job
                 .subjobs
                 .iter()
-                .flat_map(|s| s.dropped_indexes().collect::<Vec<_>>())
+                .flat_map(|s| s.removed_indexes())
                 .collect();
             self.delete_indexes(&table, &dropped)?;
             let state = self.job.schema_state;

@@ -66,7 +66,7 @@ impl<'t> ValueCheck<'t> {
             table,
             required: Vec::new(),
             computed,
-            recompute: RowExtender::new(table, wanted)?,
+            recompute: RowExtender::new(table, wanted)?.recomputing_shadows(),
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             checks: None,
             recomputed_row: Vec::new(),

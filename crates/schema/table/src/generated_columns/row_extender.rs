@@ -40,6 +40,9 @@ struct RowExtenderState {
     given: Vec<Datum>,
     row: Vec<Datum>,
     writer: RowWriter,
+    /// Whether a shadow column's stored value is used if the row has one. A transaction on the next definition
+    /// may have stored a value that differs from the conversion of the old column.
+    reuses_shadows: bool,
 }
 
 /// The evaluation plan for generated columns, compiled once per table version.
@@ -104,6 +107,14 @@ impl RowExtender {
         RowExtender::with(table, is_new_part, strict(1), true)
     }
 
+    /// Makes the evaluator ignore the stored values of shadow columns, so that they can be verified.
+    pub(crate) fn recomputing_shadows(mut self) -> Self {
+        if let Some(work) = &mut self.work {
+            work.reuses_shadows = false;
+        }
+        self
+    }
+
     /// Sets the row number that subsequent error messages report.
     pub fn at_row(&self, number: u64) {
         if let Some(work) = &self.work {
@@ -151,7 +162,11 @@ impl RowExtender {
         computed.reverse();
         needed.sort_unstable();
         needed.dedup();
-        needed.retain(|at| !computed.iter().any(|column| column.position == *at));
+        needed.retain(|at| {
+            !computed
+                .iter()
+                .any(|column| column.position == *at && !column.is_copy)
+        });
         let stored = needed.iter().map(|at| row_column(&table.columns[*at]));
         let decoder = RowDecoder::new(&stored.collect::<Result<Vec<_>>>()?, &handle_layout(table)?)?;
         if alters {
@@ -183,6 +198,7 @@ impl RowExtender {
             row: vec![Datum::Null; table.columns.len()],
             plan: Arc::new(plan),
             writer: RowWriter::default(),
+            reuses_shadows: true,
         };
         Ok(RowExtender {
             work: Some(Box::new(work)),
@@ -326,8 +342,13 @@ impl RowExtenderState {
             self.row[*at] = value;
         }
         for column in &plan.computed {
+            if column.is_copy && self.reuses_shadows && self.row[column.position] != Datum::Null {
+                continue;
+            }
             let value = column.value(&self.row, &plan.context);
             self.row[column.position] = match value {
+                // Only rows that the previous definition can compute have entries in its indexes.
+                Err(Error::Expression(_)) if column.replaced.is_some() => Datum::Null,
                 Err(Error::Expression(error)) if plan.alters => {
                     self.failed = Some(column.position);
                     return Err(column.in_words_of_alter(error, plan.context.row_number()).into());

@@ -26,6 +26,7 @@ pub(crate) fn table(columns: &[&str]) -> TableInfo {
             comment: String::new(),
             changing_type: None,
             changing_name: None,
+            transition: None,
             first_id: None,
             invisible: false,
             generated: GeneratedColumnInfo {
@@ -77,7 +78,7 @@ fn generated_columns_are_computed_in_dependency_order() {
     let table = table(&["id", "v2 = v1 * 10", "v1 = a + id", "a", "s = v2 + 1"]);
     let derived = RowExpressions::new(&table).unwrap().unwrap();
     let mut row = ints(&[Some(1), None, None, Some(2), None]);
-    derived.fill(&mut row, None, &writing()).unwrap();
+    derived.fill(&mut row, None, None, &writing()).unwrap();
     assert_eq!(row, ints(&[Some(1), Some(30), Some(3), Some(2), Some(31)]));
 }
 
@@ -171,13 +172,13 @@ fn an_out_of_range_generated_value_fails_only_in_strict_mode() {
     let table = table(&["id", "a", "v = a + 1"]);
     let derived = RowExpressions::new(&table).unwrap().unwrap();
     let mut row = ints(&[Some(1), Some(i32::MAX.into()), None]);
-    match derived.fill(&mut row, None, &writing()) {
+    match derived.fill(&mut row, None, None, &writing()) {
         Err(Error::Expression(error)) => assert_eq!(error.code, 1264),
         other => panic!("{other:?}"),
     }
     let lenient = writing();
     lenient.ignore.store(true, std::sync::atomic::Ordering::Relaxed);
-    derived.fill(&mut row, None, &lenient).unwrap();
+    derived.fill(&mut row, None, None, &lenient).unwrap();
     assert_eq!(row[2], Datum::Int(i32::MAX.into()));
     assert_eq!(lenient.warnings.count(), 1);
 }

@@ -98,6 +98,7 @@ pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<Column
         comment: def.comment.clone(),
         changing_type: None,
         changing_name: None,
+        transition: None,
         first_id: None,
         invisible: def.invisible,
         generated,

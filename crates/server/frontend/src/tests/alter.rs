@@ -191,37 +191,3 @@ async fn unpublished_schema_change_never_silently_discards_rows_or_values() {
     ok(holder, "COMMIT").await;
     node.stop().await;
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_set_member_is_not_lost_by_an_older_transaction() {
-    let node = Node::open().await;
-    let s = &mut node.session();
-    ok(s, "CREATE TABLE t (id INT PRIMARY KEY, s SET('a', 'b'))").await;
-    ok(s, "INSERT INTO t VALUES (1, 'a')").await;
-    let holder = &mut node.session();
-    ok(holder, "BEGIN").await;
-    ok(holder, "SELECT * FROM t").await;
-    ok(s, "SET ilmenite_ddl_async = ON").await;
-    ok(s, "ALTER TABLE t MODIFY s SET('a', 'b', 'c')").await;
-    let is_locked = |s: &SessionContext| {
-        let view = s.engine.catalog.view();
-        let id = view.table("test", "t").unwrap().id;
-        view.lock(id).is_some()
-    };
-    for waited in 0.. {
-        if is_locked(s) {
-            break;
-        }
-        assert!(waited < 6000, "the change does not wait for the transaction");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let mut other = node.session();
-    let writer = tokio::spawn(async move {
-        ok(&mut other, "UPDATE t SET s = CONCAT(s, ',c')").await;
-    });
-    ok(holder, "UPDATE t SET s = CONCAT(s, ',b')").await;
-    ok(holder, "COMMIT").await;
-    writer.await.unwrap();
-    assert_eq!(rows(s, "SELECT s FROM t").await, ["a,b,c"]);
-    node.stop().await;
-}

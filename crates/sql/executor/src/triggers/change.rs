@@ -17,7 +17,7 @@ use super::{NullRules, TriggeredTable};
 use crate::result::Row;
 use crate::runtime::Runtime;
 use crate::update::{StoredTargetRow, changed, current_value};
-use crate::write::{changed_handle, check_row, column_value, derived, follow, id_of, to_utc};
+use crate::write::{changed_handle, check_row, column_value, derived_update, follow, id_of, to_utc};
 
 /// A row with the statement's assignments applied, before triggers and constraints.
 pub(crate) struct PendingUpdate {
@@ -63,7 +63,8 @@ impl TriggeredTable<'_> {
         }
         let (table, write) = (self.table.clone(), self.write);
         let is_valid = |change: &mut PendingUpdate| -> Result<bool> {
-            Ok(!changed(&change.old, &change.new) || derived(&table, &mut change.new, None, write.eval)?)
+            Ok(!changed(&change.old, &change.new)
+                || derived_update(&table, &mut change.new, &change.old, write.eval)?)
         };
         if !is_valid(&mut change)? || !self.passes(&checks, &change.new, rt).await? {
             return Ok(UpdateOutcome::Skipped);

@@ -284,7 +284,7 @@ fn is_implied_collation(collation: Collation) -> bool {
 /// Returns a column's definition. Its character set and collation are omitted if `table_collation` implies
 /// them. A TIMESTAMP default is shown in `zone`.
 pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &TimeZone) -> String {
-    let ty = &column.field_type;
+    let ty = &*column.published_type();
     let mut line = format!("{} {}", identifier(&column.name.original), type_text(ty));
     let texts = ty.is_string() || matches!(ty.tp, TypeCode::Enum | TypeCode::Set);
     if texts && !ty.collation.is_binary() {

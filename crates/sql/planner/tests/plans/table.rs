@@ -201,6 +201,7 @@ fn column(def: &ColumnDef, offset: usize, default: Collation) -> ColumnInfo {
         comment: String::new(),
         changing_type: None,
         changing_name: None,
+        transition: None,
         first_id: None,
         invisible: false,
         generated: Default::default(),

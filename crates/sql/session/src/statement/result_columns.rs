@@ -59,6 +59,7 @@ pub fn column_definitions(planned: &PlannedStatement, tables: &StatementTables) 
             comment,
             changing_type: None,
             changing_name: None,
+            transition: None,
             first_id: None,
             invisible: false,
             generated: Default::default(),
