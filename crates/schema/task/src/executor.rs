@@ -261,6 +261,7 @@ impl Executor {
             for attempt in participation.attempts() {
                 match task {
                     None => attempt.stop(StopReason::Lost),
+                    Some(task) if task.state == TaskState::Pausing => attempt.pause(),
                     Some(task) if !task.is_open() => attempt.stop(StopReason::HandBack),
                     Some(_) => {}
                 }

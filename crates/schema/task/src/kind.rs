@@ -107,6 +107,11 @@ pub trait TaskKind: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether a periodic cleanup removes the leftovers that `clean_up` misses.
+    fn is_swept(&self) -> bool {
+        false
+    }
+
     /// Returns the id of the preferred node for the subtask with this `meta`. Other nodes leave the subtask
     /// alone while that node is live and eligible, but every node must be able to run it.
     fn best_node<'m>(&self, _meta: &'m Value) -> Option<&'m str> {
@@ -154,6 +159,9 @@ pub struct SubtaskContext {
     pub subtask: Subtask,
     /// A token that fires on cancellation, pause, shutdown or loss of the claim.
     pub cancel: CancellationToken,
+    /// A token that fires shortly before a pause fires `cancel`. A subtask that can record a checkpoint should
+    /// do so, and then return an error.
+    pub pausing: CancellationToken,
     /// The handle for reporting progress, checkpoints and retries.
     pub report: SubtaskHandle,
     /// The reader of the task's other subtasks and their outputs.

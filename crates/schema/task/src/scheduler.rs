@@ -29,7 +29,7 @@ use crate::error::{Error, Result};
 use crate::kind::TaskKinds;
 use crate::rows::{StoredTask, TaskRows};
 use crate::timing::Timing;
-use crate::{Task, TaskId};
+use crate::{Task, TaskId, TaskState};
 
 /// The scheduler's timer for one task. At most one decision per task is in progress.
 struct TaskTimer {
@@ -39,6 +39,8 @@ struct TaskTimer {
     due: Option<Instant>,
     /// The task's row at the start of the last decision.
     row: Bytes,
+    /// A token that abandons a decision on a running task, so that slow planning does not delay a command.
+    interrupt: Option<CancellationToken>,
 }
 
 pub(crate) struct Scheduler {
@@ -163,30 +165,45 @@ impl Scheduler {
             .retain(scope, |id| find(id).is_some_and(Task::is_open));
         let mut timers = self.timers.lock();
         timers.retain(|id, _| deciding.contains(id) || find(*id).is_some());
+        for (id, timer) in timers.iter_mut() {
+            let is_stopping = |task: &Task| matches!(task.state, TaskState::Pausing | TaskState::Cancelling);
+            if let Some(interrupt) = timer.interrupt.take_if(|_| find(*id).is_some_and(is_stopping)) {
+                interrupt.cancel();
+            }
+        }
         for task in tasks
             .into_iter()
             .filter(|task| !deciding.contains(&task.value.id))
         {
             let is_due = |timer: &TaskTimer| timer.row != task.raw || timer.due <= Some(Instant::now());
             if timers.get(&task.value.id).is_none_or(is_due) {
+                let interrupt = CancellationToken::new();
+                let is_running = matches!(task.value.state, TaskState::Pending | TaskState::Running);
                 let timer = TaskTimer {
+                    interrupt: is_running.then(|| interrupt.clone()),
                     is_deciding: true,
                     due: None,
                     row: task.raw.clone(),
                 };
                 timers.insert(task.value.id, timer);
-                tokio::spawn(self.clone().decide(task, stop.clone()));
+                tokio::spawn(self.clone().decide(task, stop.clone(), interrupt));
             }
         }
         Ok(())
     }
 
-    async fn decide(self: Arc<Self>, task: StoredTask, stop: CancellationToken) {
+    async fn decide(
+        self: Arc<Self>,
+        task: StoredTask,
+        stop: CancellationToken,
+        interrupt: CancellationToken,
+    ) {
         let (id, poll) = (task.value.id, self.context.timing.poll);
         let verdict = tokio::select! {
             biased;
             () = stop.cancelled() => return,
             verdict = decision::decide(&self.context, task) => verdict,
+            () = interrupt.cancelled() => Ok(Verdict::Again),
         };
         let wait = match verdict {
             // `Lost` means that a concurrent write changed a row, so the task must be read again.

@@ -28,6 +28,12 @@ const FINISH: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_secs(60),
 };
 
+/// The time that an attempt has to record a checkpoint before a pause cancels it.
+const PAUSE_GRACE: Duration = Duration::from_secs(2);
+/// The time after which a cancelled attempt is dropped at its next await point. If that takes as long again,
+/// its thread is blocked in a call, and the attempt is handed back without waiting for the thread.
+const STOP_TIMEOUT: Duration = Duration::from_secs(4);
+
 pub(super) struct Attempt {
     pub participation: Arc<Participation>,
     pub running: Arc<RunningAttempt>,
@@ -48,6 +54,7 @@ impl Attempt {
         let context = SubtaskContext {
             subtasks: SubtaskReader::new(rows, &task),
             cancel: running.cancel.clone(),
+            pausing: running.pausing.clone(),
             report: SubtaskHandle {
                 reported: running.reported.clone(),
                 sink: Arc::new(CheckpointWriter {
@@ -84,13 +91,20 @@ impl Attempt {
             Some(background) => background.start(body),
             None => tokio::spawn(body),
         };
-        let result = loop {
-            let pause = self.participation.until_heartbeat(&self.timing);
-            tokio::select! {
-                biased;
-                result = &mut work => break result,
-                () = tokio::time::sleep(pause) => self.tick().await,
+        let working = async {
+            loop {
+                let pause = self.participation.until_heartbeat(&self.timing);
+                tokio::select! {
+                    biased;
+                    result = &mut work => break result,
+                    () = tokio::time::sleep(pause) => self.tick().await,
+                }
             }
+        };
+        let result = tokio::select! {
+            biased;
+            result = working => result,
+            () = self.enforce_stop() => Ok(Ok(Err(Error::Cancelled.into()))),
         };
         let bug = |message: String| Err(TaskError::new(ErrorClass::Bug, message));
         let result = match result {
@@ -112,6 +126,21 @@ impl Attempt {
         if stop <= Some(StopReason::HandBack) {
             self.record(&name, result, stop.is_some()).await;
         }
+    }
+
+    /// Escalates a request to stop, and completes if the attempt outlasts all of it. Whatever such an attempt
+    /// still does is as harmless as the late writes of a node that has lost its lease.
+    async fn enforce_stop(&self) {
+        let running = &self.running;
+        let grace = async {
+            running.pausing.cancelled().await;
+            tokio::time::sleep(PAUSE_GRACE).await;
+        };
+        running.cancel.run_until_cancelled(grace).await;
+        running.cancel.cancel();
+        tokio::time::sleep(STOP_TIMEOUT).await;
+        running.abort.cancel();
+        tokio::time::sleep(STOP_TIMEOUT).await;
     }
 
     async fn tick(&self) {

@@ -37,7 +37,7 @@ pub(super) enum StopReason {
     HandBack,
     /// This node no longer owns the subtask or has lost its lease, so the attempt's result is discarded.
     Lost,
-    /// Like `Lost`, but because of a duplicate. The attempt is dropped if it does not stop.
+    /// Like `Lost`, but because of a duplicate.
     Superseded,
 }
 
@@ -46,6 +46,8 @@ pub(super) struct RunningAttempt {
     pub started: Instant,
     pub reported: Arc<Mutex<ReportedStatus>>,
     pub cancel: CancellationToken,
+    /// See `SubtaskContext::pausing`.
+    pub pausing: CancellationToken,
     /// A token that drops the attempt at its next await point.
     pub abort: CancellationToken,
     stop: Mutex<Option<(StopReason, Instant)>>,
@@ -58,6 +60,14 @@ impl RunningAttempt {
             *stop = Some((why, Instant::now()));
         }
         self.cancel.cancel();
+    }
+
+    /// Asks the attempt to record a checkpoint and stop.
+    pub(super) fn pause(&self) {
+        self.stop
+            .lock()
+            .get_or_insert((StopReason::HandBack, Instant::now()));
+        self.pausing.cancel();
     }
 
     /// Returns why and when the attempt was asked to stop.
@@ -136,6 +146,7 @@ impl Participation {
             started: Instant::now(),
             reported: Arc::default(),
             cancel: CancellationToken::new(),
+            pausing: CancellationToken::new(),
             abort: CancellationToken::new(),
             stop: Mutex::default(),
         });

@@ -20,6 +20,9 @@ use crate::{Cleanup, TaskError, TaskState, metrics, upgrade};
 const UNTHROTTLED_LEDGERS: usize = 8;
 const PAUSE_PER_LEDGER: Duration = Duration::from_millis(2);
 
+/// The time for which one call of a cancelled task's cleanup may delay the end of the task.
+const CANCELLED_CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
+
 pub(super) async fn decide(context: &SchedulerContext, mut task: StoredTask) -> Result<Verdict> {
     let rows = &context.rows;
     let ts = rows.store.timestamp().await?;
@@ -143,7 +146,21 @@ async fn finish(review: &mut Review<'_>, state: TaskState) -> Result<Verdict> {
         return Ok(Verdict::Wait(wait));
     }
     let (context, mut next) = (review.context, review.task.value.clone());
+    let is_cancelled = next
+        .error
+        .as_ref()
+        .is_some_and(|error| error.class == ErrorClass::Cancelled);
     let cleaned = match review.kind() {
+        Some(kind) if is_cancelled && kind.is_swept() => {
+            let cleaned = tokio::time::timeout(CANCELLED_CLEANUP_TIMEOUT, kind.clean_up(&next)).await;
+            cleaned.unwrap_or_else(|_| {
+                tracing::warn!(
+                    task = next.id,
+                    "task cleanup timed out, and continues in the background"
+                );
+                Ok(Cleanup::Done)
+            })
+        }
         Some(kind) => with_timeout("cleaning up", kind.clean_up(&next)).await,
         None => Ok(Cleanup::Done),
     };
