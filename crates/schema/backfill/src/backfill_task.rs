@@ -81,6 +81,10 @@ impl TaskKind for BackfillKind {
         }
     }
 
+    fn is_swept(&self) -> bool {
+        true
+    }
+
     async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
         let meta = task.meta.parsed::<BuildMeta>()?;
         self.engine.forget_settings(meta.job_id);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::engine::{Backfill, CHECKPOINT_INTERVAL};
-use crate::meta::{parse, value};
+use crate::meta::{cancelled, parse, value};
 
 /// Returns the state that an earlier attempt recorded, or the default for a first attempt.
 pub(crate) fn restore<T: DeserializeOwned + Default>(context: &SubtaskContext) -> Result<T, TaskError> {
@@ -36,7 +36,7 @@ impl<'a> Checkpoints<'a> {
     }
 
     pub(crate) fn is_due(&self) -> bool {
-        self.has_waited(1.0)
+        self.context.pausing.is_cancelled() || self.has_waited(1.0)
     }
 
     /// Returns whether this many intervals have passed since the start or the last checkpoint.
@@ -44,11 +44,15 @@ impl<'a> Checkpoints<'a> {
         self.last.elapsed() >= self.interval.mul_f64(intervals)
     }
 
-    /// Records `state`. Everything that it refers to must be stored already.
+    /// Records `state`. Everything that it refers to must be stored already. Fails afterwards if the task
+    /// is pausing, so that the subtask stops without losing work.
     pub(crate) async fn record(&mut self, state: &(impl Serialize + Sync)) -> Result<(), TaskError> {
         self.context.report.checkpoint(value(state)?).await?;
         self.last = Instant::now();
-        Ok(())
+        match self.context.pausing.is_cancelled() {
+            true => Err(cancelled()),
+            false => Ok(()),
+        }
     }
 }
 

@@ -72,28 +72,45 @@ pub(crate) async fn run(
     })?)
 }
 
-/// Ingests index entries that were sorted in memory without `prefix`. `entries` must not be empty and must
-/// yield keys that include the prefix. `report` receives the number of entries and bytes written so far.
-pub(crate) async fn of_memory(
-    engine: &Backfill,
-    context: &SubtaskContext,
-    meta: &BuildMeta,
-    index_id: IndexId,
-    prefix: &[u8],
-    entries: &mut SortedEntries,
-    mut report: impl FnMut(u64, u64) + Send,
-) -> Result<(EntryDigest, DistinctCounts), TaskError> {
-    let key = |at: usize| [prefix, entries.get(at).0].concat();
-    let range = KeyRange::new(key(0), after_key(&key(entries.len() - 1)));
-    let ingesting = IngestWriter::begin(engine, context, meta, range).await?;
-    let mut ingesting = ingesting.of_index(index_id, prefix, DistinctCounts::default())?;
-    let (mut batch, mut bytes) = (KvBatch::new(), 0);
-    entries.rewind();
-    while entries.next_batch(&mut batch, BATCH_BYTES) {
-        ingesting.write(&batch).await?;
-        bytes += batch.bytes() as u64;
-        report(entries.digest().entries, bytes);
+/// The part of an index's entries, sorted in memory, that has been ingested.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct MemoryIngest {
+    pub index_id: IndexId,
+    entries: u64,
+    distinct: DistinctCounts,
+}
+
+impl MemoryIngest {
+    /// Ingests the rest of the entries, which were sorted without `prefix`. `entries` must not be empty and must
+    /// yield keys that include the prefix. `report` receives the number of entries and bytes written so far.
+    ///
+    /// Returns `None` if it has stopped for a pause. The caller then records `self` in a checkpoint. An import
+    /// never stops, because its next attempt may give the rows other ids.
+    pub(crate) async fn run(
+        &mut self,
+        engine: &Backfill,
+        context: &SubtaskContext,
+        meta: &BuildMeta,
+        prefix: &[u8],
+        entries: &mut SortedEntries,
+        mut report: impl FnMut(u64, u64) + Send,
+    ) -> Result<Option<(EntryDigest, DistinctCounts)>, TaskError> {
+        let key = |at: usize| [prefix, entries.get(at).0].concat();
+        let range = KeyRange::new(key(0), after_key(&key(entries.len() - 1)));
+        let ingesting = IngestWriter::begin(engine, context, meta, range).await?;
+        let mut ingesting = ingesting.of_index(self.index_id, prefix, self.distinct.clone())?;
+        let (mut batch, mut bytes, mut is_paused) = (KvBatch::new(), 0, false);
+        entries.rewind();
+        while !is_paused && entries.next_batch(&mut batch, BATCH_BYTES) {
+            bytes += batch.bytes() as u64;
+            if entries.digest().entries > self.entries {
+                ingesting.write(&batch).await?;
+                is_paused = context.pausing.is_cancelled() && meta.import.is_none();
+            }
+            report(entries.digest().entries, bytes);
+        }
+        self.distinct = ingesting.finish().await?;
+        self.entries = entries.digest().entries;
+        Ok((!is_paused).then(|| (entries.digest(), self.distinct.clone())))
     }
-    let distinct = ingesting.finish().await?;
-    Ok((entries.digest(), distinct))
 }

@@ -58,6 +58,8 @@ pub(crate) struct IngestWriter<'a> {
     columns: Option<KeyColumns>,
     distinct: DistinctCounts,
     looked_at: Instant,
+    /// Whether a batch has bypassed the speed limit, to reach the checkpoint before a pause.
+    has_hurried: bool,
 }
 
 impl<'a> IngestWriter<'a> {
@@ -90,6 +92,7 @@ impl<'a> IngestWriter<'a> {
             columns: None,
             distinct: DistinctCounts::default(),
             looked_at,
+            has_hurried: false,
         })
     }
 
@@ -129,11 +132,15 @@ impl<'a> IngestWriter<'a> {
             let rest = context
                 .report
                 .waiting_for(Bottleneck::WriteSpeed, tokio::time::sleep(wait));
-            context
-                .cancel
-                .run_until_cancelled(rest)
-                .await
-                .ok_or_else(cancelled)?;
+            tokio::select! {
+                biased;
+                () = context.cancel.cancelled() => return Err(cancelled()),
+                () = context.pausing.cancelled(), if !self.has_hurried => {
+                    self.has_hurried = true;
+                    break;
+                }
+                () = rest => {}
+            }
         }
         let written = async {
             match self.has_many_prefixes {

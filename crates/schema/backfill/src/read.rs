@@ -26,15 +26,16 @@ use crate::checkpoint::{Checkpoints, ScanPosition, restore};
 use crate::conflict::{add_duplicates, fail_on_duplicates};
 use crate::distinct_counts::DistinctCounts;
 use crate::import::READING_BYTES;
+use crate::ingest::MemoryIngest;
 use crate::meta::{
     AS_READ, BackfillRowSource, BuildMeta, COPIES, ReadIndexOutput, ReadMeta, ReadOutput, cancelled, parse,
     sort_error, store_error, value,
 };
 use crate::range_merge::{observed, report};
-use crate::shuffle::{Outbox, ShuffleLayout};
+use crate::shuffle::{Outbox, SentEntries, ShuffleLayout};
 use crate::sizing::{SCAN_BYTES, outbox_bytes, sorters};
 use crate::validate::RangeValidator;
-use crate::{Backfill, ingest, statistics};
+use crate::{Backfill, statistics};
 use row_copy::RowCopyState;
 
 /// A checkpoint spills every sorter. That is free if one is about to spill anyway, so it then happens after
@@ -52,6 +53,12 @@ struct ReadState {
     rows: u64,
     /// In a checkpoint, the entries and runs that the current scan has produced for each of its indexes.
     indexes: Vec<ReadIndexOutput>,
+    /// In a checkpoint of a shuffle, the entries before the position.
+    #[serde(default)]
+    sent: SentEntries,
+    /// The entries that were sorted in memory and ingested. After a pause, the subtask sorts them again.
+    #[serde(default)]
+    ingested: Vec<MemoryIngest>,
     progress: Progress,
 }
 
@@ -117,7 +124,7 @@ pub(super) async fn run(
         if let Some(piece) = pass.statistics.take() {
             state.output.gathered = statistics::leave(engine, context, meta, &reading.storage, piece).await?;
         }
-        pass.finish(&mut state.output, &mut state.progress).await?;
+        pass.finish(&mut state).await?;
     } else {
         reading.scan_table(indexes_per_scan, &mut state).await?;
     }
@@ -159,7 +166,7 @@ impl ReadIndexContext<'_> {
             let mut scan = ReadPass::open(self, &ids[..count.min(ids.len())], state).await?;
             // Only the first scan of a range validates and rewrites its rows. Further scans, for more indexes
             // or for lost shuffle ranges, read the rows as already rewritten.
-            let look = match is_first && self.part.lost.is_empty() {
+            let look = match is_first && self.part.lost.is_empty() && state.ingested.is_empty() {
                 true => RangeValidator::new(self.engine, self.context, self.meta)?,
                 false => None,
             };
@@ -173,7 +180,7 @@ impl ReadIndexContext<'_> {
             }
             state.output.rows = std::mem::take(&mut state.rows);
             state.position = ScanPosition::default();
-            scan.finish(&mut state.output, &mut state.progress).await?;
+            scan.finish(state).await?;
         }
         Ok(())
     }
@@ -259,7 +266,7 @@ impl<'a> ReadPass<'a> {
             },
             outbox: of
                 .pushes_to
-                .map(|layout| Outbox::new(of.engine, of.context, layout, ids)),
+                .map(|layout| Outbox::new(of.engine, of.context, layout, ids, &state.sent)),
             statistics: None,
             buffers: Default::default(),
             sorters,
@@ -338,18 +345,22 @@ impl<'a> ReadPass<'a> {
         Ok(())
     }
 
-    /// Returns whether to record a checkpoint after a batch of `rows` rows. There are none while the entries
-    /// are only in memory. An import has none, because it cannot resume its statistics and row numbering.
+    /// Returns whether to record a checkpoint after a batch of `rows` rows. While the entries are only in
+    /// memory, only a pause causes one. An import has none, because it cannot resume its statistics and row
+    /// numbering.
     fn wants_checkpoint(&self, checkpoints: &Checkpoints<'_>, rows: usize) -> bool {
         let mut spilling = self.sorters.iter().filter(|sorter| !sorter.is_in_memory());
-        self.of.meta.import.is_none()
-            && checkpoints.has_waited(FREE_INTERVALS)
-            && spilling.any(|sorter| sorter.is_nearly_full(rows) || checkpoints.has_waited(FORCED_INTERVALS))
+        let is_due = checkpoints.has_waited(FREE_INTERVALS)
+            && spilling.any(|sorter| sorter.is_nearly_full(rows) || checkpoints.has_waited(FORCED_INTERVALS));
+        self.of.meta.import.is_none() && (is_due || self.of.context.pausing.is_cancelled())
     }
 
     /// Stores all entries so far, and returns the state from which another attempt can continue.
     async fn checkpoint(&mut self, state: &ReadState) -> Result<ReadState, TaskError> {
         let mut checkpoint = state.clone();
+        if let Some(outbox) = &mut self.outbox {
+            checkpoint.sent = outbox.flush().await?;
+        }
         for at in 0..self.sorters.len() {
             let runs = self.sorters[at].settle().await.map_err(sort_error)?;
             let sorter = &self.sorters[at];
@@ -443,18 +454,18 @@ impl<'a> ReadPass<'a> {
         Ok(())
     }
 
-    /// Finishes sorting, ingests the indexes that fit in memory, and adds each index's result to `output`.
-    async fn finish(mut self, output: &mut ReadOutput, progress: &mut Progress) -> Result<(), TaskError> {
-        if let Some(outbox) = self.outbox.take() {
+    /// Finishes sorting, ingests the indexes that fit in memory, and adds each index's result to the output.
+    async fn finish(mut self, state: &mut ReadState) -> Result<(), TaskError> {
+        if let Some(mut outbox) = self.outbox.take() {
             let finished = self
                 .of
                 .context
                 .report
-                .waiting_for(Bottleneck::Network, outbox.finish());
-            let digests;
-            (digests, output.pushed) = finished.await?;
-            let indexes = self.ids.iter().zip(digests);
-            output.indexes = indexes
+                .waiting_for(Bottleneck::Network, outbox.flush());
+            let sent = finished.await?;
+            state.output.pushed = sent.entries;
+            let indexes = self.ids.iter().zip(sent.digests);
+            state.output.indexes = indexes
                 .map(|(&index_id, entries)| ReadIndexOutput {
                     index_id,
                     entries,
@@ -492,7 +503,7 @@ impl<'a> ReadPass<'a> {
         for (at, sorted) in all.into_iter().enumerate() {
             let mut ingested = Default::default();
             match sorted.run {
-                SortedRun::InMemory(entries) => ingested = self.ingest(at, entries, progress).await?,
+                SortedRun::InMemory(entries) => ingested = self.ingest(at, entries, state).await?,
                 SortedRun::Stored(runs) => self.stored[at].runs.add(runs),
             }
             let mut index = self.index_output(at, sorted.pushed).await?;
@@ -506,8 +517,8 @@ impl<'a> ReadPass<'a> {
             index.ingested = in_order.finish().await?;
             index.entries.merge(&index.ingested);
         }
-        self.of.report(*progress);
-        output.indexes.extend(indexes);
+        self.of.report(state.progress);
+        state.output.indexes.extend(indexes);
         Ok(())
     }
 
@@ -516,28 +527,34 @@ impl<'a> ReadPass<'a> {
         &mut self,
         at: usize,
         entries: SortedEntries,
-        progress: &mut Progress,
+        state: &mut ReadState,
     ) -> Result<(EntryDigest, DistinctCounts), TaskError> {
         if entries.is_empty() {
             return Ok(Default::default());
         }
         let (index_id, prefix) = (self.ids[at], &self.prefixes[at]);
         let mut entries = entries.with_key_prefix(prefix);
-        let (of, before) = (self.of, *progress);
+        let earlier = state
+            .ingested
+            .iter()
+            .position(|ingest| ingest.index_id == index_id);
+        let mut ingest = earlier.map(|at| state.ingested.remove(at)).unwrap_or_default();
+        ingest.index_id = index_id;
+        let (of, before, progress) = (self.of, state.progress, &mut state.progress);
         let report = |rows, bytes| {
             (progress.rows_written, progress.bytes_written) =
                 (before.rows_written + rows, before.bytes_written + bytes);
             of.report(*progress);
         };
-        ingest::of_memory(
-            of.engine,
-            of.context,
-            of.meta,
-            index_id,
-            prefix,
-            &mut entries,
-            report,
-        )
-        .await
+        let ingested = ingest
+            .run(of.engine, of.context, of.meta, prefix, &mut entries, report)
+            .await?;
+        state.ingested.push(ingest);
+        if ingested.is_none() {
+            // The next attempt counts the rows and entries again.
+            state.progress = Progress::default();
+            of.context.report.checkpoint(value(state)?).await?;
+        }
+        ingested.ok_or_else(cancelled)
     }
 }

@@ -21,7 +21,7 @@ use async_trait::async_trait;
 
 pub use inbox::Inboxes;
 pub use layout::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
-pub(super) use outbox::Outbox;
+pub(super) use outbox::{Outbox, SentEntries};
 pub use shuffle_task::{LOST_STEPS, READ_LOST_STEP, ShuffleKind};
 
 /// The transport that delivers shuffled index entries to another node.

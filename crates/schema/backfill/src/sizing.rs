@@ -110,6 +110,11 @@ pub(crate) fn shuffle_batch_bytes(ranges: usize) -> usize {
     (SHUFFLE_BUFFER_BYTES / ranges.max(1)).clamp(SHUFFLE_BATCH_BYTES.0, SHUFFLE_BATCH_BYTES.1)
 }
 
+/// Returns the memory, in bytes, that one read-index subtask reserves in a shuffle with `ranges` key ranges.
+pub fn shuffle_reader_bytes(ranges: usize) -> u64 {
+    SCAN_BYTES + outbox_bytes(ranges)
+}
+
 /// Returns the memory, in bytes, that one read-index subtask needs for its outgoing batches in a shuffle with
 /// `ranges` key ranges.
 pub(crate) fn outbox_bytes(ranges: usize) -> u64 {

@@ -28,7 +28,7 @@ use sample::{RowCountSource, SampledEntries, TableSample};
 use crate::job::{BuildCost, Job, JobStore};
 use crate::throttle::BuildThrottler;
 use ilmenite_backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
-use ilmenite_backfill::sizing::{merge_resources, scan_bytes, sorters};
+use ilmenite_backfill::sizing::{merge_resources, scan_bytes, shuffle_reader_bytes, sorters};
 use ilmenite_backfill::{Backfill, MAX_SHARED_RANGES, StorageLocation};
 
 /// The maximum time for which a build waits for its estimate.
@@ -60,7 +60,7 @@ pub struct BuildEstimate {
     /// not apply to this build.
     pub way: Option<String>,
     pub(crate) layout: Option<ShuffleLayout>,
-    /// The peak memory use on each participating node.
+    /// The most memory that the build reserves on a participating node.
     pub memory_bytes: u64,
     /// The free disk space needed in the store and in the sort directory.
     pub disk_bytes: u64,
@@ -516,12 +516,13 @@ impl Estimator<'_> {
         };
         cost.write_speed = job.reorg.max_write_speed;
         estimate.builds = way.predict_cost(cost, workers, &rates);
-        let buffered = cost.bytes + cost.entries * 40 + (u64::from(workers.threads_of_one) * least);
-        let most_bytes = match cost.is_shuffled {
-            true => self.backfill.config.memory.status().limit_bytes,
-            false => slot_bytes * u64::from(workers.threads_of_one),
+        // A subtask that sorts or merges reserves its slot's whole budget, however little of it is used.
+        let threads = u64::from(workers.threads_of_one.min(estimate.threads));
+        let reserved = match cost.is_shuffled {
+            true => cost.bytes + cost.entries * 40 + threads * shuffle_reader_bytes(ranges as usize),
+            false => threads * slot_bytes,
         };
-        estimate.memory_bytes = most_bytes.min(buffered);
+        estimate.memory_bytes = reserved.min(self.backfill.config.memory.status().limit_bytes);
         // The inputs of a merge pass are deleted only after the pass.
         let copies = u64::from(!through_storage) * (1 + u64::from(sorted.passes > 0));
         estimate.disk_bytes = cost.bytes + copies * sorted.stored_bytes;

@@ -32,8 +32,8 @@ pub(super) struct ShuffleBatchLabel {
     /// The ordinal and attempt number of the sending subtask.
     pub ordinal: u32,
     pub attempt: u32,
-    /// The batch's sequence number: how many batches this attempt of the sending subtask has already sent to
-    /// the key range.
+    /// The batch's sequence number: how many batches the sending subtask has sent to the key range, in this
+    /// attempt or before its checkpoint.
     pub number: usize,
 }
 
@@ -146,7 +146,9 @@ impl Inboxes {
         };
         let sent = senders.entry(label.ordinal).or_default();
         if label.attempt > sent.attempt {
-            (sent.attempt, sent.parcels) = (label.attempt, Vec::new());
+            // A new attempt continues from its checkpoint, if it has one.
+            sent.attempt = label.attempt;
+            sent.parcels.truncate(label.number);
         }
         // Accept a sender's batches only in sequence, so that no entry is buffered twice. Comparing the
         // number of entries buffered with the number sent then shows whether the range is complete.

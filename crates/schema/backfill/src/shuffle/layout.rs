@@ -6,7 +6,7 @@ use ilmenite_catalog::IndexId;
 use ilmenite_sort::{ShuffleBatch, split_points};
 use serde::{Deserialize, Serialize};
 
-use crate::sizing::{SCAN_BYTES, outbox_bytes};
+use crate::sizing::shuffle_reader_bytes;
 
 /// The maximum memory of one range, in bytes. Sorting a range cannot be interrupted, and this size takes a
 /// few seconds.
@@ -102,7 +102,7 @@ impl ShuffleLayout {
             }
         }
         for (sorter, bytes) in sorters.iter().zip(held_bytes) {
-            let readers_bytes = parts.min(sorter.threads.into()) * (SCAN_BYTES + outbox_bytes(ranges.len()));
+            let readers_bytes = parts.min(sorter.threads.into()) * shuffle_reader_bytes(ranges.len());
             let free_bytes = sorter
                 .budget_bytes
                 .saturating_sub(sorter.held_bytes + readers_bytes);

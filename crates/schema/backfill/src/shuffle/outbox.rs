@@ -8,6 +8,7 @@ use ilmenite_catalog::IndexId;
 use ilmenite_sort::ShuffleBatch;
 use ilmenite_store::EntryDigest;
 use ilmenite_task::{SubtaskContext, TaskError};
+use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use super::ShuffleLayout;
@@ -27,6 +28,16 @@ struct RangeSendBuffer {
     sent: usize,
     is_in_flight: bool,
     is_lost: bool,
+}
+
+/// The entries that a subtask has sent, including those that were not delivered.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct SentEntries {
+    /// The digest of each index.
+    pub digests: Vec<EntryDigest>,
+    /// The number of entries and of batches for each range.
+    pub entries: Vec<u64>,
+    batches: Vec<usize>,
 }
 
 pub(crate) struct Outbox<'a> {
@@ -52,16 +63,24 @@ impl<'a> Outbox<'a> {
         context: &'a SubtaskContext,
         layout: &'a ShuffleLayout,
         ids: &[IndexId],
+        earlier: &SentEntries,
     ) -> Self {
+        let digest = |at: usize| earlier.digests.get(at).copied().unwrap_or_default();
         let indexes = ids
             .iter()
-            .map(|id| (layout.of_index(*id), EntryDigest::default()));
+            .enumerate()
+            .map(|(at, id)| (layout.of_index(*id), digest(at)));
+        let buffer = |range: usize| RangeSendBuffer {
+            entries: earlier.entries.get(range).copied().unwrap_or(0),
+            sent: earlier.batches.get(range).copied().unwrap_or(0),
+            ..RangeSendBuffer::default()
+        };
         Outbox {
             engine,
             context,
             layout,
             indexes: indexes.collect(),
-            ranges: layout.ranges.iter().map(|_| RangeSendBuffer::default()).collect(),
+            ranges: (0..layout.ranges.len()).map(buffer).collect(),
             shuffle_batch_bytes: shuffle_batch_bytes(layout.ranges.len()),
             in_flight: JoinSet::new(),
         }
@@ -97,9 +116,8 @@ impl<'a> Outbox<'a> {
         Ok(())
     }
 
-    /// Sends the remaining batches. Returns the digest of each index and the entry count of each range,
-    /// including entries that were not delivered.
-    pub(crate) async fn finish(mut self) -> Result<(Vec<EntryDigest>, Vec<u64>), TaskError> {
+    /// Sends the remaining batches.
+    pub(crate) async fn flush(&mut self) -> Result<SentEntries, TaskError> {
         for range in 0..self.ranges.len() {
             self.send(range).await?;
         }
@@ -107,10 +125,11 @@ impl<'a> Outbox<'a> {
             self.wait_for_one().await?;
         }
         let digests = self.indexes.iter().map(|(_, digest)| *digest);
-        Ok((
-            digests.collect(),
-            self.ranges.iter().map(|of| of.entries).collect(),
-        ))
+        Ok(SentEntries {
+            digests: digests.collect(),
+            entries: self.ranges.iter().map(|of| of.entries).collect(),
+            batches: self.ranges.iter().map(|of| of.sent).collect(),
+        })
     }
 
     async fn send(&mut self, range: usize) -> Result<(), TaskError> {

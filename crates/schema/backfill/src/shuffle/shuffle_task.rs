@@ -13,14 +13,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::inbox::{InboxContents, SortedShuffleRange};
+use crate::checkpoint::restore;
 use crate::conflict::fail_on_duplicates;
+use crate::ingest::MemoryIngest;
 use crate::inputs::SubtaskPages;
 use crate::meta::{
     BuildMeta, INGEST_STEP, IngestOutput, MERGE_STEP, READ_STEP, ReadMeta, ReadOutput, SHUFFLING_KIND,
-    SubtaskRange, parse, value,
+    SubtaskRange, cancelled, parse, value,
 };
 use crate::plan::{PlanPage, cursor_of};
-use crate::{Backfill, BackfillKind, ingest};
+use crate::{Backfill, BackfillKind};
 
 pub const LOST_STEPS: [&str; 3] = ["read-lost", "merge-lost", "ingest-lost"];
 const STEPS: [&str; 6] = {
@@ -56,7 +58,7 @@ impl TaskKind for ShuffleKind {
         meta.get("node_id")?.as_str()
     }
 
-    /// A node buffers only the entries of a subtask's latest attempt, and hands them to one ingest.
+    /// A node accepts entries only from a subtask's latest attempt, and hands them to one ingest.
     fn may_overlap(&self, _: &Task, step: usize) -> bool {
         step >= READ_LOST_STEP
     }
@@ -84,6 +86,10 @@ impl TaskKind for ShuffleKind {
         }
         let meta = context.task.meta.parsed::<BuildMeta>()?;
         Ok(value(&ingest_range(&self.0.engine, &context, &meta).await?)?)
+    }
+
+    fn is_swept(&self) -> bool {
+        true
     }
 
     async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
@@ -200,22 +206,17 @@ async fn ingest_range(
             ..Progress::default()
         });
     };
-    match ingest::of_memory(
-        engine,
-        context,
-        meta,
-        range.index_id,
-        &prefix,
-        &mut sorted.entries,
-        report,
-    )
-    .await
-    {
-        Ok(ingested) => (output.ingested, output.distinct) = ingested,
-        Err(error) => {
-            engine.inboxes.put_back(context.task.id, part.range, sorted);
-            return Err(error);
-        }
+    let mut ingest: MemoryIngest = restore(context)?;
+    ingest.index_id = range.index_id;
+    let ingested = ingest
+        .run(engine, context, meta, &prefix, &mut sorted.entries, report)
+        .await;
+    if let Ok(Some(ingested)) = ingested {
+        (output.ingested, output.distinct) = ingested;
+        return Ok(output);
     }
-    Ok(output)
+    engine.inboxes.put_back(context.task.id, part.range, sorted);
+    ingested?;
+    context.report.checkpoint(value(&ingest)?).await?;
+    Err(cancelled())
 }
