@@ -277,6 +277,7 @@ async fn a_destructive_change_runs_only_after_it_is_confirmed() {
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, x INT)").await;
     run(&mut conn, "INSERT INTO t VALUES (1, 7)").await;
+    run(&mut conn, "CREATE VIEW v AS SELECT x FROM t").await;
     browser
         .open(&format!("http://{}/change", server.status_address()))
         .await;
@@ -291,11 +292,13 @@ async fn a_destructive_change_runs_only_after_it_is_confirmed() {
         .await;
     inspect(browser, "change-destructive").await;
     browser
-        .until("!document.getElementById('confirm').form.checkValidity()")
+        .until("document.querySelectorAll('tr.risk').length >= 2")
         .await;
-    browser
-        .evaluate("document.getElementById('confirm').click()")
-        .await;
+    for id in ["confirm", "confirm-breaks"] {
+        let checkbox = format!("document.getElementById('{id}')");
+        browser.until(&format!("!{checkbox}.form.checkValidity()")).await;
+        browser.evaluate(&format!("{checkbox}.click()")).await;
+    }
     browser.press("Run").await;
     browser.sees("can be undone").await;
     assert_eq!(rows(&mut conn, "SELECT * FROM t").await, [["1"]]);

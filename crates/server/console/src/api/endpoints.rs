@@ -164,7 +164,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         optional(
             "postpone",
             "boolean",
-            "Keep new indexes invisible until the job is completed (ilmenite_ddl_postpone_publish)",
+            "Keep a change that scans or writes rows invisible until the job is completed (ilmenite_ddl_postpone_publish)",
         ),
     ]),
     post(

@@ -22,8 +22,7 @@ pub(super) struct Change {
     database: String,
     #[serde(default)]
     statement: String,
-    /// The initial state of the checkbox that keeps new indexes invisible after they are built, until the
-    /// user completes the job.
+    /// The initial state of the checkbox that keeps the change invisible until the user completes the job.
     #[serde(default)]
     postpone: bool,
     /// The EXPLAIN statement, if the user requested a preview.
@@ -43,6 +42,37 @@ struct PreviewRow {
     info: String,
     #[serde(default)]
     definitions: Vec<DefinitionChange>,
+}
+
+impl PreviewRow {
+    fn loses_data(&self) -> bool {
+        self.how == "destructive"
+    }
+
+    fn breaks(&self) -> bool {
+        matches!(self.how.as_str(), "breaks" | "fails")
+    }
+
+    fn is_risk(&self) -> bool {
+        self.loses_data() || self.breaks()
+    }
+}
+
+/// The consequences of a change that the user must confirm.
+#[derive(Clone, Copy, Default)]
+struct Risks {
+    loses_data: bool,
+    breaks: bool,
+}
+
+impl Risks {
+    fn of(plan: &ResultSet) -> Risks {
+        let steps: Vec<PreviewRow> = serde_json::from_str(plan_text(plan)).unwrap_or_default();
+        Risks {
+            loses_data: steps.iter().any(PreviewRow::loses_data),
+            breaks: steps.iter().any(PreviewRow::breaks),
+        }
+    }
 }
 
 /// The verbs in the `how` field of the schema change preview's rows that estimate a resource. The page omits
@@ -120,15 +150,15 @@ impl Page for Change {
                 section {
                     h2 { "Preview" }
                     @match explained {
-                        Ok(plan) => { (plan_table(plan)) (self.run_form(viewer, "Run", is_destructive(plan))) },
+                        Ok(plan) => { (plan_table(plan)) (self.run_form(viewer, "Run", Risks::of(plan))) },
                         // A statement that EXPLAIN does not support can still be run.
                         Err(_) if defines_program(&self.statement) => {
                             p.notice { "The definition of a stored program has no preview. It changes no rows." }
-                            (self.run_form(viewer, "Run without a preview", false))
+                            (self.run_form(viewer, "Run without a preview", Risks::default()))
                         },
                         Err(error) if error.code == 1235 => {
                             p.notice { (error.message) "." }
-                            (self.run_form(viewer, "Run without a preview", false))
+                            (self.run_form(viewer, "Run without a preview", Risks::default()))
                         },
                         Err(error) => (widgets::error_notice(error)),
                     }
@@ -143,7 +173,7 @@ impl Page for Change {
 }
 
 impl Change {
-    fn run_form(&self, viewer: &SessionUser, label: &str, is_destructive: bool) -> Markup {
+    fn run_form(&self, viewer: &SessionUser, label: &str, risks: Risks) -> Markup {
         widgets::post_form(
             viewer,
             "/change",
@@ -153,12 +183,16 @@ impl Change {
                 div.editor {
                     label for="window" { "Time window for the build " span.dim { "(optional; in UTC unless you name a zone)" } }
                     input id="window" name="window" size="32" autocomplete="off" placeholder="Mon-Fri 22:00-05:00 Europe/Berlin";
-                    label.check { input id="postpone" name="postpone" type="checkbox" checked[self.postpone]; "Keep new indexes invisible until I make them visible" }
-                    @if is_destructive {
-                        p.notice { strong { "This change is destructive." } " The rows marked \"data loss\" above show what it discards." }
+                    label.check { input id="postpone" name="postpone" type="checkbox" checked[self.postpone]; "After scanning or writing rows, wait until I make the change visible" }
+                    @if risks.loses_data {
+                        p.notice.bad { strong { "This change is destructive." } " The rows marked \"data loss\" above show what it discards." }
                         label.check { input id="confirm" name="confirm" type="checkbox" required; "I understand that this change discards data" }
                     }
-                    button name="act" value="run" { (label) }
+                    @if risks.breaks {
+                        p.notice.bad { strong { "This change breaks dependencies." } " The highlighted rows above name the views, programs and statements that would fail." }
+                        label.check { input id="confirm-breaks" name="confirm-breaks" type="checkbox" required; "I understand that they will fail" }
+                    }
+                    button.bad[risks.loses_data || risks.breaks] name="act" value="run" { (label) }
                 }
             },
         )
@@ -184,19 +218,15 @@ fn plan_text(plan: &ResultSet) -> &str {
     plan.first().and_then(|row| row.get("EXPLAIN")).unwrap_or("[]")
 }
 
-fn is_destructive(plan: &ResultSet) -> bool {
-    let steps: Vec<PreviewRow> = serde_json::from_str(plan_text(plan)).unwrap_or_default();
-    steps.iter().any(|step| step.how == "destructive")
-}
-
 fn plan_table(plan: &ResultSet) -> Markup {
     let text = plan_text(plan);
     let steps: Vec<PreviewRow> = match serde_json::from_str(text) {
         Ok(steps) => steps,
         Err(_) => return html! { pre { (text) } },
     };
-    let (blockers, work): (Vec<&PreviewRow>, Vec<&PreviewRow>) =
+    let (blockers, mut work): (Vec<&PreviewRow>, Vec<&PreviewRow>) =
         steps.iter().partition(|step| step.how == "waits for");
+    work.sort_by_key(|step| !step.is_risk());
     html! {
         @for definition in steps.iter().flat_map(|step| &step.definitions) { (schema_diff(definition)) }
         (widgets::scrollable("Preview", html! {
@@ -208,7 +238,7 @@ fn plan_table(plan: &ResultSet) -> Markup {
                 } }
                 tbody {
                     @for step in work {
-                        tr {
+                    tr.risk[step.is_risk()].caution[step.how == "locks"] {
                             td { strong { (step.change) } @if !RESOURCE_VERBS.contains(&step.how.as_str()) { " " (step.how) } div.dim { (step.info) } }
                             td.number { @if let Some(rows) = step.rows { (widgets::count(rows)) } }
                             td.number { @if let Some(bytes) = step.bytes { (widgets::size(bytes)) } }
