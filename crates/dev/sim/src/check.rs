@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_alter::{AlterAction, DdlError, DdlStatement, IndexSpec, ReversibleChange};
+use ilmenite_alter::{AlterAction, DdlError, DdlStatement, IndexSpec};
 use ilmenite_catalog::{MetaReader, TableInfo};
 use ilmenite_codec::key::decode_table_id;
 use ilmenite_ddl::{Job, JobState};
@@ -419,10 +419,6 @@ fn duplicate_was_there(sim: &Sim, job: &Job, entry: &str, key: &str) -> bool {
     };
     let mut specs = actions.iter().filter_map(|action| match action {
         AlterAction::AddIndex(spec) => Some(spec),
-        AlterAction::Undo(undo) => match &undo.change {
-            ReversibleChange::DropIndex(_, spec) => Some(&**spec),
-            _ => None,
-        },
         _ => None,
     });
     let is_it = |spec: &&IndexSpec| spec.name.as_ref().is_some_and(|n| n.original == index_name);

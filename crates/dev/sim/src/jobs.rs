@@ -142,8 +142,9 @@ async fn undo(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
         return;
     }
     let id = done[rng.random_range(0..done.len())];
-    if let Ok(statement) = node.ddl.undoing(id).await {
-        submit(sim, node, me, statement, plain_settings(), rng.random_bool(0.5)).await;
+    let mut settings = plain_settings();
+    if let Ok(statement) = node.ddl.undoing(id, &mut settings).await {
+        submit(sim, node, me, statement, settings, rng.random_bool(0.5)).await;
     }
 }
 

@@ -193,6 +193,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             kept_columns: Vec::new(),
             keyed_row_ids: false,
             undone: Default::default(),
+            lineage: Default::default(),
             state: SchemaState::None,
             pk_is_handle: false,
             is_common_handle: false,

@@ -26,9 +26,9 @@ pub use ids::JobId;
 pub use import::{ImportInto, ImportJobState, OnDuplicate, SourceFile};
 pub use statement::program::{EventChange, ProgramAction, ProgramChange, TriggerPosition};
 pub use statement::properties::InvolvedObject;
+pub use statement::undo::{ColumnRule, ReversibleChange, UndoTarget};
 pub use statement::{
-    AdoptTable, AdoptTables, AlterAction, ColumnDefault, ColumnPosition, CreateTable, CreateView,
-    DdlStatement, ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOrigin, JobOutcome, JobRequest,
-    JobSettings, JobWarning, NewDatabase, PartitionChange, ReversibleChange, SequenceOptions, TableName,
-    UndoRequest, VerifyLevel,
+    AdoptTable, AdoptTables, AlterAction, ColumnPosition, CreateTable, CreateView, DdlStatement,
+    ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOrigin, JobOutcome, JobRequest, JobSettings,
+    JobWarning, NewDatabase, PartitionChange, SequenceOptions, TableName, VerifyLevel,
 };

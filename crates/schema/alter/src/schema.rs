@@ -50,7 +50,7 @@ pub use row_keys::{change_row_keys, forget_row_keys};
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use uncluster::leaves_clustered_key;
-pub use undo::{reversible, spec_of};
+pub use undo::{TableChange, UndoPlan, net_renames, plan_undo, spec_of, track_identities};
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, SchemaState, TableInfo};
 

@@ -4,16 +4,19 @@
 
 pub(crate) mod program;
 pub(crate) mod properties;
+pub(crate) mod undo;
 
 use ilmenite_catalog::{
     CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, IndexId, LockMode, Name, PartitionDefinition,
-    PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableId, TableInfo,
+    PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableInfo,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
 use crate::import::ImportInto;
 use program::ProgramChange;
+pub(crate) use undo::ReversibleChange;
+use undo::{UndoRequest, UndoTarget};
 
 /// A table name qualified with its database.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -388,7 +391,8 @@ pub enum AlterAction {
         name: Name,
         if_exists: bool,
     },
-    /// MODIFY COLUMN, which keeps the name, and CHANGE COLUMN.
+    /// MODIFY COLUMN, which keeps the name, and CHANGE COLUMN. If an undo reverts a conversion, `column.id` is
+    /// the id that the column had before that conversion.
     ModifyColumn {
         name: Name,
         column: Box<ColumnInfo>,
@@ -432,8 +436,7 @@ pub enum AlterAction {
         #[serde(default)]
         columns: bool,
     },
-    /// Undoes one change, for ADMIN UNDO DDL JOBS. It is resolved to a concrete action against the table's
-    /// current definition.
+    /// A clause of an undo that an earlier release has queued. The job's first step replaces the statement.
     Undo(Box<UndoRequest>),
     /// Restores a dropped index that was retained for an undo.
     RestoreIndex {
@@ -450,79 +453,13 @@ pub enum AlterAction {
 }
 
 impl AlterAction {
-    /// Returns the change that this action undoes.
-    pub(crate) fn undone(&self) -> Option<&ReversibleChange> {
-        match self {
-            AlterAction::Undo(undo) => Some(&undo.change),
-            _ => None,
-        }
-    }
-
     /// Returns the table's new name if this action renames the table.
     pub fn new_name(&self) -> Option<&TableName> {
         match self {
             AlterAction::RenameTable(to) => Some(to),
-            AlterAction::Undo(undo) => match &undo.change {
-                ReversibleChange::RenameTable { from, .. } => Some(from),
-                _ => None,
-            },
             _ => None,
         }
     }
-}
-
-/// One change that a job made to a table and that can be undone.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ReversibleChange {
-    AddIndex(IndexId),
-    /// A dropped index, with the definition needed to rebuild it if it was not retained.
-    DropIndex(IndexId, Box<IndexSpec>),
-    RenameIndex {
-        id: IndexId,
-        from: Name,
-        to: Name,
-    },
-    /// A change of an index's visibility. `from` and `to` are `true` for invisible.
-    IndexVisibility {
-        id: IndexId,
-        from: bool,
-        to: bool,
-    },
-    Default {
-        column: ColumnId,
-        from: ColumnDefault,
-        to: ColumnDefault,
-    },
-    RenameTable {
-        from: TableName,
-        to: TableName,
-    },
-    DropColumn {
-        column: Box<ColumnInfo>,
-        /// The columns that preceded the dropped column, nearest first. They are identified by
-        /// `ColumnInfo::lineage`, an id that a type change does not alter.
-        after: Vec<ColumnId>,
-    },
-    /// A CHECK constraint that was dropped together with its only column.
-    DropCheck(Box<CheckInfo>),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ColumnDefault {
-    pub value: Option<String>,
-    pub is_expr: bool,
-    /// Whether the column has no default at all, as opposed to DEFAULT NULL. It applies only if `value` is
-    /// `None`.
-    pub is_missing: bool,
-}
-
-/// A request to undo one change that a job made to a table.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct UndoRequest {
-    pub job: JobId,
-    pub table: TableId,
-    pub change: ReversibleChange,
 }
 
 /// The level of verification before an index becomes public.
@@ -615,6 +552,9 @@ pub struct JobSettings {
     /// The length of the undo window, in seconds (from `ilmenite_ddl_undo_hours`). Dropped objects are
     /// retained for that long. 0 disables undo.
     pub undo_seconds: u64,
+    /// The job that this job undoes, if any.
+    #[serde(skip)]
+    pub undoes: Option<UndoTarget>,
     /// The statement's clause that rules out a blocking copy, such as `LOCK=NONE`, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub online_clause: Option<String>,
@@ -643,6 +583,7 @@ impl Default for JobSettings {
             manual_recovery: false,
             shuffles: false,
             undo_seconds: 0,
+            undoes: None,
             online_clause: None,
             origin: JobOrigin::Client,
         }
@@ -687,7 +628,8 @@ impl JobWarning {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobOutcome {
     pub job_id: JobId,
-    /// The diagnostics to return to the client, all at level Note.
+    pub is_undo: bool,
+    /// The diagnostics to return to the client.
     pub warnings: Vec<JobWarning>,
     /// The schema version at which the change is visible.
     pub schema_version: ilmenite_catalog::SchemaVersion,

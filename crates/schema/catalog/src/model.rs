@@ -8,6 +8,7 @@ mod fulltext;
 mod generated;
 mod generated_key;
 mod global_index;
+mod lineage;
 mod partition;
 mod program;
 mod repartitioning;
@@ -35,6 +36,7 @@ pub use fulltext::{FulltextInfo, FulltextParser, StopwordList};
 pub use generated::{GeneratedColumnInfo, GoSetMember};
 pub use generated_key::GENERATED_KEY_COLUMN;
 pub use global_index::GlobalIndexInfo;
+pub use lineage::{FirstIds, TableLineage};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use program::{DatabaseProgram, ProgramContext, ProgramId, ProgramKind};
 pub use repartitioning::RepartitionTarget;
@@ -413,6 +415,12 @@ pub struct TableInfo {
         skip_serializing_if = "NonUndoableJobs::is_empty"
     )]
     pub undone: NonUndoableJobs,
+    #[serde(
+        rename = "ilmenite_lineage",
+        default,
+        skip_serializing_if = "TableLineage::is_empty"
+    )]
+    pub lineage: TableLineage,
     pub state: SchemaState,
     /// Whether the primary key is a single integer column whose value is the row handle.
     pub pk_is_handle: bool,
@@ -563,6 +571,7 @@ impl TableInfo {
         self.retained_indexes.clear();
         self.kept_columns.clear();
         self.undone = NonUndoableJobs::default();
+        self.lineage = TableLineage::default();
         self.repartition_target = None;
         self
     }

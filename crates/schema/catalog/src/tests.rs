@@ -142,6 +142,7 @@ fn table(id: TableId, name: &str) -> TableInfo {
         kept_columns: Vec::new(),
         keyed_row_ids: false,
         undone: Default::default(),
+        lineage: Default::default(),
         state: SchemaState::Public,
         pk_is_handle: true,
         is_common_handle: false,

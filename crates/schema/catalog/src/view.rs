@@ -51,6 +51,8 @@ pub struct SchemaView {
     schemas: PersistentMap<SchemaId, SchemaEntry>,
     names: PersistentMap<Arc<str>, SchemaId>,
     tables: PersistentMap<TableId, (SchemaId, TableRef)>,
+    /// The current id of each table whose first id differs from it.
+    current_ids: PersistentMap<TableId, TableId>,
     /// The lower-case database and table name that each foreign key references, and the key's table.
     references: PersistentSet<(String, String, TableId)>,
     /// The database, lower-case name and table of each foreign key.
@@ -85,6 +87,7 @@ impl SchemaView {
             schemas: PersistentMap::new_sync(),
             names: PersistentMap::new_sync(),
             tables: PersistentMap::new_sync(),
+            current_ids: PersistentMap::new_sync(),
             references: PersistentSet::new_sync(),
             foreign_key_names: PersistentSet::new_sync(),
             programs: ProgramIndex::new(),
@@ -224,6 +227,11 @@ impl SchemaView {
         Ok(())
     }
 
+    /// Returns the table with this `TableInfo::first_id`.
+    pub fn table_by_lineage(&self, first_id: TableId) -> Option<&TableRef> {
+        self.table_by_id(*self.current_ids.get(&first_id).unwrap_or(&first_id))
+    }
+
     /// Returns the database that contains `table`.
     pub fn schema_of(&self, table: TableId) -> Option<&SchemaRef> {
         let (schema, _) = self.tables.get(&table)?;
@@ -321,6 +329,9 @@ impl SchemaView {
             return;
         };
         self.tables.remove_mut(&id);
+        if self.current_ids.get(&table.first_id()) == Some(&id) {
+            self.current_ids.remove_mut(&table.first_id());
+        }
         self.obstructed.remove(&id);
         self.programs.remove_triggers(schema, &table);
         for key in &table.foreign_keys.own {
@@ -335,6 +346,9 @@ impl SchemaView {
             return;
         }
         self.remove_by_id(info.id);
+        if let Some(first_id) = info.lineage.table {
+            self.current_ids.insert_mut(first_id, info.id);
+        }
         self.programs.put_triggers(schema, &info);
         for key in &info.foreign_keys.own {
             self.references.insert_mut(reference(key, info.id));

@@ -4,10 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{
-    AlterAction, DdlError, DdlStatement, JobChange, JobId, JobOutcome, JobRequest, Result, ReversibleChange,
-    TableName, UndoRequest,
-};
+use ilmenite_alter::{DdlError, DdlStatement, JobChange, JobId, JobOrigin, JobOutcome, JobRequest, Result};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{Catalog, Topic};
 use ilmenite_store::StoreRef;
@@ -16,7 +13,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::followed::{FollowedTables, admit};
-use crate::job::{Job, JobStage, JobState, JobStore, JobType, Rollback};
+use crate::job::{Job, JobStage, JobState, JobStore, Rollback};
 use crate::preview::import::{ImportPreview, preview_import};
 use crate::preview::{DdlPreview, preview};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
@@ -76,6 +73,7 @@ pub struct DdlConfig {
 pub struct Ddl {
     pub(crate) worker: Arc<Worker>,
     followed: Mutex<Option<Arc<dyn FollowedTables>>>,
+    pub(crate) undo_checks: crate::undo::UndoCheckCache,
 }
 
 impl Ddl {
@@ -110,6 +108,7 @@ impl Ddl {
         Arc::new(Ddl {
             worker,
             followed: Mutex::default(),
+            undo_checks: Mutex::default(),
         })
     }
 
@@ -160,12 +159,17 @@ impl Ddl {
         *self.followed.lock() = tables;
     }
 
+    /// Returns the origin with which a client's statement runs, or fails if it would change a followed object.
+    pub(crate) fn origin_of(&self, statement: &DdlStatement) -> Result<JobOrigin> {
+        let followed = self.followed.lock().clone();
+        followed.map_or(Ok(JobOrigin::Client), |tables| admit(&*tables, statement))
+    }
+
     /// Queues a schema change. The job then runs in the background, even if the caller goes away.
     pub fn submit(&self, mut request: JobRequest) -> BoxFuture<'_, Result<JobId>> {
         Box::pin(async move {
-            let followed = self.followed.lock().clone();
-            if let Some(tables) = followed.filter(|_| request.settings.origin.is_client()) {
-                request.settings.origin = admit(&*tables, &request.statement)?;
+            if request.settings.origin.is_client() {
+                request.settings.origin = self.origin_of(&request.statement)?;
             }
             self.worker.submit_job(&request, None).await
         })
@@ -380,67 +384,6 @@ impl Ddl {
         results.into_iter().try_for_each(|(_, result)| result)
     }
 
-    /// Returns the statement that undoes job `id`, for ADMIN UNDO DDL JOBS. The caller submits it like any
-    /// other schema change.
-    pub async fn undoing(&self, id: JobId) -> Result<DdlStatement> {
-        let refuse = |reason: String| Err(DdlError::CannotUndo { id, reason });
-        if self.worker.rows.job(id).await?.is_some() {
-            return refuse("the job has not finished; use ADMIN CANCEL DDL JOBS to cancel it".into());
-        }
-        let job = self.worker.rows.history(id).await?;
-        let job = job.ok_or(DdlError::JobNotFound { id })?;
-        let Some(undo) = job.undo else {
-            return refuse(match job.state {
-                JobState::Synced if job.kind == JobType::DropSchema => {
-                    "use FLASHBACK DATABASE to recover the dropped database".into()
-                }
-                JobState::Synced if job.kind.drops_tables() => {
-                    "use RECOVER TABLE to recover the dropped or truncated table".into()
-                }
-                JobState::Synced if job.undo_seconds > 0 => {
-                    format!("this '{}' change is not reversible", job.kind.as_str())
-                }
-                JobState::Synced => {
-                    "the job has no undo window: either ilmenite_ddl_undo_hours was 0, or the job was \
-                     itself an undo"
-                        .into()
-                }
-                _ => "the job failed or was cancelled, so it changed nothing".into(),
-            });
-        };
-        if self.worker.store.timestamp().await?.millis() >= undo.until_ms {
-            return refuse("the undo window (ilmenite_ddl_undo_hours) has expired".into());
-        }
-        self.worker.catalog.refresh().await?;
-        let view = self.worker.catalog.view();
-        let Some((schema, table)) = view.schema_of(job.table_id).zip(view.table_by_id(job.table_id)) else {
-            return refuse("the table has since been dropped or truncated".into());
-        };
-        // Check that this node could decode the table's definition. Otherwise the table's name, which the
-        // undo statement needs, is unknown.
-        view.check_usable(table)?;
-        let name = TableName {
-            schema: schema.name.clone(),
-            table: table.name.clone(),
-        };
-        let mut actions = Vec::new();
-        for change in undo.changes.into_iter().rev() {
-            if let ReversibleChange::RenameTable { from, to } = &change {
-                if *to != name {
-                    return refuse(format!("table '{to}' has been renamed since the job ran"));
-                }
-                if table.view.is_some() || table.sequence.is_some() {
-                    return Ok(DdlStatement::RenameTables {
-                        renames: vec![(name, from.clone())],
-                    });
-                }
-            }
-            let (job, table) = (id, table.id);
-            actions.push(AlterAction::Undo(Box::new(UndoRequest { job, table, change })));
-        }
-        Ok(DdlStatement::AlterTable { table: name, actions })
-    }
-
     async fn each(
         &self,
         ids: &[JobId],
@@ -516,6 +459,7 @@ fn outcome(job: Job) -> Result<JobOutcome> {
         Some(error) if job.state != JobState::Synced => Err(error),
         _ => Ok(JobOutcome {
             job_id: job.id,
+            is_undo: job.undoes().is_some(),
             warnings: job.warnings,
             schema_version: job.last_schema_version,
         }),

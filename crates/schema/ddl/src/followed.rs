@@ -46,7 +46,7 @@ fn may_be_local(action: &AlterAction) -> bool {
         AlterAction::DropIndex { .. }
         | AlterAction::RenameIndex { .. }
         | AlterAction::IndexVisibility { .. }
-        | AlterAction::Undo(_) => true,
+        | AlterAction::RestoreIndex { .. } => true,
         _ => false,
     }
 }

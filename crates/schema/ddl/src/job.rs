@@ -305,6 +305,13 @@ pub struct Job {
     /// The information needed to undo the job, if it can be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<UndoRecord>,
+    /// The job that this job undoes, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_target: Option<ilmenite_alter::UndoTarget>,
+    /// The table's next AUTO_INCREMENT value at submission, which an undo restores. Only the submitting node
+    /// knows it, because the stored counter includes the values that nodes have reserved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_auto_id: Option<u64>,
     /// The tables that the job dropped and that were retained for recovery.
     #[serde(rename = "kept_tables", default, skip_serializing_if = "Vec::is_empty")]
     pub retained_tables: Vec<TableId>,
@@ -342,14 +349,8 @@ impl Job {
         let involving = statement.involving();
         let (schema_name, table_name) = statement.subject();
         // A replica needs the change for the rows that follow it, and an undo is expected to take effect.
-        let postpones =
-            settings.postpones && !settings.origin.is_replicated() && statement.undoes().is_none();
+        let postpones = settings.postpones && !settings.origin.is_replicated() && settings.undoes.is_none();
         let announces = settings.announces && !statement.is_about_locks();
-        let undo_seconds = if statement.undoes().is_some() {
-            0
-        } else {
-            settings.undo_seconds
-        };
         Job {
             id,
             kind: JobType::of(&statement),
@@ -418,8 +419,10 @@ impl Job {
             goes_on_at_ms: 0,
             postpones,
             announces,
-            undo_seconds,
+            undo_seconds: settings.undo_seconds,
             undo: None,
+            undo_target: settings.undoes.clone(),
+            next_auto_id: None,
             retained_tables: Vec::new(),
             conflicts: Vec::new(),
         }
@@ -456,7 +459,7 @@ impl Job {
     /// Returns whether publishing the change replaces columns, indexes or rows with copies that the job
     /// built, or adds or drops a clustered primary key.
     pub(crate) fn replaces(&self) -> bool {
-        let replaces = |s: &SubJob| s.shadow_of.is_some() || s.fills_from_default;
+        let replaces = |s: &SubJob| s.shadow_of.is_some() || s.fills_from_default || s.drops_when_published;
         self.changes_row_keys() || self.subjobs.iter().any(replaces)
     }
 

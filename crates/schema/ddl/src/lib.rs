@@ -32,6 +32,7 @@ mod receipt;
 mod samples;
 mod skipped;
 mod throttle;
+mod undo;
 mod view;
 mod window;
 mod worker;

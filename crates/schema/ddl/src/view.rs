@@ -3,7 +3,7 @@
 mod comments;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{JobId, Result};
+use ilmenite_alter::{DdlError, JobId, Result};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
 use ilmenite_codec::key::index_range;
@@ -292,7 +292,7 @@ impl Ddl {
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
         comments.extend(tasks.iter().find_map(missing_node_comment));
         let way_back = self.undo_comment(job, now).await?;
-        let available_action = available_action(job, way_back.is_some());
+        let available_action = available_action(job, way_back.as_deref());
         comments.extend(way_back);
         comments.extend(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
@@ -353,7 +353,7 @@ impl Ddl {
     }
 
     /// Returns a comment that states how long the job can still be undone, and which data is retained for the
-    /// undo.
+    /// undo or discarded by it. If a later change prevents the undo, the comment gives the reason.
     async fn undo_comment(&self, job: &Job, now: Timestamp) -> Result<Option<String>> {
         if let Some(id) = undone_by(job) {
             return Ok(Some(format!("undone by job {id}")));
@@ -368,18 +368,21 @@ impl Ddl {
         let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0 && job.state.is_finished()) else {
             return Ok(None);
         };
+        let discarded = match self.check_undo(job, now).await {
+            Ok(discarded) => discarded,
+            Err(DdlError::CannotUndo { reason, .. }) => {
+                return Ok(Some(format!("cannot be undone: {reason}")));
+            }
+            Err(error) => return Ok(Some(format!("cannot be undone: {error}"))),
+        };
         let mut text = format!("can be undone for {}", time_left(left_ms));
+        if !discarded.is_empty() {
+            text += &format!(", the undo discards {}", discarded.join(" and "));
+        }
         let view = self.worker.catalog.view();
         let Some(table) = view.table_by_id(job.table_id) else {
-            return Ok(None);
+            return Ok(Some(text));
         };
-        let changes = job.undo.as_ref().map_or(&[][..], |undo| &undo.changes);
-        if !changes
-            .iter()
-            .all(|change| change.can_be_undone(job.id, table, changes))
-        {
-            return Ok(None);
-        }
         for kept in table.retained_indexes.iter().filter(|kept| kept.job == job.id) {
             let mut bytes = 0;
             for id in table.ids_of_index(&kept.index) {
@@ -480,8 +483,8 @@ fn undone_by(job: &Job) -> Option<JobId> {
     job.undo.as_ref()?.undone_by
 }
 
-fn available_action(job: &Job, has_undo_comment: bool) -> Option<&'static str> {
-    let has_way_back = has_undo_comment && undone_by(job).is_none();
+fn available_action(job: &Job, undo_comment: Option<&str>) -> Option<&'static str> {
+    let has_way_back = undo_comment.is_some_and(|text| text.starts_with("can be "));
     match (has_way_back, job.retained_tables.is_empty()) {
         (true, true) => Some("undo"),
         (true, false) => Some("recover"),

@@ -4,13 +4,14 @@
 mod table_checksum;
 #[cfg(test)]
 mod tests;
+mod undo;
 
 use std::sync::Arc;
 
 use ilmenite_alter::{JobChange, JobId};
 use ilmenite_catalog::{TableInfo, TableRef};
 use ilmenite_ddl::JobRow;
-use ilmenite_error::{Error, Result, code};
+use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_infoschema::{check_job_control, visible_job_outcome, visible_job_query, visible_jobs};
 use ilmenite_migrate::SessionFactory;
@@ -25,7 +26,7 @@ use ilmenite_types::Datum;
 use ilmenite_vars::{SetValue, find};
 
 use crate::analyze;
-use crate::ddl_translate::{check_partitions_named, submit_and_wait};
+use crate::ddl_translate::check_partitions_named;
 
 /// The number of finished jobs that ADMIN SHOW DDL JOBS lists when the statement gives no limit.
 const HISTORY_JOBS: u64 = 10;
@@ -318,26 +319,7 @@ async fn undo(ctx: &mut SessionContext, ids: &[JobId]) -> Result<RowSet> {
     ctx.txn.commit().await?;
     let mut results = Vec::with_capacity(ids.len());
     for id in ids {
-        let undone = async {
-            let statement = ctx.engine.ddl.undoing(*id).await?;
-            ilmenite_infoschema::check_statement_privileges(ctx, &statement)?;
-            ctx.table_locks.check_ddl(&statement)?;
-            let fallback = statement.without_restored_constraints();
-            match (submit_and_wait(ctx, statement).await, fallback) {
-                (Err(error), Some((statement, names)))
-                    if [code::duplicate_entry, code::check_violated].contains(&error.code) =>
-                {
-                    submit_and_wait(ctx, statement).await?;
-                    for name in names {
-                        ctx.warnings
-                            .warn(&Error::constraint_not_restored(name, &error.message));
-                    }
-                    Ok(())
-                }
-                (undone, _) => undone,
-            }
-        };
-        let undone = undone.await;
+        let undone = Box::pin(undo::undo_job(ctx, *id)).await;
         ctx.statement.check()?;
         results.push((*id, undone));
     }

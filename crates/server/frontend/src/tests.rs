@@ -57,6 +57,7 @@ mod snapshots;
 mod table_checksums;
 mod transactions;
 mod undo;
+mod undo_definitions;
 mod unsupported_tables;
 mod views_and_temporary_tables;
 mod writes;

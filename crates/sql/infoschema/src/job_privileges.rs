@@ -4,8 +4,7 @@
 //! checked against the account's current grants, so a REVOKE also applies to jobs that the account submitted.
 
 use ilmenite_alter::{
-    AlterAction, DdlStatement, IndexSpec, JobId, PartitionChange, ProgramAction, ProgramChange,
-    ReversibleChange, TableName,
+    AlterAction, DdlStatement, IndexSpec, JobId, PartitionChange, ProgramAction, ProgramChange, TableName,
 };
 use ilmenite_catalog::{Name, ProgramKind};
 use ilmenite_ddl::Job;
@@ -128,15 +127,12 @@ fn check_action(ctx: &SessionContext, table: &TableName, action: &AlterAction) -
     }
     match action {
         AlterAction::AddIndex(index) => check_new_index(ctx, table, index),
-        AlterAction::DropIndex { .. } | AlterAction::DropPrimaryKey => check_index_change(ctx, table),
+        AlterAction::DropIndex { .. } | AlterAction::DropPrimaryKey | AlterAction::RestoreIndex { .. } => {
+            check_index_change(ctx, table)
+        }
         AlterAction::AddForeignKey(key) => {
             on_table(ctx, &[Alter], table).and(check_parent(ctx, table, &key.ref_schema, &key.ref_table))
         }
-        AlterAction::Undo(undo) => match &undo.change {
-            ReversibleChange::AddIndex(_) => check_index_change(ctx, table),
-            ReversibleChange::DropIndex(_, index) => check_new_index(ctx, table, index),
-            _ => on_table(ctx, &[Alter], table),
-        },
         _ => on_table(ctx, &[Alter], table),
     }
 }

@@ -128,6 +128,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         kept_columns: Vec::new(),
         keyed_row_ids: false,
         undone: Default::default(),
+        lineage: Default::default(),
         state: SchemaState::Public,
         pk_is_handle: false,
         is_common_handle: false,

@@ -139,7 +139,7 @@ fn keeps_rows(old: &TableInfo, new: &TableInfo, job: Option<&Job>) -> bool {
         )
     };
     // An undo brings back values that the log has not carried since the column was dropped.
-    let adds_columns = job.is_some_and(|job| job.statement.undoes().is_none());
+    let adds_columns = job.is_some_and(|job| job.undoes().is_none());
     let has_values = |column: &ColumnInfo| match old.column_by_id(column.id) {
         _ if column.is_virtual() => true,
         Some(was) => !was.is_virtual(),

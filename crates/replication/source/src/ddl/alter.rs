@@ -24,7 +24,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::clauses::clauses;
-use super::mysql_table::MysqlTable;
+use super::mysql_table::{MysqlTable, column_text};
 use super::{Located, Script, UTC};
 use crate::schema_change::{RowSet, SchemaChange};
 
@@ -97,7 +97,7 @@ pub(super) fn alter_table(
         with_foreign_keys_prepared(&replica.definition, &target, has_references),
         None,
     );
-    if job.statement.undoes().is_some() {
+    if job.undoes().is_some() && !converts_differently(&old.table, &new.table, &job.time_zone) {
         restore_columns(&mut replica, &target, change);
     }
     let sets_counter = job
@@ -157,7 +157,35 @@ pub(crate) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str)
     // MySQL computes generated columns in the statement's time zone, and Ilmenite in UTC.
     let has_stored = new.public_columns().any(|column| column.generated.stored);
     let has_usable_zone = utc_offset(zone).is_some_and(|offset| offset == UTC || !has_stored);
-    numbers_rows || converts || (uses_time_zone(old, new) && !has_usable_zone)
+    numbers_rows
+        || converts
+        || needs_reload_to_restore(old, new)
+        || (uses_time_zone(old, new) && !has_usable_zone)
+}
+
+/// Returns whether an undo restores columns that `restore_columns` cannot fill. Its updates need an intermediate
+/// definition in which the other columns and the primary key are unchanged.
+fn needs_reload_to_restore(old: &TableInfo, new: &TableInfo) -> bool {
+    let is_restored = |column: &&ColumnInfo| {
+        old.kept_column(column.id).is_some()
+            && old.public_columns().all(|was| was.lineage() != column.lineage())
+    };
+    let restored = new.public_columns().filter(is_restored).count();
+    if restored == 0 {
+        return false;
+    }
+    let text = |column: &ColumnInfo| column_text(column, &TimeZone::UTC);
+    let key = |table: &TableInfo| {
+        let columns = table
+            .public_columns()
+            .filter(|column| column.field_type.flags.has(FieldFlags::PRI_KEY));
+        Vec::from_iter(columns.map(ColumnInfo::lineage))
+    };
+    let unchanged = continued(old, new)
+        .filter(|(was, column)| text(was) == text(column))
+        .count();
+    let adds_generated = unchanged + restored < new.public_columns().count();
+    unchanged < old.public_columns().count() || adds_generated || key(old) != key(new)
 }
 
 /// Returns whether MySQL converts some values between the types differently.

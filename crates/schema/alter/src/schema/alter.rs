@@ -22,8 +22,8 @@ use super::column::{
 };
 use super::column_defaults::{begin_fills, check_defaults};
 use super::expressions::{
-    begin_checks, begin_renames, check_names_read, check_readers, drop_unused, end_checks, end_renames,
-    hide_expressions, settle,
+    begin_checks, begin_renames, check_names_read, check_readers, drop_unused, drops_reader_of_renamed,
+    end_checks, end_renames, hide_expressions, settle,
 };
 use super::foreign_key::{add_foreign_key, implicit_index_changes, last_made_number};
 use super::partition::check_action;
@@ -37,7 +37,7 @@ use super::uncluster::{changes_clustered_key, ends_clustered_key, forget_unmade,
 use super::{build_index, forbid_nulls, leaves_clustered_key, recompute_key_flags, remove_column};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::statement::{AlterAction, ForeignKeySpec, JobWarning, ReversibleChange};
+use crate::statement::{AlterAction, ForeignKeySpec, JobWarning};
 
 /// Starts an ALTER TABLE. Validates the actions against the table that they produce, resolves names to ids,
 /// and adds the new columns (write-only), indexes (delete-only) and constraints to `table`. New foreign keys
@@ -51,13 +51,7 @@ pub fn begin_alter(
     actions: &[AlterAction],
     zone: &str,
 ) -> Result<(Vec<SubJob>, TableInfo)> {
-    let undone: Vec<ReversibleChange> = actions.iter().filter_map(AlterAction::undone).cloned().collect();
-    let asked = |action: &AlterAction| match action {
-        AlterAction::Undo(undo) => undo.action(table, &undone),
-        action => Ok(action.clone()),
-    };
-    let actions = actions.iter().map(asked).collect::<Result<Vec<_>>>()?;
-    let (mut subjobs, mut preview) = apply_all(table, &actions, job)?;
+    let (mut subjobs, mut preview) = apply_all(table, actions, job)?;
     if preview.public_columns().next().is_none() {
         return Err(DdlError::CannotDropAllColumns);
     }
@@ -65,6 +59,11 @@ pub fn begin_alter(
     check_generated_key(table, &preview)?;
     begin_as_they_end(table, &preview, &subjobs);
     check_readers(table, &preview)?;
+    if drops_reader_of_renamed(table, &preview)? {
+        for subjob in &mut subjobs {
+            subjob.drops_when_published = true;
+        }
+    }
     check_defaults(table, &preview)?;
     begin_fills(table, &preview, &mut subjobs, zone)?;
     if preview.has_clustered_key() && changes_clustered_key(table, &preview)? {

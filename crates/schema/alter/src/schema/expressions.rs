@@ -266,10 +266,9 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
     Ok(names.into_iter())
 }
 
-/// Rejects an ALTER TABLE that renames a column and also drops a generated column or partial index that reads
-/// that column. Transactions on the older schema version still evaluate the dropped expression, which uses
-/// the old column name.
-fn check_leaving_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
+/// Returns whether an ALTER TABLE renames a column and also drops a generated column or partial index that
+/// reads the column by its old name.
+pub(super) fn drops_reader_of_renamed(before: &TableInfo, after: &TableInfo) -> Result<bool> {
     let leaving = before
         .columns
         .iter()
@@ -284,31 +283,19 @@ fn check_leaving_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
     {
         read.extend(condition_reads(before, index)?);
     }
-    let is_renamed = |old: &&ColumnInfo| {
+    let is_renamed = |old: &ColumnInfo| {
         after
             .column_by_id(old.id)
             .is_some_and(|new| new.name.lower != old.name.lower)
     };
-    match read
-        .iter()
-        .filter_map(|name| before.column(name))
-        .find(is_renamed)
-    {
-        Some(column) => Err(DdlError::unsupported(format!(
-            "rename of column '{}' in a statement that drops a generated column or index that depends on \
-             it: drop the dependent object first",
-            column.name
-        ))),
-        None => Ok(()),
-    }
+    Ok(read.iter().filter_map(|name| before.column(name)).any(is_renamed))
 }
 
 /// Checks that every column read by a generated column, CHECK constraint or index expression still exists
 /// under the same name, and that generated columns read only permitted columns.
 pub(super) fn check_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
-    check_leaving_readers(before, after)?;
     for check in &after.checks.list {
-        let was_there = before.checks.find(&check.name.lower).is_some();
+        let was_there = before.checks.list.iter().any(|old| old.id == check.id);
         for column in &check.columns {
             if still_read(before, after, &column.lower, was_there).is_none() {
                 let name = shown_name(before, &column.lower);
@@ -317,7 +304,9 @@ pub(super) fn check_readers(before: &TableInfo, after: &TableInfo) -> Result<()>
         }
     }
     for column in after.columns.iter().filter(|column| column.is_generated()) {
-        let was_there = before.public_columns().any(|old| old.id == column.id);
+        let was_there = before
+            .public_columns()
+            .any(|old| old.id == column.id && old.generated.expression == column.generated.expression);
         for name in column.generated.reads.keys() {
             let Some(read) = still_read(before, after, name, was_there) else {
                 let name = shown_name(before, name);

@@ -21,7 +21,7 @@ use crate::statement::{AlterAction, ReversibleChange};
 const MAX_KEPT: usize = 4;
 
 /// Returns whether the dropped indexes that a table retains for undo stay valid after an ALTER TABLE action.
-fn bears_kept(action: &AlterAction) -> bool {
+pub(super) fn bears_kept(action: &AlterAction) -> bool {
     match action {
         AlterAction::AddIndex(spec) => !spec.primary,
         AlterAction::DropIndex { name, .. } | AlterAction::DropConstraint { name } => {

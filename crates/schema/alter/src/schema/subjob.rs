@@ -30,6 +30,9 @@ pub struct SubJob {
     /// Whether the dropped index is retained so that the drop can be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps: bool,
+    /// Whether the publish step removes the dropped objects, because their expressions would not be valid after it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drops_when_published: bool,
     /// Whether the added column has a DEFAULT that reads other columns, so that the job computes its value in
     /// every existing row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -49,6 +52,7 @@ impl SubJob {
             index_ids: about.index_ids,
             shadow_of: None,
             keeps: false,
+            drops_when_published: false,
             fills_from_default: false,
             skipped,
         }

@@ -117,7 +117,7 @@ fn copy_checks(before: &mut TableInfo, after: &TableInfo, differing: &BTreeSet<S
             && after
                 .checks
                 .find(&check.name.lower)
-                .is_some_and(|kept| kept.enforced)
+                .is_some_and(|kept| kept.enforced && kept.id == check.id)
             && check.columns.iter().any(|read| differing.contains(&read.lower))
     };
     for mut copy in list.iter().filter(concerned).cloned().collect::<Vec<_>>() {

@@ -56,9 +56,8 @@ impl DdlStatement {
             if actions.iter().any(|a| matches!(a, AlterAction::AddIndex(_))))
     }
 
-    /// Returns the job that this statement undoes, if any. An undo job cannot itself be undone; the original
-    /// statement can be run again instead.
-    pub fn undoes(&self) -> Option<JobId> {
+    /// Returns the job that this statement undoes, if an earlier release has queued it as an undo.
+    pub fn released_undo(&self) -> Option<JobId> {
         let DdlStatement::AlterTable { actions, .. } = self else {
             return None;
         };

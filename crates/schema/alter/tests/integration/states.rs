@@ -1,7 +1,7 @@
-//! Tests the schema states of a change that is published, rolled back or undone.
+//! Tests the schema states of a change that is published or rolled back.
 
-use ilmenite_alter::schema::{SubJob, drop_step, publish_alter, reversible, rollback_alter, rollback_step};
-use ilmenite_alter::{AlterAction, DdlError, Result, TableName, UndoRequest};
+use ilmenite_alter::{AlterAction, Result};
+use ilmenite_alter::schema::{SubJob, drop_step, publish_alter, rollback_alter, rollback_step};
 use ilmenite_catalog::{SchemaState, TableInfo};
 use ilmenite_types::{FieldType, TypeCode};
 
@@ -153,46 +153,4 @@ fn unpublished_statement_is_invisible_and_its_rollback_restores_the_definition()
         assert_eq!(table.indexes, original.indexes, "{actions:?}");
         assert_eq!(table.checks.list, original.checks.list, "{actions:?}");
     }
-}
-
-/// Applies `action` to the table. Returns the result, and the clauses that undo it if it is reversible.
-fn with_undo(action: AlterAction) -> (TableInfo, Option<Vec<AlterAction>>) {
-    let (before, actions) = (table(), [action]);
-    let (after, (_, subjobs)) = (altered(&before, &actions), begin(&before, &actions).unwrap());
-    let changes = reversible(&before, &after, &TableName::new("test", "t"), &subjobs);
-    let undo = |change| {
-        AlterAction::Undo(Box::new(UndoRequest {
-            job: JOB,
-            table: before.id,
-            change,
-        }))
-    };
-    (
-        after,
-        changes.map(|changes| changes.into_iter().map(undo).collect()),
-    )
-}
-
-#[test]
-fn undo_identifies_columns_and_indexes_by_id() {
-    let (dropped, undo) = with_undo(drop_index("kbc"));
-    let renamed = altered(&dropped, &[rename("b", "e")]);
-    assert_eq!(
-        outline(&altered(&renamed, &undo.unwrap())),
-        "id a e c ka(a) kbc(e,c)"
-    );
-
-    let (added, undo) = with_undo(add_index("kc", &["c"]));
-    let undo = undo.unwrap();
-    assert_eq!(outline(&altered(&added, &undo)), ORIGINAL);
-    let replaced = altered(&added, &[drop_index("kc"), add_index("kc", &["c"])]);
-    assert!(matches!(
-        begin(&replaced, &undo),
-        Err(DdlError::CannotUndo { .. })
-    ));
-}
-
-#[test]
-fn type_change_cannot_be_undone() {
-    assert_eq!(with_undo(modify("a", varchar(20))).1, None);
 }

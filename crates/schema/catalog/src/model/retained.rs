@@ -38,14 +38,11 @@ pub struct RetainedColumn {
 pub struct NonUndoableJobs {
     /// The watermark: no job with a lower id can be undone.
     before: i64,
+    /// The jobs that an earlier release has undone.
     jobs: BTreeSet<i64>,
 }
 
 impl NonUndoableJobs {
-    /// The maximum number of non-undoable job ids that a table stores individually. Beyond that, the oldest
-    /// id is removed and `before` is raised past it, so that no job up to that id can be undone.
-    const MAX_JOBS: usize = 64;
-
     pub fn all_before(job: i64) -> Self {
         NonUndoableJobs {
             before: job,
@@ -55,14 +52,6 @@ impl NonUndoableJobs {
 
     pub fn has(&self, job: i64) -> bool {
         job < self.before || self.jobs.contains(&job)
-    }
-
-    pub fn add(&mut self, job: i64) {
-        self.jobs.insert(job);
-        if self.jobs.len() > Self::MAX_JOBS {
-            let oldest = self.jobs.pop_first();
-            self.before = self.before.max(oldest.unwrap_or(0) + 1);
-        }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Job types, with TiDB's names and numbers.
 
-use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, ProgramAction, Result, ReversibleChange};
+use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, ProgramAction, Result};
 use ilmenite_catalog::ProgramKind;
 use serde::{Deserialize, Serialize};
 
@@ -175,16 +175,7 @@ impl JobType {
             AlterAction::RenameIndex { .. } => JobType::RenameIndex,
             AlterAction::RestoreIndex { .. } => JobType::AddIndex,
             AlterAction::ForgetKept { .. } => JobType::DropIndex,
-            AlterAction::Undo(undo) => match &undo.change {
-                ReversibleChange::AddIndex(_) => JobType::DropIndex,
-                ReversibleChange::DropIndex(..) => JobType::AddIndex,
-                ReversibleChange::DropColumn { .. } => JobType::AddColumn,
-                ReversibleChange::DropCheck(_) => JobType::AddCheck,
-                ReversibleChange::RenameIndex { .. } => JobType::RenameIndex,
-                ReversibleChange::IndexVisibility { .. } => JobType::IndexVisibility,
-                ReversibleChange::Default { .. } => JobType::SetDefault,
-                ReversibleChange::RenameTable { .. } => JobType::RenameTable,
-            },
+            AlterAction::Undo(_) => JobType::MultiSchemaChange,
             AlterAction::IndexVisibility { .. } => JobType::IndexVisibility,
             AlterAction::ColumnVisibility { .. } => JobType::ModifyColumn,
             AlterAction::AddColumn { .. } => JobType::AddColumn,

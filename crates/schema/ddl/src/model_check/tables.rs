@@ -26,6 +26,7 @@ pub(super) fn table() -> TableInfo {
             kept_columns: Vec::new(),
             keyed_row_ids: false,
             undone: Default::default(),
+            lineage: Default::default(),
             state: SchemaState::None,
             pk_is_handle: false,
             is_common_handle: false,

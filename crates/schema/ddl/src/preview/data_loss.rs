@@ -1,6 +1,6 @@
 //! Finds the data that a schema change would discard, for EXPLAIN.
 
-use ilmenite_alter::schema::{SubJob, begin_alter, lossy_columns, reversible};
+use ilmenite_alter::schema::{SubJob, begin_alter, lossy_columns};
 use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, Result, TableName};
 use ilmenite_catalog::{SchemaView, TableInfo};
 use ilmenite_codec::key::record_range;
@@ -24,8 +24,8 @@ pub struct DataLoss {
     pub undo: Option<&'static str>,
 }
 
-/// Describes the data that the clauses of an ALTER TABLE discard, and returns whether an undo can restore it.
-pub fn discarded_by_alter(table: &TableInfo, actions: &[AlterAction]) -> Result<(Vec<String>, bool)> {
+/// Describes the data that the clauses of an ALTER TABLE discard.
+pub fn discarded_by_alter(table: &TableInfo, actions: &[AlterAction]) -> Result<Vec<String>> {
     let (subjobs, after) = begin_alter(&mut table.clone(), 0, actions, "UTC")?;
     let dropped = subjobs.iter().filter_map(SubJob::dropped_column);
     let dropped = dropped
@@ -45,8 +45,7 @@ pub fn discarded_by_alter(table: &TableInfo, actions: &[AlterAction]) -> Result<
             column.name
         ),
     }));
-    let name = TableName::new("", table.name.original.clone());
-    Ok((lost, reversible(table, &after, &name, &subjobs).is_some()))
+    Ok(lost)
 }
 
 /// Returns the data that the job would discard. The job's statement must be valid.
@@ -94,8 +93,8 @@ pub(super) async fn data_losses(estimator: &Estimator<'_>, job: &Job) -> Result<
         }
         DdlStatement::AlterTable { table: name, actions } => {
             if let Some(table) = table(name) {
-                let (discarded, is_reversible) = discarded_by_alter(table, actions)?;
-                let undo = retained("ADMIN UNDO DDL JOBS").filter(|_| is_reversible);
+                let discarded = discarded_by_alter(table, actions)?;
+                let undo = retained("ADMIN UNDO DDL JOBS");
                 lost.extend(discarded.into_iter().map(|what| (what, table.clone(), undo)));
             }
         }

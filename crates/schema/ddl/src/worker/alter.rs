@@ -28,10 +28,7 @@ impl Step<'_> {
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.retie(&schema, &before, &mut preview).await?;
         // An undo restores what the table had, and a source such as MariaDB may allow what MySQL refuses.
-        let is_undo = actions
-            .iter()
-            .any(|action| matches!(action, AlterAction::Undo(_)));
-        if !is_undo && !self.job.origin.is_replicated() {
+        if self.job.undoes().is_none() && !self.job.origin.is_replicated() {
             check_referential_actions(&before, &preview)?;
         }
         if !self.job.loose_foreign_keys {

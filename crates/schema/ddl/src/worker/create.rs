@@ -70,6 +70,8 @@ impl Step<'_> {
         self.names.number(self.txn, &mut new).await?;
         new.auto_inc_id = 0;
         new.retained_indexes.clear();
+        self.end_undo_windows(&mut new, "truncated");
+        new.kept_columns.clear();
         forget_row_keys(&mut new);
         new.foreign_keys.referred_by.clear();
         for key in &mut new.foreign_keys.own {

@@ -39,6 +39,11 @@ impl Step<'_> {
         new: &mut TableInfo,
     ) -> Result<()> {
         new.triggers.clone_from(&old.triggers);
+        // A replica's rebuilt table has new column and index ids, so earlier jobs cannot be undone on it.
+        if !matches!(self.job.statement, DdlStatement::ReplaceTable(_)) {
+            (new.lineage, new.undone) = (old.lineage.clone(), old.undone.clone());
+            new.lineage.table = Some(old.first_id());
+        }
         new.foreign_keys.referred_by.clear();
         for key in &mut new.foreign_keys.own {
             key.parent = None;

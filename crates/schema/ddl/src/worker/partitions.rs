@@ -5,8 +5,7 @@ use ilmenite_alter::schema::{change_partitions, check_exchange, divide, have_sam
 use ilmenite_alter::{DdlError, PartitionChange, Result, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
-    IndexInfo, LockMode, Meta, Name, NonUndoableJobs, RepartitionTarget, SchemaState, TableInfo,
-    pending_deletion,
+    IndexInfo, LockMode, Meta, Name, RepartitionTarget, SchemaState, TableInfo, pending_deletion,
 };
 use ilmenite_error::Error;
 use ilmenite_store::KeyRange;
@@ -79,6 +78,7 @@ impl Step<'_> {
         let last_index = table.max_idx_id.max(other.max_idx_id);
         // Column ids must not be reused either, because rows still contain the values of dropped columns.
         let last_column = table.max_col_id.max(other.max_col_id);
+        self.end_windows_by_exchange(&mut table, &mut other);
         let keyed_row_ids = table.keyed_row_ids || other.keyed_row_ids;
         for (one, other) in table.columns.iter_mut().zip(&mut other.columns) {
             // `first_id` is the id that a column had originally. If it differs between the tables, an
@@ -118,10 +118,6 @@ impl Step<'_> {
         self.names.locks.table_gone(other.id, Some(going));
         other.id = going;
         other.auto_inc_id = 0;
-        // The table takes over a new id, which may have belonged to a different table before an earlier
-        // exchange. An undo finds its table by id, so it could apply that table's job to this one. All
-        // earlier jobs are therefore marked as not undoable here.
-        other.undone = NonUndoableJobs::all_before(self.job.id);
         // Older snapshots must not read either table, because each would show the other's rows.
         let now = now.0;
         (table.rows_since, other.rows_since) = (now, now);

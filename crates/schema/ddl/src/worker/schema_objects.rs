@@ -173,6 +173,7 @@ impl Step<'_> {
             indexes: Vec::new(),
             retained_indexes: Vec::new(),
             undone: Default::default(),
+            lineage: Default::default(),
             state: SchemaState::Public,
             pk_is_handle: false,
             is_common_handle: false,

@@ -62,6 +62,7 @@ impl<'a> Step<'a> {
     pub(super) async fn begin(&mut self) -> Result<()> {
         self.job.state = JobState::Running;
         self.check_read_only()?;
+        Box::pin(self.begin_undo()).await?;
         match self.job.statement.clone() {
             DdlStatement::CreateDatabase {
                 name,
@@ -140,7 +141,8 @@ impl<'a> Step<'a> {
                 for (from, to) in &renames {
                     self.rename(from, to).await?;
                 }
-                self.keep_rename(&renames);
+                let tables = ilmenite_alter::schema::net_renames(self.names.view(), &renames);
+                self.record_undo(vec![ilmenite_alter::ReversibleChange::RenameTables(tables)]);
                 self.done(SchemaState::Public);
             }
             DdlStatement::AlterTable { table, actions } => self.begin_alter(&table, &actions).await?,
@@ -266,6 +268,7 @@ impl<'a> Step<'a> {
         }
         check_triggers_stay(&table, old_schema.id != new_schema.id)?;
         table.name = to.table.clone();
+        self.open_undo_window(&mut table);
         self.rename_in_foreign_keys(&from.table, &new_schema, &mut table)
             .await?;
         self.names

@@ -64,6 +64,7 @@ impl Worker {
             txn.start_ts(),
         );
         job.baseline_p99_micros = baseline_p99_micros;
+        job.next_auto_id = self.next_auto_id(&job).await?;
         job.involve_relatives(&self.catalog.view());
         if let Some(ticket) = ticket
             && let Some(earlier) = ticket.issue(&mut txn, &mut job).await?

@@ -1,17 +1,70 @@
-//! Records the information needed to undo a change: the inverse changes in the job's row, and the retained
-//! indexes and columns in the table.
+//! The parts of job steps that concern undo: planning an undo, recording a change for a later undo, and ending
+//! the undo windows of earlier jobs.
 
-use ilmenite_alter::schema::{keep_columns, keep_dropped, reversible};
-use ilmenite_alter::{Result, ReversibleChange, TableName};
-use ilmenite_catalog::{IndexId, SchemaInfo, TableInfo};
+use ilmenite_alter::schema::{TableChange, keep_columns, keep_dropped, track_identities};
+use ilmenite_alter::{
+    AlterAction, DdlError, DdlStatement, JobId, JobRequest, JobWarning, Result, ReversibleChange, UndoTarget,
+};
+use ilmenite_catalog::{ColumnInfo, IndexId, NonUndoableJobs, SchemaInfo, TableInfo, TableLineage};
+use ilmenite_error::code;
 use ilmenite_store::rows::encode;
-use ilmenite_store::{Check, Transaction};
+use ilmenite_store::{Check, Transaction, TxnMode};
+use ilmenite_types::FieldFlags;
 
 use super::Worker;
+use super::outcome::StepAction;
 use super::step::Step;
-use crate::job::{Job, JobState, UndoRecord, history_key};
+use super::step_catalog::StepCatalog;
+use crate::job::{Job, JobState, JobStore, JobType, UndoRecord, history_key};
+use crate::undo::discarded_by_undo;
 
 impl Step<'_> {
+    /// If the job is an undo, replaces its statement with the one that the current schema requires.
+    pub(super) async fn begin_undo(&mut self) -> Result<()> {
+        let Some(id) = self.job.undoes() else {
+            return Ok(());
+        };
+        let undone = JobStore::new(self.txn.store().clone()).history(id).await?;
+        let undone = undone.ok_or(DdlError::JobNotFound { id })?;
+        let (view, job) = (self.names.view(), &mut *self.job);
+        let target = job.undo_target.get_or_insert_with(|| UndoTarget::new(id));
+        let plan = undone.plan_undo(view, target, job.start_ts)?;
+        // The job was queued and authorized only for the tables that it named at submission.
+        if !plan
+            .statement
+            .involving()
+            .iter()
+            .all(|object| job.involving.contains(object))
+        {
+            let reason = "a table was renamed while the undo was queued; try again".into();
+            return Err(DdlError::CannotUndo { id, reason });
+        }
+        target.identities = plan.identities;
+        job.warnings.extend(plan.warnings);
+        for what in discarded_by_undo(view, &plan.statement)? {
+            let message = match job.undo_seconds {
+                0 => format!("The undo discards {what} permanently, because ilmenite_ddl_undo_hours is 0"),
+                _ => format!(
+                    "The undo discards {what}; ADMIN UNDO DDL JOBS {} reverts it",
+                    job.id
+                ),
+            };
+            let code = code::data_truncated;
+            job.warnings.push(JobWarning { code, message });
+        }
+        if let DdlStatement::AlterTable { actions, .. } = &plan.statement {
+            // Converting a foreign key's column back needs the setting that allowed its conversion.
+            let adds_key = actions
+                .iter()
+                .any(|action| matches!(action, AlterAction::AddForeignKey(_)));
+            job.loose_foreign_keys |= undone.loose_foreign_keys && !adds_key;
+        }
+        // A conversion to or from TIMESTAMP is reverted in the time zone in which it was made.
+        job.time_zone = undone.time_zone;
+        (job.kind, job.statement) = (JobType::of(&plan.statement), plan.statement);
+        Ok(())
+    }
+
     /// Records how to undo the change that has just turned `before` into `table`, and retains the indexes and
     /// columns that it drops.
     pub(super) fn keep_for_undo(
@@ -20,17 +73,21 @@ impl Step<'_> {
         before: &TableInfo,
         table: &mut TableInfo,
     ) -> Result<()> {
-        if let Some(undone) = self.job.statement.undoes() {
-            table.undone.add(undone);
+        let job = &*self.job;
+        let restored = job.undo_target.as_ref().map(|target| &target.identities);
+        track_identities(before, table, (job.id, &job.subjobs), restored);
+        if job.undo_seconds > 0 && matches!(job.statement, DdlStatement::AlterTable { .. }) {
+            let next = job.next_auto_id.unwrap_or(before.auto_inc_id as u64);
+            let change = TableChange::new(
+                self.names.view(),
+                &schema.name,
+                (before, table),
+                &job.subjobs,
+                next,
+            );
+            self.record_undo(vec![ReversibleChange::AlterTable(Box::new(change))]);
         }
-        if self.job.undo_seconds > 0 {
-            let name = TableName {
-                schema: schema.name.clone(),
-                table: before.name.clone(),
-            };
-            self.job.undo = reversible(before, table, &name, &self.job.subjobs)
-                .map(|changes| UndoRecord::new(changes, self.job.undo_seconds, self.txn.start_ts()));
-        }
+        self.open_undo_window(table);
         let replaces = self.job.replaces();
         if let Some(undo) = &self.job.undo {
             let dropped_at = (&*self.job.time_zone, self.txn.start_ts().millis());
@@ -42,15 +99,70 @@ impl Step<'_> {
         self.delete_forgotten(before, table)
     }
 
-    pub(super) fn keep_rename(&mut self, renames: &[(TableName, TableName)]) {
-        if let ([(from, to)], 1..) = (renames, self.job.undo_seconds) {
-            let change = ReversibleChange::RenameTable {
-                from: from.clone(),
-                to: to.clone(),
-            };
-            let now = self.txn.start_ts();
-            self.job.undo = Some(UndoRecord::new(vec![change], self.job.undo_seconds, now));
+    /// Stores the job's changes in its row, unless the job has no undo window.
+    pub(super) fn record_undo(&mut self, changes: Vec<ReversibleChange>) {
+        let seconds = self.job.undo_seconds;
+        self.job.undo = (seconds > 0).then(|| UndoRecord::new(changes, seconds, self.txn.start_ts()));
+    }
+
+    /// Lists the job among those of the table that can be undone, in place of the job that it undoes.
+    pub(super) fn open_undo_window(&self, table: &mut TableInfo) {
+        let (job, now) = (&*self.job, self.txn.start_ts().millis());
+        let windows = &mut table.lineage.undo_windows;
+        windows.retain(|(id, until_ms)| *until_ms > now && *id != job.id && Some(*id) != job.undoes());
+        windows.extend((job.undo_seconds > 0).then(|| (job.id, now + job.undo_seconds * 1000)));
+        windows.drain(..windows.len().saturating_sub(TableLineage::MAX_WINDOWS));
+    }
+
+    /// Makes all earlier jobs of the table final, with a warning. `how` is what the job does to the table.
+    pub(super) fn end_undo_windows(&mut self, table: &mut TableInfo, how: &str) {
+        let windows = std::mem::take(&mut table.lineage).undo_windows;
+        self.warn_of_ended_windows(table, windows, how);
+    }
+
+    /// Ends the undo windows that do not survive EXCHANGE PARTITION between `table` and the plain table `other`.
+    pub(super) fn end_windows_by_exchange(&mut self, table: &mut TableInfo, other: &mut TableInfo) {
+        // A column loses its identity if the tables disagree about its first id.
+        let mut pairs = table.columns.iter().zip(&other.columns);
+        let loses_identity =
+            pairs.any(|(own, other)| own.first_id.is_some() && own.first_id != other.first_id);
+        if !loses_identity {
+            self.warn_of_ended_windows(table, Vec::new(), "exchanged");
         }
+        for table in loses_identity.then_some(table).into_iter().chain([other]) {
+            self.end_undo_windows(table, "exchanged");
+            // The plain table's new id may have belonged to another table, whose jobs must not be undone on it.
+            table.undone = NonUndoableJobs::all_before(self.job.id);
+        }
+    }
+
+    /// Warns that the jobs in `windows`, and those whose columns the table retains, lose their undo.
+    fn warn_of_ended_windows(&mut self, table: &TableInfo, mut windows: Vec<(JobId, u64)>, how: &str) {
+        let earlier = if windows.len() == TableLineage::MAX_WINDOWS {
+            " and earlier ones"
+        } else {
+            ""
+        };
+        windows.extend(table.kept_columns.iter().map(|kept| (kept.job, kept.until_ms)));
+        windows.retain(|(id, until_ms)| {
+            *until_ms > self.txn.start_ts().millis() && Some(*id) != self.job.undoes()
+        });
+        windows.sort_unstable();
+        windows.dedup_by_key(|(id, _)| *id);
+        let ids = Vec::from_iter(windows.iter().map(|(id, _)| id.to_string()));
+        let jobs = match ids.len() {
+            0 => return,
+            1 => "job",
+            _ => "jobs",
+        };
+        self.job.warnings.push(JobWarning {
+            code: code::cannot_undo_job,
+            message: format!(
+                "Table '{}' is {how}, which ends the undo window of {jobs} {}{earlier}",
+                table.name,
+                ids.join(", ")
+            ),
+        });
     }
 
     /// Removes all of the table's dropped indexes that were retained for an undo. They cannot be restored
@@ -71,9 +183,44 @@ impl Step<'_> {
 }
 
 impl Worker {
+    /// Returns the next AUTO_INCREMENT value of the table that `job` alters, if an undo may need it.
+    pub(super) async fn next_auto_id(&self, job: &Job) -> Result<Option<u64>> {
+        let DdlStatement::AlterTable { table, .. } = &job.statement else {
+            return Ok(None);
+        };
+        let view = self.catalog.view();
+        let counts = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+        match view.table(&table.schema.lower, &table.table.lower) {
+            Some(table) if job.undo_seconds > 0 && table.public_columns().any(counts) => {
+                match self.catalog.next_auto_id(table.id).await {
+                    // The job's first step reports a table that has just been dropped.
+                    Err(ilmenite_catalog::Error::NotFound(_)) => Ok(None),
+                    next => Ok(Some(next?)),
+                }
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Runs the first step of a job, which validates its statement, in a transaction that is never committed.
+    pub(crate) async fn try_first_step(&self, request: &JobRequest) -> Result<()> {
+        let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+        let mut job = Job::new(
+            0,
+            request.statement.clone(),
+            String::new(),
+            &request.settings,
+            txn.start_ts(),
+        );
+        let names = StepCatalog::new(&self.catalog, &job);
+        let mut step = Step::new(&mut txn, names, &mut job);
+        step.begin().await?;
+        step.note_for_binary_log(StepAction::Begin).await
+    }
+
     /// Marks the original job as undone in the history if `job`, which is finishing, is a successful undo.
     pub(super) async fn note_undone(&self, txn: &mut Transaction, job: &Job) -> Result<()> {
-        if let (Some(id), JobState::Synced) = (job.statement.undoes(), job.state)
+        if let (Some(id), JobState::Synced) = (job.undoes(), job.state)
             && let Some(mut undone) = self.rows.history(id).await?
             && let Some(undo) = &mut undone.undo
         {

@@ -54,8 +54,9 @@ async fn expired_jobs_are_deleted_unless_they_can_be_undone() {
         () = node.ddl.clone().limit_history(|| Some(Duration::ZERO)) => {}
         ended = tokio::time::timeout(Duration::from_secs(60), pruned) => ended.expect("two jobs remain"),
     }
-    let statement = node.ddl.undoing(undoable).await.unwrap();
-    run(&node, statement, 0).await;
+    let mut settings = JobSettings::default();
+    let statement = node.ddl.undoing(undoable, &mut settings).await.unwrap();
+    node.run_with(statement, settings).await.unwrap();
     assert!(node.table("t").indexes.is_empty());
     node.stop().await;
 }

@@ -110,7 +110,10 @@ async fn windows_pauses_and_undo_expiry_use_the_store_clock() {
         ..window(&node, 0).await
     };
     let first = node.run_with(add_key("k1"), open_for_the_store).await.unwrap();
-    node.ddl.undoing(first.job_id).await.unwrap();
+    node.ddl
+        .undoing(first.job_id, &mut JobSettings::default())
+        .await
+        .unwrap();
 
     let open_for_the_node = window(&node, 12 * 3600 - 300).await;
     let id = node.submit(add_key("k2"), open_for_the_node).await;
@@ -129,7 +132,11 @@ async fn windows_pauses_and_undo_expiry_use_the_store_clock() {
     node.stop().await;
     let node = behind_its_store(dir.path(), 14).await;
     node.wait(id).await.unwrap();
-    let late = node.ddl.undoing(first.job_id).await.unwrap_err();
+    let late = node
+        .ddl
+        .undoing(first.job_id, &mut JobSettings::default())
+        .await
+        .unwrap_err();
     assert!(
         late.to_string().contains("(ilmenite_ddl_undo_hours) has expired"),
         "{late}"

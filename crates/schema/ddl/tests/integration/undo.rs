@@ -21,8 +21,9 @@ async fn drop_it(node: &Node, index: &str, seconds: u64) -> JobId {
 }
 
 async fn undo(node: &Node, job: JobId) -> Result<JobOutcome> {
-    let statement = node.ddl.undoing(job).await?;
-    node.run_with(statement, undoable(60)).await
+    let mut settings = undoable(60);
+    let statement = node.ddl.undoing(job, &mut settings).await?;
+    node.run_with(statement, settings).await
 }
 
 async fn table(node: &Node, keys: &[&str]) -> i64 {
@@ -132,8 +133,9 @@ async fn undo_waits_for_earlier_jobs_and_sees_their_changes() {
     let again = node
         .submit(alter("t", vec![add(key("k", &["b"]))]), undoable(0))
         .await;
-    let statement = node.ddl.undoing(dropped).await.unwrap();
-    let undo = node.submit(statement, undoable(0)).await;
+    let mut settings = undoable(0);
+    let statement = node.ddl.undoing(dropped, &mut settings).await.unwrap();
+    let undo = node.submit(statement, settings).await;
     let waits = node.ddl.jobs(0).await.unwrap();
     let waits = waits.iter().find(|job| job.job_id == undo).unwrap();
     assert!(

@@ -280,6 +280,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
         online_clause: None,
         origin: ctx.job_origin,
+        undoes: None,
     })
 }
 
@@ -295,7 +296,7 @@ pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStat
 
 /// Submits a schema change job and waits for it, like `submit_and_wait`, but uses the job settings that the
 /// caller put in `request`.
-async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()> {
+pub(crate) async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()> {
     ctx.statement.check()?;
     let locks = request.statement.is_about_locks();
     ctx.interruptible(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
@@ -339,11 +340,13 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         ctx.warnings.warn(&error.into());
     }
     ctx.txn.note_job_commit();
-    for warning in outcome?.warnings {
+    let outcome = outcome?;
+    for warning in outcome.warnings {
         let level = match warning.code {
-            ilmenite_error::code::spatial_index_unused | ilmenite_error::code::unsupported_ddl => {
-                WarningLevel::Warning
-            }
+            _ if outcome.is_undo => WarningLevel::Warning,
+            ilmenite_error::code::cannot_undo_job
+            | ilmenite_error::code::spatial_index_unused
+            | ilmenite_error::code::unsupported_ddl => WarningLevel::Warning,
             _ => WarningLevel::Note,
         };
         ctx.warnings.push(level, warning.code, warning.message);

@@ -303,7 +303,7 @@ pub(crate) fn altered(
         moved,
         renamed,
         kept,
-        discarded: ilmenite_ddl::discarded_by_alter(&old, &actions)?.0,
+        discarded: ilmenite_ddl::discarded_by_alter(&old, &actions)?,
     })
 }
 

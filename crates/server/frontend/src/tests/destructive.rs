@@ -38,7 +38,7 @@ async fn explain_reports_lost_data_affected_rows_and_how_to_undo() {
         ),
         (
             "ALTER TABLE t MODIFY d INT",
-            "rows affected: 3; it cannot be undone",
+            "rows affected: 3; ADMIN UNDO DDL JOBS can undo it",
         ),
         (
             "DROP TABLE t",

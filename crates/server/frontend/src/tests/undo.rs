@@ -6,7 +6,7 @@ use super::{fails, ok, plan, rows};
 use crate::testing::Node;
 
 /// Returns the id of the latest DDL job.
-async fn last_job(ctx: &mut SessionContext) -> String {
+pub(super) async fn last_job(ctx: &mut SessionContext) -> String {
     let jobs = rows(ctx, "ADMIN SHOW DDL JOBS 1").await;
     jobs[0].split('|').next().unwrap().to_owned()
 }
@@ -17,7 +17,7 @@ pub(super) async fn undo(ctx: &mut SessionContext) -> String {
     undo_of(ctx, &job).await
 }
 
-async fn undo_of(ctx: &mut SessionContext, job: &str) -> String {
+pub(super) async fn undo_of(ctx: &mut SessionContext, job: &str) -> String {
     let results = rows(ctx, &format!("ADMIN UNDO DDL JOBS {job}")).await;
     let result = results[0].strip_prefix(&format!("{job}|"));
     result.expect("the job's number comes first").to_owned()
@@ -66,9 +66,8 @@ async fn undo_restores_a_dropped_index_including_later_writes() {
     let by_index = "SELECT k FROM t FORCE INDEX (i_k) WHERE k > 0";
     assert!(plan(a, by_index).await.unwrap().contains("i_k"));
     assert_eq!(rows(a, by_index).await, ["10", "21", "40"]);
-    // An undo runs as an ordinary job, but cannot itself be undone.
-    let refused = undo(a).await;
-    assert!(refused.starts_with("error: [ddl:8290]"), "{refused}");
+    assert_eq!(undo(a).await, "successful", "an undo can be undone");
+    assert_eq!(indexes(a).await, "u_s");
     node.stop().await;
 }
 
@@ -164,8 +163,8 @@ async fn rejected_undo_reports_the_reason() {
     table(a).await;
     let refusals = [
         (
-            "ALTER TABLE t ADD COLUMN c INT",
-            "this 'add column' change is not reversible",
+            "CREATE TABLE u (c INT)",
+            "this 'create table' change is not reversible",
         ),
         ("ALTER TABLE t ADD INDEX i_k (k)", "it changed nothing"),
     ];

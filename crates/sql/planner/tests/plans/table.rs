@@ -30,6 +30,7 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         kept_columns: Vec::new(),
         keyed_row_ids: false,
         undone: Default::default(),
+        lineage: Default::default(),
         state: SchemaState::Public,
         pk_is_handle: false,
         is_common_handle: false,

@@ -135,7 +135,12 @@ impl MatrixFixture {
                 assert!(node.rows("r").await.is_empty());
                 node.run(drop_table("r")).await.unwrap();
             }
-            node.run(way_back(node, kind, self.last_job).await).await.unwrap();
+            let mut settings = JobSettings::default();
+            let statement = match kind {
+                Kind::NamedBack => node.ddl.undoing(self.last_job, &mut settings).await.unwrap(),
+                _ => way_back(kind),
+            };
+            node.run_with(statement, settings).await.unwrap();
         }
         if kind == Kind::Refilled {
             assert!(node.rows("s").await.is_empty());
@@ -375,16 +380,14 @@ fn way_there(kind: Kind) -> Vec<DdlStatement> {
     }
 }
 
-/// Returns the statement that restores the table or undoes the change made during setup. `prepared` is the id
-/// of the last setup job.
-async fn way_back(node: &Node, kind: Kind, prepared: JobId) -> DdlStatement {
+/// Returns the statement that restores the table or database that was dropped during setup.
+fn way_back(kind: Kind) -> DdlStatement {
     let recover = |table: &str, to: Option<TableName>| DdlStatement::RecoverTable {
         table: Some(name(table)),
         job: None,
         to,
     };
     match kind {
-        Kind::NamedBack | Kind::Withdrawn => node.ddl.undoing(prepared).await.unwrap(),
         Kind::FlashedBack => DdlStatement::RecoverDatabase {
             name: Name::new("d"),
             job: None,
@@ -406,8 +409,18 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
     let actions = match scenario.kind {
         Kind::Dropped => return of_whole(drop_table("r")),
         Kind::Emptied => return of_whole(DdlStatement::TruncateTable { table: name("r") }),
-        Kind::Recovered | Kind::Refilled | Kind::FlashedBack | Kind::NamedBack | Kind::Withdrawn => {
-            return of_whole(way_back(node, scenario.kind, newest_job(node).await).await);
+        Kind::Recovered | Kind::Refilled | Kind::FlashedBack => return of_whole(way_back(scenario.kind)),
+        Kind::NamedBack | Kind::Withdrawn => {
+            let mut settings = JobSettings::default();
+            let statement = node
+                .ddl
+                .undoing(newest_job(node).await, &mut settings)
+                .await
+                .unwrap();
+            return JobRequest {
+                settings,
+                ..of_whole(statement)
+            };
         }
         Kind::Plain => vec![add(key("i", &["b", "a"]))],
         Kind::Unique | Kind::Cancelled | Kind::Postponed => vec![add(unique("i", &["b", "id"]))],

@@ -1,0 +1,247 @@
+//! Plans the clauses that revert a job's changes to columns.
+
+use ilmenite_catalog::{ColumnId, ColumnInfo};
+use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode};
+
+use super::merge::{Merge, Versions};
+use super::snapshot::Definition;
+use crate::error::Result;
+use crate::statement::undo::ColumnRule;
+use crate::statement::{AlterAction, ColumnPosition};
+
+/// The flags that are attributes of a column, and not of its data type.
+const ATTRIBUTE_FLAGS: u32 = FieldFlags::NOT_NULL
+    | FieldFlags::AUTO_INCREMENT
+    | FieldFlags::ON_UPDATE_NOW
+    | FieldFlags::NO_DEFAULT_VALUE;
+
+pub(super) fn data_type(column: &ColumnInfo) -> FieldType {
+    let mut ty = column.field_type.clone();
+    ty.flags.set(ATTRIBUTE_FLAGS, false);
+    ty
+}
+
+fn has_no_default(column: &ColumnInfo) -> bool {
+    column.field_type.flags.has(FieldFlags::NO_DEFAULT_VALUE)
+}
+
+impl Merge<'_> {
+    pub(super) fn revert_columns(&mut self, moved: &[ColumnId]) -> Result<()> {
+        self.name_columns()?;
+        let versions = self.snapshots.map(|table| &table.columns);
+        let mut columns = self.objects(versions, moved, |merge, column| merge.reverted_column(column))?;
+        for added in versions
+            .now
+            .list
+            .iter()
+            .filter(|column| !self.column_names.contains_key(&column.lineage))
+        {
+            self.actions.push(AlterAction::DropColumn {
+                name: added.definition.name(),
+                if_exists: false,
+            });
+        }
+        let mut position = ColumnPosition::First;
+        for merged in &mut columns {
+            let column = &mut merged.definition;
+            let position = Some(std::mem::replace(
+                &mut position,
+                ColumnPosition::After(column.name()),
+            ));
+            let Some(now) = versions.now.get(merged.lineage) else {
+                self.prepare_restored(column)?;
+                self.actions.push(AlterAction::AddColumn {
+                    column: Box::new(column.clone()),
+                    position,
+                    if_not_exists: false,
+                });
+                continue;
+            };
+            let converts = data_type(column) != data_type(now) || column.generated != now.generated;
+            let old_id = versions
+                .before
+                .get(merged.lineage)
+                .filter(|_| converts)
+                .map_or(0, |old| old.id);
+            let position = position.filter(|_| moved.contains(&merged.lineage));
+            self.actions.extend(clause(now, column, position, old_id));
+        }
+        self.columns = columns;
+        Ok(())
+    }
+
+    /// Determines which columns the table has after the undo, and their names.
+    fn name_columns(&mut self) -> Result<()> {
+        let versions = self.snapshots.map(|table| &table.columns);
+        for column in versions.now.list.iter().chain(&versions.before.list) {
+            let names = versions.map(|columns| columns.get(column.lineage).map(|column| &column.name));
+            let name = match (names.before, names.after, names.now) {
+                (Some(before), Some(after), Some(now)) => {
+                    self.attribute("name", after, Versions { before, after, now })?
+                }
+                (_, None, Some(name)) | (Some(name), None, None) => name,
+                _ => continue,
+            };
+            self.column_names.insert(column.lineage, name.clone());
+        }
+        let mut seen = std::collections::BTreeSet::new();
+        match self.column_names.values().find(|name| !seen.insert(&name.lower)) {
+            Some(name) => Err(self.refuse(format!("another column is named '{name}' now; rename it first"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a dropped column can return, and completes its definition.
+    fn prepare_restored(&mut self, column: &mut ColumnInfo) -> Result<()> {
+        let name = column.name();
+        if let Some(missing) = column.missing_column() {
+            if column.is_generated() {
+                return Err(self.refuse(format!(
+                    "column '{name}' is computed from column '{missing}', which no longer exists"
+                )));
+            }
+            self.warn(format!("The undo restores column '{name}' without its default, because column '{missing}' no longer exists"));
+            (column.default, column.default_is_expr) = (None, false);
+            let ty = &mut column.field_type;
+            ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, ty.is_not_null());
+        }
+        if column.is_generated() {
+            // The values are computed again, under a new id.
+            (column.first_id, column.id) = (Some(column.lineage()), 0);
+            return Ok(());
+        }
+        if self.table.kept_column(column.id).is_none() {
+            return Err(self.refuse(format!("the values of column '{name}' are no longer retained")));
+        }
+        if let Some(error) = self
+            .target
+            .omits(ColumnRule::NotNull)
+            .filter(|_| column.field_type.is_geometry())
+        {
+            self.warn(format!(
+                "The undo restores column '{name}' without NOT NULL: {error}"
+            ));
+            column
+                .field_type
+                .flags
+                .set(FieldFlags::NOT_NULL | FieldFlags::NO_DEFAULT_VALUE, false);
+        }
+        Ok(())
+    }
+
+    /// Merges the attributes of a column that the job modified.
+    fn reverted_column(&self, all: Versions<&ColumnInfo>) -> Result<ColumnInfo> {
+        let name = &all.now.name;
+        let mut column = ColumnInfo {
+            name: self.attribute("name", name, all.map(ColumnInfo::name))?,
+            field_type: self.attribute("type", name, all.map(data_type))?,
+            comment: self.attribute("comment", name, all.map(|column| column.comment.clone()))?,
+            invisible: self.attribute("visibility", name, all.map(|column| column.invisible))?,
+            generated: self.attribute("expression", name, all.map(|column| column.generated.clone()))?,
+            ..all.now.clone()
+        };
+        let defaults = all.map(|column| (column.default.clone(), column.default_is_expr));
+        (column.default, column.default_is_expr) = self.attribute("default", name, defaults)?;
+        let flags = all.map(|column| column.field_type.flags.0 & ATTRIBUTE_FLAGS);
+        let changed = flags.before ^ flags.after;
+        column.field_type.flags.0 |= (flags.before & changed) | (flags.now & !changed);
+        let has_existed = |known: &ColumnInfo| {
+            (&known.field_type, &known.default, &known.generated)
+                == (&column.field_type, &column.default, &column.generated)
+        };
+        if !has_existed(all.before) && !has_existed(all.now) && reconcile(&mut column).is_none() {
+            let what = match data_type(all.now) == data_type(all.after) {
+                true => "definition",
+                false => "type",
+            };
+            return Err(self.refuse(format!(
+                "the {what} of '{name}' has been changed since the job ran, so its DEFAULT or ON UPDATE clause would be invalid"
+            )));
+        }
+        Ok(column)
+    }
+}
+
+/// Adapts the default of a column whose attributes come from different statements. Returns `None` if the
+/// attributes are incompatible.
+pub(super) fn reconcile(column: &mut ColumnInfo) -> Option<()> {
+    let (is_generated, ty) = (column.is_generated(), &mut column.field_type);
+    let is_automatic = ty.flags.has(FieldFlags::AUTO_INCREMENT);
+    let updates = ty.flags.has(FieldFlags::ON_UPDATE_NOW);
+    let has_time = matches!(ty.tp, TypeCode::DateTime | TypeCode::Timestamp);
+    if (updates && !has_time) || (is_generated && (is_automatic || updates || column.default.is_some())) {
+        return None;
+    }
+    match column.default.as_deref() {
+        Some(text) if !column.default_is_expr => {
+            column.default = Datum::parse_default(text, ty, DateFlags::ANY)
+                .ok()?
+                .to_default(ty);
+        }
+        Some(text) if text.starts_with("CURRENT_TIMESTAMP") => {
+            column.default = Some(match ty.decimal {
+                _ if !has_time => return None,
+                digits @ 1.. => format!("CURRENT_TIMESTAMP({digits})"),
+                _ => "CURRENT_TIMESTAMP".to_owned(),
+            });
+        }
+        _ => {}
+    }
+    ty.flags
+        .set(FieldFlags::NOT_NULL, ty.is_not_null() || is_automatic);
+    let needs_value = ty.is_not_null() && column.default.is_none() && !is_automatic && !is_generated;
+    ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, needs_value);
+    Some(())
+}
+
+/// Returns the narrowest clause that turns `now` into `column`. `old_id` identifies the retained values from
+/// before a conversion, or is 0.
+fn clause(
+    now: &ColumnInfo,
+    column: &ColumnInfo,
+    position: Option<ColumnPosition>,
+    old_id: ColumnId,
+) -> Option<AlterAction> {
+    let differs_only_in = |change: &dyn Fn(&mut ColumnInfo)| {
+        let mut changed = now.clone();
+        change(&mut changed);
+        position.is_none() && changed == *column
+    };
+    if position.is_none() && now == column {
+        return None;
+    }
+    let only_default = differs_only_in(&|now| {
+        (now.default, now.default_is_expr) = (column.default.clone(), column.default_is_expr);
+        now.field_type
+            .flags
+            .set(FieldFlags::NO_DEFAULT_VALUE, has_no_default(column));
+    });
+    Some(if differs_only_in(&|now| now.name = column.name()) {
+        AlterAction::RenameColumn {
+            from: now.name(),
+            to: column.name(),
+        }
+    } else if differs_only_in(&|now| now.invisible = column.invisible) {
+        AlterAction::ColumnVisibility {
+            column: now.name(),
+            invisible: column.invisible,
+        }
+    } else if only_default && has_no_default(column) {
+        AlterAction::DropDefault { column: now.name() }
+    } else if only_default && (column.default.is_some() || !column.field_type.is_not_null()) {
+        AlterAction::SetDefault {
+            column: now.name(),
+            default: column.default.clone(),
+            is_expr: column.default_is_expr,
+        }
+    } else {
+        AlterAction::ModifyColumn {
+            name: now.name(),
+            column: Box::new(ColumnInfo {
+                id: old_id,
+                ..column.clone()
+            }),
+            position,
+        }
+    })
+}

@@ -1,0 +1,243 @@
+//! Plans the clauses that revert a job's changes to indexes and to the primary key.
+
+use ilmenite_catalog::{ColumnInfo, IndexId};
+
+use super::columns::data_type;
+use super::merge::{Merge, MergedObject, Versions, position_after};
+use super::snapshot::{Definition, IndexDefinition, PRIMARY_KEY};
+use crate::error::Result;
+use crate::schema::retention::bears_kept;
+use crate::schema::type_change::length_in;
+use crate::statement::undo::ColumnRule;
+use crate::statement::{AlterAction, IndexPart, IndexSpec};
+
+/// Returns whether two key parts are on the same column or expression.
+fn is_same_part(one: &IndexPart, other: &IndexPart) -> bool {
+    (one.column_id, &one.expression) == (other.column_id, &other.expression)
+}
+
+/// Returns the columns and expressions of an index, in a form that a rename of a column does not affect.
+fn key_parts(index: &IndexDefinition) -> Vec<(Option<i64>, Option<&str>)> {
+    let parts = index.spec.columns.iter();
+    parts
+        .map(|part| (part.column_id, part.expression.as_deref()))
+        .collect()
+}
+
+/// Returns whether the index must be dropped and added again to become `new`.
+fn needs_rebuild(now: &IndexDefinition, new: &IndexDefinition) -> bool {
+    let mut parts = now.spec.columns.iter().zip(&new.spec.columns);
+    key_parts(now) != key_parts(new)
+        || parts.any(|(now, new)| (now.length, now.descending) != (new.length, new.descending))
+        || (&now.spec.condition, &now.spec.comment, now.spec.global)
+            != (&new.spec.condition, &new.spec.comment, new.spec.global)
+        || (now.clustered && !new.clustered)
+}
+
+impl Merge<'_> {
+    pub(super) fn revert_indexes(&mut self) -> Result<()> {
+        self.check_replaced_primary_key()?;
+        let versions = self.snapshots.map(|table| &table.indexes);
+        let mut indexes = Vec::new();
+        for index in self.objects(versions, &[], Self::reverted_index)? {
+            let spec = &index.definition.spec;
+            let rule = match spec.spatial {
+                true => Some(ColumnRule::NotNull),
+                false => spec.unique.then_some(ColumnRule::UniqueOrCheck),
+            };
+            if !index.is_restored || self.can_restore(&index.definition, rule)? {
+                indexes.push(index);
+            }
+        }
+        for at in 0..indexes.len() {
+            if indexes[at].is_restored {
+                indexes[at].definition.spec.name = Some(self.restored_name(&indexes, at, |_| false));
+            }
+        }
+        indexes.sort_by_key(|index| index.lineage != PRIMARY_KEY);
+        for now in &versions.now.list {
+            let merged = indexes.iter().find(|index| index.lineage == now.lineage);
+            self.change_index(&now.definition, merged.map(|index| &index.definition));
+        }
+        for index in &indexes {
+            self.identities
+                .indexes
+                .push((index.definition.name(), index.lineage));
+            let implicit = index.definition.spec.implicit.then_some(index.lineage);
+            self.identities.implicit_indexes.extend(implicit);
+            let now = versions.now.get(index.lineage);
+            let is_added = now.is_none_or(|now| needs_rebuild(now, &index.definition));
+            if is_added {
+                self.actions.push(match self.retained_index(index) {
+                    Some(id) => AlterAction::RestoreIndex {
+                        id,
+                        name: index.definition.name(),
+                    },
+                    None => AlterAction::AddIndex(self.buildable(&index.definition.spec)),
+                });
+            }
+            if index.lineage == PRIMARY_KEY {
+                self.finish_primary_key(&index.definition, now.filter(|_| !is_added))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles a primary key that a later job has put in the place of the one that the job added or dropped.
+    fn check_replaced_primary_key(&mut self) -> Result<()> {
+        let keys = self.snapshots.map(|table| table.indexes.get(PRIMARY_KEY));
+        match (keys.before, keys.after, keys.now) {
+            (Some(dropped), None, Some(_)) => {
+                self.leave_out(dropped, "the table has another primary key now")
+            }
+            (None, Some(added), Some(now)) if key_parts(added) != key_parts(now) => {
+                Err(self.conflict("column list", &now.name()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn column_of(&self, part: &IndexPart) -> Option<&MergedObject<ColumnInfo>> {
+        self.columns
+            .iter()
+            .find(|column| Some(column.lineage) == part.column_id)
+    }
+
+    /// Merges the attributes of an index that the job modified.
+    fn reverted_index(&mut self, all: Versions<&IndexDefinition>) -> Result<IndexDefinition> {
+        let name = &all.after.name();
+        let specs = all.map(|index| &index.spec);
+        Ok(IndexDefinition {
+            spec: IndexSpec {
+                name: Some(self.attribute("name", name, all.map(IndexDefinition::name))?),
+                columns: self.reverted_parts(all)?,
+                invisible: self.attribute("visibility", name, specs.map(|spec| spec.invisible))?,
+                implicit: self.attribute("origin", name, specs.map(|spec| spec.implicit))?,
+                global: self.attribute("scope", name, specs.map(|spec| spec.global))?,
+                comment: self.attribute("comment", name, specs.map(|spec| spec.comment.clone()))?,
+                ..specs.now.clone()
+            },
+            clustered: self.attribute("clustering", name, all.map(|index| index.clustered))?,
+        })
+    }
+
+    fn reverted_parts(&mut self, all: Versions<&IndexDefinition>) -> Result<Vec<IndexPart>> {
+        let Versions { before, after, now } = all.map(|index| &index.spec.columns);
+        let is_restored = |part: &IndexPart| self.column_of(part).is_some_and(|column| column.is_restored);
+        let find = |parts: &'_ [IndexPart], part: &IndexPart| {
+            parts.iter().position(|other| is_same_part(other, part))
+        };
+        let mut parts = match all.map(key_parts).merged() {
+            Some(merged) if merged == key_parts(all.now) => now.clone(),
+            Some(_) => before.clone(),
+            // Only a primary key can have been replaced by an index on other columns.
+            None if all.now.spec.primary && !now.iter().any(|part| find(before, part).is_some()) => {
+                self.leave_out(all.before, "the table has another primary key now")?;
+                return Ok(now.clone());
+            }
+            // The job only added columns to the index or dropped columns from it, together with the columns.
+            None if before
+                .iter()
+                .all(|part| is_restored(part) || find(after, part).is_some())
+                && after
+                    .iter()
+                    .all(|part| self.column_of(part).is_none() || find(before, part).is_some()) =>
+            {
+                let mut parts = now.clone();
+                parts.retain(|part| find(before, part).is_some() || find(after, part).is_none());
+                for (at, part) in before.iter().enumerate().filter(|(_, part)| is_restored(part)) {
+                    parts.insert(position_after(&parts, &before[..at], is_same_part), part.clone());
+                }
+                parts
+            }
+            None => return Err(self.conflict("column list", &all.now.name())),
+        };
+        for part in &mut parts {
+            let forms = all.map(|index| {
+                let parts = &index.spec.columns;
+                find(parts, part).map(|at| (parts[at].length, parts[at].descending))
+            });
+            if let Some(form) = forms.merged().unwrap_or(forms.now) {
+                (part.length, part.descending) = form;
+            }
+        }
+        Ok(parts)
+    }
+
+    /// Adds the clauses that drop the existing index `now`, or that give it the name and visibility of `new`.
+    fn change_index(&mut self, now: &IndexDefinition, new: Option<&IndexDefinition>) {
+        let Some(new) = new.filter(|new| !needs_rebuild(now, new)) else {
+            return self.actions.push(match now.spec.primary {
+                true => AlterAction::DropPrimaryKey,
+                false => AlterAction::DropIndex {
+                    name: now.name(),
+                    if_exists: false,
+                },
+            });
+        };
+        if new.spec.invisible != now.spec.invisible {
+            self.actions.push(AlterAction::IndexVisibility {
+                name: now.name(),
+                invisible: new.spec.invisible,
+            });
+        }
+        if new.name() != now.name() {
+            self.actions.push(AlterAction::RenameIndex {
+                from: now.name(),
+                to: new.name(),
+            });
+        }
+    }
+
+    /// Returns the id under which the table still maintains a dropped index, if the undo can use its entries.
+    fn retained_index(&self, index: &MergedObject<IndexDefinition>) -> Option<IndexId> {
+        // A new foreign key is validated before the publish step, so it needs an index that the job builds.
+        let allows =
+            |action: &AlterAction| bears_kept(action) && !matches!(action, AlterAction::AddForeignKey(_));
+        let kept = self
+            .table
+            .retained_indexes
+            .iter()
+            .find(|kept| kept.job == self.target.job && kept.index.name == index.definition.name())?;
+        (index.is_restored && self.actions.iter().all(allows)).then_some(kept.index.id)
+    }
+
+    /// Adapts an index to the table's current partitioning and to the final types of its columns.
+    fn buildable(&self, spec: &IndexSpec) -> IndexSpec {
+        let mut spec = spec.clone();
+        spec.global &= self.table.partition.is_some();
+        // The publish step restores this flag, so that one restored index does not replace another.
+        spec.implicit = false;
+        for part in &mut spec.columns {
+            if let Some(column) = self.column_of(part) {
+                let ty = &column.definition.field_type;
+                part.length = part
+                    .length
+                    .filter(|length| !spec.spatial && length_in(*length as i32, ty) >= 0);
+            }
+            part.column_id = None;
+        }
+        spec
+    }
+
+    /// Checks the columns of the final primary key, and restores its clustering. `kept` is the current key
+    /// if the undo does not replace it.
+    fn finish_primary_key(&mut self, key: &IndexDefinition, kept: Option<&IndexDefinition>) -> Result<()> {
+        let mut stays_clustered = kept.is_some_and(|kept| kept.clustered);
+        for column in key.spec.columns.iter().filter_map(|part| self.column_of(part)) {
+            let (now, new) = (self.snapshots.now.columns.get(column.lineage), &column.definition);
+            if kept.is_some() && !new.field_type.is_not_null() {
+                return Err(self.refuse(format!(
+                    "column '{}' is in the primary key now, so it cannot be nullable",
+                    new.name
+                )));
+            }
+            stays_clustered &=
+                now.is_some_and(|now| data_type(now) == data_type(new) && now.generated == new.generated);
+        }
+        if key.clustered && !stays_clustered {
+            self.warn("The primary key may be nonclustered after the undo".into());
+        }
+        Ok(())
+    }
+}

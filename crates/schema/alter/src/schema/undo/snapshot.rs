@@ -1,0 +1,393 @@
+//! A table definition in the form that an undo compares: every object has an identity that survives renames
+//! and rebuilds, and knows the identities of the columns that it names.
+
+use std::collections::BTreeMap;
+
+use ilmenite_catalog::{
+    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, IndexInfo, Name, SchemaView, TableId, TableInfo,
+};
+use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
+use ilmenite_types::FieldFlags;
+use serde::{Deserialize, Serialize};
+
+use super::spec_of;
+use crate::ids::JobId;
+use crate::schema::SubJob;
+use crate::schema::uncluster::make_key_plain;
+use crate::statement::{AlterAction, ForeignKeySpec, IndexSpec, TableName};
+
+/// The identity of every primary key, because an integer clustered key has no index id.
+pub(super) const PRIMARY_KEY: IndexId = -1;
+/// The suffix that marks the name of a column that does not exist. No real name ends with a space.
+const MISSING: char = ' ';
+
+/// A function that receives each column name in a definition, and returns its replacement, if any.
+pub(super) type Renamer<'a> = dyn FnMut(&str) -> Option<String> + 'a;
+
+/// The definition of a column, index or constraint.
+pub(super) trait Definition: Clone + PartialEq {
+    /// The kind of object, for messages.
+    const KIND: &'static str;
+
+    fn name(&self) -> Name;
+
+    /// Passes the name of each column that the object uses to `rename`.
+    fn rename_columns(&mut self, rename: &mut Renamer<'_>);
+
+    fn columns_used(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        self.clone().rename_columns(&mut |name| {
+            names.push(name.to_owned());
+            None
+        });
+        names
+    }
+
+    /// Returns a used column that `Objects::with_column_names` did not find.
+    fn missing_column(&self) -> Option<String> {
+        let names = self.columns_used();
+        names
+            .iter()
+            .find_map(|name| name.strip_suffix(MISSING))
+            .map(str::to_owned)
+    }
+}
+
+/// Replaces column names in a stored expression, and preserves the rest of its text.
+fn rename_in_expression(text: &mut String, rename: &mut Renamer<'_>) {
+    if text.is_empty() {
+        return;
+    }
+    let tokens = source_tokens(text.as_bytes(), LexMode::default());
+    for (at, token) in tokens.iter().enumerate().rev() {
+        // Only sequences have qualified names in a stored expression.
+        let is_qualified = tokens[at.saturating_sub(1)..]
+            .iter()
+            .take(3)
+            .any(|near| near.is("."));
+        if token.kind == SourceTokenKind::QuotedIdentifier
+            && !is_qualified
+            && let Some(name) = rename(&token.text)
+        {
+            text.replace_range(token.range.clone(), &format!("`{}`", name.replace('`', "``")));
+        }
+    }
+}
+
+fn rename_all<'n>(names: impl IntoIterator<Item = &'n mut Name>, rename: &mut Renamer<'_>) {
+    for name in names {
+        if let Some(new) = rename(&name.original) {
+            *name = Name::new(new);
+        }
+    }
+}
+
+impl Definition for ColumnInfo {
+    const KIND: &'static str = "column";
+
+    fn name(&self) -> Name {
+        self.name.clone()
+    }
+
+    fn rename_columns(&mut self, rename: &mut Renamer<'_>) {
+        rename_in_expression(&mut self.generated.expression, rename);
+        if let Some(default) = self.default.as_mut().filter(|_| self.default_is_expr) {
+            rename_in_expression(default, rename);
+        }
+    }
+}
+
+impl Definition for CheckInfo {
+    const KIND: &'static str = "CHECK constraint";
+
+    fn name(&self) -> Name {
+        self.name.clone()
+    }
+
+    fn rename_columns(&mut self, rename: &mut Renamer<'_>) {
+        rename_in_expression(&mut self.condition, rename);
+        rename_all(&mut self.columns, rename);
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct IndexDefinition {
+    pub spec: IndexSpec,
+    pub clustered: bool,
+}
+
+impl Definition for IndexDefinition {
+    const KIND: &'static str = "index";
+
+    fn name(&self) -> Name {
+        self.spec.name.clone().unwrap_or_default()
+    }
+
+    fn rename_columns(&mut self, rename: &mut Renamer<'_>) {
+        for part in &mut self.spec.columns {
+            match &mut part.expression {
+                Some(expression) => rename_in_expression(expression, rename),
+                None => rename_all([&mut part.column], rename),
+            }
+        }
+        if let Some(condition) = &mut self.spec.condition {
+            rename_in_expression(condition, rename);
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct ForeignKeyDefinition {
+    pub spec: ForeignKeySpec,
+    pub references_own_table: bool,
+    /// The first ids of the parent table and of the referenced columns, if the parent is another table.
+    pub parent: Option<(TableId, Vec<ColumnId>)>,
+}
+
+impl ForeignKeyDefinition {
+    fn of(view: &SchemaView, table: &TableInfo, key: &ForeignKey) -> Self {
+        let parent = key.parent.map(|parent| parent.table);
+        let other = parent
+            .filter(|id| *id != table.id)
+            .and_then(|id| view.table_by_id(id));
+        ForeignKeyDefinition {
+            spec: ForeignKeySpec {
+                name: Some(key.name.clone()),
+                index_name: None,
+                keys_before: 0,
+                columns: key.columns.clone(),
+                ref_schema: key.ref_schema.clone(),
+                ref_table: key.ref_table.clone(),
+                ref_columns: key.ref_columns.clone(),
+                on_delete: key.on_delete,
+                on_update: key.on_update,
+            },
+            references_own_table: parent == Some(table.id),
+            parent: other.and_then(|other| {
+                let columns = key
+                    .ref_columns
+                    .iter()
+                    .map(|name| Some(other.column(&name.lower)?.lineage()));
+                Some((other.first_id(), columns.collect::<Option<_>>()?))
+            }),
+        }
+    }
+}
+
+impl Definition for ForeignKeyDefinition {
+    const KIND: &'static str = "foreign key";
+
+    fn name(&self) -> Name {
+        self.spec.name.clone().unwrap_or_default()
+    }
+
+    fn rename_columns(&mut self, rename: &mut Renamer<'_>) {
+        rename_all(&mut self.spec.columns, rename);
+        if self.references_own_table {
+            rename_all(&mut self.spec.ref_columns, rename);
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct TrackedObject<T> {
+    pub lineage: i64,
+    pub definition: T,
+    /// The lineage of each column that the definition uses, by the name that it uses.
+    pub uses: BTreeMap<String, ColumnId>,
+}
+
+impl<T: Definition> TrackedObject<T> {
+    /// Resolves the column names of `definition` among `columns`.
+    pub(super) fn new(lineage: i64, definition: T, columns: &[ColumnInfo]) -> Self {
+        let uses = definition.columns_used().into_iter().filter_map(|name| {
+            let lower = name.to_lowercase();
+            let column = columns.iter().find(|column| column.name.lower == lower)?;
+            Some((name, column.lineage()))
+        });
+        TrackedObject {
+            lineage,
+            uses: uses.collect(),
+            definition,
+        }
+    }
+}
+
+/// A table's objects of one kind.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Objects<T> {
+    /// The lineages of all objects, in order.
+    pub order: Vec<i64>,
+    /// The objects. A stored record has only those that its job changed.
+    pub list: Vec<TrackedObject<T>>,
+}
+
+impl<T: Definition> Objects<T> {
+    fn new(table: &TableInfo, all: impl Iterator<Item = (i64, T)>) -> Self {
+        let list =
+            Vec::from_iter(all.map(|(lineage, object)| TrackedObject::new(lineage, object, &table.columns)));
+        Objects {
+            order: list.iter().map(|object| object.lineage).collect(),
+            list,
+        }
+    }
+
+    pub(super) fn get(&self, lineage: i64) -> Option<&T> {
+        let found = self.list.iter().find(|object| object.lineage == lineage);
+        found.map(|object| &object.definition)
+    }
+
+    pub(super) fn get_mut(&mut self, lineage: i64) -> Option<&mut T> {
+        let found = self.list.iter_mut().find(|object| object.lineage == lineage);
+        found.map(|object| &mut object.definition)
+    }
+
+    pub(super) fn remove(&mut self, lineage: i64) {
+        self.list.retain(|object| object.lineage != lineage);
+    }
+
+    /// Returns the objects as they are written if the table's columns are `names`.
+    pub(super) fn with_column_names(&self, names: &BTreeMap<ColumnId, Name>) -> Self {
+        let mut objects = self.clone();
+        for TrackedObject { definition, uses, .. } in &mut objects.list {
+            definition.rename_columns(&mut |name| match names.get(uses.get(name)?) {
+                Some(new) => (new.lower != name.to_lowercase()).then(|| new.original.clone()),
+                None => Some(format!("{name}{MISSING}")),
+            });
+        }
+        objects
+    }
+
+    /// Removes the objects that both lists have, if `is_same` accepts the pair.
+    fn remove_common(&mut self, other: &mut Self, is_same: fn(&T, &T) -> bool) {
+        self.list.retain(|object| {
+            let twin = other.list.iter().position(|twin| {
+                twin.lineage == object.lineage && is_same(&twin.definition, &object.definition)
+            });
+            twin.map(|at| other.list.remove(at)).is_none()
+        });
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct TableSnapshot {
+    pub name: Name,
+    pub columns: Objects<ColumnInfo>,
+    pub indexes: Objects<IndexDefinition>,
+    pub checks: Objects<CheckInfo>,
+    pub foreign_keys: Objects<ForeignKeyDefinition>,
+    pub comment: String,
+    /// The default character set and collation.
+    pub charset: (String, String),
+    pub auto_id_cache: i64,
+    pub options: BTreeMap<String, String>,
+    pub counter_job: JobId,
+}
+
+impl TableSnapshot {
+    pub(super) fn of(view: &SchemaView, table: &TableInfo) -> Self {
+        let (lineage, clustered) = (&table.lineage, table.has_clustered_key());
+        let mut table = table.clone().settled();
+        make_key_plain(&mut table, PRIMARY_KEY);
+        let index = |index: &IndexInfo| {
+            let (mut spec, clustered) = (spec_of(&table, index)?, clustered && index.primary);
+            for part in spec.columns.iter_mut().filter(|part| part.expression.is_some()) {
+                part.column = Name::default();
+            }
+            Some((lineage.indexes.of(index.id), IndexDefinition { spec, clustered }))
+        };
+        let column = |column: &ColumnInfo| (column.lineage(), without_derived(column));
+        let check = |check: &CheckInfo| {
+            (
+                lineage.checks.of(check.id),
+                CheckInfo {
+                    id: 0,
+                    ..check.clone()
+                },
+            )
+        };
+        let key = |key: &ForeignKey| {
+            (
+                lineage.foreign_keys.of(key.id),
+                ForeignKeyDefinition::of(view, &table, key),
+            )
+        };
+        TableSnapshot {
+            columns: Objects::new(&table, table.public_columns().map(column)),
+            indexes: Objects::new(&table, table.indexes.iter().filter_map(index)),
+            checks: Objects::new(&table, table.checks.list.iter().map(check)),
+            foreign_keys: Objects::new(&table, table.foreign_keys.own.iter().map(key)),
+            name: table.name,
+            comment: table.comment,
+            charset: (table.charset, table.collate),
+            auto_id_cache: table.auto_id_cache,
+            options: table.options.into_iter().collect(),
+            counter_job: lineage.counter_job,
+        }
+    }
+}
+
+/// Returns the column without the fields that a job derives from the rest of the definition.
+pub(super) fn without_derived(column: &ColumnInfo) -> ColumnInfo {
+    let mut column = column.clone();
+    let keys = FieldFlags::PRI_KEY | FieldFlags::UNIQUE_KEY | FieldFlags::MULTIPLE_KEY;
+    column.field_type.flags.set(keys, false);
+    column.generated.reads.clear();
+    column.offset = 0;
+    column
+}
+
+/// The undo record of an ALTER TABLE.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TableChange {
+    /// The table's first id.
+    pub(super) table: TableId,
+    pub(super) before: TableSnapshot,
+    pub(super) after: TableSnapshot,
+    /// The lineages of the columns that the job moved with FIRST or AFTER.
+    pub(super) moved: Vec<ColumnId>,
+    /// The table's next AUTO_INCREMENT value before the job.
+    pub(super) next_auto_id: u64,
+    /// The table's old and new name, if the job renamed it.
+    pub(super) renamed: Option<(TableName, TableName)>,
+}
+
+impl TableChange {
+    /// Records how `subjobs` have turned `old` into `new`, a table of the database `schema`.
+    pub fn new(
+        view: &SchemaView,
+        schema: &Name,
+        (old, new): (&TableInfo, &TableInfo),
+        subjobs: &[SubJob],
+        next_auto_id: u64,
+    ) -> Self {
+        let (mut before, mut after) = (TableSnapshot::of(view, old), TableSnapshot::of(view, new));
+        let (was, is) = (&before.columns.order, &after.columns.order);
+        let keeps_order = was
+            .iter()
+            .filter(|id| is.contains(id))
+            .eq(is.iter().filter(|id| was.contains(id)));
+        let moved = subjobs.iter().filter_map(|subjob| match subjob.action {
+            AlterAction::ModifyColumn {
+                position: Some(_), ..
+            } if !keeps_order => Some(old.column_by_id(subjob.column_id?)?.lineage()),
+            _ => None,
+        });
+        before.columns.remove_common(&mut after.columns, PartialEq::eq);
+        before.indexes.remove_common(&mut after.indexes, PartialEq::eq);
+        before.checks.remove_common(&mut after.checks, PartialEq::eq);
+        // No clause modifies a foreign key.
+        before
+            .foreign_keys
+            .remove_common(&mut after.foreign_keys, |_, _| true);
+        let new_name = subjobs.iter().rev().find_map(|subjob| subjob.action.new_name());
+        TableChange {
+            table: old.first_id(),
+            before,
+            after,
+            moved: moved.collect(),
+            next_auto_id,
+            renamed: new_name.map(|to| (TableName::new(&schema.original, &old.name.original), to.clone())),
+        }
+    }
+}

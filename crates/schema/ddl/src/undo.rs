@@ -1,0 +1,187 @@
+//! Decides whether a finished job can be undone, and by which statement.
+//!
+//! `Job::plan_undo` runs when the undo is submitted, so that it is queued and authorized like the statement that
+//! it amounts to. It runs again in the undo's first step, because earlier jobs may have changed the table by
+//! then. The job listing performs a dry run of the same job.
+
+use std::collections::BTreeMap;
+
+use ilmenite_alter::schema::{UndoPlan, plan_undo};
+use ilmenite_alter::{
+    AlterAction, DdlError, DdlStatement, InvolvedObject, JobId, JobRequest, JobSettings, Result, UndoTarget,
+};
+use ilmenite_base::ErrorClass;
+use ilmenite_catalog::{ReadOnly, SchemaVersion, SchemaView, TableId};
+use ilmenite_store::Timestamp;
+use parking_lot::Mutex;
+
+use crate::ddl::Ddl;
+use crate::job::{Job, JobState, JobType};
+use crate::preview::data_loss::discarded_by_alter;
+
+/// The maximum number of jobs whose dry run a node caches. The oldest job is evicted first.
+const MAX_CACHED_CHECKS: usize = 16_384;
+
+/// The results of `Ddl::check_undo` by job, each with the state of the schema for which it holds.
+pub(crate) type UndoCheckCache = Mutex<BTreeMap<JobId, (CheckedSchema, Result<Vec<String>>)>>;
+
+/// The parts of the schema on which the dry run of an undo depends.
+#[derive(PartialEq)]
+pub(crate) struct CheckedSchema {
+    /// The id and the time of the last change of each table that the undo involves.
+    tables: Vec<Option<(TableId, u64)>>,
+    /// The schema version, if the undo depends on names outside those tables.
+    version: Option<SchemaVersion>,
+    read_only: ReadOnly,
+    /// Whether the binary log and a migration's reverse stream are on, which restrict definitions.
+    logs: (bool, bool),
+}
+
+impl CheckedSchema {
+    fn of(view: &SchemaView, statement: &DdlStatement) -> Self {
+        let find = |object: &InvolvedObject| view.table(&object.schema, object.table.as_ref()?);
+        let named = Vec::from_iter(statement.involving().iter().map(find));
+        let relatives = named
+            .iter()
+            .flatten()
+            .flat_map(|table| table.foreign_keys.relatives());
+        let tables = named
+            .iter()
+            .copied()
+            .chain(relatives.map(|id| view.table_by_id(id)));
+        let takes_name = |action: &AlterAction| {
+            matches!(
+                action,
+                AlterAction::AddForeignKey(_) | AlterAction::RenameTable(_)
+            )
+        };
+        let is_local =
+            matches!(statement, DdlStatement::AlterTable { actions, .. } if !actions.iter().any(takes_name));
+        CheckedSchema {
+            tables: tables
+                .map(|table| table.map(|table| (table.id, table.update_ts)))
+                .collect(),
+            version: (!is_local).then(|| view.version()),
+            read_only: view.read_only(),
+            logs: (view.binary_log().is_some(), view.reverse_stream().is_some()),
+        }
+    }
+}
+
+impl Job {
+    /// Returns the job that this job undoes, if any.
+    pub fn undoes(&self) -> Option<JobId> {
+        let target = self.undo_target.as_ref();
+        target
+            .map(|target| target.job)
+            .or_else(|| self.statement.released_undo())
+    }
+
+    /// Plans the undo of this finished job, for an undo that is requested at `now`.
+    pub(crate) fn plan_undo(
+        &self,
+        view: &SchemaView,
+        target: &UndoTarget,
+        now: Timestamp,
+    ) -> Result<UndoPlan> {
+        let reason = match (&self.undo, self.state) {
+            (Some(undo), _) => match undo.undone_by {
+                Some(by) => format!("it has already been undone by job {by}"),
+                None if now.millis() >= undo.until_ms => {
+                    "the undo window (ilmenite_ddl_undo_hours) has expired".into()
+                }
+                None => return plan_undo(view, target, self.table_id, &undo.changes),
+            },
+            (None, JobState::Synced) if self.kind == JobType::DropSchema => {
+                "use FLASHBACK DATABASE to recover the dropped database".into()
+            }
+            (None, JobState::Synced) if self.kind.drops_tables() => {
+                "use RECOVER TABLE to recover the dropped or truncated table".into()
+            }
+            (None, JobState::Synced) if self.undo_seconds > 0 || self.statement.released_undo().is_some() => {
+                format!("this '{}' change is not reversible", self.kind.as_str())
+            }
+            (None, JobState::Synced) => {
+                "the job has no undo window, because ilmenite_ddl_undo_hours was 0".into()
+            }
+            (None, _) => "the job failed or was cancelled, so it changed nothing".into(),
+        };
+        Err(DdlError::CannotUndo { id: self.id, reason })
+    }
+}
+
+/// Describes the data that the statement of an undo discards.
+pub(crate) fn discarded_by_undo(view: &SchemaView, statement: &DdlStatement) -> Result<Vec<String>> {
+    let may_discard = |action: &AlterAction| {
+        matches!(
+            action,
+            AlterAction::DropColumn { .. } | AlterAction::ModifyColumn { .. }
+        )
+    };
+    if let DdlStatement::AlterTable { table, actions } = statement
+        && actions.iter().any(may_discard)
+        && let Some(table) = view.table(&table.schema.lower, &table.table.lower)
+    {
+        return discarded_by_alter(table, actions);
+    }
+    Ok(Vec::new())
+}
+
+impl Ddl {
+    /// Returns the statement that undoes job `id`, and marks `settings` as those of its undo. The caller submits
+    /// both like any other schema change.
+    pub async fn undoing(&self, id: JobId, settings: &mut JobSettings) -> Result<DdlStatement> {
+        let worker = &self.worker;
+        if worker.rows.job(id).await?.is_some() {
+            let reason = "the job has not finished; use ADMIN CANCEL DDL JOBS to cancel it".into();
+            return Err(DdlError::CannotUndo { id, reason });
+        }
+        let job = worker
+            .rows
+            .history(id)
+            .await?
+            .ok_or(DdlError::JobNotFound { id })?;
+        worker.catalog.refresh().await?;
+        let now = worker.store.timestamp().await?;
+        let target = settings.undoes.get_or_insert_with(|| UndoTarget::new(id));
+        Ok(job.plan_undo(&worker.catalog.view(), target, now)?.statement)
+    }
+
+    /// Returns the data that an undo of the finished `job` would discard, or the error that the undo would get
+    /// regardless of the rows.
+    pub(crate) async fn check_undo(&self, job: &Job, now: Timestamp) -> Result<Vec<String>> {
+        let (view, target) = (self.worker.catalog.view(), UndoTarget::new(job.id));
+        let statement = job.plan_undo(&view, &target, now)?.statement;
+        let origin = self.origin_of(&statement)?;
+        let schema = CheckedSchema::of(&view, &statement);
+        if let Some((checked, result)) = self.undo_checks.lock().get(&job.id)
+            && *checked == schema
+        {
+            return result.clone();
+        }
+        let request = JobRequest {
+            statement,
+            query: String::new(),
+            settings: JobSettings {
+                undoes: Some(target),
+                by_administrator: true,
+                origin,
+                ..JobSettings::default()
+            },
+        };
+        let simulated = Box::pin(self.worker.try_first_step(&request)).await;
+        let result = simulated.and_then(|()| discarded_by_undo(&view, &request.statement));
+        if result
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.class() == ErrorClass::User)
+        {
+            let mut cache = self.undo_checks.lock();
+            cache.insert(job.id, (schema, result.clone()));
+            if cache.len() > MAX_CACHED_CHECKS {
+                cache.pop_first();
+            }
+        }
+        result
+    }
+}
