@@ -9,6 +9,7 @@
 
 mod administration;
 mod backup;
+mod change_kinds;
 mod check;
 mod clients;
 mod cluster;

@@ -2,6 +2,7 @@
 //!
 //! - `cli`, `variables`, `sql_support`, `functions` and `system_tables` generate the reference pages.
 //!   `UPDATE_DOCS=1 cargo test --workspace --test e2e manual::` rewrites the pages.
+//! - `schema_changes` generates the tables of that guide from previews, and tries each undo.
 //! - `sessions` runs the examples in the tutorial and the README, and `demo` runs the demo.
 //! - `released_names` fails if a name of the released version disappears.
 
@@ -11,6 +12,7 @@ mod functions;
 mod page;
 mod rehearsal;
 mod released_names;
+mod schema_changes;
 mod sessions;
 mod sql_support;
 mod system_tables;

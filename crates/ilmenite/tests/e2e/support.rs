@@ -2,6 +2,7 @@
 //! clients to it.
 
 pub(crate) mod browser;
+pub(crate) mod change_kinds;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod compaction;

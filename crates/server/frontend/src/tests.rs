@@ -32,6 +32,7 @@ mod imports;
 mod insert_select_as_import;
 mod introspection;
 mod isolation;
+mod job_control;
 mod job_privileges;
 mod large_queries;
 mod load_data_as_import;

@@ -56,11 +56,17 @@ impl Page {
 
     /// Asserts that `docs/reference/{name}` ends with this text. With `UPDATE_DOCS` set, writes it there.
     pub(crate) fn check(self, name: &str) {
-        let path = repository().join("docs/reference").join(name);
+        self.check_between(&format!("reference/{name}"), MARKER, "");
+    }
+
+    /// Works like `check` for the part of `docs/{name}` between two markers. An empty `end` is the end of the page.
+    pub(crate) fn check_between(self, name: &str, start: &str, end: &str) {
+        let path = repository().join("docs").join(name);
         let document = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{name}: {e}"));
-        let (introduction, written) = document.split_once(MARKER).expect("the page has the marker");
+        let (introduction, rest) = document.split_once(start).expect("the page has the marker");
+        let (written, rest) = rest.rsplit_once(end).expect("the page has the end marker");
         if std::env::var_os("UPDATE_DOCS").is_some() {
-            let document = format!("{introduction}{MARKER}{}", self.0);
+            let document = format!("{introduction}{start}{}{end}{rest}", self.0);
             return std::fs::write(&path, document).expect("the page is writable");
         }
         let stale = format!("{name} is out of date; run this test with UPDATE_DOCS=1");

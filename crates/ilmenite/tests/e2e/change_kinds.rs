@@ -1,0 +1,171 @@
+//! Tests that no kind of schema change makes statements queue behind an idle transaction, and that each kind
+//! that works on rows can be postponed.
+
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use ilmenite_testkit::{assert_time_limit, by_tier};
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Error};
+
+use crate::support::change_kinds::{ChangeKind, contents, kinds, newest_job};
+use crate::support::cluster::Cluster;
+use crate::support::{Server, code, job, rows, run, value, within};
+
+/// The number of idle transactions that a job meets in turn. A job with a lock gets as far as that lock.
+const IDLE_TRANSACTIONS: usize = 24;
+const SCHEDULING_NOISE: Duration = Duration::from_millis(300);
+
+fn max_block_ms() -> u64 {
+    by_tier(100, 500)
+}
+
+/// Runs a statement on `t`, which may have been dropped or rewritten. A statement that queues behind the job
+/// fails, because the idle transaction ends only afterwards.
+async fn probe(conn: &mut Conn, sql: &str, change: &str) {
+    let began = Instant::now();
+    match conn.query_drop(sql).await {
+        Err(Error::Server(error)) if matches!(error.code, 1146 | 1412) => {}
+        result => result.unwrap_or_else(|error| panic!("{change}: {sql}: {error}")),
+    }
+    assert_time_limit(
+        began.elapsed(),
+        Duration::from_millis(max_block_ms()) + SCHEDULING_NOISE,
+        change,
+    );
+}
+
+async fn is_blocker(conn: &mut Conn, id: u32) -> bool {
+    let sql = format!("SELECT 1 FROM information_schema.ddl_blockers WHERE CONNECTION_ID = {id}");
+    !rows(conn, &sql).await.is_empty()
+}
+
+/// Opens a new idle transaction before it ends the one that blocks the job, so that each step meets one.
+async fn change_behind_idle_transactions(kind: &ChangeKind, nodes: &[Server], first_node: usize) {
+    let node = |at: usize| nodes[(first_node + at) % nodes.len()].connect();
+    let (mut admin, mut client, mut idle, mut next) = tokio::join!(node(0), node(1), node(2), node(0));
+    let (database, change) = (kind.prepare(&mut admin).await, &kind.statement);
+    for conn in [&mut client, &mut idle, &mut next] {
+        run(conn, &format!("USE {database}")).await;
+        run(conn, "SET lock_wait_timeout = 30").await;
+    }
+    run(
+        &mut admin,
+        &format!("SET ilmenite_ddl_max_block_ms = {}", max_block_ms()),
+    )
+    .await;
+    run(&mut idle, "BEGIN").await;
+    run(&mut idle, "SELECT * FROM t").await;
+    let sql = change.clone();
+    let job = tokio::spawn(async move { run(&mut admin, &sql).await });
+    for _ in 0..IDLE_TRANSACTIONS {
+        while !job.is_finished() && !is_blocker(&mut client, idle.id()).await {
+            tokio::time::sleep(Duration::from_millis(30)).await;
+        }
+        if job.is_finished() {
+            break;
+        }
+        probe(&mut client, "SELECT * FROM t", change).await;
+        probe(&mut client, "UPDATE t SET hits = hits + 1", change).await;
+        run(&mut next, "BEGIN").await;
+        probe(&mut next, "SELECT * FROM t", change).await;
+        run(&mut idle, "COMMIT").await;
+        std::mem::swap(&mut idle, &mut next);
+    }
+    run(&mut idle, "COMMIT").await;
+    job.await.expect("the change completes");
+    probe(&mut client, "ADMIN CHECK TABLE t", change).await;
+}
+
+async fn all_kinds_behind_idle_transactions(nodes: &[Server]) {
+    let each = |(at, kind): (usize, ChangeKind)| async move {
+        within(
+            600,
+            &kind.statement,
+            change_behind_idle_transactions(&kind, nodes, at),
+        )
+        .await
+    };
+    futures::stream::iter(kinds().enumerate())
+        .for_each_concurrent(6, each)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_statement_queues_behind_an_idle_transaction_on_one_node() {
+    all_kinds_behind_idle_transactions(&[Server::start().await]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_statement_queues_behind_an_idle_transaction_on_three_nodes() {
+    all_kinds_behind_idle_transactions(&Cluster::start(3, &[], &[]).await.nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_between_lock_attempts_times_out_pauses_and_is_cancelled() {
+    let server = Server::start().await;
+    let (mut conn, mut idle) = tokio::join!(server.connect(), server.connect());
+    run(&mut conn, "CREATE TABLE t (id INT)").await;
+    run(&mut idle, "BEGIN").await;
+    run(&mut idle, "SELECT * FROM t").await;
+    run(&mut conn, "SET lock_wait_timeout = 1").await;
+    assert_eq!(
+        within(60, "the timeout", code(&mut conn, "DROP TABLE t")).await.0,
+        1205
+    );
+    run(&mut conn, "SET lock_wait_timeout = 600, ilmenite_ddl_async = ON").await;
+    let id = value(&mut conn, "ALTER TABLE t RENAME TO u")
+        .await
+        .parse()
+        .unwrap();
+    for (command, state) in [
+        ("PAUSE", "paused"),
+        ("RESUME", "running"),
+        ("CANCEL", "rollback done"),
+    ] {
+        let waits = |job: &job::Job| job.state == "paused" || job.comments.contains("blocked by connection");
+        job::wait_for(&mut conn, id, 60, "a blocker", waits).await;
+        within(60, "a write", run(&mut conn, "INSERT INTO t VALUES (1)")).await;
+        run(&mut conn, &format!("ADMIN {command} DDL JOBS {id}")).await;
+        job::wait_for(&mut conn, id, 60, state, |job| job.state == state).await;
+    }
+    assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM t").await, "3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_postponed_change_is_invisible_and_ends_like_an_immediate_one() {
+    const WRITE: &str = "UPDATE t SET hits = hits + 1, s = CONCAT(s, 'c'), price = price + 1.01 WHERE a = 1";
+    let server = Server::start().await;
+    for kind in kinds() {
+        let (mut conn, mut plain) = tokio::join!(server.connect(), server.connect());
+        kind.prepare(&mut conn).await;
+        if rows(&mut conn, &format!("EXPLAIN {}", kind.statement)).await[0][1] == "instant" {
+            continue;
+        }
+        kind.prepare(&mut plain).await;
+        run(&mut conn, "SET ilmenite_ddl_postpone_publish = ON").await;
+        for command in ["CANCEL", "COMPLETE"] {
+            run(&mut conn, &kind.statement).await;
+            tokio::join!(run(&mut conn, WRITE), run(&mut plain, WRITE));
+            assert_eq!(
+                contents(&mut conn).await,
+                contents(&mut plain).await,
+                "{}",
+                kind.statement
+            );
+            let id = newest_job(&mut conn).await;
+            assert_eq!(
+                rows(&mut conn, &format!("ADMIN {command} DDL JOBS {id}")).await[0][1],
+                "successful"
+            );
+            job::wait_for_all(&mut conn, 120).await;
+        }
+        run(&mut plain, &kind.statement).await;
+        assert_eq!(
+            contents(&mut conn).await,
+            contents(&mut plain).await,
+            "{}",
+            kind.statement
+        );
+    }
+}

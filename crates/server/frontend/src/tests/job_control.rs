@@ -1,0 +1,86 @@
+//! Tests that PAUSE and CANCEL take effect while a store call hangs, and that a pause keeps finished work.
+
+use std::time::Duration;
+
+use ilmenite_codec::key::index_range;
+use ilmenite_session::SessionContext;
+use ilmenite_store::rows::pairs_at;
+use ilmenite_store::{KeyRange, ScanOptions};
+
+use super::gated_store::gated_node;
+use super::{ok, rows};
+use crate::testing::Node;
+
+async fn until(ctx: &mut SessionContext, id: &str, condition: &str) {
+    let sql = format!("SELECT 1 FROM information_schema.ddl_jobs WHERE JOB_ID = {id} AND {condition}");
+    let polling = async {
+        while rows(ctx, &sql).await.is_empty() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), polling)
+        .await
+        .expect(condition);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pause_and_cancel_do_not_wait_for_a_scan_that_hangs() {
+    let (node, gate) = gated_node().await;
+    let ctx = &mut node.session();
+    for sql in [
+        "CREATE TABLE t (a INT)",
+        "INSERT INTO t VALUES (1)",
+        "SET ilmenite_ddl_async = ON",
+    ] {
+        ok(ctx, sql).await;
+    }
+    gate.send_modify(|gate| (gate.is_shut, gate.has_real_regions) = (true, true));
+    for (command, state) in [("CANCEL", "rollback done"), ("PAUSE", "paused")] {
+        gate.send_modify(|gate| gate.starts.clear());
+        let id = rows(ctx, "ALTER TABLE t ADD CHECK (a > 0)").await.remove(0);
+        gate.subscribe()
+            .wait_for(|gate| !gate.starts.is_empty())
+            .await
+            .unwrap();
+        ok(ctx, &format!("ADMIN {command} DDL JOBS {id}")).await;
+        until(ctx, &id, &format!("STATE = '{state}'")).await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_pause_keeps_the_entries_that_a_sort_in_memory_has_written() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    let values: Vec<String> = (0..4000).map(|n| format!("(LPAD({n}, 700, 'x'))")).collect();
+    ok(ctx, "CREATE TABLE t (s VARCHAR(700))").await;
+    ok(ctx, &format!("INSERT INTO t VALUES {}", values.join(", "))).await;
+    ok(
+        ctx,
+        "SET ilmenite_ddl_async = ON, GLOBAL tidb_ddl_reorg_max_write_speed = 1",
+    )
+    .await;
+    let id = rows(ctx, "ALTER TABLE t ADD UNIQUE (s)").await.remove(0);
+    let (start, end) = index_range(node.engine.catalog.view().table("test", "t").unwrap().id, 1);
+    let (store, range, mut written) = (&node.engine.store, KeyRange::new(start, end), 0);
+    for _ in 0..2 {
+        until(ctx, &id, "COMMENTS LIKE '%bottleneck: %write%speed%'").await;
+        ok(ctx, &format!("ADMIN PAUSE DDL JOBS {id}")).await;
+        until(ctx, &id, "STATE = 'paused'").await;
+        let now = store.timestamp().await.unwrap();
+        let entries = pairs_at(store, range.clone(), now, ScanOptions::default())
+            .await
+            .unwrap()
+            .len();
+        assert!(
+            written < entries && entries < 4000,
+            "{entries} entries after {written}"
+        );
+        written = entries;
+        ok(ctx, &format!("ADMIN RESUME DDL JOBS {id}")).await;
+    }
+    ok(ctx, &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0")).await;
+    until(ctx, &id, "STATE = 'synced'").await;
+    ok(ctx, "ADMIN CHECK TABLE t").await;
+    node.stop().await;
+}
