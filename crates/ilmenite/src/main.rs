@@ -95,7 +95,8 @@ enum Command {
     /// Show the plan of a schema change without running it
     ///
     /// The plan shows whether the change is instant, how much data it reads and writes, and which
-    /// transactions currently block it.
+    /// transactions currently block it. With --file, each statement of a migration is checked against the
+    /// schema that the earlier ones would produce.
     Explain(client::ExplainArgs),
     /// Back up databases or tables online
     ///

@@ -28,15 +28,17 @@ pub(crate) fn grid(head: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Returns a column's value as text, or an empty string for NULL. Control characters are replaced with spaces
-/// so that they cannot affect the terminal.
+/// Returns a column's value as printable text, or an empty string for NULL.
 pub(crate) fn cell(row: &Row, column: &str) -> String {
-    let text = match row.get_opt::<Option<String>, _>(column) {
-        Some(Ok(Some(text))) => text,
-        _ => return String::new(),
-    };
-    let harmless = text.chars().map(|c| if c.is_control() { ' ' } else { c });
-    harmless.collect()
+    match row.get_opt::<Option<String>, _>(column) {
+        Some(Ok(Some(text))) => printable(&text),
+        _ => String::new(),
+    }
+}
+
+/// Replaces control characters with spaces, so that they cannot affect the terminal.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
 }
 
 /// Converts a row to a JSON object keyed by the lower-case column names. Numeric columns become JSON numbers.

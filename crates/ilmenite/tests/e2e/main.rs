@@ -18,6 +18,7 @@ mod corruption;
 mod data_preservation;
 mod empty_table_index;
 mod events;
+mod explain_file;
 mod import;
 mod interrupt;
 mod invalid_input;

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::followed::{FollowedTables, admit};
 use crate::job::{Job, JobStage, JobState, JobStore, Rollback};
+use crate::preview::Simulation;
 use crate::preview::import::{ImportPreview, preview_import};
-use crate::preview::{DdlPreview, preview};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
 use crate::worker::Worker;
 use ilmenite_backfill::preflight::{PreflightKind, PreflightRequests};
@@ -175,10 +175,9 @@ impl Ddl {
         })
     }
 
-    /// Performs a dry run of a schema change, and returns its expected work or the error that it would fail
-    /// with.
-    pub fn preview<'a>(&'a self, request: &'a JobRequest) -> BoxFuture<'a, Result<DdlPreview>> {
-        Box::pin(async move { preview(&self.worker.estimator(), request).await })
+    /// Starts a dry run of schema changes on a private copy of the current schema.
+    pub fn simulate(&self) -> BoxFuture<'static, Result<Simulation>> {
+        Box::pin(Simulation::begin(self.worker.clone()))
     }
 
     /// Performs a dry run of an import, based on the first rows of its files.

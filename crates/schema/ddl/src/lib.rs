@@ -51,9 +51,9 @@ pub use job::{
     BuildCost, ChangeWorkKind, DeleteRange, EventKind, Job, JobEvent, JobPlan, JobStage, JobState, JobType,
     ReorgMeta, VerifiedIndex,
 };
-pub use preview::DdlPreview;
 pub use preview::data_loss::{DataLoss, discarded_by_alter};
 pub use preview::import::ImportPreview;
+pub use preview::{DdlPreview, Simulation};
 pub use progress::JobProgress;
 pub use receipt::{JobReceipt, JobTicket};
 pub use samples::{JobSample, JobSamples};

@@ -1,5 +1,6 @@
 //! Predicts the work, cost and errors of a schema change for EXPLAIN, without changing anything.
 //!
+//! A [`Simulation`] applies statements one after another in a transaction that is never committed.
 //! `worker::dry_run` finds the errors that would reject the statement, and `estimate` predicts the cost.
 //!
 //! - `data_loss` finds the data that the change would discard.
@@ -8,11 +9,16 @@
 pub(crate) mod data_loss;
 pub(crate) mod import;
 
-use ilmenite_alter::{JobRequest, JobWarning, Result};
-use ilmenite_catalog::{LockMode, TableId};
+use std::sync::Arc;
 
-use crate::estimate::{BuildEstimate, COUNTED_ON_REQUEST, Estimator};
+use futures::future::BoxFuture;
+use ilmenite_alter::{JobRequest, JobWarning, Result};
+use ilmenite_catalog::{LockMode, Meta, SchemaView, TableId};
+use ilmenite_store::{Transaction, TxnMode};
+
+use crate::estimate::{BuildEstimate, COUNTED_ON_REQUEST};
 use crate::job::{ChangeWorkKind, JobType};
+use crate::worker::Worker;
 use crate::worker::dry_run::{DryRun, dry_run};
 use data_loss::{DataLoss, data_losses};
 
@@ -28,8 +34,8 @@ pub struct DdlPreview {
     pub schema_versions: u32,
     /// The estimated cost of the online scan or build, or `None` if the change has neither.
     pub build: Option<BuildEstimate>,
-    /// The table locks that the job takes, each with the table's qualified name.
-    pub locks: Vec<(String, LockMode)>,
+    /// The table locks that the job takes on tables of the schema before the change.
+    pub locks: Vec<(TableId, LockMode)>,
     /// Whether the job stops for `ADMIN COMPLETE DDL JOBS`.
     pub is_postponed: bool,
     /// Whether `ADMIN UNDO DDL JOBS` can undo the job.
@@ -40,39 +46,83 @@ pub struct DdlPreview {
     pub warnings: Vec<JobWarning>,
 }
 
-pub(crate) async fn preview(estimator: &Estimator<'_>, request: &JobRequest) -> Result<DdlPreview> {
-    let DryRun {
-        job,
-        work,
-        table,
-        schema_versions,
-        locks,
-        is_postponed,
-    } = dry_run(estimator.store, estimator.catalog, request).await?;
-    let view = estimator.catalog.view();
-    let tables = job.involving.iter().flat_map(|involved| match &involved.table {
-        Some(name) => Vec::from_iter(view.table(&involved.schema, name)),
-        None => Vec::from_iter(view.tables(&involved.schema)),
-    });
-    let mut preview = DdlPreview {
-        kind: job.kind,
-        work,
-        tables: tables.map(|table| table.id).collect(),
-        schema_versions,
-        build: None,
-        locks: locks
-            .into_iter()
-            .filter_map(|(id, mode)| Some((view.qualified_name(id)?, mode)))
-            .collect(),
-        is_postponed,
-        can_be_undone: job.undo.is_some(),
-        missing_scope: estimator.missing_scope(&job).await?,
-        losses: data_losses(estimator, &job).await?,
-        warnings: job.warnings.clone(),
-    };
-    if let Some(table) = table {
-        let uri = Some(&*request.settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
-        preview.build = Some(estimator.estimate(&job, &table, uri, COUNTED_ON_REQUEST).await?);
+/// A private copy of the schema, to which changes are applied by the steps of their jobs.
+pub struct Simulation {
+    worker: Arc<Worker>,
+    txn: Transaction,
+    /// The stored schema at the transaction's snapshot.
+    stored: Arc<SchemaView>,
+    schema: Arc<SchemaView>,
+}
+
+impl Simulation {
+    pub(crate) async fn begin(worker: Arc<Worker>) -> Result<Simulation> {
+        // The cached view is taken first, so that it is not newer than the snapshot.
+        let cached = worker.catalog.view();
+        let txn = Transaction::begin(&worker.store, TxnMode::Optimistic).await?;
+        let schema = Arc::new(cached.advanced_to(&worker.store, txn.start_ts()).await?);
+        Ok(Simulation {
+            worker,
+            txn,
+            stored: schema.clone(),
+            schema,
+        })
     }
-    Ok(preview)
+
+    /// Returns the schema after the changes so far.
+    pub fn schema(&self) -> Arc<SchemaView> {
+        self.schema.clone()
+    }
+
+    /// Applies a change and returns its expected work. If the change would be rejected, this fails with the same
+    /// error and leaves the schema as it was.
+    pub fn apply<'a>(&'a mut self, request: &'a JobRequest) -> BoxFuture<'a, Result<DdlPreview>> {
+        Box::pin(async move {
+            let savepoint = self.txn.savepoint();
+            let result = self.try_apply(request).await;
+            if result.is_err() {
+                self.txn.rollback_to(savepoint);
+            }
+            self.txn.forget_savepoints();
+            result
+        })
+    }
+
+    async fn try_apply(&mut self, request: &JobRequest) -> Result<DdlPreview> {
+        let run = dry_run(&mut self.txn, &self.schema, request).await?;
+        let after = self.schema.advanced_by(Meta::new(&mut self.txn).read()).await?;
+        let preview = self.describe(request, &run).await?;
+        self.schema = Arc::new(after);
+        Ok(preview)
+    }
+
+    async fn describe(&self, request: &JobRequest, run: &DryRun) -> Result<DdlPreview> {
+        let (estimator, view, job) = (self.worker.estimator(), &self.schema, &run.job);
+        let tables = job.involving.iter().flat_map(|involved| match &involved.table {
+            Some(name) => Vec::from_iter(view.table(&involved.schema, name)),
+            None => Vec::from_iter(view.tables(&involved.schema)),
+        });
+        let mut preview = DdlPreview {
+            kind: job.kind,
+            work: run.work,
+            tables: tables.map(|table| table.id).collect(),
+            schema_versions: run.schema_versions,
+            build: None,
+            locks: run.locks.clone(),
+            is_postponed: run.is_postponed,
+            can_be_undone: job.undo.is_some(),
+            missing_scope: estimator.missing_scope(job).await?,
+            losses: data_losses(&estimator, view, job).await?,
+            warnings: job.warnings.clone(),
+        };
+        if let Some(table) = &run.table {
+            let uri = Some(&*request.settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
+            preview.build = match estimator.estimate(job, table, uri, COUNTED_ON_REQUEST).await {
+                // The sampled rows lack the values that earlier simulated changes would have written.
+                Err(_) if view.table_by_id(table.id) != self.stored.table_by_id(table.id) => None,
+                estimate => Some(estimate?),
+            };
+        }
+        Ok(preview)
+    }
 }

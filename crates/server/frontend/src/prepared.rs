@@ -111,28 +111,34 @@ impl PreparedStatements {
     }
 }
 
+/// Fails unless the text has exactly one statement, of a kind that can be prepared.
+pub(crate) fn check_preparable(statements: &Statements) -> Result<()> {
+    if statements.len() != 1 {
+        return Err(Error::syntax(format!("near '{}' at line 1", statements[1].text)));
+    }
+    match &statements[0].statement {
+        Statement::Prepare { .. }
+        | Statement::Execute { .. }
+        | Statement::Deallocate { .. }
+        | Statement::Use(_)
+        | Statement::LoadData(_)
+        | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
+        _ => Ok(()),
+    }
+}
+
 impl Session {
     async fn make(&self, text: &[u8]) -> Result<SessionPreparedStatement> {
         let counted = PreparedCountGuard::new(&self.ctx.engine)?;
         let statements = self.parse(text).await?;
-        if statements.len() != 1 {
-            return Err(Error::syntax(format!("near '{}' at line 1", statements[1].text)));
-        }
-        match &statements[0].statement {
-            Statement::Prepare { .. }
-            | Statement::Execute { .. }
-            | Statement::Deallocate { .. }
-            | Statement::Use(_)
-            | Statement::LoadData(_)
-            | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
-            _ => Ok(SessionPreparedStatement {
-                _counted: counted,
-                _held: self.ctx.memory.hold(plan_bytes(text))?,
-                statements,
-                database: self.ctx.database.clone(),
-                plan: None,
-            }),
-        }
+        check_preparable(&statements)?;
+        Ok(SessionPreparedStatement {
+            _counted: counted,
+            _held: self.ctx.memory.hold(plan_bytes(text))?,
+            statements,
+            database: self.ctx.database.clone(),
+            plan: None,
+        })
     }
 
     pub fn prepare<'a>(&'a mut self, text: &'a [u8]) -> BoxFuture<'a, Result<PreparedInfo>> {

@@ -1,13 +1,13 @@
 //! Statements that are built on the planning and execution in `ilmenite_session::statement`.
 //!
 //! - `explain`, `recommend` and `binding` implement EXPLAIN, RECOMMEND INDEX and the plan binding statements.
-//! - `hypothetical` plans against hypothetical table definitions.
+//! - `script` implements EXPLAIN FOR SCRIPT.
 //! - `load` implements LOAD DATA.
 //! - `bulk_copy` runs INSERT … SELECT and CREATE TABLE … SELECT as bulk imports.
 
 pub(crate) mod binding;
 pub(crate) mod bulk_copy;
 pub(crate) mod explain;
-pub(crate) mod hypothetical;
 pub(crate) mod load;
 pub(crate) mod recommend;
+mod script;

@@ -16,6 +16,7 @@ mod distributed_analyze;
 mod estimates;
 mod execution_methods;
 mod explain_ddl;
+mod explain_script;
 mod exports;
 mod foreign_keys;
 mod fulltext_indexes;

@@ -1,14 +1,20 @@
 //! Plans statements against a schema that exists only in a preview.
 //!
 //! A simulating context takes no metadata locks. It runs only queries that read no stored table and have no
-//! effect outside the context. `constants` finds the errors of DML that do not depend on the stored rows.
+//! effect outside the context.
+//!
+//! - `hypothetical` plans one statement.
+//! - `recorded` finds the effects of a schema change on the statements that clients have run.
+//! - `constants` finds the errors of DML that do not depend on the stored rows.
 
 mod constants;
+mod hypothetical;
+mod recorded;
 
 use std::sync::Arc;
 
 use ilmenite_auth::UserPrivileges;
-use ilmenite_catalog::{SchemaView, TableInfo};
+use ilmenite_catalog::{Name, RoutineInfo, SchemaView, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::scans_of;
 use ilmenite_plan::PlannedStatement;
@@ -17,6 +23,8 @@ use crate::context::SessionContext;
 use crate::table_stats_cache::CachedTableStats;
 
 pub use constants::check_written_constants;
+pub use hypothetical::{HypotheticalPlanner, rows_read};
+pub use recorded::{RecordedStatement, RecordedStatements, StatementEffect};
 
 impl SessionContext {
     /// Returns the schema in which the session's statements resolve names.
@@ -84,4 +92,40 @@ pub(crate) fn check_runnable(planned: &PlannedStatement) -> Result<()> {
         )),
         false => Ok(()),
     }
+}
+
+/// Returns the tables and views of `before`, with their databases, whose names refer to another definition or to
+/// nothing in `after`.
+pub fn changed_tables<'a>(before: &'a SchemaView, after: &SchemaView) -> Vec<(&'a Name, &'a TableRef)> {
+    let all = before.schemas().flat_map(|schema| {
+        before
+            .tables(&schema.name.lower)
+            .map(|table| (&schema.name, table))
+    });
+    let changed = all.filter(|(database, old)| {
+        let new = after.table(&database.lower, &old.name.lower);
+        !new.is_some_and(|new| Arc::ptr_eq(new, old) || new == *old)
+    });
+    changed.collect()
+}
+
+/// Returns the routines of `before`, with their databases, that `after` lacks.
+pub fn dropped_routines<'a>(before: &'a SchemaView, after: &SchemaView) -> Vec<(&'a Name, &'a RoutineInfo)> {
+    let all = before.schemas().flat_map(|schema| {
+        before
+            .routines(&schema.name.lower)
+            .map(|routine| (&schema.name, &**routine))
+    });
+    all.filter(|(database, old)| {
+        after
+            .routine(&database.lower, old.kind, &old.name.lower)
+            .is_none()
+    })
+    .collect()
+}
+
+/// Returns the names of the columns of `old` that `new` lacks.
+pub fn missing_columns<'a>(old: &'a TableInfo, new: &'a TableInfo) -> impl Iterator<Item = &'a Name> {
+    let names = old.public_columns().map(|column| &column.name);
+    names.filter(|name| new.public_columns().all(|column| column.name.lower != name.lower))
 }

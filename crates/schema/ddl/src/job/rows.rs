@@ -204,6 +204,31 @@ impl JobStore {
         self.all(DROPPED_PREFIX).await
     }
 
+    pub(crate) async fn dropped_tables_in(
+        txn: &ilmenite_store::Transaction,
+    ) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {
+        JobStore::all_in(txn, DROPPED_PREFIX).await
+    }
+
+    /// Returns the rows under `prefix` as `txn` sees them, so that a simulated job finds the rows of earlier ones.
+    pub(crate) async fn all_in<T: JsonCodec>(
+        txn: &ilmenite_store::Transaction,
+        prefix: &[u8],
+    ) -> Result<Vec<StoredMetadataRow<T>>> {
+        let mut scan = txn.scan(KeyRange::prefix(prefix), ScanOptions::default())?;
+        let (mut batch, mut found) = (ilmenite_store::KvBatch::new(), Vec::new());
+        while scan.next_batch(&mut batch).await? {
+            for (key, raw) in batch.iter() {
+                found.push(StoredMetadataRow {
+                    value: rows::decode(key, raw)?,
+                    key: key.to_vec().into(),
+                    raw: raw.to_vec().into(),
+                });
+            }
+        }
+        Ok(found)
+    }
+
     pub(crate) async fn sweeps(&self) -> Result<Vec<StoredMetadataRow<ObjectSweep>>> {
         self.all(SWEEP_PREFIX).await
     }

@@ -49,8 +49,11 @@ pub fn discarded_by_alter(table: &TableInfo, actions: &[AlterAction]) -> Result<
 }
 
 /// Returns the data that the job would discard. The job's statement must be valid.
-pub(super) async fn data_losses(estimator: &Estimator<'_>, job: &Job) -> Result<Vec<DataLoss>> {
-    let view = estimator.catalog.view();
+pub(super) async fn data_losses(
+    estimator: &Estimator<'_>,
+    view: &SchemaView,
+    job: &Job,
+) -> Result<Vec<DataLoss>> {
     let table = |name: &TableName| {
         view.table(&name.schema.lower, &name.table.lower)
             .map(|table| &**table)
@@ -71,7 +74,7 @@ pub(super) async fn data_losses(estimator: &Estimator<'_>, job: &Job) -> Result<
             );
         }
         DdlStatement::DropDatabase { name, .. } => {
-            let tables = sorted_tables(&view, &name.lower).into_iter();
+            let tables = sorted_tables(view, &name.lower).into_iter();
             lost.extend(tables.map(|table| (all_rows(&table), table, retained("FLASHBACK DATABASE"))));
         }
         DdlStatement::AlterPartitions {

@@ -1,8 +1,10 @@
 //! Runs a job's steps in a transaction that is never committed. This finds the errors that would reject
 //! the statement, and the work that the job would do.
 
+use std::sync::Arc;
+
 use ilmenite_alter::{DdlStatement, JobRequest, PartitionChange, Result};
-use ilmenite_catalog::{Catalog, LockMode, TableId, TableInfo};
+use ilmenite_catalog::{Catalog, LockMode, Meta, SchemaView, TableId, TableInfo};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 
 use super::import::check_replacing;
@@ -34,13 +36,20 @@ pub(crate) struct ImportDryRun {
     pub snapshot: Option<Timestamp>,
 }
 
-pub(crate) async fn dry_run(store: &StoreRef, catalog: &Catalog, request: &JobRequest) -> Result<DryRun> {
-    let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
+/// Runs the job on the schema `view`, which must be the schema in `txn`, and leaves its result in `txn`.
+pub(crate) async fn dry_run(
+    txn: &mut Transaction,
+    view: &Arc<SchemaView>,
+    request: &JobRequest,
+) -> Result<DryRun> {
+    let id = Meta::new(txn).alloc_global_ids(1).await?;
     let (statement, settings) = (request.statement.clone(), &request.settings);
-    let mut job = Job::new(0, statement, String::new(), settings, txn.start_ts());
-    job.involve_relatives(&catalog.view());
-    let names = StepCatalog::new(catalog, &job);
-    Step::new(&mut txn, names, &mut job).simulate().await
+    let mut job = Job::new(id, statement, String::new(), settings, txn.start_ts());
+    job.involve_relatives(view);
+    let mut step = Step::new(txn, StepCatalog::over(view.clone(), &job), &mut job);
+    let run = step.simulate().await?;
+    step.finish().await?;
+    Ok(run)
 }
 
 impl Step<'_> {

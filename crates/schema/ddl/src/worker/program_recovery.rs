@@ -45,7 +45,7 @@ impl Step<'_> {
     /// Removes and returns the routines and events that `job` has retained.
     pub(super) async fn take_retained_programs(&mut self, job: JobId) -> Result<Vec<DatabaseProgram>> {
         let mut programs = Vec::new();
-        for row in retained_programs(self.txn.store(), job).await? {
+        for row in crate::job::JobStore::all_in(self.txn, &prefix(job)).await? {
             self.txn.delete(row.key, Check::None)?;
             programs.push(row.value);
         }

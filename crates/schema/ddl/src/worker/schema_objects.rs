@@ -38,7 +38,8 @@ impl Step<'_> {
                 let name = table.name.original;
                 return Err(DdlError::TableExists { name });
             }
-            if !table.has_rows() {
+            // In a preview, the table was not filled, so it has no id yet.
+            if !table.has_rows() || table.id == 0 {
                 table.id = self.names.new_id(self.txn).await?;
             } else {
                 Meta::new(self.txn)

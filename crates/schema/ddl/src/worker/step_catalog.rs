@@ -40,7 +40,11 @@ pub(super) struct StepCatalog {
 
 impl StepCatalog {
     pub(super) fn new(catalog: &Catalog, job: &Job) -> Self {
-        let view = catalog.view();
+        StepCatalog::over(catalog.view(), job)
+    }
+
+    /// Resolves names in `view`, which may be a simulated schema.
+    pub(super) fn over(view: Arc<SchemaView>, job: &Job) -> Self {
         StepCatalog {
             locks: StepLocks::new(view.clone(), job),
             view,

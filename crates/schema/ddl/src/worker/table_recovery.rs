@@ -239,7 +239,7 @@ impl Step<'_> {
         {
             return Ok(());
         }
-        for mut row in JobStore::new(self.txn.store().clone()).dropped_tables().await? {
+        for mut row in JobStore::dropped_tables_in(self.txn).await? {
             if row.value.schema.lower == name.lower && !row.value.name_reused {
                 row.value.name_reused = true;
                 self.txn.put(row.key, encode(&row.value)?, Check::Unchanged)?;
@@ -252,7 +252,7 @@ impl Step<'_> {
     /// that it dropped are returned.
     async fn retained_tables(&self, job: Option<JobId>) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {
         let now_ms = self.txn.start_ts().millis();
-        let mut rows = JobStore::new(self.txn.store().clone()).dropped_tables().await?;
+        let mut rows = JobStore::dropped_tables_in(self.txn).await?;
         rows.retain(|row| row.value.until_ms > now_ms && job.is_none_or(|job| job == row.value.job));
         rows.retain(|row| !row.value.name_reused || self.job.by_administrator);
         Ok(rows)

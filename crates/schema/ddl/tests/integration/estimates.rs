@@ -16,7 +16,7 @@ async fn compare(node: &Node, case: &str, indexes: Vec<IndexSpec>, settings: Job
         query: String::new(),
         settings,
     };
-    let preview = node.ddl.preview(&request).await.unwrap();
+    let preview = node.ddl.simulate().await.unwrap().apply(&request).await.unwrap();
     let foreseen = preview.build.expect("a build").cost;
     let outcome = node.run_with(request.statement, request.settings).await.unwrap();
     let job = node.ddl.job_details(outcome.job_id).await.unwrap().unwrap();

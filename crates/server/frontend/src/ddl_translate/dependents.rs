@@ -1,19 +1,22 @@
 //! Finds the views and stored programs that a schema change would break, for EXPLAIN.
 //!
-//! These objects resolve names only when they run, so the change itself succeeds. An object is reported if it
-//! names a table or routine that the change removes, or names both a table and a column that the change removes
-//! from it. Dynamic SQL is not examined.
+//! These objects resolve names only when they run, so the change itself succeeds. A view is reported if it
+//! can no longer be planned. A program is reported if it names a table or routine that the change removes, or
+//! names both a table and a column that the change removes from it. Dynamic SQL is not examined.
 
-use ilmenite_alter::{AlterAction, DdlStatement, ProgramAction, TableName};
-use ilmenite_catalog::{DatabaseProgram, Name, ProgramKind, SchemaView};
-use ilmenite_error::{Result, WarningLevel, code};
+use std::sync::Arc;
+
+use ilmenite_alter::TableName;
+use ilmenite_catalog::{DatabaseProgram, Name, ProgramKind, SchemaView, TableInfo};
+use ilmenite_error::Result;
 use ilmenite_expr::SqlMode;
 use ilmenite_plan::Privilege;
 use ilmenite_planner::same_name;
 use ilmenite_program::{References, compile_definition};
+use ilmenite_session::simulation::{changed_tables, dropped_routines, missing_columns};
 use ilmenite_session::{SessionContext, lex_mode};
 
-use super::preview::PreviewRow;
+use super::preview::{BrokenObject, FindingKind, PreviewRow};
 
 /// A name that no longer resolves after the change.
 enum RemovedName {
@@ -27,7 +30,8 @@ struct Dependent<'a> {
     database: &'a Name,
     kind: &'static str,
     name: &'a Name,
-    /// The table of a trigger, or the view itself. The object is dropped together with it.
+    view: Option<&'a TableInfo>,
+    /// The table of a trigger.
     table: Option<&'a Name>,
     /// A CREATE statement that the compiler of stored programs accepts.
     definition: String,
@@ -35,89 +39,82 @@ struct Dependent<'a> {
     is_visible: bool,
 }
 
-/// Returns a row for each object that the statement would break, and raises a warning for each row.
-pub(super) fn broken_objects(ctx: &mut SessionContext, statement: &DdlStatement) -> Result<Vec<PreviewRow>> {
-    let view = ctx.engine.catalog.view();
-    let removed = removed_names(&view, statement);
-    let mut rows = Vec::new();
-    for schema in view.schemas().filter(|_| !removed.is_empty()) {
-        for dependent in dependents(ctx, &view, &schema.name) {
+/// Returns a row for each object of `after` that the change from `before` breaks.
+pub(super) async fn broken_objects(
+    ctx: &SessionContext,
+    before: &Arc<SchemaView>,
+    after: &Arc<SchemaView>,
+) -> Result<Vec<PreviewRow>> {
+    let (removed, mut rows) = (removed_names(before, after), Vec::new());
+    let changed = Vec::from_iter(
+        changed_tables(before, after)
+            .iter()
+            .map(|(database, table)| format!("{}.{}", database.lower, table.name.lower)),
+    );
+    let (old, new) = (ctx.simulating(before.clone()), ctx.simulating(after.clone()));
+    for schema in after
+        .schemas()
+        .filter(|_| !changed.is_empty() || !removed.is_empty())
+    {
+        for dependent in dependents(ctx, after, &schema.name) {
+            tokio::task::consume_budget().await;
             ctx.statement.check()?;
-            let Some(used) = dependent
-                .first_used(&removed)
-                .filter(|_| !dependent.is_dropped(statement))
-            else {
-                continue;
+            let database = &schema.name.original;
+            let mut object = format!("{} {database}.{}", dependent.kind, dependent.name);
+            let mut key = object.clone();
+            if let Some(table) = dependent.view {
+                let reads_changed = table
+                    .view
+                    .iter()
+                    .any(|view| changed.iter().any(|name| view.known_columns.contains_key(name)));
+                let is_broken = (reads_changed || !removed.is_empty())
+                    && new.described_view(database, table).is_err()
+                    && before
+                        .table_by_id(table.id)
+                        .is_some_and(|table| old.described_view(database, table).is_ok());
+                if !is_broken {
+                    continue;
+                }
+                key = table.id.to_string();
+            }
+            let info = match dependent.first_used(&removed) {
+                Some(used) => format!("warning: it uses {used}, which the change removes or renames"),
+                None if dependent.view.is_some() => "warning: its query is no longer valid".to_owned(),
+                None => continue,
             };
-            let object = match dependent.is_visible {
-                true => format!("{} {}.{}", dependent.kind, dependent.database, dependent.name),
-                false => format!("a {} that you have no privileges on", dependent.kind),
-            };
-            let message = format!("The change would break {object}, which uses {used}");
-            ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
-            let info = format!("warning: it uses {used}, which the change removes or renames");
-            rows.push(PreviewRow::new(object, "breaks", info));
+            if !dependent.is_visible {
+                object = format!("a {} that you have no privileges on", dependent.kind);
+            }
+            rows.push(PreviewRow {
+                broken: Some(BrokenObject::Dependent(key)),
+                ..PreviewRow::new(object, "breaks", info).found(FindingKind::Breaks)
+            });
         }
     }
     Ok(rows)
 }
 
-fn removed_names(view: &SchemaView, statement: &DdlStatement) -> Vec<RemovedName> {
-    let existing = |name: &&TableName| view.table(&name.schema.lower, &name.table.lower).is_some();
-    match statement {
-        DdlStatement::DropTables { tables, .. } | DdlStatement::DropViews { views: tables, .. } => {
-            let tables = tables.iter().filter(existing);
-            tables.cloned().map(RemovedName::Table).collect()
+fn removed_names(before: &SchemaView, after: &SchemaView) -> Vec<RemovedName> {
+    let qualified = |database: &Name, name: &Name| TableName::new(&database.original, &name.original);
+    let mut removed = Vec::new();
+    for (database, old) in changed_tables(before, after) {
+        let successor = after.table(&database.lower, &old.name.lower);
+        removed.extend(
+            successor
+                .is_none()
+                .then(|| RemovedName::Table(qualified(database, &old.name))),
+        );
+        // A renamed table takes its triggers along.
+        for new in successor.into_iter().chain(after.table_by_id(old.id)) {
+            let column = |name: &Name| RemovedName::Column(qualified(database, &new.name), name.clone());
+            removed.extend(missing_columns(old, new).map(column));
         }
-        DdlStatement::DropDatabase { name, .. } => {
-            let inside = |object: &Name| TableName::new(&name.original, &object.original);
-            let tables = view
-                .tables(&name.lower)
-                .map(|table| RemovedName::Table(inside(&table.name)));
-            let routines = view.routines(&name.lower);
-            let routines =
-                routines.map(|routine| RemovedName::Routine(routine.kind.into(), inside(&routine.name)));
-            tables.chain(routines).collect()
-        }
-        DdlStatement::RenameTables { renames } => {
-            let mut vacated: Vec<&TableName> = Vec::new();
-            for (from, to) in renames {
-                vacated.extend(Some(from).filter(existing));
-                vacated.retain(|name| !is_named(name, &to.schema, &to.table.lower));
-            }
-            vacated.into_iter().cloned().map(RemovedName::Table).collect()
-        }
-        DdlStatement::AlterTable { table, actions } => removed_by_alter(table, actions),
-        DdlStatement::Program(change) => match &change.action {
-            ProgramAction::Drop { kind, name, .. } if *kind != ProgramKind::Event => {
-                let routine = TableName::new(&change.schema.original, &name.original);
-                vec![RemovedName::Routine(*kind, routine)]
-            }
-            _ => Vec::new(),
-        },
-        _ => Vec::new(),
     }
-}
-
-fn removed_by_alter(table: &TableName, actions: &[AlterAction]) -> Vec<RemovedName> {
-    let (mut old, mut new): (Vec<&Name>, Vec<&Name>) = (Vec::new(), Vec::new());
-    for action in actions {
-        let (from, to) = match action {
-            AlterAction::DropColumn { name, .. } => (Some(name), None),
-            AlterAction::AddColumn { column, .. } => (None, Some(&column.name)),
-            AlterAction::ModifyColumn { name, column, .. } => (Some(name), Some(&column.name)),
-            AlterAction::RenameColumn { from, to } => (Some(from), Some(to)),
-            _ => (None, None),
-        };
-        old.extend(from);
-        new.extend(to);
-    }
-    old.retain(|name| !new.iter().any(|other| other.lower == name.lower));
-    let column = |name: &Name| RemovedName::Column(table.clone(), name.clone());
-    let mut removed: Vec<RemovedName> = old.into_iter().map(column).collect();
-    let new_name = actions.iter().rev().find_map(AlterAction::new_name);
-    if new_name.is_some_and(|to| !is_named(table, &to.schema, &to.table.lower)) {
-        removed.push(RemovedName::Table(table.clone()));
+    for (database, routine) in dropped_routines(before, after) {
+        removed.push(RemovedName::Routine(
+            routine.kind.into(),
+            qualified(database, &routine.name),
+        ));
     }
     removed
 }
@@ -135,7 +132,8 @@ fn dependents<'a>(ctx: &SessionContext, view: &'a SchemaView, database: &'a Name
             database,
             kind: "view",
             name: &table.name,
-            table: Some(&table.name),
+            view: Some(table),
+            table: None,
             definition: format!("CREATE PROCEDURE p() {}", definition.select),
             sql_mode: definition.sql_mode,
             is_visible: user.grants.sees_table(&database.lower, &table.name.lower),
@@ -144,6 +142,7 @@ fn dependents<'a>(ctx: &SessionContext, view: &'a SchemaView, database: &'a Name
             database,
             kind: "trigger",
             name: &trigger.name,
+            view: None,
             table: Some(&table.name),
             definition: trigger.create_statement(&table.name),
             sql_mode: trigger.context.sql_mode,
@@ -158,6 +157,7 @@ fn dependents<'a>(ctx: &SessionContext, view: &'a SchemaView, database: &'a Name
             ProgramKind::Event => "scheduled event",
         },
         name: program.name(),
+        view: None,
         table: None,
         definition: program.create_statement(),
         sql_mode: program.context().sql_mode,
@@ -170,24 +170,6 @@ fn dependents<'a>(ctx: &SessionContext, view: &'a SchemaView, database: &'a Name
 }
 
 impl Dependent<'_> {
-    /// Returns whether the statement drops this object too.
-    fn is_dropped(&self, statement: &DdlStatement) -> bool {
-        match statement {
-            DdlStatement::DropDatabase { name, .. } => name.lower == self.database.lower,
-            DdlStatement::DropTables { tables, .. } | DdlStatement::DropViews { views: tables, .. } => {
-                tables.iter().any(|table| self.belongs_to(table))
-            }
-            DdlStatement::Program(change) => match &change.action {
-                ProgramAction::Drop { kind, name, .. } => {
-                    (&change.schema.lower, &name.lower) == (&self.database.lower, &self.name.lower)
-                        && kind.as_str().eq_ignore_ascii_case(self.kind)
-                }
-                _ => false,
-            },
-            _ => false,
-        }
-    }
-
     fn belongs_to(&self, table: &TableName) -> bool {
         self.table
             .is_some_and(|own| is_named(table, self.database, &own.lower))
@@ -196,6 +178,9 @@ impl Dependent<'_> {
     /// Describes the first of the removed names that this object uses. An object that does not compile is
     /// broken already, and is not reported.
     fn first_used(&self, removed: &[RemovedName]) -> Option<String> {
+        if removed.is_empty() {
+            return None;
+        }
         let program = compile_definition(&self.definition, lex_mode(SqlMode(self.sql_mode))).ok()?;
         let references = program.references();
         removed

@@ -1,24 +1,41 @@
 //! Implements EXPLAIN for schema changes. The output describes the work of a change, its estimated cost, and
 //! the jobs and transactions that would currently block it.
 
-use std::sync::Arc;
-
-use ilmenite_alter::schema::begin_alter;
-use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest};
-use ilmenite_catalog::{IndexInfo, SchemaState, TableId, TableInfo};
-use ilmenite_ddl::{BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, RowCountSource};
-use ilmenite_error::{Result, WarningLevel};
+use futures::TryFutureExt;
+use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings};
+use ilmenite_catalog::{IndexInfo, LockMode, SchemaState, SchemaView, TableId, TableInfo};
+use ilmenite_ddl::{BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, RowCountSource, Simulation};
+use ilmenite_error::{Result, WarningLevel, code};
 use ilmenite_parser::Ddl;
 use ilmenite_plan::Privilege;
 use ilmenite_session::{NodeRequest, SessionContext};
 use serde::Serialize;
 
 use super::definitions::{DefinitionChange, definition_changes};
-use super::dependents::broken_objects;
+use super::impact::ImpactFinder;
 use super::privileges::check_ddl_privileges;
 use super::run::{job_settings, job_statement, online_clause};
-use crate::statement::hypothetical::changed_plans;
-use crate::temporary_tables::preview::preview_own;
+use crate::temporary_tables::preview::{RemainingChange, preview_own};
+
+/// A reason why the check of a script fails.
+#[derive(Serialize, Debug, Clone, Copy, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum FindingKind {
+    Invalid,
+    Destructive,
+    Blocking,
+    Breaks,
+    Unchecked,
+}
+
+/// Identifies the object that a row reports as broken, so that a later repair can be recognized.
+#[derive(PartialEq, Eq)]
+pub(crate) enum BrokenObject {
+    /// A view's id, or a stored program's kind and name.
+    Dependent(String),
+    /// The positions of recorded statements.
+    Statements(Vec<usize>),
+}
 
 /// One row of EXPLAIN output for a schema change: an effect, a resource estimate or a blocker.
 #[derive(Serialize, Default)]
@@ -41,6 +58,10 @@ pub(crate) struct PreviewRow {
     /// The table definitions that the change modifies. Only the JSON format reports them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub definitions: Vec<DefinitionChange>,
+    #[serde(skip)]
+    pub finding: Option<FindingKind>,
+    #[serde(skip)]
+    pub broken: Option<BrokenObject>,
 }
 
 impl PreviewRow {
@@ -50,6 +71,14 @@ impl PreviewRow {
             how,
             info: info.into(),
             ..PreviewRow::default()
+        }
+    }
+
+    /// Marks the row as a finding of a script's check.
+    pub(crate) fn found(self, kind: FindingKind) -> PreviewRow {
+        PreviewRow {
+            finding: Some(kind),
+            ..self
         }
     }
 
@@ -66,6 +95,7 @@ impl PreviewRow {
         };
         PreviewRow {
             rows: Some(loss.rows),
+            finding: Some(FindingKind::Destructive),
             ..PreviewRow::destructive(format!(
                 "discards {}; rows affected: {}; {undo}",
                 loss.what, loss.rows
@@ -77,47 +107,103 @@ impl PreviewRow {
 /// Returns the EXPLAIN rows for a schema change. Fails with the same error as the change itself if the change
 /// would be rejected.
 pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
-    check_ddl_privileges(ctx, ddl)?;
-    let (mut rows, of_others) = Box::pin(preview_own(ctx, ddl)).await?;
-    if let Some(ddl) = of_others {
-        rows.extend(of_job(ctx, &ddl).await?);
+    let rows = Previewer::begin(ctx).await?.apply(ctx, ddl).await?;
+    for row in rows.iter().filter(|row| row.how == "breaks") {
+        let reason = row.info.trim_start_matches("warning: ");
+        let message = format!("The change would break {}: {reason}", row.change);
+        ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
     }
     Ok(rows)
 }
 
-async fn of_job(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
-    let statement = job_statement(ctx, ddl).await?;
-    ctx.table_locks.check_ddl(&statement)?;
-    let mut settings = job_settings(ctx)?;
-    settings.online_clause = online_clause(ddl);
-    let request = JobRequest {
-        query: String::new(),
-        settings,
-        statement,
-    };
-    // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.
-    let preview = tokio::select! {
-        biased;
-        preview = ctx.engine.ddl.preview(&request) => preview?,
-        () = ctx.statement.cancel.cancelled() => return Err(ctx.statement.stop_error()),
-    };
-    for warning in &preview.warnings {
-        let (code, message) = (warning.code, warning.message.clone());
-        ctx.warnings.push(WarningLevel::Note, code, message);
+/// Previews schema changes, each against the schema that the earlier ones would produce.
+pub(crate) struct Previewer {
+    pub simulation: Simulation,
+    pub impact: ImpactFinder,
+}
+
+impl Previewer {
+    pub(crate) async fn begin(ctx: &SessionContext) -> Result<Previewer> {
+        Ok(Previewer {
+            simulation: ctx.interruptible(ctx.engine.ddl.simulate().err_into()).await?,
+            impact: ImpactFinder::default(),
+        })
     }
-    let mut rows = work(ctx, &preview);
-    rows[0].definitions = definition_changes(ctx, &request);
-    let undo_hours = request.settings.undo_seconds / 3600;
-    rows.extend(
-        preview
-            .losses
-            .iter()
-            .map(|loss| PreviewRow::of_loss(loss, undo_hours)),
-    );
-    rows.extend(broken_objects(ctx, &request.statement)?);
-    rows.extend(of_indexes(ctx, &request.statement).await?);
-    rows.extend(in_the_way(ctx, preview.tables).await?);
-    Ok(rows)
+
+    /// Applies a change to the simulated schema, and returns its EXPLAIN rows.
+    pub(crate) async fn apply(&mut self, ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
+        check_ddl_privileges(ctx, ddl)?;
+        let (mut rows, remaining) = Box::pin(preview_own(ctx, ddl)).await?;
+        match remaining {
+            RemainingChange::Nothing => {}
+            RemainingChange::Statement(ddl) => {
+                let statement = job_statement(ctx, &ddl).await?;
+                if super::programs::creates_expired_event(ctx, &statement) {
+                    return Ok(vec![PreviewRow::new(
+                        "create event",
+                        "instant",
+                        "the schedule has ended, so nothing changes",
+                    )]);
+                }
+                rows.extend(self.apply_job(ctx, &ddl, statement).await?);
+            }
+            RemainingChange::Publish(statement) => {
+                let mut published = self.apply_job(ctx, ddl, *statement).await?;
+                rows[0].definitions = published.remove(0).definitions;
+                rows.extend(published);
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn apply_job(
+        &mut self,
+        ctx: &mut SessionContext,
+        ddl: &Ddl,
+        statement: DdlStatement,
+    ) -> Result<Vec<PreviewRow>> {
+        ctx.table_locks.check_ddl(&statement)?;
+        let mut settings = job_settings(ctx)?;
+        settings.online_clause = online_clause(ddl);
+        let request = JobRequest {
+            query: String::new(),
+            settings,
+            statement,
+        };
+        let before = self.simulation.schema();
+        // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.
+        let preview = ctx
+            .interruptible(self.simulation.apply(&request).err_into())
+            .await?;
+        let after = self.simulation.schema();
+        for warning in &preview.warnings {
+            ctx.warnings
+                .push(WarningLevel::Note, warning.code, warning.message.clone());
+        }
+        let mut rows = work(ctx, &preview);
+        rows[0].definitions = definition_changes(ctx, &before, &after);
+        let undo_hours = request.settings.undo_seconds / 3600;
+        rows.extend(
+            preview
+                .losses
+                .iter()
+                .map(|loss| PreviewRow::of_loss(loss, undo_hours)),
+        );
+        let is_of_indexes = changes_only_indexes(&request.statement);
+        for id in preview.tables.iter().filter(|_| is_of_indexes) {
+            if let (Some(old), Some(new)) = (before.table_by_id(*id), after.table_by_id(*id)) {
+                rows.extend(superfluous(old, new));
+            }
+        }
+        rows.extend(self.impact.rows(ctx, &before, &after, is_of_indexes).await?);
+        let stored = ctx.engine.catalog.view();
+        if preview.tables.iter().any(|id| stored.table_by_id(*id).is_some()) {
+            rows.extend(in_the_way(ctx, preview.tables.clone()).await?);
+        }
+        rows.extend(lock_rows(ctx, &preview, &before, request.settings.max_block_ms));
+        rows.extend(control_rows(&preview, &request.settings));
+        Ok(rows)
+    }
 }
 
 fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
@@ -132,13 +218,20 @@ fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
         ),
         ChangeWorkKind::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
         ChangeWorkKind::Schema => ("instant", "only the schema changes, no row is read or written"),
-        ChangeWorkKind::Check => ("online", "every row is validated; reads and writes continue"),
-        ChangeWorkKind::Build | ChangeWorkKind::Rewrite => (
-            "online",
-            "every row is indexed or rewritten; reads and writes continue",
-        ),
+        ChangeWorkKind::Check => ("online", "every row is validated"),
+        ChangeWorkKind::Build => ("online", "every row is indexed"),
+        ChangeWorkKind::Rewrite => ("online", "every row is rewritten"),
     };
-    let mut info = format!("{info}; schema versions: at least {}", preview.schema_versions);
+    let access = match (how, preview.locks.is_empty()) {
+        ("online", true) => "; reads and writes continue",
+        ("online", false) => "; the table stays available except during a short lock",
+        ("instant", false) => "; it takes a short lock",
+        _ => "",
+    };
+    let mut info = format!(
+        "{info}{access}; schema versions: at least {}",
+        preview.schema_versions
+    );
     let Some(build) = &preview.build else {
         return vec![PreviewRow::new(preview.kind.as_str(), how, info)];
     };
@@ -172,7 +265,11 @@ fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
             ..PreviewRow::new(change, how, info)
         }
     }));
-    rows.extend(what_it_takes(build, ctx.engine.price(&build.cost)));
+    let mut needs = what_it_takes(build, ctx.engine.price(&build.cost));
+    if preview.missing_scope.is_some() {
+        needs[0] = PreviewRow::new("time", "takes", "unknown, because no worker is running");
+    }
+    rows.extend(needs);
     rows
 }
 
@@ -240,12 +337,8 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
     rows
 }
 
-/// Returns EXPLAIN rows for redundant indexes and for recorded statements whose plans would change. Returns
-/// no rows unless the statement changes only secondary indexes.
-async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Result<Vec<PreviewRow>> {
-    let DdlStatement::AlterTable { table, actions } = statement else {
-        return Ok(Vec::new());
-    };
+/// Returns whether the statement changes only secondary indexes.
+fn changes_only_indexes(statement: &DdlStatement) -> bool {
     let is_of_index = |action: &Action| match action {
         Action::AddIndex(spec) => !spec.primary,
         action => matches!(
@@ -253,32 +346,80 @@ async fn of_indexes(ctx: &mut SessionContext, statement: &DdlStatement) -> Resul
             Action::DropIndex { .. } | Action::RenameIndex { .. } | Action::IndexVisibility { .. }
         ),
     };
-    let view = ctx.engine.catalog.view();
-    let before = view.table(&table.schema.original, &table.table.original);
-    let Some(before) = before.filter(|_| actions.iter().all(is_of_index)) else {
-        return Ok(Vec::new());
-    };
-    let after = Arc::new(begin_alter(&mut TableInfo::clone(before), 0, actions, "UTC")?.1);
-    let mut rows = superfluous(before, &after);
-    for changed in changed_plans(ctx, &after).await? {
-        let (times, (now, then)) = (changed.executions, changed.rows_read);
-        let (how, info) = match &then {
-            Ok(then) => (
-                "gets another plan",
-                format!("{then:.0} rows read instead of {now:.0}"),
-            ),
-            Err(error) => ("fails", error.message.clone()),
+    matches!(statement, DdlStatement::AlterTable { actions, .. } if actions.iter().all(is_of_index))
+}
+
+/// Returns a row for each lock that the job takes on a table of `schema`.
+fn lock_rows(
+    ctx: &SessionContext,
+    preview: &DdlPreview,
+    schema: &SchemaView,
+    bound_ms: u64,
+) -> Vec<PreviewRow> {
+    let mut locks = preview.locks.clone();
+    locks.sort_by_key(|(table, mode)| (*table, *mode != LockMode::Write));
+    locks.dedup_by_key(|(table, _)| *table);
+    let rows = locks.into_iter().filter_map(|(id, mode)| {
+        let (database, table) = (&schema.schema_of(id)?.name, schema.table_by_id(id)?);
+        let kind = table.kind().trim_start_matches("BASE ").to_lowercase();
+        let object = match ctx
+            .privileges
+            .grants
+            .sees_table(&database.lower, &table.name.lower)
+        {
+            true => format!("{kind} {database}.{}", table.name),
+            false => format!("a {kind} that you have no privileges on"),
         };
-        rows.push(PreviewRow {
-            rows: then.ok().map(|rows| rows.ceil() as u64),
-            ..PreviewRow::new(
-                changed.digest_text,
-                how,
-                format!("{info}; executions so far: {times}"),
-            )
-        });
+        let (lock, waiting) = match mode {
+            LockMode::Write => ("an exclusive lock", "reads and writes"),
+            LockMode::Read => ("a shared lock", "writes"),
+        };
+        let info = format!(
+            "takes {lock}; {waiting} wait for up to {bound_ms} ms per attempt (ilmenite_ddl_max_block_ms)"
+        );
+        Some(PreviewRow {
+            finding: table.has_rows().then_some(FindingKind::Blocking),
+            ..PreviewRow::new(object, "locks", info)
+        })
+    });
+    rows.collect()
+}
+
+/// Returns the rows about the job's waits for a worker or a command, and about undoing it.
+fn control_rows(preview: &DdlPreview, settings: &JobSettings) -> Vec<PreviewRow> {
+    let mut rows = Vec::from_iter(preview.missing_scope.iter().map(|scope| {
+        let info = format!("no live node has the service scope '{scope}', so the job waits until one starts");
+        PreviewRow::new("a worker", "waits for", info)
+    }));
+    if preview.is_postponed {
+        let info = "the job stops before the change becomes visible (ilmenite_ddl_postpone_publish)";
+        rows.push(PreviewRow::new("ADMIN COMPLETE DDL JOBS", "waits for", info));
     }
-    Ok(rows)
+    let ended = preview
+        .warnings
+        .iter()
+        .filter(|warning| warning.code == code::cannot_undo_job);
+    rows.extend(ended.map(|warning| PreviewRow::new("undo window", "ends", &*warning.message)));
+    let recovery = preview.losses.iter().find_map(|loss| loss.undo);
+    let hours = settings.undo_seconds / 3600;
+    rows.push(
+        match preview
+            .can_be_undone
+            .then_some("ADMIN UNDO DDL JOBS")
+            .or(recovery)
+        {
+            Some(statement) => {
+                PreviewRow::new("undo", "can be undone", format!("by {statement}, for {hours} h"))
+            }
+            None if hours == 0 => PreviewRow::new("undo", "is final", "ilmenite_ddl_undo_hours is 0"),
+            None => PreviewRow::new(
+                "undo",
+                "is final",
+                "ADMIN UNDO DDL JOBS does not apply to this change",
+            ),
+        },
+    );
+    rows
 }
 
 /// Finds redundant indexes: non-unique indexes whose columns are a prefix of another index, where at least

@@ -30,17 +30,26 @@ pub(super) async fn run_program_ddl(ctx: &mut SessionContext, ddl: &ProgramDdl) 
     let change = translate_program(ctx, ddl).await?;
     // An expression in an event's schedule may have started a transaction.
     ctx.txn.commit().await?;
-    if let ProgramAction::CreateEvent { event, .. } = &change.action
+    let statement = DdlStatement::Program(Box::new(change.clone()));
+    if creates_expired_event(ctx, &statement) {
+        return Ok(());
+    }
+    ctx.table_locks.check_ddl(&statement)?;
+    submit_and_wait(ctx, statement).await?;
+    update_automatic_grants(ctx, &change).await
+}
+
+/// Returns whether the statement creates an event that would be dropped immediately, and adds the note if so.
+pub(super) fn creates_expired_event(ctx: &mut SessionContext, statement: &DdlStatement) -> bool {
+    if let DdlStatement::Program(change) = statement
+        && let ProgramAction::CreateEvent { event, .. } = &change.action
         && !event.preserve
         && event.schedule.has_ended(ctx.now().as_second())
     {
         ctx.warnings.note(&Error::event_created_in_past());
-        return Ok(());
+        return true;
     }
-    let statement = DdlStatement::Program(Box::new(change.clone()));
-    ctx.table_locks.check_ddl(&statement)?;
-    submit_and_wait(ctx, statement).await?;
-    update_automatic_grants(ctx, &change).await
+    false
 }
 
 /// Applies `automatic_sp_privileges` after a routine has been created or dropped.

@@ -18,6 +18,7 @@ use serde::Serialize;
 use sqlparser::ast::Statement;
 
 use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
+use super::script::explain_script;
 use crate::ddl_translate::{PreviewRow, preview};
 
 /// The EXPLAIN note for statements that the `bulk_copy` module attempts as a bulk import.
@@ -41,6 +42,11 @@ pub(crate) async fn explain(
         ExplainTarget::Ddl(ddl) if !explain.analyze => of_change(ctx, ddl)
             .await
             .and_then(|rows| changes_shown(rows, explain.format)),
+        ExplainTarget::Script { texts, validates } if !explain.analyze => {
+            explain_script(ctx, texts, params, *validates, explain.format)
+                .boxed()
+                .await
+        }
         ExplainTarget::Connection(id) if !explain.analyze => {
             shown(of_connection(ctx, *id)?, None, explain.format)
         }
@@ -52,7 +58,7 @@ pub(crate) async fn explain(
 }
 
 async fn of_change(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
-    let mut rows = preview(ctx, ddl).await?;
+    let mut rows = preview(ctx, ddl).boxed().await?;
     if creates_by_import(ctx, ddl).boxed().await?
         && let Some(row) = rows.first_mut()
     {
@@ -104,7 +110,7 @@ pub(crate) fn changes_shown(
     Ok((columns, rows.collect()))
 }
 
-fn text_column(name: &str) -> ResultColumn {
+pub(super) fn text_column(name: &str) -> ResultColumn {
     let mut ty = FieldType::new(TypeCode::VarString);
     ty.flen = 1024;
     ResultColumn::computed(name, ty)

@@ -17,9 +17,8 @@ use ilmenite_parser::{Statement, parse_single};
 use ilmenite_plan::{PlannedStatement, Privilege};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};
+use ilmenite_session::simulation::{HypotheticalPlanner, rows_read};
 use ilmenite_types::Datum;
-
-use super::hypothetical::{HypotheticalPlanner, rows_read};
 
 const TEXT_BYTES_MAX: usize = 16 << 10;
 const COLUMNS_MAX: usize = 3;
@@ -76,7 +75,7 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
     let present = trial.plan().await?;
     let mut rows = Vec::new();
     for (database, table) in tables {
-        let (columns, rows_after) = trial.best_index(&table, &present).await?;
+        let (columns, rows_after) = best_index(&mut trial, &table, &present).await?;
         if columns.is_empty() {
             continue;
         }
@@ -103,39 +102,37 @@ async fn recommendations(ctx: &SessionContext, text: &str) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-impl HypotheticalPlanner<'_> {
-    /// Returns the columns of the best hypothetical index on `table`, and the estimated rows read with that
-    /// index. The list is empty if no index helps.
-    async fn best_index(
-        &mut self,
-        table: &TableRef,
-        present: &PlannedStatement,
-    ) -> Result<(Vec<usize>, f64)> {
-        let mut candidates = BTreeSet::new();
-        present.outline(&mut |step| {
-            let scans = step.scan.iter().filter(|scan| scan.table.id == table.id);
-            candidates.extend(scans.flat_map(|scan| &scan.columns).map(|(column, _)| *column));
-        });
-        let (mut columns, mut rows) = (Vec::new(), rows_read(present));
-        while columns.len() < COLUMNS_MAX && rows >= ROWS_LEAST {
-            let mut best: Option<(Vec<usize>, f64)> = None;
-            for candidate in &candidates {
-                let longer = [&columns[..], &[*candidate]].concat();
-                let Some(supposed) = with_index(table, &longer) else {
-                    continue;
-                };
-                self.tables.suppose(&supposed);
-                let read = rows_read(&self.plan().await?);
-                if read < best.as_ref().map_or(rows * SHARE_LEFT, |(_, least)| *least) {
-                    best = Some((longer, read));
-                }
+/// Returns the columns of the best hypothetical index on `table`, and the estimated rows read with that
+/// index. The list is empty if no index helps.
+async fn best_index(
+    trial: &mut HypotheticalPlanner<'_>,
+    table: &TableRef,
+    present: &PlannedStatement,
+) -> Result<(Vec<usize>, f64)> {
+    let mut candidates = BTreeSet::new();
+    present.outline(&mut |step| {
+        let scans = step.scan.iter().filter(|scan| scan.table.id == table.id);
+        candidates.extend(scans.flat_map(|scan| &scan.columns).map(|(column, _)| *column));
+    });
+    let (mut columns, mut rows) = (Vec::new(), rows_read(present));
+    while columns.len() < COLUMNS_MAX && rows >= ROWS_LEAST {
+        let mut best: Option<(Vec<usize>, f64)> = None;
+        for candidate in &candidates {
+            let longer = [&columns[..], &[*candidate]].concat();
+            let Some(supposed) = with_index(table, &longer) else {
+                continue;
+            };
+            trial.tables.suppose(&supposed);
+            let read = rows_read(&trial.plan().await?);
+            if read < best.as_ref().map_or(rows * SHARE_LEFT, |(_, least)| *least) {
+                best = Some((longer, read));
             }
-            let Some(best) = best else { break };
-            (columns, rows) = best;
         }
-        self.tables.suppose(table);
-        Ok((columns, rows))
+        let Some(best) = best else { break };
+        (columns, rows) = best;
     }
+    trial.tables.suppose(table);
+    Ok((columns, rows))
 }
 
 /// Returns a copy of `table` with a hypothetical index on `columns`, or `None` if such an index is invalid.

@@ -225,8 +225,8 @@ fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
 
 /// The planned result of ALTER TABLE on a temporary table.
 pub(crate) struct TemporaryTableAlteration {
-    new: TableInfo,
-    moved: String,
+    pub new: TableInfo,
+    pub moved: String,
     renamed: String,
     /// The columns to copy, each with the SQL expression that supplies its value.
     kept: Vec<(String, String)>,

@@ -13,7 +13,7 @@ async fn explain_describes_and_estimates_a_schema_change() {
     let add = "ALTER TABLE t ADD INDEX i_s (s), ADD INDEX i_one (k) WHERE k = 1";
     let planned = rows(a, &format!("EXPLAIN {add}")).await;
     let of = |row: usize| -> Vec<&str> { planned[row].split('|').collect() };
-    assert_eq!(planned.len(), 7, "{planned:?}");
+    assert_eq!(planned.len(), 8, "{planned:?}");
     assert_eq!(of(6)[..2], ["index i_one", "is superfluous"]);
     assert_eq!(of(0)[1], "online");
     let near = |text: &str, expected: u64| {
@@ -49,7 +49,7 @@ async fn explain_describes_and_estimates_a_schema_change() {
     assert!(json[0].contains("estSeconds"), "{json:?}");
 
     // EXPLAIN changes nothing, and fails with the same error as the statement would.
-    assert_eq!(rows(a, "EXPLAIN ALTER TABLE t ADD COLUMN c INT").await.len(), 1);
+    assert_eq!(rows(a, "EXPLAIN ALTER TABLE t ADD COLUMN c INT").await.len(), 2);
     let instant = rows(a, "EXPLAIN ALTER TABLE t ADD COLUMN c INT").await;
     assert!(
         instant[0].starts_with("add column|instant|NULL|NULL|"),

@@ -212,7 +212,10 @@ async fn explain_reports_the_objects_that_a_change_would_break() {
         ("ALTER TABLE log RENAME COLUMN b TO x", &["trigger test.r"]),
         ("ALTER TABLE d.t RENAME TO d.x", &["scheduled event d.e"]),
         ("RENAME TABLE t TO x", &users_of_t),
-        ("RENAME TABLE t TO x, log TO t, x TO log", &[]),
+        (
+            "RENAME TABLE t TO x, log TO t, x TO log",
+            &["procedure d.p", "function test.f"],
+        ),
         ("DROP TABLE t, log", &users_of_t),
         ("DROP DATABASE test", &["procedure d.p"]),
         ("DROP FUNCTION f", &["view test.v"]),

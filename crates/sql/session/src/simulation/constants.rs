@@ -49,9 +49,14 @@ fn check_insert(plan: &InsertPlan, eval: &EvalContext) -> Result<()> {
         eval.row_number.fetch_add(1, Ordering::Relaxed);
     }
     if let Some(literals) = literals {
+        let number_type = FieldType::new(TypeCode::LongLong);
         for row in literals.values.chunks(plan.columns.len().max(1)) {
             for (at, value) in plan.columns.iter().zip(row) {
-                check_value(table, *at, value, &literals.text_type, eval)?;
+                let from = match value {
+                    Datum::Bytes(_) => &literals.text_type,
+                    _ => &number_type,
+                };
+                check_value(table, *at, value, from, eval)?;
             }
             eval.row_number.fetch_add(1, Ordering::Relaxed);
         }

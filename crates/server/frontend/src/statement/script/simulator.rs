@@ -1,0 +1,335 @@
+//! Applies the statements of a script to a copy of the session and of the schema.
+//!
+//! Schema changes are simulated, and statements that affect only the session run in its copy. Queries and DML
+//! are planned. Nothing else runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ilmenite_catalog::TableId;
+use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_parser::{
+    Admin, Ddl, ParsedStatement, PrepareSource, SetItem, SetScope, Statement, Statements, TableName,
+    source_tokens,
+};
+use ilmenite_plan::{PlannedStatementKind, Privilege};
+use ilmenite_session::SessionContext;
+use ilmenite_session::simulation::{HypotheticalPlanner, changed_tables, check_written_constants};
+use ilmenite_session::statement::run_query_into;
+use sqlparser::ast as sql;
+
+use crate::ddl_translate::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
+use crate::set::run_set;
+
+pub(super) struct ScriptSimulator {
+    pub ctx: Box<SessionContext>,
+    pub previewer: Previewer,
+    /// The prepared statements by name. `None` stands for a statement whose text is unknown.
+    prepared: BTreeMap<String, Option<Arc<Statements>>>,
+    /// The user variables whose values depend on something that was not run.
+    unknown_variables: BTreeSet<String>,
+    /// The tables to which earlier statements would have written rows.
+    written: BTreeSet<TableId>,
+    /// The tables whose rows earlier schema changes would have copied to other keys.
+    copied: BTreeSet<TableId>,
+}
+
+fn not_run(change: &str, info: &str) -> PreviewRow {
+    PreviewRow::new(change, "not run", info)
+}
+
+fn applied(change: &str) -> PreviewRow {
+    PreviewRow::new(change, "session", "it applies to the following statements")
+}
+
+fn unchecked(change: &str, info: &str) -> PreviewRow {
+    not_run(change, info).found(FindingKind::Unchecked)
+}
+
+impl ScriptSimulator {
+    pub(super) async fn begin(session: &SessionContext, validates: bool) -> Result<ScriptSimulator> {
+        if validates {
+            return Err(Error::not_supported_yet("WITH VALIDATION"));
+        }
+        let previewer = Previewer::begin(session).await?;
+        let mut ctx = session.simulating(previewer.simulation.schema());
+        // The script has already been converted from the client's character set.
+        ctx.vars.set_by_name("character_set_client", "utf8mb4");
+        for table in &session.temp_tables.tables {
+            ctx.simulate_own(&table.database, (*table.info).clone());
+        }
+        Ok(ScriptSimulator {
+            ctx,
+            previewer,
+            prepared: BTreeMap::new(),
+            unknown_variables: BTreeSet::new(),
+            written: BTreeSet::new(),
+            copied: BTreeSet::new(),
+        })
+    }
+
+    /// Returns the EXPLAIN rows of the script's next statement, or the error with which it would fail.
+    pub(super) async fn apply(&mut self, parsed: &ParsedStatement) -> Result<Vec<PreviewRow>> {
+        let Statement::Execute { name, using } = &parsed.statement else {
+            if parsed.params > 0 {
+                return Err(Error::syntax("near '?'"));
+            }
+            return self.dispatch(parsed).await;
+        };
+        match self.prepared.get(name).cloned() {
+            None => Err(Error::unknown_statement_handler(name, "EXECUTE")),
+            Some(None) => Ok(vec![unchecked(
+                "execute",
+                "its text depends on a statement that was not run",
+            )]),
+            Some(Some(prepared)) if prepared[0].params != using.len() => {
+                Err(Error::wrong_arguments("EXECUTE"))
+            }
+            Some(Some(prepared)) => self.dispatch(&prepared[0]).await,
+        }
+    }
+
+    async fn dispatch(&mut self, parsed: &ParsedStatement) -> Result<Vec<PreviewRow>> {
+        self.ctx.warnings.warn_all(&parsed.warnings);
+        if crate::system_dump::skip(&mut self.ctx, &parsed.statement)? {
+            return Ok(vec![not_run("statement", "the server skips it")]);
+        }
+        let row = match &parsed.statement {
+            Statement::Ddl(ddl) => return Box::pin(self.change_schema(ddl)).await,
+            Statement::Query(query) => {
+                // A query can assign variables with `:=`.
+                if parsed.text.contains(":=") {
+                    self.unknown_variables.extend(self.variables_in(parsed));
+                }
+                return self.plan(query, parsed.params > 0).await;
+            }
+            Statement::Use(database) => self.ctx.use_database(database).map(|()| applied("use"))?,
+            Statement::Set(items) => Box::pin(self.set(parsed, items)).await?,
+            Statement::QueryInto { query, variables } => {
+                let result = match self.has_unknown_input(parsed) {
+                    true => None,
+                    false => Some(
+                        run_query_into(&mut self.ctx, query, &[], variables)
+                            .await
+                            .map(drop),
+                    ),
+                };
+                self.note_assignment(result, variables.clone())?
+            }
+            Statement::Prepare { name, source } => self.prepare(name, source)?,
+            Statement::Deallocate { name } => match self.prepared.remove(name) {
+                Some(_) => applied("deallocate"),
+                None => return Err(Error::unknown_statement_handler(name, "DEALLOCATE PREPARE")),
+            },
+            Statement::LoadData(load) => self.load(&load.table)?,
+            Statement::ImportInto(import) => self.load(&import.load.table)?,
+            Statement::LockTables(_) | Statement::FlushWithReadLock(_) => {
+                let info = "other sessions wait until UNLOCK TABLES";
+                PreviewRow::new("lock tables", "locks", info).found(FindingKind::Blocking)
+            }
+            Statement::Call(call) => {
+                self.ctx.check_procedure_exists(&call.name)?;
+                self.unknown_variables.extend(self.variables_in(parsed));
+                unchecked("call", "the procedure is not run, so its changes are unknown")
+            }
+            Statement::Admin(
+                Admin::UndoJobs(_)
+                | Admin::CompleteJobs(_)
+                | Admin::CancelJobs(_)
+                | Admin::Migration(_)
+                | Admin::Unsupported(_),
+            )
+            | Statement::Backup(_)
+            | Statement::Replica(_)
+            | Statement::BinaryLog(_)
+            | Statement::Signal(_)
+            | Statement::Kill { .. }
+            | Statement::Shutdown => unchecked("statement", "its effects cannot be previewed"),
+            _ => not_run(
+                "statement",
+                "only its syntax is checked; it does not change the schema",
+            ),
+        };
+        Ok(vec![row])
+    }
+
+    async fn change_schema(&mut self, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
+        let (before, ctx) = (self.ctx.schema(), &mut *self.ctx);
+        if let Ddl::Program(program) = ddl
+            && let Some(note) = nothing_to_drop(ctx, program)
+        {
+            return Ok(vec![PreviewRow::new("nothing", "instant", &*note.message)]);
+        }
+        let result = self.previewer.apply(ctx, ddl).await;
+        let after = self.previewer.simulation.schema();
+        ctx.simulated_schema = Some(after.clone());
+        let rows = result?;
+        ctx.database
+            .take_if(|name| before.schema(name).is_some() && after.schema(name).is_none());
+        let counts_rows = rows.iter().any(|row| row.rows.is_some());
+        for (database, old) in changed_tables(&before, &after) {
+            let name = &old.name;
+            let mut note = |message: String| ctx.warnings.push(WarningLevel::Note, code::unknown, message);
+            if counts_rows && self.written.contains(&old.id) {
+                note(format!(
+                    "The rows that earlier statements write to {name} are neither counted nor validated"
+                ));
+            } else if counts_rows && self.copied.contains(&old.id) {
+                note(format!(
+                    "The estimates leave out the rows of {name} that an earlier statement copies"
+                ));
+            }
+            let new = after
+                .table(&database.lower, &name.lower)
+                .filter(|_| rows[0].how == "online");
+            if let Some(new) = new.filter(|new| !new.physical_ids().eq(old.physical_ids())) {
+                self.copied.insert(new.id);
+                self.written
+                    .extend(self.written.contains(&old.id).then_some(new.id));
+            }
+        }
+        if matches!(ddl, Ddl::CreateTable(create) if create.select.is_some()) {
+            self.written
+                .extend(changed_tables(&after, &before).iter().map(|(_, table)| table.id));
+        }
+        Ok(rows)
+    }
+
+    async fn plan(&mut self, query: &sql::Statement, has_params: bool) -> Result<Vec<PreviewRow>> {
+        let planned = HypotheticalPlanner::new(&self.ctx, query, has_params)
+            .await?
+            .plan()
+            .await?;
+        check_written_constants(&self.ctx, &planned)?;
+        let (change, targets) = match &planned.kind {
+            PlannedStatementKind::Query { .. } => ("select", Vec::new()),
+            PlannedStatementKind::Insert(plan) => ("insert", vec![&plan.table]),
+            PlannedStatementKind::Update(plan) => {
+                ("update", plan.targets.iter().map(|it| &it.table).collect())
+            }
+            PlannedStatementKind::Delete(plan) => {
+                ("delete", plan.targets.iter().map(|it| &it.table).collect())
+            }
+        };
+        self.written.extend(targets.iter().map(|table| table.info.id));
+        let mut rows = vec![not_run(
+            change,
+            "it is only planned, so errors that depend on the rows are not found",
+        )];
+        if let (sql::Statement::Delete(delete), [table]) = (query, &targets[..])
+            && delete.selection.is_none()
+            && delete.limit.is_none()
+            && delete.tables.is_empty()
+            && delete.using.is_none()
+            && !self.ctx.temp_tables.has(table.info.id)
+        {
+            let info = format!(
+                "deletes from table {} without a WHERE clause; it cannot be undone",
+                table.info.name
+            );
+            rows.push(PreviewRow::destructive(info).found(FindingKind::Destructive));
+        }
+        Ok(rows)
+    }
+
+    fn load(&mut self, name: &TableName) -> Result<PreviewRow> {
+        let (schema, database, name) = (self.ctx.schema(), self.ctx.database_of(name)?, &name.name);
+        if self.ctx.temp_tables.find(database, name).is_none() {
+            self.ctx.check(Privilege::Insert, database, name)?;
+            let table = schema
+                .table(database, name)
+                .ok_or_else(|| Error::no_such_table(database, name))?;
+            self.written.insert(table.id);
+        }
+        Ok(unchecked(
+            "load",
+            "its files are not read; run EXPLAIN on the statement to preview them",
+        ))
+    }
+
+    async fn set(&mut self, parsed: &ParsedStatement, items: &[SetItem]) -> Result<PreviewRow> {
+        let (mut local, mut variables) = (Vec::new(), Vec::new());
+        for item in items {
+            match item {
+                SetItem::Variable {
+                    scope: SetScope::Global,
+                    name,
+                    ..
+                } => drop(ilmenite_vars::find(name)?),
+                SetItem::Transaction {
+                    scope: SetScope::Global,
+                    ..
+                }
+                | SetItem::Password { .. } => {}
+                _ => local.push(item.clone()),
+            }
+            if let SetItem::UserVariable { name, .. } = item {
+                variables.push(name.clone());
+            }
+        }
+        let result = match self.has_unknown_input(parsed) {
+            true => None,
+            false => Some(run_set(&mut self.ctx, &local, &[]).await.map(drop)),
+        };
+        let sets_system_variable = variables.len() < local.len();
+        Ok(match self.note_assignment(result, variables)? {
+            row if row.how == "not run" && sets_system_variable => row.found(FindingKind::Unchecked),
+            _ if local.len() < items.len() => {
+                not_run("set", "global variables and passwords are not changed")
+            }
+            row => row,
+        })
+    }
+
+    /// Records whether the assigned user variables are known. `result` is `None` if the statement was not tried.
+    fn note_assignment(&mut self, result: Option<Result<()>>, variables: Vec<String>) -> Result<PreviewRow> {
+        match result {
+            Some(Ok(())) => Ok(applied("set")),
+            // A simulating context refuses to read tables or to cause side effects with this code.
+            Some(Err(error)) if error.code != code::not_supported_yet => Err(error),
+            _ => {
+                self.unknown_variables.extend(variables);
+                Ok(not_run(
+                    "set",
+                    "the value is unknown, because it depends on rows or on side effects",
+                ))
+            }
+        }
+    }
+
+    fn has_unknown_input(&self, parsed: &ParsedStatement) -> bool {
+        parsed.params > 0 || !self.unknown_variables.is_disjoint(&self.variables_in(parsed))
+    }
+
+    fn variables_in(&self, parsed: &ParsedStatement) -> BTreeSet<String> {
+        let tokens = source_tokens(parsed.text.as_bytes(), self.ctx.lex_mode());
+        let names = tokens.iter().filter_map(|token| token.text.strip_prefix('@'));
+        names
+            .filter(|name| !name.starts_with('@'))
+            .map(str::to_lowercase)
+            .collect()
+    }
+
+    fn prepare(&mut self, name: &str, source: &PrepareSource) -> Result<PreviewRow> {
+        self.prepared.remove(name);
+        let ctx = &self.ctx;
+        let text = match source {
+            PrepareSource::Text(text) => Some(text.clone()),
+            PrepareSource::Variable(variable) if self.unknown_variables.contains(variable) => None,
+            PrepareSource::Variable(variable) => Some(ctx.user_variable_text(variable)),
+        };
+        let parsed = text
+            .map(|text| {
+                ctx.engine
+                    .parses
+                    .parse(text.as_bytes(), ctx.lex_mode(), &ctx.memory)
+            })
+            .transpose()?;
+        parsed
+            .as_deref()
+            .map(crate::prepared::check_preparable)
+            .transpose()?;
+        self.prepared.insert(name.to_owned(), parsed);
+        Ok(applied("prepare"))
+    }
+}

@@ -1,0 +1,248 @@
+//! Finds the effects of a schema change on the statements in the statement summaries of all nodes, by planning
+//! their sample texts against the schemas before and after the change.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ilmenite_auth::UserPrivileges;
+use ilmenite_base::ErrorClass;
+use ilmenite_catalog::{RoutineKind, SchemaView, TableRef};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_parser::{Digest, Statement, parse_single};
+use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
+
+use super::{
+    HypotheticalPlanner, changed_tables, check_written_constants, dropped_routines, missing_columns,
+    rows_read,
+};
+use crate::summary::Sample;
+use crate::{NodeRequest, SessionContext};
+
+/// A statement that has succeeded at least once.
+pub struct RecordedStatement {
+    database: Option<String>,
+    pub sample: Sample,
+    pub executions: u64,
+    nanos: u64,
+    /// Whether the user may see the statement. Another account's statements require PROCESS.
+    pub is_visible: bool,
+}
+
+/// The effect of a schema change on a recorded statement.
+pub enum StatementEffect {
+    Fails(Error),
+    /// The sample fails because of the values that it writes: one is NULL or too large, or there are fewer values
+    /// than columns.
+    ValuesFail(Error),
+    /// The query returns other columns, or columns of other types.
+    OtherColumns,
+    /// The statement gets another plan. The fields are the estimated rows read before and after the change.
+    OtherPlan(f64, f64),
+}
+
+/// The result of planning a sample: its plan, if it has one, or its failure.
+type Trial = std::result::Result<Option<PlannedStatement>, StatementEffect>;
+
+pub struct RecordedStatements {
+    /// The statements, in descending order of total execution time.
+    pub statements: Vec<RecordedStatement>,
+    /// The addresses of the nodes that did not report their statements.
+    pub silent_nodes: Vec<String>,
+    /// Whether the statement summary is disabled.
+    pub is_disabled: bool,
+    stored: Arc<SchemaView>,
+    /// A context with all privileges and the global variables, because other sessions ran the statements.
+    ctx: Box<SessionContext>,
+}
+
+impl RecordedStatements {
+    /// Collects the statements of all nodes.
+    pub async fn collect(ctx: &SessionContext) -> Result<RecordedStatements> {
+        let own = ctx.engine.summary.statements(None);
+        let (is_disabled, mut silent_nodes, mut merged) =
+            (own.since_ms.is_none(), Vec::new(), BTreeMap::new());
+        for (node, report) in ctx.ask_all(own, NodeRequest::Statements(None)).await? {
+            silent_nodes.extend(report.is_none().then_some(node));
+            for row in report.into_iter().flat_map(|report| report.rows) {
+                let is_relevant =
+                    |key: &crate::summary::SummaryKey| key.plan.is_some() || row.sample.kind == "Call";
+                let Some(key) = row
+                    .key
+                    .filter(is_relevant)
+                    .filter(|_| row.totals.count > row.totals.errors)
+                else {
+                    continue;
+                };
+                let is_visible = ctx.only_of().is_none_or(|user| user == key.user);
+                let all = merged
+                    .entry((key.database.clone(), key.digest, is_visible))
+                    .or_insert(RecordedStatement {
+                        database: key.database,
+                        sample: row.sample,
+                        executions: 0,
+                        nanos: 0,
+                        is_visible,
+                    });
+                all.executions += row.totals.count;
+                all.nanos += row.totals.nanos;
+            }
+        }
+        let mut statements: Vec<RecordedStatement> = merged.into_values().collect();
+        statements.sort_by_key(|statement| Reverse(statement.nanos));
+        let stored = ctx.engine.catalog.view();
+        let mut ctx = ctx.simulating(stored.clone());
+        ctx.reset();
+        ctx.act_as(UserPrivileges::internal());
+        Ok(RecordedStatements {
+            statements,
+            silent_nodes,
+            is_disabled,
+            stored,
+            ctx,
+        })
+    }
+
+    /// Returns the position of each statement that the change from `before` to `after` affects, with the effect.
+    pub async fn effects(
+        &mut self,
+        before: &Arc<SchemaView>,
+        after: &Arc<SchemaView>,
+    ) -> Result<Vec<(usize, StatementEffect)>> {
+        let mut names = Vec::from_iter(changed_tables(before, after).iter().map(|(_, table)| &table.name));
+        names.extend(
+            dropped_routines(before, after)
+                .iter()
+                .map(|(_, routine)| &routine.name),
+        );
+        let mut effects = Vec::new();
+        for at in 0..self.statements.len() {
+            let statement = &self.statements[at];
+            let reads = |name: &str| statement.sample.tables.iter().any(|table| table.ends_with(name));
+            if names
+                .iter()
+                .any(|name| reads(&name.original) || statement.mentions(&name.original))
+            {
+                effects.extend(self.effect(at, before, after).await?.map(|effect| (at, effect)));
+            }
+        }
+        Ok(effects)
+    }
+
+    /// Returns the effect of the change from `before` to `after` on the statement at this position.
+    pub async fn effect(
+        &mut self,
+        at: usize,
+        before: &Arc<SchemaView>,
+        after: &Arc<SchemaView>,
+    ) -> Result<Option<StatementEffect>> {
+        use StatementEffect::{Fails, OtherColumns, OtherPlan, ValuesFail};
+        Ok(
+            match (self.trial(at, before).await?, self.trial(at, after).await?) {
+                (Ok(_), Err(failure)) | (Err(ValuesFail(_)), Err(failure @ Fails(_))) => Some(failure),
+                (Ok(Some(old)), Ok(Some(new))) if loses_result_column(&old, &new) => Some(OtherColumns),
+                (Ok(Some(old)), Ok(Some(new))) if old.digest() != new.digest() => {
+                    Some(OtherPlan(rows_read(&old), rows_read(&new)))
+                }
+                _ => None,
+            },
+        )
+    }
+
+    async fn trial(&mut self, at: usize, schema: &Arc<SchemaView>) -> Result<Trial> {
+        let statement = &self.statements[at];
+        self.ctx.simulated_schema = Some(schema.clone());
+        self.ctx.database.clone_from(&statement.database);
+        let error = match statement.plan(&self.ctx, &self.stored).await {
+            Ok(planned) => return Ok(Ok(planned)),
+            Err(error) if error.class() == ErrorClass::Transient => return Err(error),
+            Err(error) => error,
+        };
+        self.ctx.statement.check()?;
+        let is_of_values = match error.code {
+            code::column_cannot_be_null | code::out_of_range | code::data_too_long => true,
+            code::column_count_mismatch => statement.tables(&self.stored).all(|(database, old)| {
+                let new = schema.table(database, &old.name.lower);
+                new.is_some_and(|new| new.public_columns().count() >= old.public_columns().count())
+            }),
+            _ => false,
+        };
+        Ok(Err(match is_of_values {
+            true => StatementEffect::ValuesFail(error),
+            false => StatementEffect::Fails(error),
+        }))
+    }
+}
+
+impl RecordedStatement {
+    /// Returns whether `name` occurs in the normalized text, whose tokens are separated by spaces.
+    fn mentions(&self, name: &str) -> bool {
+        let text = &self.sample.digest_text;
+        text.match_indices(&name.to_ascii_lowercase()).any(|(at, _)| {
+            text[..at].ends_with(' ') && matches!(text.as_bytes().get(at + name.len()), None | Some(b' '))
+        })
+    }
+
+    /// Returns the tables of the recorded plan that `schema` has, each with its database.
+    pub fn tables<'a>(&'a self, schema: &'a SchemaView) -> impl Iterator<Item = (&'a str, &'a TableRef)> {
+        let names = self.sample.tables.iter().filter_map(|name| name.split_once('.'));
+        names.filter_map(|(database, table)| Some((database, schema.table(database, table)?)))
+    }
+
+    async fn plan(&self, ctx: &SessionContext, stored: &SchemaView) -> Result<Option<PlannedStatement>> {
+        // A sample is cut at a character boundary.
+        let is_whole = self.sample.text.len() + 4 <= Digest::TEXT_BYTES;
+        let parsed = parse_single(self.sample.text.as_bytes(), ctx.lex_mode()).ok();
+        let Some(parsed) = parsed.filter(|_| is_whole) else {
+            return self.check_names(stored, &ctx.schema()).map(|()| None);
+        };
+        match &parsed.statement {
+            Statement::Query(query) | Statement::QueryInto { query, .. } => {
+                let planned = HypotheticalPlanner::new(ctx, query, parsed.params > 0)
+                    .await?
+                    .plan()
+                    .await?;
+                check_written_constants(ctx, &planned)?;
+                Ok(Some(planned))
+            }
+            Statement::Call(call) => ctx.check_procedure_exists(&call.name).map(|()| None),
+            _ => Ok(None),
+        }
+    }
+
+    /// Checks a truncated sample, which cannot be planned, by the names of its tables and their columns.
+    fn check_names(&self, stored: &SchemaView, schema: &SchemaView) -> Result<()> {
+        for (database, old) in self.tables(stored) {
+            let new = schema.table(database, &old.name.lower);
+            let new = new.ok_or_else(|| Error::no_such_table(database, &old.name))?;
+            if let Some(column) = missing_columns(old, new).find(|name| self.mentions(&name.original)) {
+                return Err(Error::unknown_column(column, &old.name));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl SessionContext {
+    /// Fails with error 1305 unless the session's schema has this procedure.
+    pub fn check_procedure_exists(&self, name: &ilmenite_parser::TableName) -> Result<()> {
+        let (database, name) = (self.database_of(name)?, &name.name);
+        match self.schema().routine(database, RoutineKind::Procedure, name) {
+            Some(_) => Ok(()),
+            None => Err(Error::does_not_exist("PROCEDURE", format!("{database}.{name}"))),
+        }
+    }
+}
+
+/// Returns whether the result of `new` lacks a column of `old`, or has it with another type.
+fn loses_result_column(old: &PlannedStatement, new: &PlannedStatement) -> bool {
+    use PlannedStatementKind::Query;
+    let (Query { plan: old, .. }, Query { plan: new, .. }) = (&old.kind, &new.kind) else {
+        return false;
+    };
+    old.columns.iter().any(|old| {
+        !new.columns
+            .iter()
+            .any(|new| new.name == old.name && new.field_type.tp == old.field_type.tp)
+    })
+}
