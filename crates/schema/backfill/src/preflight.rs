@@ -35,7 +35,6 @@ use ilmenite_catalog::{SchemaView, TableId, TableInfo, pending_deletion};
 use ilmenite_codec::record_range;
 use ilmenite_error::{Error, Result};
 use ilmenite_store::Timestamp;
-use tokio_util::sync::CancellationToken;
 
 use history::RowHistory;
 use planning::ValidationPlan;
@@ -43,6 +42,7 @@ pub use report::{ProblemExample, RowProblem, ValidationOutcome};
 pub use requests::PreflightRequests;
 pub use task::PreflightKind;
 use task::PreflightMeta;
+use transform::RowStep;
 
 /// A statement that has passed its dry run.
 pub struct PlannedChange<'a> {
@@ -55,38 +55,46 @@ pub struct PlannedChange<'a> {
 }
 
 /// A function that fails unless the client may read the table with this database name and table name.
-pub type ReadAuthorizer<'a> = dyn Fn(&str, &str) -> Result<()> + Send + Sync + 'a;
+pub type ReadAuthorizer = Box<dyn Fn(&str, &str) -> Result<()> + Send + Sync>;
 
 /// The validation of one script against the rows of one snapshot.
 pub struct RowValidation {
     requests: Arc<PreflightRequests>,
     snapshot: Timestamp,
+    authorize: ReadAuthorizer,
     history: RowHistory,
+    /// The transformations of the change that was checked last.
+    pending: Vec<RowStep>,
 }
 
 impl RowValidation {
     /// `schema` is the real schema at `snapshot`.
-    pub fn new(requests: Arc<PreflightRequests>, snapshot: Timestamp, schema: Arc<SchemaView>) -> Self {
+    pub fn new(
+        requests: Arc<PreflightRequests>,
+        snapshot: Timestamp,
+        schema: Arc<SchemaView>,
+        authorize: ReadAuthorizer,
+    ) -> Self {
         RowValidation {
             requests,
             snapshot,
+            authorize,
             history: RowHistory::new(schema),
+            pending: Vec::new(),
         }
     }
 
-    /// Returns the problems that the rows would cause for `change`. If there are none, later calls see the
-    /// rows as the change would leave them.
+    /// Returns the problems that the rows would cause for `change`. Dropping the future ends the scan.
     pub fn check<'a>(
         &'a mut self,
         change: &'a PlannedChange<'a>,
-        authorize: &'a ReadAuthorizer<'a>,
-        cancel: &'a CancellationToken,
     ) -> BoxFuture<'a, Result<ValidationOutcome>> {
         Box::pin(async move {
             let ValidationPlan {
                 pipelines,
                 key_rules,
                 steps,
+                tables,
             } = planning::plan(&mut self.history, change)?;
             let settings = &change.request.settings;
             let meta = PreflightMeta {
@@ -97,23 +105,26 @@ impl RowValidation {
             };
             for id in meta.sources() {
                 let source = self.history.source(id)?;
-                authorize(&source.schema, &source.table.name.original)?;
+                (self.authorize)(&source.schema, &source.table.name.original)?;
             }
             let mut outcome = ValidationOutcome::default();
             if let Some(changed) = meta.pipelines.first()
                 && self.has_rows(&changed.sources).await?
             {
-                let totals = self.requests.run(&meta, settings, cancel).await?;
+                let totals = self.requests.run(&meta, settings).await?;
                 outcome = totals
                     .describe(self.requests.store(), self.snapshot, &self.history)
                     .await?;
             }
             self.check_not_deleted(&meta).await?;
-            if outcome.problems.is_empty() {
-                self.history.extend(steps);
-            }
-            Ok(outcome)
+            self.pending = steps;
+            Ok(ValidationOutcome { tables, ..outcome })
         })
+    }
+
+    /// Makes later checks see the rows as the change that was checked last would leave them.
+    pub fn accept(&mut self) {
+        self.history.extend(std::mem::take(&mut self.pending));
     }
 
     async fn has_rows(&self, ids: &[TableId]) -> Result<bool> {

@@ -42,6 +42,7 @@ pub use estimate::sample::RowCountSource;
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use events::DelayTracker;
 pub use followed::FollowedTables;
+pub use ilmenite_backfill::preflight::ValidationOutcome;
 pub use ilmenite_backfill::shuffle::ShuffleTransport;
 pub use ilmenite_backfill::{
     Backfill, BackfillConfig, ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, OpenStorage,

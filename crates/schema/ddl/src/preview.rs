@@ -13,7 +13,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use ilmenite_alter::{JobRequest, JobWarning, Result};
+use ilmenite_backfill::preflight::{PlannedChange, ReadAuthorizer, RowValidation, ValidationOutcome};
 use ilmenite_catalog::{LockMode, Meta, SchemaView, TableId};
+use ilmenite_error::Error;
 use ilmenite_store::{Transaction, TxnMode};
 
 use crate::estimate::{BuildEstimate, COUNTED_ON_REQUEST};
@@ -53,6 +55,8 @@ pub struct Simulation {
     /// The stored schema at the transaction's snapshot.
     stored: Arc<SchemaView>,
     schema: Arc<SchemaView>,
+    validation: Option<RowValidation>,
+    validated: Option<Result<ValidationOutcome, Error>>,
 }
 
 impl Simulation {
@@ -66,7 +70,26 @@ impl Simulation {
             txn,
             stored: schema.clone(),
             schema,
+            validation: None,
+            validated: None,
         })
+    }
+
+    /// Makes `apply` also fail for a change that the existing rows would fail. Call this before the first change.
+    pub fn validate_rows(&mut self, authorize: ReadAuthorizer) {
+        let (requests, snapshot) = (self.worker.preflight.clone(), self.txn.start_ts());
+        self.validation = Some(RowValidation::new(
+            requests,
+            snapshot,
+            self.stored.clone(),
+            authorize,
+        ));
+    }
+
+    /// Returns the outcome of validating the last change's rows, if `apply` got that far. An error means that
+    /// the rows could not be read, and says nothing about the change.
+    pub fn take_validation(&mut self) -> Result<Option<ValidationOutcome>, Error> {
+        self.validated.take().transpose()
     }
 
     /// Returns the schema after the changes so far.
@@ -91,7 +114,23 @@ impl Simulation {
     async fn try_apply(&mut self, request: &JobRequest) -> Result<DdlPreview> {
         let run = dry_run(&mut self.txn, &self.schema, request).await?;
         let after = self.schema.advanced_by(Meta::new(&mut self.txn).read()).await?;
+        if let Some(validation) = &mut self.validation {
+            let change = PlannedChange {
+                request,
+                subjobs: &run.job.subjobs,
+                table: run.table.as_ref(),
+                before: &self.schema,
+                after: &after,
+            };
+            let outcome = self.validated.insert(validation.check(&change).await);
+            if let Some(first) = outcome.as_ref().map_err(Error::clone)?.problems.first() {
+                return Err(Error::kept(first.code, first.message.clone()).into());
+            }
+        }
         let preview = self.describe(request, &run).await?;
+        if let Some(validation) = &mut self.validation {
+            validation.accept();
+        }
         self.schema = Arc::new(after);
         Ok(preview)
     }

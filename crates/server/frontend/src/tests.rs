@@ -52,6 +52,7 @@ mod pruning;
 mod random_queries;
 mod replicated_ddl;
 mod row_validity;
+mod script_validation;
 mod select;
 mod show;
 mod skip_scans;

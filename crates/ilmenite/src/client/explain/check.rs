@@ -16,7 +16,8 @@ use crate::client::text;
 const STATEMENT_CHARS: usize = 60;
 
 /// The values of `how` for the rows that are printed as notes, unless they are findings.
-const NOTED: [&str; 5] = [
+const NOTED: [&str; 6] = [
+    "validated",
     "fails",
     "gets other columns",
     "is interrupted",
@@ -131,6 +132,7 @@ fn as_text(report: &Value) -> String {
                 };
             let message = string(&finding["message"]);
             details += &format!("{location}: {kind}: {message}\n");
+            details += &examples(items(&statement["plan"]), &message);
             kinds.push(kind);
             messages.push(message);
         }
@@ -168,6 +170,19 @@ fn as_text(report: &Value) -> String {
         );
     }
     text + "\n" + &details
+}
+
+/// Formats the examples that follow the plan row of the finding with this message.
+fn examples(plan: &[Value], message: &str) -> String {
+    let is_other = |row: &&Value| format!("{}: {}", string(&row["change"]), string(&row["info"])) != message;
+    let rows = plan
+        .iter()
+        .skip_while(is_other)
+        .skip(1)
+        .take_while(|row| row["how"] == "example");
+    rows.fold(String::new(), |text, row| {
+        text + "    " + &string(&row["info"]) + "\n"
+    })
 }
 
 fn table_row(location: String, statement: &Value, kinds: &[String]) -> Vec<String> {

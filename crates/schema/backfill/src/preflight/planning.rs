@@ -21,6 +21,8 @@ pub(super) struct ValidationPlan {
     pub key_rules: Vec<KeyRule>,
     /// The transformations that later statements see if this one succeeds.
     pub steps: Vec<RowStep>,
+    /// See `ValidationOutcome::tables`.
+    pub tables: Vec<TableId>,
 }
 
 pub(super) fn plan(history: &mut RowHistory, change: &PlannedChange<'_>) -> Result<ValidationPlan> {
@@ -48,7 +50,9 @@ pub(super) fn plan(history: &mut RowHistory, change: &PlannedChange<'_>) -> Resu
         (DdlStatement::AlterTable { table: name, .. }, Some(table)) => planner.alter(name, table)?,
         _ => Vec::new(),
     };
-    if !planner.stages.is_empty() {
+    if planner.stages.is_empty() {
+        planner.plan.tables.clear();
+    } else {
         let mut pipeline = planner.history.replay(read_ids);
         pipeline.stages.extend(planner.stages);
         planner.plan.pipelines.insert(0, pipeline);
@@ -80,6 +84,11 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    fn read_table(&mut self, id: TableId) {
+        self.history.register(self.change.before, id);
+        self.plan.tables.push(id);
+    }
+
     fn transform(&mut self, step: RowStep) {
         self.stages.push(Stage::Transform(step.clone()));
         self.plan.steps.push(step);
@@ -95,14 +104,13 @@ impl Planner<'_> {
     fn alter(&mut self, name: &TableName, table: &TableInfo) -> Result<Vec<TableId>> {
         let PlannedChange {
             subjobs,
-            before,
             after,
             request,
             ..
         } = *self.change;
         let new_name = subjobs.iter().rev().find_map(|subjob| subjob.action.new_name());
         let finished = named(after, new_name.unwrap_or(name))?;
-        self.history.register(before, table.id);
+        self.read_table(table.id);
         let is_numbered = self.number_rows(table, finished);
         if !value_checks(table)?.is_empty() {
             self.stages.push(Stage::Values(without_partitions(table)));
@@ -204,7 +212,7 @@ impl Planner<'_> {
             ids.collect::<Option<Vec<_>>>().ok_or_else(unresolved)
         };
         let parent_columns = ids(parent, &key.ref_columns)?;
-        self.history.register(self.change.before, parent.id);
+        self.read_table(parent.id);
         let mut parent_rows = self.history.replay(parent.physical_ids());
         let stored_parent = self.history.stored_schema.table_by_id(parent.id);
         let is_stored =
@@ -244,7 +252,7 @@ impl Planner<'_> {
         let Some(target) = table.after_repartitioning() else {
             return Vec::new();
         };
-        self.history.register(self.change.before, table.id);
+        self.read_table(table.id);
         let (from, to) = (table.ids_not_in(&target), target.ids_not_in(table));
         let transform = Transform::Repartition(Box::new(table.clone()));
         self.transform(RowStep {
@@ -287,7 +295,7 @@ impl Planner<'_> {
         };
         let ((old_partition, old_other), (new_partition, new_other)) = (sides(before)?, sides(after)?);
         self.history.register(before, old_partition.0.id);
-        self.history.register(before, old_other.0.id);
+        self.read_table(old_other.1);
         // Tables with the same layout only swap their ids.
         for ((from, from_id), (to, to_id)) in [(old_other, new_partition), (old_partition, new_other)] {
             if from_id != to_id {

@@ -17,8 +17,11 @@ use super::findings::{Finding, Findings};
 use super::history::{RowHistory, SourceTable};
 use super::task::PreflightOutput;
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct ValidationOutcome {
+    /// The simulated tables whose rows decide the outcome. The list is empty if no row could fail the change.
+    #[serde(skip)]
+    pub tables: Vec<TableId>,
     pub rows_scanned: u64,
     /// The problems in the order in which the job would detect them. It would fail with the first.
     pub problems: Vec<RowProblem>,
@@ -49,16 +52,11 @@ pub struct ProblemExample {
 
 impl fmt::Display for RowProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} {}",
-            self.rows,
-            if self.rows == 1 { "row fails" } else { "rows fail" }
-        )?;
+        write!(f, "{}; failing rows", self.message)?;
         if !self.object.is_empty() {
-            write!(f, " on '{}'", self.object)?;
+            write!(f, " for '{}'", self.object)?;
         }
-        write!(f, " with error {}: {}", self.code, self.message)
+        write!(f, ": {}", self.rows)
     }
 }
 
@@ -132,6 +130,7 @@ impl PreflightTotals {
             });
         }
         Ok(ValidationOutcome {
+            tables: Vec::new(),
             rows_scanned: self.rows.values().sum(),
             problems,
         })

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures::{FutureExt, TryStreamExt};
 use ilmenite_alter::{DdlError, JobSettings, Result};
 use ilmenite_base::{ErrorClass, json_codec, rng};
-use ilmenite_error::Error;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::rows::{self, ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, run_txn};
@@ -110,12 +109,7 @@ impl PreflightRequests {
     }
 
     /// Runs a task to its end and returns its results.
-    pub(super) async fn run(
-        &self,
-        meta: &PreflightMeta,
-        settings: &JobSettings,
-        cancel: &CancellationToken,
-    ) -> Result<PreflightTotals, Error> {
+    pub(super) async fn run(&self, meta: &PreflightMeta, settings: &JobSettings) -> Result<PreflightTotals> {
         let (catalog, sorts) = (self.engine.catalog(), !meta.key_rules.is_empty());
         let request = Request {
             task_key: format!("{KIND}/{}", rng::hex_id()),
@@ -142,10 +136,7 @@ impl PreflightRequests {
         self.awaited.lock().insert(request.task_key.clone());
         let _awaited = AwaitedTask(self, &request.task_key);
         let id = self.submit(spec, &request).await?;
-        match self.results(id, cancel).await {
-            Err(_) if cancel.is_cancelled() => Err(Error::query_interrupted()),
-            results => Ok(results?),
-        }
+        self.results(id).await
     }
 
     async fn submit(&self, spec: TaskSpec, request: &Request) -> Result<TaskId> {
@@ -164,8 +155,8 @@ impl PreflightRequests {
         Ok(id)
     }
 
-    async fn results(&self, id: TaskId, cancel: &CancellationToken) -> Result<PreflightTotals> {
-        let task = self.tasks.wait(id, cancel).await?;
+    async fn results(&self, id: TaskId) -> Result<PreflightTotals> {
+        let task = self.tasks.wait(id, &CancellationToken::new()).await?;
         // A task that has paused for lack of a resource fails too, because no command could resume it.
         if task.state != TaskState::Succeed {
             let TaskError { class, message, .. } = task.error.unwrap_or_else(abandoned);

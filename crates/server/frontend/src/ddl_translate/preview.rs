@@ -22,6 +22,7 @@ use crate::temporary_tables::preview::{RemainingChange, preview_own};
 #[serde(rename_all = "lowercase")]
 pub(crate) enum FindingKind {
     Invalid,
+    Conflicts,
     Destructive,
     Blocking,
     Breaks,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::SchemaView;
+use ilmenite_ddl::ValidationOutcome;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::Row;
 use ilmenite_formats::decode_script;
@@ -42,6 +43,7 @@ struct StatementReport {
     error: Option<Error>,
     plan: Vec<PreviewRow>,
     warnings: Vec<String>,
+    validation: Option<ValidationOutcome>,
     /// The schema before the statement, if the statement breaks an object.
     before: Option<Arc<SchemaView>>,
 }
@@ -57,6 +59,7 @@ impl StatementReport {
             "findings": Vec::from_iter(findings),
             "plan": self.plan,
             "warnings": self.warnings,
+            "validation": self.validation,
         })
     }
 }
@@ -85,8 +88,12 @@ pub(super) async fn explain_script(
                 Err(error) => Err(error),
             };
             ctx.statement.check()?;
+            let validation = simulator.take_validation()?;
+            let validated = validation.as_ref().map_or(Vec::new(), validation_rows);
+            let has_problems = validated.iter().any(|row| row.finding.is_some());
             let (plan, error) = match result {
-                Ok(plan) => (plan, None),
+                Ok(plan) => (plan.into_iter().chain(validated).collect(), None),
+                Err(error) if has_problems => (validated, Some(error)),
                 // An unavailable store says nothing about the statement.
                 Err(error) if error.class() == ErrorClass::Transient => return Err(error),
                 Err(error) => {
@@ -100,6 +107,7 @@ pub(super) async fn explain_script(
                 line: statement.line,
                 sql: statement.sql,
                 error,
+                validation,
                 warnings: warnings.map(|warning| warning.message.clone()).collect(),
                 before: plan.iter().any(|row| row.broken.is_some()).then_some(before),
                 plan,
@@ -127,6 +135,33 @@ pub(super) async fn explain_script(
         vec![text_column("EXPLAIN")],
         vec![vec![Datum::text(report.to_string())]],
     ))
+}
+
+/// Returns a row for each problem, followed by its examples, or one row if a validation found no problem.
+fn validation_rows(outcome: &ValidationOutcome) -> Vec<PreviewRow> {
+    let mut rows = Vec::new();
+    for problem in &outcome.problems {
+        let change = format!("error {}", problem.code);
+        let row = PreviewRow::new(&change, "conflicts", problem.to_string()).found(FindingKind::Conflicts);
+        rows.push(PreviewRow {
+            rows: Some(problem.rows),
+            ..row
+        });
+        rows.extend(
+            problem
+                .examples
+                .iter()
+                .map(|example| PreviewRow::new(&change, "example", example.to_string())),
+        );
+    }
+    if rows.is_empty() && !outcome.tables.is_empty() {
+        let info = format!("no row fails the change; rows read: {}", outcome.rows_scanned);
+        rows.push(PreviewRow {
+            rows: Some(outcome.rows_scanned),
+            ..PreviewRow::new("rows", "validated", info)
+        });
+    }
+    rows
 }
 
 /// Returns the rows of each statement's EXPLAIN, after the statement's position.

@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ilmenite_catalog::TableId;
+use ilmenite_catalog::{Name, TableId};
+use ilmenite_ddl::ValidationOutcome;
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_parser::{
     Admin, Ddl, ParsedStatement, PrepareSource, SetItem, SetScope, Statement, Statements, TableName,
@@ -46,12 +47,22 @@ fn unchecked(change: &str, info: &str) -> PreviewRow {
     not_run(change, info).found(FindingKind::Unchecked)
 }
 
+fn unseen_writes(table: &Name) -> String {
+    format!("The rows that earlier statements write to {table} are neither counted nor validated")
+}
+
 impl ScriptSimulator {
     pub(super) async fn begin(session: &SessionContext, validates: bool) -> Result<ScriptSimulator> {
+        let mut previewer = Previewer::begin(session).await?;
         if validates {
-            return Err(Error::not_supported_yet("WITH VALIDATION"));
+            // The report shows values, so the privileges for the change itself are not enough.
+            let privileges = session.privileges.clone();
+            previewer
+                .simulation
+                .validate_rows(Box::new(move |database, table| {
+                    privileges.check(Privilege::Select, database, table)
+                }));
         }
-        let previewer = Previewer::begin(session).await?;
         let mut ctx = session.simulating(previewer.simulation.schema());
         // The script has already been converted from the client's character set.
         ctx.vars.set_by_name("character_set_client", "utf8mb4");
@@ -87,6 +98,20 @@ impl ScriptSimulator {
             }
             Some(Some(prepared)) => self.dispatch(&prepared[0]).await,
         }
+    }
+
+    /// Returns the outcome of validating the last statement's rows, if they were validated.
+    pub(super) fn take_validation(&mut self) -> Result<Option<ValidationOutcome>> {
+        let outcome = self.previewer.simulation.take_validation()?;
+        let (schema, warnings) = (self.ctx.schema(), &mut self.ctx.warnings);
+        let tables = outcome.iter().flat_map(|outcome| &outcome.tables);
+        for table in tables.filter_map(|id| schema.table_by_id(*self.written.get(id)?)) {
+            let message = unseen_writes(&table.name);
+            if warnings.kept().iter().all(|known| known.message != message) {
+                warnings.push(WarningLevel::Note, code::unknown, message);
+            }
+        }
+        Ok(outcome)
     }
 
     async fn dispatch(&mut self, parsed: &ParsedStatement) -> Result<Vec<PreviewRow>> {
@@ -171,9 +196,7 @@ impl ScriptSimulator {
             let name = &old.name;
             let mut note = |message: String| ctx.warnings.push(WarningLevel::Note, code::unknown, message);
             if counts_rows && self.written.contains(&old.id) {
-                note(format!(
-                    "The rows that earlier statements write to {name} are neither counted nor validated"
-                ));
+                note(unseen_writes(name));
             } else if counts_rows && self.copied.contains(&old.id) {
                 note(format!(
                     "The estimates leave out the rows of {name} that an earlier statement copies"
