@@ -21,6 +21,7 @@ mod programs;
 mod publish;
 mod rebuild;
 mod resolve;
+mod retained_columns;
 mod retention;
 mod row_keys;
 mod sequence;
@@ -45,7 +46,8 @@ pub use partition::{change_partitions, divide};
 pub use programs::{add_trigger, altered_event};
 pub use publish::publish_alter;
 pub use rebuild::{RebuiltTable, rebuilt_table};
-pub use retention::{keep_columns, keep_dropped};
+pub use retained_columns::{abandon_retention, begin_retention, keep_columns};
+pub use retention::keep_dropped;
 pub use row_keys::{change_row_keys, forget_row_keys};
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
@@ -94,6 +96,7 @@ pub fn needs_validation_scan(table: &TableInfo) -> bool {
     let is_lacking = |column: &ColumnInfo| ilmenite_table::is_looked_at(table, column);
     let mut columns = table.columns.iter();
     columns.any(|column| column.changing_type.is_some() || is_lacking(column))
+        || ilmenite_table::rewrites_rows(table)
         || table.checks.list.iter().any(is_new)
         || table
             .foreign_keys

@@ -14,6 +14,7 @@ mod build;
 mod cleanup;
 mod commit;
 mod create;
+mod default_fill;
 mod driver;
 pub(crate) mod dry_run;
 mod exchange;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnInfo, IndexInfo, RetainedColumn, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, TableInfo};
 use ilmenite_codec::fulltext::{Posting, WordSplitter};
 use ilmenite_codec::row::{Cell, RowWriter};
 use ilmenite_codec::{
-    ColumnCodec, Handle, HandleColumn, HandleLayout, IndexColumn, IndexDecoder, IndexEncoder, IndexLayout,
-    PartitionIdLocation, RowColumn, RowEncoder, RowView,
+    ColumnCodec, Handle, HandleColumn, HandleLayout, HandleRef, IndexColumn, IndexDecoder, IndexEncoder,
+    IndexLayout, PartitionIdLocation, RowColumn, RowEncoder, RowView,
 };
 use ilmenite_types::{DateFlags, Datum, TypeCode};
 use jiff::tz::TimeZone;
@@ -17,6 +17,7 @@ use crate::change::RowId;
 use crate::error::{Error, Result};
 use crate::fulltext::{IndexedWords, fulltext_tokenizer, posting_text};
 use crate::generated_columns::{array_of, cell_type};
+use crate::retained::{Marker, PresentColumn, is_saved_from_key, reverted_to};
 use crate::spatial_index::NoEntries;
 
 /// The row handle layout of a table whose clustered primary key was a common handle and has been dropped. The
@@ -156,16 +157,26 @@ struct StoredColumn {
 enum StoredValueSource {
     /// The value at this position in the row being written.
     Position(usize),
-    /// The value is copied from the previous version of the row, because the column is dropped but retained
-    /// for undo. An inserted row gets the encoded value in this variant, or NULL.
-    Kept(Option<Bytes>),
+    /// The value is copied from the previous version of the row, because it is retained for an undo.
+    Kept {
+        /// The encoded value of an inserted row, or `None` for NULL.
+        fill: Option<Bytes>,
+        /// The column whose change discards the value.
+        present: Option<Box<PresentColumn>>,
+    },
+    /// A NULL cell that exists only in rows without a retained value.
+    Marker(Box<Marker>),
+}
+
+/// Returns a column id in the form in which rows store it.
+pub(crate) fn cell_id(id: ColumnId) -> Result<u32> {
+    u32::try_from(id).map_err(|_| Error::Damaged(format!("column id {id} out of range")))
 }
 
 impl StoredColumn {
     fn new(column: &ColumnInfo, source: StoredValueSource) -> Result<Self> {
-        let out_of_range = |_| Error::Damaged(format!("column id {} out of range", column.id));
         Ok(StoredColumn {
-            id: u32::try_from(column.id).map_err(out_of_range)?,
+            id: cell_id(column.id)?,
             source,
             codec: ColumnCodec::new(&column.field_type)?,
             skip_null: missing_value(column)? == Datum::Null,
@@ -197,21 +208,39 @@ impl TableCodec {
             if !column.is_shown() {
                 hidden.push((ColumnCodec::new(&column.field_type)?, unseen_cell(table, column)?));
             }
-            if !is_in_handle(&handle, column)? && !column.is_virtual() {
+            if let Some(kept) = reverted_to(table, column) {
+                // Statements do not compute this shadow column; see `RowRestorer`.
+                let (fill, present) = (None, PresentColumn::of(table, kept)?);
+                columns.push(StoredColumn::new(
+                    column,
+                    StoredValueSource::Kept { fill, present },
+                )?);
+            } else if (!is_in_handle(&handle, column)? && !column.is_virtual())
+                || is_saved_from_key(table, column)
+            {
                 columns.push(StoredColumn::new(
                     column,
                     StoredValueSource::Position(column.offset),
                 )?);
             }
         }
-        for RetainedColumn { column, .. } in &table.kept_columns {
+        for kept in &table.kept_columns {
+            let column = &kept.column;
             // A column that is retained for undo is also in the table's `columns` while it is being dropped
             // or restored. Skip it in that case, so that it is not stored twice.
             if table.column_by_id(column.id).is_none() {
+                let (fill, present) = (unseen_cell(table, column)?, PresentColumn::of(table, kept)?);
                 columns.push(StoredColumn::new(
                     column,
-                    StoredValueSource::Kept(unseen_cell(table, column)?),
+                    StoredValueSource::Kept { fill, present },
                 )?);
+            }
+            if let Some(id) = kept.marker {
+                let marker = Marker::new(table, kept, id, stored_default(column, kept.fill.as_deref())?)?;
+                columns.push(StoredColumn {
+                    id: cell_id(id)?,
+                    ..StoredColumn::new(column, StoredValueSource::Marker(Box::new(marker)))?
+                });
             }
         }
         columns.sort_by_key(|c| c.id);
@@ -223,7 +252,7 @@ impl TableCodec {
     pub fn encode_row(
         &self,
         datums: &[Datum],
-        old: Option<&[u8]>,
+        old: Option<(HandleRef<'_>, &Bytes)>,
         zone: Option<&TimeZone>,
         writer: &mut RowWriter,
         out: &mut Vec<u8>,
@@ -232,10 +261,17 @@ impl TableCodec {
         for column in &self.columns {
             let position = match &column.source {
                 StoredValueSource::Position(position) => *position,
-                StoredValueSource::Kept(fill) => {
-                    let cell = match old {
-                        Some(old) => RowView::new(old)?.find(column.id.into())?,
-                        None => fill.as_deref().map_or(Cell::Null, Cell::Value),
+                StoredValueSource::Marker(marker) => {
+                    if marker.marks(old, datums, zone)? {
+                        writer.null(column.id);
+                    }
+                    continue;
+                }
+                StoredValueSource::Kept { fill, present } => {
+                    let cell = match (old, present) {
+                        (Some(old), Some(present)) if present.changes(old, datums, zone)? => Cell::Missing,
+                        (Some((_, old)), _) => RowView::new(old)?.find(column.id.into())?,
+                        (None, _) => fill.as_deref().map_or(Cell::Null, Cell::Value),
                     };
                     match cell {
                         Cell::Value(bytes) => writer.value(column.id, |data| {

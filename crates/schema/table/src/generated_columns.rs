@@ -25,7 +25,7 @@ pub use multi_valued::ArrayElementConverter;
 pub(crate) use multi_valued::{array_of, array_text, cell_type};
 use new_members::NewMemberGuard;
 pub use row_extender::RowExtender;
-use table_expr::ReferencingObject;
+pub(crate) use table_expr::ReferencingObject;
 pub use table_expr::{AS_IT_WAS, ExprOwner, TableExpr, newest_column};
 
 /// A generated column and its compiled expression.

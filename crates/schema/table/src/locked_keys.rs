@@ -26,6 +26,7 @@ use ilmenite_store::{Check, Transaction};
 
 use crate::error::Result;
 use crate::generated_columns::{RowExtender, is_looked_at};
+use crate::retained::is_saved_from_key;
 use crate::unique_key_notes::append_note;
 
 /// The number of locked keys that are read and written together.
@@ -39,7 +40,9 @@ pub fn has_lockable_backfill(table: &TableInfo) -> bool {
 /// Returns whether a job is adding a stored column to the existing rows.
 pub fn rewrites_rows(table: &TableInfo) -> bool {
     let mut columns = table.columns.iter();
-    columns.any(|column| column.generated.stored && is_looked_at(table, column))
+    columns.any(|column| {
+        (column.generated.stored && is_looked_at(table, column)) || is_saved_from_key(table, column)
+    })
 }
 
 fn unique_builds(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {

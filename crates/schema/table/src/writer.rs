@@ -28,6 +28,7 @@ use crate::error::{Error, Result};
 use crate::generated_columns::{RowExpressions, RowExtender};
 use crate::partition::Partitioner;
 use crate::repartition_copier::RepartitionCopier;
+use crate::retained::{RowDefaults, RowRestorer};
 use crate::type_change::TypeChangeValidator;
 use batch_encoding::Encoders;
 use foreign_key::ForeignKeyLink;
@@ -46,6 +47,7 @@ pub struct TableWriter {
     /// The partitioner, or `None` if the table is not partitioned.
     partitioner: Option<Arc<Partitioner>>,
     derived: Option<RowExpressions>,
+    row_defaults: RowDefaults,
     /// The evaluator for indexed generated columns that rows do not store.
     extension: RowExtender,
     indexes: Vec<IndexWriter>,
@@ -107,6 +109,7 @@ impl TableWriter {
         let copies = table.repartition_target.as_ref().map(|new| new.state.writes());
         let next = table.after_repartitioning();
         let building = copies.is_some()
+            || crate::rewrites_rows(&table)
             || table
                 .indexes
                 .iter()
@@ -119,7 +122,8 @@ impl TableWriter {
             partitioner: Partitioner::of(&table)?,
             ties: ForeignKeyLink::all(&table)?,
             new_types: TypeChangeValidator::of(&table)?,
-            derived: RowExpressions::new(&table)?,
+            derived: RowExpressions::new(RowRestorer::other_expressions(&table).as_ref().unwrap_or(&table))?,
+            row_defaults: RowDefaults::of(&table),
             extension: RowExtender::for_indexes(&table, &ids)?,
             has_fulltext,
             table,
@@ -157,6 +161,19 @@ impl TableWriter {
     /// that older rows also read.
     pub fn complete(&self, zone: Option<&TimeZone>, datums: &mut Vec<Datum>) -> Result<()> {
         self.codec.complete(zone, datums)
+    }
+
+    /// Returns whether an inserted row needs `fill_row_defaults` after `complete`.
+    pub fn has_row_defaults(&self) -> bool {
+        !self.row_defaults.is_empty()
+    }
+
+    /// Evaluates defaults such as UUID() for the columns that are being dropped or restored. TIMESTAMP values
+    /// are in the statement's time zone.
+    pub async fn fill_row_defaults(&self, datums: &mut [Datum], context: &EvalContext) -> Result<()> {
+        // A default may read a generated column. `derive` computes it again, and reports any error.
+        drop(self.derive_missing(datums, &|at| self.table.columns[at].is_shown()));
+        Ok(self.row_defaults.fill(datums, context).await?)
     }
 
     /// Computes a row's generated columns, and fails with error 3819 if the row violates a CHECK constraint.

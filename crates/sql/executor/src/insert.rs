@@ -314,6 +314,9 @@ pub(crate) async fn write_rows(
         let number = inserted.records + at as u64 + 1;
         write.eval.row_number.store(number, Ordering::Relaxed);
         table.writer.complete(zone, row)?;
+        if table.writer.has_row_defaults() {
+            Box::pin(table.writer.fill_row_defaults(row, write.eval)).await?;
+        }
         if !derived(table, row, zone, write.eval)? {
             refused.push(at);
         }
@@ -409,6 +412,11 @@ pub(crate) fn replaces_in_place(table: &WritableTable) -> bool {
     keys == 1 && info.foreign_keys.referred_by.is_empty()
 }
 
+/// Returns whether rows may hold values for an undo. REPLACE discards them, even if the row looks identical.
+pub(crate) fn has_retained_values(table: &WritableTable) -> bool {
+    !table.info().kept_columns.is_empty()
+}
+
 /// Returns whether a row that is replaced in place keeps its parents. MySQL treats that as an UPDATE, and so
 /// neither checks nor locks them.
 pub(crate) fn keeps_parents(
@@ -450,9 +458,11 @@ async fn replace(
             RowInsertOutcome::Taken(existing) => existing,
         };
         let stored = write.stored(txn, &existing).await?;
+        let mut differs = true;
         if replaces_in_place(table) {
             let old = in_zone(table, &existing, &stored, write)?;
-            if !changed(&old, &row.datums[..table.public]) {
+            differs = changed(&old, &row.datums[..table.public]);
+            if !differs && !has_retained_values(table) {
                 return Ok(true);
             }
             options.foreign_keys &= !keeps_parents(table, &existing, &old, row);
@@ -474,8 +484,8 @@ async fn replace(
         if let Some(error) = refused {
             return write.forgive(error).map(|()| false);
         }
-        inserted.affected += 1;
-        inserted.duplicates += 1;
+        inserted.affected += u64::from(differs);
+        inserted.duplicates += u64::from(differs);
     }
     Err(too_many_collisions())
 }

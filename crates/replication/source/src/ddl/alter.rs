@@ -152,7 +152,9 @@ pub(crate) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str)
         .public_columns()
         .any(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT) && is_new(column));
     let converts = continued(old, new).any(|(was, column)| {
-        !column.is_generated() && has_own_conversion(&was.field_type, &column.field_type)
+        // A replica does not have the exact old values that an undo restores.
+        let is_restored = was.id != column.id && new.restored_from(column.id).is_some();
+        is_restored || (!column.is_generated() && has_own_conversion(&was.field_type, &column.field_type))
     });
     // MySQL computes generated columns in the statement's time zone, and Ilmenite in UTC.
     let has_stored = new.public_columns().any(|column| column.generated.stored);

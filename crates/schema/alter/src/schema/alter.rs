@@ -29,6 +29,7 @@ use super::foreign_key::{add_foreign_key, implicit_index_changes, last_made_numb
 use super::partition::check_action;
 use super::publish::publish_alter;
 use super::resolve::{ActionRejection, ResolvedIds, resolve};
+use super::retained_columns::{abandon_retention, begin_restoring};
 use super::retention::forget_kept;
 use super::row_keys::{begin_numbering, change_row_keys, cluster_by};
 use super::subjob::SubJob;
@@ -58,6 +59,7 @@ pub fn begin_alter(
     check_visibility(&preview)?;
     check_generated_key(table, &preview)?;
     begin_as_they_end(table, &preview, &subjobs);
+    begin_restoring(table, &mut subjobs);
     check_readers(table, &preview)?;
     if drops_reader_of_renamed(table, &preview)? {
         for subjob in &mut subjobs {
@@ -290,6 +292,7 @@ pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
     forget_foreign_keys(table, subjobs);
     end_retype(table);
     end_checks(table, subjobs);
+    abandon_retention(table);
     for index in &mut table.indexes {
         if subjobs.iter().any(|s| s.added_index() == Some(index.id)) {
             index.state = SchemaState::DeleteOnly;
@@ -303,6 +306,7 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     forget_foreign_keys(table, subjobs);
     end_retype(table);
     end_checks(table, subjobs);
+    abandon_retention(table);
     let indexes: Vec<IndexId> = subjobs.iter().filter_map(SubJob::added_index).collect();
     let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
     let reached = walk_out(table, &indexes, &columns)?;

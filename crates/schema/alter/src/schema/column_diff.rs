@@ -66,6 +66,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         changes.push(ColumnDiff {
             looks,
             copies: rewrites
+                || before.restored_from(old.id).is_some()
                 || changes_key_prefix(before, after, old)
                 || (is_indexed && !is.has_keys_of(&was))
                 || (differs && (is_read || new.is_generated() || (is_indexed && !are_values_alike(o, n))))

@@ -1,20 +1,17 @@
-//! Decides which dropped indexes and columns are retained for an undo; see `RetainedIndex` and
-//! `RetainedColumn`.
+//! Decides which dropped indexes are retained for an undo; see `RetainedIndex`.
 //!
 //! Queries never read a retained index, so it must not obstruct other schema changes. A change to the table's
 //! columns or row keys discards all retained indexes before it starts. Discarding needs no intermediate
 //! schema states: nodes that still know the index keep writing to it, other nodes do not, and its keys are
 //! deleted after the job has finished.
 
-use ilmenite_catalog::{IndexInfo, RetainedColumn, RetainedIndex, TableInfo};
-use ilmenite_table::default_value_at;
+use ilmenite_catalog::{IndexInfo, RetainedIndex, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use super::column::implicit_default;
 use super::index::PRIMARY;
 use super::subjob::SubJob;
 use crate::ids::JobId;
-use crate::statement::{AlterAction, ReversibleChange};
+use crate::statement::AlterAction;
 
 /// The maximum number of dropped indexes that a table retains for undo. DML still maintains each of them,
 /// which slows down writes, so the oldest is discarded beyond this limit.
@@ -100,35 +97,6 @@ pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, u
     }
     let beyond = table.retained_indexes.len().saturating_sub(MAX_KEPT);
     table.retained_indexes.drain(..beyond);
-}
-
-/// Retains the values of the columns that a job drops, so that the drop can be undone. `zone` is the
-/// session's time zone, and `now_ms` is the time of the drop.
-pub fn keep_columns(
-    table: &mut TableInfo,
-    changes: &[ReversibleChange],
-    (job, until_ms): (JobId, u64),
-    (zone, now_ms): (&str, u64),
-) {
-    let zone = ilmenite_types::time_zone(zone).unwrap_or(jiff::tz::TimeZone::UTC);
-    let now = jiff::Timestamp::from_millisecond(now_ms as i64).unwrap_or_default();
-    for change in changes {
-        // The values of a dropped generated column need not be retained, because an undo computes them again.
-        if let ReversibleChange::DropColumn { column, .. } = change
-            && !column.is_generated()
-        {
-            // Rows inserted after the drop store the dropped column's default, in case the drop is undone. A
-            // default such as UUID() has no single value, so they get NULL or the type's zero value instead.
-            let default = default_value_at(column, table, now, &zone).unwrap_or_default();
-            let zero = || implicit_default(&column.field_type).filter(|_| column.field_type.is_not_null());
-            table.kept_columns.push(RetainedColumn {
-                column: (**column).clone(),
-                fill: default.or_else(zero),
-                job,
-                until_ms,
-            });
-        }
-    }
 }
 
 /// Returns whether a dropped index can be retained, and still maintained by DML, for an instant undo. A

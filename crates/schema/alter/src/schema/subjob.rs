@@ -33,6 +33,9 @@ pub struct SubJob {
     /// Whether the publish step removes the dropped objects, because their expressions would not be valid after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drops_when_published: bool,
+    /// Whether the action restores a column whose default must be evaluated for each row inserted since the drop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fills_newer_rows: bool,
     /// Whether the added column has a DEFAULT that reads other columns, so that the job computes its value in
     /// every existing row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -53,6 +56,7 @@ impl SubJob {
             shadow_of: None,
             keeps: false,
             drops_when_published: false,
+            fills_newer_rows: false,
             fills_from_default: false,
             skipped,
         }

@@ -24,6 +24,7 @@ use super::column_diff::{TableColumnDiff, compare};
 use super::expressions::condition_reads;
 use super::index::{check_parts, over_partitions};
 use super::resolve::ResolvedIds;
+use super::retained_columns::restore_into_shadow;
 use super::subjob::SubJob;
 use super::{leaves_clustered_key, remove_column};
 use crate::error::{DdlError, Result};
@@ -55,6 +56,7 @@ pub(super) fn begin_retype(
         if change.copies {
             let copy = add_copy(before, offset, new, zone);
             copied.insert(offset, copy.offset);
+            restore_into_shadow(before, new.id, copy.id);
             copies.push(stand_in(
                 AlterAction::AddColumn {
                     column: Box::new(copy.clone()),

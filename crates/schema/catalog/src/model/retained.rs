@@ -19,18 +19,32 @@ pub struct RetainedIndex {
     pub until_ms: u64,
 }
 
-/// A dropped column whose values are retained so that the drop can be undone. An UPDATE copies the column's
-/// value from the old row, and an INSERT stores `fill`, the column's default.
+/// A column whose values stay in the rows so that a job can be undone: a dropped column, or the old version of
+/// a converted column. An UPDATE copies the column's value from the old row, and an INSERT stores `fill`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RetainedColumn {
-    /// The column's definition before the drop.
+    /// The column's definition before the job.
     pub column: ColumnInfo,
     /// The default's value at the time of the drop, in the form of `ColumnInfo::origin_default`.
     pub fill: Option<String>,
-    /// The id of the job that dropped the column.
+    /// The id of the job that dropped or converted the column.
     pub job: i64,
     /// The end of the undo window, in milliseconds since the Unix epoch according to the store's clock.
     pub until_ms: u64,
+    /// Whether the column was converted, so that a newer column has the same lineage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_converted: bool,
+    /// Whether the job has yet to publish its change, so that the column is still public.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_pending: bool,
+    /// A column id that no column has. A row with a cell under this id has no retained value, because it was
+    /// inserted after the job, or because its converted value has changed. A dropped column needs no marker if
+    /// `fill` is the right value for all newer rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub marker: Option<ColumnId>,
+    /// The column that receives the values in an undo: the dropped column itself, or a shadow column.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_as: Option<ColumnId>,
 }
 
 /// The ids of a table's DDL jobs that can no longer be undone.
@@ -62,6 +76,11 @@ impl NonUndoableJobs {
 impl TableInfo {
     pub fn kept_column(&self, id: ColumnId) -> Option<&RetainedColumn> {
         self.kept_columns.iter().find(|kept| kept.column.id == id)
+    }
+
+    /// Returns the retained column whose values an undo gives, or has just given, to the column `id`.
+    pub fn restored_from(&self, id: ColumnId) -> Option<&RetainedColumn> {
+        self.kept_columns.iter().find(|kept| kept.restored_as == Some(id))
     }
 
     pub fn kept_index(&self, id: IndexId) -> Option<&RetainedIndex> {

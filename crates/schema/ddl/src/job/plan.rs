@@ -56,6 +56,8 @@ enum When {
     Verifying,
     /// The job must validate new foreign keys.
     NewForeignKeys,
+    /// The job restores a column whose default differs from row to row.
+    RowDefaults,
     Postponing,
     /// The previous step enters the group itself if it is needed.
     Requested,
@@ -64,6 +66,7 @@ enum When {
 type StageGroup = (When, &'static [JobStage]);
 
 const BEGIN: StageGroup = (When::Always, &[Begin]);
+const DEFAULTS: StageGroup = (When::RowDefaults, &[FillDefaults]);
 const SCAN: StageGroup = (When::Always, &[Validate, Validating]);
 const BUILD: StageGroup = (When::Always, &[DeleteOnly, WriteOnly, Backfill]);
 const FILL: StageGroup = (When::Always, &[WriteOnly, Backfill]);
@@ -97,19 +100,28 @@ impl JobPlan {
             },
             JobPlan::Prepared => StageList {
                 work: ChangeWorkKind::Schema,
-                groups: &[BEGIN, PUBLISH, DROP, FINISH],
+                groups: &[BEGIN, DEFAULTS, PUBLISH, DROP, FINISH],
                 compatible_until: Publish,
                 irreversible: Publish,
             },
             JobPlan::Scan => StageList {
                 work: ChangeWorkKind::Check,
-                groups: &[BEGIN, SCAN, POSTPONE, PUBLISH, DROP, FINISH],
+                groups: &[BEGIN, DEFAULTS, SCAN, POSTPONE, PUBLISH, DROP, FINISH],
                 compatible_until: Begin,
                 irreversible: Publish,
             },
             JobPlan::Rewrite => StageList {
                 work: ChangeWorkKind::Rewrite,
-                groups: &[BEGIN, SCAN, VERIFY, POSTPONE_AND_VERIFY, PUBLISH, DROP, FINISH],
+                groups: &[
+                    BEGIN,
+                    DEFAULTS,
+                    SCAN,
+                    VERIFY,
+                    POSTPONE_AND_VERIFY,
+                    PUBLISH,
+                    DROP,
+                    FINISH,
+                ],
                 compatible_until: Begin,
                 irreversible: Publish,
             },
@@ -117,6 +129,7 @@ impl JobPlan {
                 work: ChangeWorkKind::Build,
                 groups: &[
                     BEGIN,
+                    DEFAULTS,
                     BUILD,
                     BARRIER,
                     VERIFY,
@@ -267,6 +280,7 @@ impl Job {
             }),
             When::Verifying => self.reorg.verify == VerifyLevel::Full || self.meets(When::UniqueEntries),
             When::NewForeignKeys => self.validates_foreign_keys(),
+            When::RowDefaults => subjobs.any(|subjob| subjob.fills_newer_rows),
             When::Postponing => self.postpones,
             When::Requested => false,
         }

@@ -11,6 +11,8 @@ pub enum JobStage {
     Begin,
     /// Like `Begin`, but the job has asked for the table locks that its first change needs.
     Locked,
+    /// Writers give restored columns their defaults. Does the same for the rows inserted since the drop.
+    FillDefaults,
     /// New constraints are enforced for all writes. Takes a snapshot and submits the task that validates the
     /// existing rows. A job that builds indexes validates the rows during its table scan instead.
     Validate,

@@ -1,9 +1,9 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_alter, check_foreign_key_values, check_referential_actions, drop_step, index_warnings,
-    leaves_clustered_key, lossy_columns, needs_validation_scan, overwrites_new_values, publish_alter,
-    with_replaced_objects,
+    SubJob, begin_alter, begin_retention, check_foreign_key_values, check_referential_actions, drop_step,
+    index_warnings, leaves_clustered_key, lossy_columns, needs_validation_scan, overwrites_new_values,
+    publish_alter, with_replaced_objects,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -24,6 +24,9 @@ impl Step<'_> {
             JobOrigin::Local => begin_local_change(&mut table, self.job, name, actions)?,
             _ => begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?,
         };
+        if self.job.undo_seconds > 0 {
+            begin_retention(&mut table, (&before, &preview), &subjobs, self.job.id);
+        }
         self.job.subjobs = subjobs;
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.retie(&schema, &before, &mut preview).await?;
@@ -105,7 +108,7 @@ impl Step<'_> {
                 .job
                 .subjobs
                 .iter()
-                .any(|s| writes_rows(s) || s.fills_from_default)
+                .any(|s| writes_rows(s) || s.fills_from_default || s.fills_newer_rows)
         {
             table.rows_since = self.txn.start_ts().0;
         }

@@ -64,6 +64,7 @@ pub(super) type StepResult<T> = Result<T, StepError>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepAction {
     Begin,
+    FillDefaults,
     MakeWriteOnly,
     StartValidation,
     StartBuild,
@@ -90,6 +91,7 @@ impl StepAction {
     pub(super) fn of(stage: JobStage) -> StepAction {
         match stage {
             JobStage::Begin | JobStage::Locked => StepAction::Begin,
+            JobStage::FillDefaults => StepAction::FillDefaults,
             JobStage::Validate => StepAction::StartValidation,
             JobStage::DeleteOnly => StepAction::MakeWriteOnly,
             JobStage::WriteOnly => StepAction::StartBuild,
@@ -118,7 +120,13 @@ impl StepAction {
         use StepAction::*;
         matches!(
             self,
-            MakeWriteOnly | StartValidation | StartBuild | Barrier | StartFinish | AddForeignKeys
+            FillDefaults
+                | MakeWriteOnly
+                | StartValidation
+                | StartBuild
+                | Barrier
+                | StartFinish
+                | AddForeignKeys
         )
     }
 }

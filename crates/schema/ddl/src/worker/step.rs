@@ -50,7 +50,7 @@ impl<'a> Step<'a> {
             StepAction::BeginRollback => self.begin_rollback().await?,
             StepAction::RollBack => self.roll_back_further().await?,
             StepAction::RollBackAtOnce => self.roll_back_immediately().await?,
-            StepAction::JobOnly => {}
+            StepAction::FillDefaults | StepAction::JobOnly => {}
         }
         if action.ends_stage() {
             self.job.advance();

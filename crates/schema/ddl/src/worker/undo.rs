@@ -1,7 +1,7 @@
 //! The parts of job steps that concern undo: planning an undo, recording a change for a later undo, and ending
 //! the undo windows of earlier jobs.
 
-use ilmenite_alter::schema::{TableChange, keep_columns, keep_dropped, track_identities};
+use ilmenite_alter::schema::{TableChange, abandon_retention, keep_columns, keep_dropped, track_identities};
 use ilmenite_alter::{
     AlterAction, DdlError, DdlStatement, JobId, JobRequest, JobWarning, Result, ReversibleChange, UndoTarget,
 };
@@ -91,11 +91,18 @@ impl Step<'_> {
         let replaces = self.job.replaces();
         if let Some(undo) = &self.job.undo {
             let dropped_at = (&*self.job.time_zone, self.txn.start_ts().millis());
-            keep_columns(table, &undo.changes, (self.job.id, undo.until_ms), dropped_at);
+            keep_columns(
+                before,
+                table,
+                &self.job.subjobs,
+                (self.job.id, undo.until_ms),
+                dropped_at,
+            );
             if !replaces {
                 keep_dropped(table, &mut self.job.subjobs, self.job.id, undo.until_ms);
             }
         }
+        abandon_retention(table);
         self.delete_forgotten(before, table)
     }
 

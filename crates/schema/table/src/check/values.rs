@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_codec::row::Cell;
-use ilmenite_codec::{HandleRef, RowDecoder, RowView};
+use ilmenite_codec::{HandleLayout, HandleRef, RowDecoder, RowView};
 use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use ilmenite_types::Datum;
 use tokio_util::sync::CancellationToken;
@@ -13,6 +13,7 @@ use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
 use crate::generated_columns::{CheckConstraintValidator, RowExtender, is_looked_at};
+use crate::retained::is_saved_from_key;
 
 /// A validator that finds rows whose values violate the table's definition.
 pub struct ValueCheck<'t> {
@@ -27,6 +28,8 @@ pub struct ValueCheck<'t> {
     decoder: RowDecoder,
     checks: Option<CheckConstraintValidator>,
     recomputed_row: Vec<u8>,
+    /// The decoders for the key columns that the job writes into the rows: one with the key, one without.
+    saved_keys: Option<[RowDecoder; 2]>,
 }
 
 impl<'t> ValueCheck<'t> {
@@ -52,7 +55,19 @@ impl<'t> ValueCheck<'t> {
     /// Creates a validator that checks that each column rewritten or backfilled by a DDL job matches the
     /// value computed from its source columns.
     pub fn of_rewritten_columns(table: &'t TableInfo) -> Result<Self> {
-        ValueCheck::recomputing(table, |column| is_looked_at(table, column))
+        let mut check = ValueCheck::recomputing(table, |column| is_looked_at(table, column))?;
+        let saved = table
+            .columns
+            .iter()
+            .filter(|column| is_saved_from_key(table, column));
+        let saved = saved.map(row_column).collect::<Result<Vec<_>>>()?;
+        if !saved.is_empty() {
+            check.saved_keys = Some([
+                RowDecoder::new(&saved, &handle_layout(table)?)?,
+                RowDecoder::new(&saved, &HandleLayout::HIDDEN)?,
+            ]);
+        }
+        Ok(check)
     }
 
     fn recomputing(table: &'t TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
@@ -70,11 +85,15 @@ impl<'t> ValueCheck<'t> {
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             checks: None,
             recomputed_row: Vec::new(),
+            saved_keys: None,
         })
     }
 
     fn is_empty(&self) -> bool {
-        self.required.is_empty() && self.computed.is_empty() && self.checks.is_none()
+        self.required.is_empty()
+            && self.computed.is_empty()
+            && self.checks.is_none()
+            && self.saved_keys.is_none()
     }
 
     /// Validates a batch of record keys and rows. Fails with `Inconsistent` for the first invalid row.
@@ -117,6 +136,16 @@ impl<'t> ValueCheck<'t> {
                     "column '{}' lost its value when its type was changed",
                     column.name
                 )));
+            }
+        }
+        if let Some([with_key, without_key]) = &self.saved_keys {
+            let (row, mut values) = (Bytes::copy_from_slice(row), Vec::new());
+            with_key.decode(&row, handle, None, &mut values)?;
+            without_key.decode(&row, handle, None, &mut values)?;
+            if values[..with_key.len()] != values[with_key.len()..] {
+                return Ok(Some(
+                    "the values of the primary key were not saved in the row".to_owned(),
+                ));
             }
         }
         let recomputed = self.recompute.extend(row, handle, &mut self.recomputed_row)?;

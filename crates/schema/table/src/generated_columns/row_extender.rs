@@ -17,8 +17,9 @@ use super::{
     CompiledGeneratedColumn, ExprOwner, ReferencingObject, TableExpr, cell_type, compile, is_computed,
     is_looked_at,
 };
-use crate::encoding::{handle_layout, missing_value, row_column};
+use crate::encoding::{cell_id, handle_layout, missing_value, row_column};
 use crate::error::{Error, Result};
+use crate::retained::{RetainedValue, is_saved_from_key};
 use crate::type_change::strict;
 
 /// An evaluator that adds the values of generated columns to stored rows that lack them. Each clone has its
@@ -52,6 +53,8 @@ struct RowExtenderPlan {
     given: Vec<usize>,
     /// The generated columns to compute, in dependency order.
     computed: Vec<CompiledGeneratedColumn>,
+    /// For each computed column, the old values that take precedence in an undo.
+    retained: Vec<Option<RetainedValue>>,
     /// The columns that are added to the row, sorted by id.
     added: Vec<ExtenderOutputColumn>,
     /// The conditions of partial indexes, each with its index's position among the requested indexes.
@@ -93,7 +96,9 @@ impl RowExtender {
     /// value that does not fit is an error, even for a new virtual column, which is validated but not added
     /// to the row.
     pub fn of_new_columns(table: &TableInfo) -> Result<Self> {
-        RowExtender::with(table, |column| is_looked_at(table, column), strict(1), true)
+        let is_new = |column: &&ColumnInfo| is_looked_at(table, column) || is_saved_from_key(table, column);
+        let wanted = table.columns.iter().filter(is_new).collect();
+        RowExtender::made(table, is_computed, wanted, Vec::new(), strict(1), true)
     }
 
     /// Creates an evaluator for the virtual columns of the indexes that are being built. A value that cannot
@@ -170,14 +175,18 @@ impl RowExtender {
         let stored = needed.iter().map(|at| row_column(&table.columns[*at]));
         let decoder = RowDecoder::new(&stored.collect::<Result<Vec<_>>>()?, &handle_layout(table)?)?;
         if alters {
-            wanted.retain(|column| column.generated.stored);
+            wanted.retain(|column| !column.is_virtual());
         }
         let mut added = wanted
             .into_iter()
             .map(ExtenderOutputColumn::new)
             .collect::<Result<Vec<_>>>()?;
         added.sort_by_key(|column| column.id);
+        let retained = computed
+            .iter()
+            .map(|column| RetainedValue::of(table, &table.columns[column.position]));
         let plan = RowExtenderPlan {
+            retained: retained.collect::<Result<_>>()?,
             decoder,
             given: needed,
             computed,
@@ -341,7 +350,13 @@ impl RowExtenderState {
         for (at, value) in plan.given.iter().zip(self.given.drain(..)) {
             self.row[*at] = value;
         }
-        for column in &plan.computed {
+        for (column, retained) in plan.computed.iter().zip(&plan.retained) {
+            if let Some(retained) = retained
+                && let Some(value) = retained.read(stored)?
+            {
+                self.row[column.position] = value;
+                continue;
+            }
             if column.is_copy && self.reuses_shadows && self.row[column.position] != Datum::Null {
                 continue;
             }
@@ -387,7 +402,7 @@ impl RowExtenderPlan {
         };
         for cell in RowView::new(stored)?.cells() {
             let (id, cell) = cell?;
-            let id = row_id(id)?;
+            let id = cell_id(id)?;
             if self.added.binary_search_by_key(&id, |column| column.id).is_ok() {
                 continue;
             }
@@ -420,14 +435,10 @@ impl RowExtenderPlan {
 impl ExtenderOutputColumn {
     fn new(column: &ColumnInfo) -> Result<Self> {
         Ok(ExtenderOutputColumn {
-            id: row_id(column.id)?,
+            id: cell_id(column.id)?,
             position: column.offset,
             codec: ColumnCodec::new(&cell_type(column))?,
             skip_null: missing_value(column)? == Datum::Null,
         })
     }
-}
-
-fn row_id(id: ilmenite_catalog::ColumnId) -> Result<u32> {
-    u32::try_from(id).map_err(|_| Error::Damaged(format!("column id {id} out of range")))
 }

@@ -12,6 +12,7 @@ use crate::batch::{EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{RowChange, WriteOptions};
 use crate::error::{Error, Result};
 use crate::generated_columns::RowExtender;
+use crate::retained::RowRestorer;
 
 /// The maximum encoded size of a batch of rows, in bytes. The limit exists because offsets within a batch are
 /// 32 bits wide.
@@ -25,6 +26,7 @@ pub(super) struct Encoders {
     indexes: Vec<IndexEncoder>,
     ties: Vec<IndexEncoder>,
     extension: RowExtender,
+    restorer: Option<Box<RowRestorer>>,
     key: Vec<u8>,
     value: Vec<u8>,
     stored: Vec<u8>,
@@ -59,6 +61,7 @@ impl TableWriter {
                         .map(ForeignKeyLink::encoder)
                         .collect::<Result<_>>()?,
                     extension: self.extension.clone(),
+                    restorer: RowRestorer::of(&self.table)?,
                     ..Default::default()
                 }
             }
@@ -110,6 +113,7 @@ impl TableWriter {
             indexes,
             ties,
             extension,
+            restorer,
             key,
             value,
             stored: new_stored,
@@ -133,13 +137,12 @@ impl TableWriter {
         if let Some(new) = change.new {
             key.clear();
             encode_record_key(place, new.handle.as_ref(), key);
-            self.codec.encode_row(
-                new.datums,
-                old.map(|(_, stored)| stored),
-                options.zone,
-                row,
-                new_stored,
-            )?;
+            let replaced = old.map(|(handle, _)| handle.as_ref()).zip(stored);
+            self.codec
+                .encode_row(new.datums, replaced, options.zone, row, new_stored)?;
+            if let Some(restorer) = restorer {
+                restorer.complete(new.handle.as_ref(), new_stored)?;
+            }
             builder.push(key, new_stored, true);
         } else {
             builder.absent();

@@ -14,8 +14,8 @@ use jiff::tz::TimeZone;
 
 use super::{NullRules, PendingUpdate, TriggeredTable, UpdateOutcome, ViewChecks};
 use crate::insert::{
-    DuplicateKeyAction, InsertSummary, MAX_COLLISIONS, OnDuplicate, in_zone, keeps_parents,
-    replaces_in_place, too_many_collisions,
+    DuplicateKeyAction, InsertSummary, MAX_COLLISIONS, OnDuplicate, has_retained_values, in_zone,
+    keeps_parents, replaces_in_place, too_many_collisions,
 };
 use crate::result::Row;
 use crate::update::{RowAssigner, StoredTargetRow, changed};
@@ -66,6 +66,9 @@ impl TriggeredTable<'_> {
         inserted.records += 1;
         let zone = Some(&write.eval.time_zone);
         table.writer.complete(zone, &mut row)?;
+        if table.writer.has_row_defaults() {
+            Box::pin(table.writer.fill_row_defaults(&mut row, write.eval)).await?;
+        }
         if !derived(&table, &mut row, zone, write.eval)? {
             inserted.reuse_id(&numbers[0]);
             return Ok(());
@@ -159,9 +162,11 @@ impl TriggeredTable<'_> {
             let Some(found) = self.colliding(&existing).await? else {
                 continue;
             };
+            let mut differs = true;
             if in_place {
                 let old = in_zone(&table, &existing, &found.stored, &self.write)?;
-                if !changed(&old, row.datums) {
+                differs = changed(&old, row.datums);
+                if !differs && !has_retained_values(&table) {
                     return Ok(true);
                 }
                 checks_parents = !keeps_parents(&table, &existing, &old, &row);
@@ -169,8 +174,8 @@ impl TriggeredTable<'_> {
             if !self.delete(found).await? {
                 return Ok(false);
             }
-            inserted.affected += 1;
-            inserted.duplicates += 1;
+            inserted.affected += u64::from(differs);
+            inserted.duplicates += u64::from(differs);
         }
         Err(too_many_collisions())
     }

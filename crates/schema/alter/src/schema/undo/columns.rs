@@ -116,7 +116,7 @@ impl Merge<'_> {
         if let Some(error) = self
             .target
             .omits(ColumnRule::NotNull)
-            .filter(|_| column.field_type.is_geometry())
+            .filter(|_| ilmenite_table::lacks_default(column))
         {
             self.warn(format!(
                 "The undo restores column '{name}' without NOT NULL: {error}"

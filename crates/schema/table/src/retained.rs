@@ -1,0 +1,289 @@
+//! Maintains and restores the values that rows retain for an undo; see `RetainedColumn`.
+//!
+//! 1. A job that drops or converts a column leaves the column's cell in every row. If the value is only in the
+//!    row's key, the job's rewrite adds the cell first (`is_saved_from_key`).
+//! 2. Writers copy the cell to each new version of the row. They *mark* a row that has no retained value: an
+//!    inserted row, or a row whose converted value they change (`Marker`). A mark is copied like the cell, so
+//!    an outdated value never returns.
+//! 3. The undo of a conversion is a rewrite. Its shadow column takes the retained value of an unmarked row
+//!    (`RetainedValue`), and converts the present value of a marked row.
+//! 4. The undo of a drop evaluates the default for each marked row (`defaults`, `fill`).
+
+mod defaults;
+mod fill;
+
+use bytes::Bytes;
+use ilmenite_catalog::{ColumnId, ColumnInfo, GeneratedColumnInfo, RetainedColumn, SchemaState, TableInfo};
+use ilmenite_codec::row::Cell;
+use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
+use ilmenite_types::Datum;
+use jiff::tz::TimeZone;
+
+use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
+use crate::error::Result;
+use crate::generated_columns::{AS_IT_WAS, CheckConstraintValidator, RowExtender, is_same_value};
+
+pub(crate) use defaults::RowDefaults;
+pub use defaults::{has_row_default, lacks_default};
+pub use fill::DefaultFill;
+
+/// Returns whether a running job writes this key column into the rows, so that its values outlast the key.
+pub(crate) fn is_saved_from_key(table: &TableInfo, column: &ColumnInfo) -> bool {
+    table.kept_column(column.id).is_some_and(|kept| kept.is_pending) && is_only_in_key(table, column)
+}
+
+/// Returns whether rows have no cell for the column, because its value is part of their key.
+pub fn is_only_in_key(table: &TableInfo, column: &ColumnInfo) -> bool {
+    // A damaged key definition is reported when the table's codec is built.
+    matches!(
+        handle_layout(table).and_then(|handle| is_in_handle(&handle, column)),
+        Ok(true)
+    )
+}
+
+/// Returns the retained column that a running undo restores into `column`.
+fn restoring<'t>(table: &'t TableInfo, column: &ColumnInfo) -> Option<&'t RetainedColumn> {
+    table
+        .restored_from(column.id)
+        .filter(|_| column.state != SchemaState::Public)
+}
+
+/// Returns the old version of a converted column if `column` is the shadow column that restores it.
+pub(crate) fn reverted_to<'t>(table: &'t TableInfo, column: &ColumnInfo) -> Option<&'t RetainedColumn> {
+    restoring(table, column).filter(|kept| kept.is_converted)
+}
+
+/// Returns the markers of the dropped columns that a running undo restores.
+fn unfilled_markers(table: &TableInfo) -> Vec<ColumnId> {
+    let restored = table.columns.iter().filter_map(|column| restoring(table, column));
+    restored
+        .filter(|kept| !kept.is_converted)
+        .filter_map(|kept| kept.marker)
+        .collect()
+}
+
+fn is_marked(row: &[u8], markers: &[ColumnId]) -> Result<bool> {
+    let cells = RowView::new(row)?;
+    for marker in markers {
+        if !matches!(cells.find(*marker)?, Cell::Missing) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// A decoder for one cell of a stored row.
+struct CellReader {
+    id: ColumnId,
+    codec: ColumnCodec,
+    missing: Datum,
+}
+
+impl CellReader {
+    fn new(column: &ColumnInfo) -> Result<Self> {
+        Ok(CellReader {
+            id: column.id,
+            codec: ColumnCodec::new(&column.field_type)?,
+            missing: missing_value(column)?,
+        })
+    }
+
+    fn read(&self, row: &Bytes, zone: Option<&TimeZone>) -> Result<Datum> {
+        Ok(match RowView::new(row)?.find(self.id)? {
+            Cell::Value(cell) => self.codec.decode_cell(cell, row, zone)?,
+            Cell::Null => Datum::Null,
+            Cell::Missing => self.missing.clone(),
+        })
+    }
+}
+
+/// The public column that has replaced a retained one. A change of its value outdates the retained value.
+pub(crate) struct PresentColumn {
+    position: usize,
+    cell: CellReader,
+    /// The column's decoder, if the value is in the row's key.
+    key: Option<RowDecoder>,
+}
+
+impl PresentColumn {
+    pub(crate) fn of(table: &TableInfo, kept: &RetainedColumn) -> Result<Option<Box<Self>>> {
+        let replaces = |column: &&ColumnInfo| column.lineage() == kept.column.lineage();
+        let is_replaced = kept.is_converted && !kept.is_pending;
+        let Some(column) = table.public_columns().find(replaces).filter(|_| is_replaced) else {
+            return Ok(None);
+        };
+        Ok(Some(Box::new(PresentColumn {
+            position: column.offset,
+            cell: CellReader::new(column)?,
+            key: match is_only_in_key(table, column) {
+                true => Some(RowDecoder::new(&[row_column(column)?], &handle_layout(table)?)?),
+                false => None,
+            },
+        })))
+    }
+
+    /// Returns whether the column's value in `new`, whose TIMESTAMP values are in `zone`, differs from its
+    /// value in the stored row.
+    pub(crate) fn changes(
+        &self,
+        (handle, old): (HandleRef<'_>, &Bytes),
+        new: &[Datum],
+        zone: Option<&TimeZone>,
+    ) -> Result<bool> {
+        let new = new.get(self.position).unwrap_or(&Datum::Null);
+        let Some(key) = &self.key else {
+            return Ok(!is_same_value(&self.cell.read(old, zone)?, new));
+        };
+        let mut value = Vec::new();
+        key.decode(old, handle, zone, &mut value)?;
+        Ok(!is_same_value(&value[0], new))
+    }
+}
+
+/// The rule by which writers mark the rows that have no value of a retained column.
+pub(crate) struct Marker {
+    id: ColumnId,
+    present: Option<Box<PresentColumn>>,
+    inserted: InsertedRows,
+}
+
+enum InsertedRows {
+    Marked,
+    /// The column is public or is being restored, so the statement gives it a real value.
+    Unmarked,
+    /// The column is being dropped. A row is marked if it has this placeholder at this position, because its
+    /// writer has not evaluated the default.
+    MarkedIf(usize, Datum),
+}
+
+impl Marker {
+    pub(crate) fn new(
+        table: &TableInfo,
+        kept: &RetainedColumn,
+        id: ColumnId,
+        placeholder: Datum,
+    ) -> Result<Self> {
+        let inserted = match table.column_by_id(kept.column.id).filter(|_| !kept.is_converted) {
+            _ if kept.is_pending => InsertedRows::Unmarked,
+            Some(_) if kept.restored_as.is_some() => InsertedRows::Unmarked,
+            Some(column) => InsertedRows::MarkedIf(column.offset, placeholder),
+            None => InsertedRows::Marked,
+        };
+        let present = PresentColumn::of(table, kept)?;
+        Ok(Marker {
+            id,
+            present,
+            inserted,
+        })
+    }
+
+    /// Returns whether the row `new`, which replaces `old`, is marked.
+    pub(crate) fn marks(
+        &self,
+        old: Option<(HandleRef<'_>, &Bytes)>,
+        new: &[Datum],
+        zone: Option<&TimeZone>,
+    ) -> Result<bool> {
+        Ok(match (old, &self.present) {
+            (Some((_, row)), _) if is_marked(row, &[self.id])? => true,
+            (Some(old), Some(present)) => present.changes(old, new, zone)?,
+            (Some(_), None) => false,
+            (None, _) => match &self.inserted {
+                InsertedRows::Marked => true,
+                InsertedRows::Unmarked => false,
+                InsertedRows::MarkedIf(position, placeholder) => new.get(*position) == Some(placeholder),
+            },
+        })
+    }
+}
+
+/// The reader of the exact old values for the shadow column of an undo.
+pub(crate) struct RetainedValue {
+    cell: CellReader,
+    marker: Option<ColumnId>,
+    is_nullable: bool,
+}
+
+impl RetainedValue {
+    pub(crate) fn of(table: &TableInfo, shadow: &ColumnInfo) -> Result<Option<Self>> {
+        let Some(kept) = reverted_to(table, shadow) else {
+            return Ok(None);
+        };
+        let (cell, marker) = (CellReader::new(&kept.column)?, kept.marker);
+        Ok(Some(RetainedValue {
+            cell,
+            marker,
+            is_nullable: !shadow.field_type.is_not_null(),
+        }))
+    }
+
+    /// Returns the row's old value, with a TIMESTAMP in UTC, or `None` if the row is marked or if the value
+    /// is a NULL that the column no longer allows.
+    pub(crate) fn read(&self, row: &Bytes) -> Result<Option<Datum>> {
+        match is_marked(row, self.marker.as_slice())? {
+            true => Ok(None),
+            false => {
+                Ok(Some(self.cell.read(row, None)?).filter(|old| self.is_nullable || *old != Datum::Null))
+            }
+        }
+    }
+}
+
+/// Completes written rows while an undo restores values. The job's new columns and CHECK constraints depend
+/// on cells that statements do not see, so they are evaluated on the encoded row, as in the job's scan.
+pub(crate) struct RowRestorer {
+    extender: RowExtender,
+    checks: Option<CheckConstraintValidator>,
+    unfilled: Vec<ColumnId>,
+}
+
+impl RowRestorer {
+    fn is_needed(table: &TableInfo) -> bool {
+        let mut restored = table.columns.iter().filter_map(|column| restoring(table, column));
+        restored.any(|kept| kept.marker.is_some())
+    }
+
+    pub(crate) fn of(table: &TableInfo) -> Result<Option<Box<Self>>> {
+        if !RowRestorer::is_needed(table) {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(RowRestorer {
+            extender: RowExtender::of_new_columns(table)?,
+            checks: CheckConstraintValidator::of(table)?,
+            unfilled: unfilled_markers(table),
+        })))
+    }
+
+    /// Returns the table without the expressions that a restorer evaluates, or `None` if it needs no restorer.
+    pub(crate) fn other_expressions(table: &TableInfo) -> Option<TableInfo> {
+        let mut rest = RowRestorer::is_needed(table).then(|| table.clone())?;
+        for column in rest
+            .columns
+            .iter_mut()
+            .filter(|column| column.state != SchemaState::Public)
+        {
+            if reverted_to(table, column).is_some() || !column.generated.expression.contains(AS_IT_WAS) {
+                column.generated = GeneratedColumnInfo::default();
+            }
+        }
+        rest.checks
+            .list
+            .retain(|check| check.state == SchemaState::Public);
+        Some(rest)
+    }
+
+    pub(crate) fn complete(&mut self, handle: HandleRef<'_>, row: &mut Vec<u8>) -> Result<()> {
+        // The job fills a marked row before its scan, which then completes and validates the row.
+        if is_marked(row, &self.unfilled)? {
+            return Ok(());
+        }
+        let written = Bytes::copy_from_slice(row);
+        self.extender.extend_shared(&written, handle, row)?;
+        if let Some(checks) = &mut self.checks
+            && let Some(broken) = checks.broken_by(&written, handle)?
+        {
+            return Err(ilmenite_error::Error::check_violated(broken.check).into());
+        }
+        Ok(())
+    }
+}
