@@ -83,6 +83,9 @@ pub struct BuildMeta {
     /// build, because the build has already validated all other constraints.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_foreign_keys: bool,
+    /// Whether a failed validation also reports the other rows that are invalid, as it does for an undo.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lists_all_violations: bool,
 }
 
 json_codec!(BuildMeta);

@@ -39,7 +39,7 @@ const KEYS_PER_BATCH: usize = 128;
 /// to more than one row.
 const KEYS_LOOKED_AT: usize = 2048;
 /// The maximum number of duplicate values recorded for the user to inspect.
-const MAX_CONFLICTS: usize = 100;
+pub(crate) const MAX_CONFLICTS: usize = 100;
 
 /// Repairs the entries of one unique index so that they match the table's rows.
 pub struct Reconciler<'a> {

@@ -138,7 +138,9 @@ pub(super) fn begin_restoring(table: &mut TableInfo, subjobs: &mut [SubJob]) {
             AlterAction::ModifyColumn { column, .. } => {
                 // A change in place keeps the id, so a later job may have retained another type under it.
                 let (old, new) = (&kept.column.field_type, &column.field_type);
-                let fits = old.tp == new.tp && keeps_values(old, new) && new.holds_all_of(old);
+                let shape =
+                    |ty: &FieldType| (ty.tp, ty.flen, ty.decimal, ty.is_unsigned(), ty.charset().name);
+                let fits = shape(old) == shape(new) && old.elems == new.elems;
                 column.id == kept.column.id && kept.is_converted && fits && !column.is_generated()
             }
             _ => false,

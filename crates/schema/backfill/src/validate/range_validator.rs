@@ -1,6 +1,7 @@
 //! Validates and, if necessary, rewrites the rows of key ranges while the caller scans them.
 
 use ilmenite_alter::{BuildFailure, Conflict, DdlError};
+use ilmenite_catalog::TableId;
 use ilmenite_codec::key::{record_key, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::{SubtaskContext, TaskError};
@@ -10,6 +11,7 @@ use super::{RowCheck, StoredRowBatch, Violation, checks_of};
 use crate::Backfill;
 use crate::ingest_writer::IngestWriter;
 use crate::meta::{BuildMeta, cancelled, store_error};
+use crate::reconcile::MAX_CONFLICTS;
 
 pub(crate) struct RangeValidator<'a> {
     engine: &'a Backfill,
@@ -106,25 +108,51 @@ impl<'a> RangeValidator<'a> {
         // correct row number.
         let first = 1 + self.rows_before().await? + self.rows;
         let violation = self.first_violation(rows, first).await?;
-        let Some(Violation {
-            at,
-            error,
-            rule,
-            values,
-        }) = violation
-        else {
+        let Some(violation) = violation else {
             return Err(DdlError::bug("a row failed validation but passed when it was checked again").into());
         };
-        let handle = rows.handle(at)?.to_owned();
+        let conflicts = match self.meta.lists_all_violations {
+            true => self.table_conflicts().await?,
+            false => vec![conflict(
+                self.meta,
+                self.meta.rows_id(&self.range),
+                rows,
+                &violation,
+            )?],
+        };
         Ok(BuildFailure {
-            error,
-            conflicts: vec![Conflict {
-                index: rule,
-                entry: values,
-                handles: vec![ilmenite_table::handle_text(&self.meta.table, &handle)],
-                keys: vec![record_key(self.meta.rows_id(&self.range), handle.as_ref())],
-            }],
+            error: violation.error,
+            conflicts,
         })
+    }
+
+    /// Scans the whole table for violations, up to `MAX_CONFLICTS`. The other subtasks cannot contribute theirs,
+    /// because the first failure ends them.
+    async fn table_conflicts(&mut self) -> Result<Vec<Conflict>, TaskError> {
+        let (meta, mut conflicts, mut batch) = (self.meta, Vec::new(), KvBatch::new());
+        for id in Vec::from_iter(meta.table.physical_ids()) {
+            let ((start, end), options) = (record_range(id), ilmenite_table::stored_scan_options());
+            let scan = self
+                .engine
+                .store()
+                .scan(KeyRange::new(start, end), meta.snapshot, options);
+            let mut scan = scan.map_err(store_error)?;
+            while scan.next_batch(&mut batch).await.map_err(store_error)? {
+                if self.context.cancel.is_cancelled() {
+                    return Err(cancelled());
+                }
+                let mut rows = StoredRowBatch::new(std::mem::take(&mut batch));
+                while let Some(violation) = self.first_violation(&rows, 1).await? {
+                    conflicts.push(conflict(meta, id, &rows, &violation)?);
+                    if conflicts.len() == MAX_CONFLICTS {
+                        return Ok(conflicts);
+                    }
+                    rows.entries.drain(..=violation.at);
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(conflicts)
     }
 
     /// Counts the rows of the table or partition that precede the range.
@@ -150,4 +178,20 @@ impl<'a> RangeValidator<'a> {
         }
         Ok(rows)
     }
+}
+
+/// Describes a violation in `rows`, which belong to the table or partition `id`.
+fn conflict(
+    meta: &BuildMeta,
+    id: TableId,
+    rows: &StoredRowBatch,
+    violation: &Violation,
+) -> Result<Conflict, DdlError> {
+    let handle = rows.handle(violation.at)?;
+    Ok(Conflict {
+        index: violation.rule.clone(),
+        entry: violation.values.clone(),
+        handles: vec![ilmenite_table::handle_text(&meta.table, &handle.to_owned())],
+        keys: vec![record_key(id, handle)],
+    })
 }

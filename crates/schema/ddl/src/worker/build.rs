@@ -77,6 +77,7 @@ impl Worker {
             import,
             rows: job.estimated.map_or(0, |cost| cost.rows),
             layout: job.layout.clone(),
+            lists_all_violations: job.undoes().is_some(),
             // A job that builds indexes validates all other constraints during the build, so only its foreign
             // keys remain.
             only_foreign_keys: job.stage == JobStage::Validating && job.builds_indexes(),

@@ -101,7 +101,7 @@ async fn dropped_unique_index_is_not_enforced_and_undo_rebuilds_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn undo_of_a_default_is_rejected_after_a_type_change() {
+pub(super) async fn undo_of_a_default_is_rejected_after_a_type_change() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(a, "CREATE TABLE t (k INT DEFAULT 1000)").await;

@@ -1,0 +1,247 @@
+//! Tests of the values that rows have after an undo.
+
+use ilmenite_session::SessionContext;
+
+use super::undo::{last_job, undo, undo_of};
+use super::{affected, ok, rows};
+use crate::testing::Node;
+
+async fn run(ctx: &mut SessionContext, script: &str) {
+    for statement in script.split(';') {
+        ok(ctx, statement).await;
+    }
+}
+
+/// Runs a script and returns the id of its last job.
+async fn change(ctx: &mut SessionContext, script: &str) -> String {
+    run(ctx, script).await;
+    last_job(ctx).await
+}
+
+/// Undoes a job, and returns the values of `t.c`.
+async fn undone(ctx: &mut SessionContext, job: &str) -> Vec<String> {
+    assert_eq!(undo_of(ctx, job).await, "successful");
+    ok(ctx, "ADMIN CHECK TABLE t").await;
+    rows(ctx, "SELECT c FROM t ORDER BY id").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_unchanged_values_return_exactly() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for (old, new, exact, converted_back, other) in [
+        ("DECIMAL(6,3)", "DECIMAL(6,1)", "1.255", "1.300", "5"),
+        ("DOUBLE", "INT", "1.75", "2", "5"),
+        (
+            "DATETIME",
+            "DATE",
+            "2020-01-02 03:04:05",
+            "2020-01-02 00:00:00",
+            "2021-01-01",
+        ),
+        ("VARCHAR(9)", "INT", "007", "7", "5"),
+        ("VARCHAR(9)", "CHAR(9)", "a  ", "a", "A"),
+        ("TEXT", "JSON", "[1,2]", "[1, 2]", "5"),
+    ] {
+        // Row 1 has no cell for the column.
+        let job = change(
+            a,
+            &format!(
+                "CREATE TABLE t (id INT PRIMARY KEY, k INT); INSERT INTO t VALUES (1, 0);
+             ALTER TABLE t ADD c {old} DEFAULT ('{exact}'); INSERT INTO t (id) VALUES (2), (3), (4), (5);
+             ALTER TABLE t MODIFY c {new}"
+            ),
+        )
+        .await;
+        run(
+            a,
+            &format!(
+                "UPDATE t SET k = 1, c = c; UPDATE t SET id = 0 WHERE id = 2;
+             UPDATE t SET c = '{other}' WHERE id = 3; UPDATE t SET c = '{converted_back}' WHERE id = 3;
+             REPLACE INTO t SELECT * FROM t WHERE id = 4; UPDATE t SET c = NULL WHERE id = 5;
+             ALTER TABLE t MODIFY k VARCHAR(5); ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 2;
+             IMPORT INTO t FROM (SELECT 6, k, c FROM t WHERE id = 1) WITH on_duplicate_key = 'replace'"
+            ),
+        )
+        .await;
+        let expected = [
+            exact,
+            exact,
+            converted_back,
+            converted_back,
+            "NULL",
+            converted_back,
+        ];
+        assert_eq!(undone(a, &job).await, expected, "{old} to {new}");
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chained_conversions_and_their_undos_are_undone_exactly() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for key in ["KEY (c)", "PRIMARY KEY (c)"] {
+        let first = change(
+            a,
+            &format!(
+                "CREATE TABLE t (id INT, c DECIMAL(5,3) NOT NULL, {key});
+             INSERT INTO t VALUES (1, 99.999), (2, 2.222), (3, 3.333);
+             ALTER TABLE t MODIFY c DECIMAL(6,1) NOT NULL"
+            ),
+        )
+        .await;
+        let second = change(
+            a,
+            "UPDATE t SET c = 7.7 WHERE id = 2; ALTER TABLE t MODIFY c INT NOT NULL",
+        )
+        .await;
+        ok(a, "UPDATE t SET c = 4 WHERE id = 3").await;
+        assert_eq!(undone(a, &second).await, ["100.0", "7.7", "4.0"]);
+        ok(a, "UPDATE t SET id = id + 1").await;
+        assert_eq!(undone(a, &first).await, ["99.999", "7.700", "4.000"]);
+        let job = change(
+            a,
+            "ALTER TABLE t MODIFY c DOUBLE NOT NULL; UPDATE t SET c = 0.12345 WHERE id = 3",
+        )
+        .await;
+        assert_eq!(undone(a, &job).await, ["99.999", "0.123", "4.000"]);
+        let job = last_job(a).await;
+        assert_eq!(undone(a, &job).await, ["99.999", "0.12345", "4"]);
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn column_that_became_generated_gets_its_values_back() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let job = change(
+        a,
+        "CREATE TABLE t (id INT PRIMARY KEY, k INT, c INT);
+         INSERT INTO t VALUES (1, 1, NULL), (2, NULL, 7), (3, 3, 8);
+         ALTER TABLE t MODIFY c INT AS (k * 10) STORED; UPDATE t SET k = 4 WHERE id = 3",
+    )
+    .await;
+    assert_eq!(undone(a, &job).await, ["NULL", "7", "40"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_undo_lists_every_value_that_does_not_fit() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for new in ["DOUBLE", "INT"] {
+        let job = change(
+            a,
+            &format!(
+                "CREATE TABLE t (id INT PRIMARY KEY, c TINYINT) PARTITION BY HASH (id) PARTITIONS 2;
+             ALTER TABLE t MODIFY c {new}; INSERT INTO t VALUES (1, 1), (2, 200), (3, 300), (4, 400)"
+            ),
+        )
+        .await;
+        assert!(undo(a).await.contains("1264"));
+        let failed = last_job(a).await;
+        let listed =
+            format!("SELECT ENTRY FROM information_schema.ddl_conflicts WHERE JOB_ID = {failed} ORDER BY 1");
+        assert_eq!(rows(a, &listed).await, ["200", "300", "400"]);
+        ok(a, "DELETE FROM t WHERE id > 1").await;
+        assert_eq!(undone(a, &job).await, ["1"]);
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn newer_rows_get_the_real_default() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    ok(a, "CREATE SEQUENCE s").await;
+    for (column, is_default) in [
+        (
+            "CHAR(36) NOT NULL DEFAULT (UUID()) UNIQUE CHECK (c <> '')",
+            "IS_UUID(c)",
+        ),
+        (
+            "VARBINARY(16) NOT NULL DEFAULT (UUID_TO_BIN(UUID())) UNIQUE",
+            "LENGTH(c) = 16",
+        ),
+        ("INT NOT NULL DEFAULT (NEXTVAL(s)) UNIQUE", "c BETWEEN 1 AND 3"),
+        ("INT DEFAULT (id * 2)", "c = id * 2"),
+        ("TIMESTAMP(6) DEFAULT CURRENT_TIMESTAMP(6)", "c > '2020-02-02'"),
+        ("INT DEFAULT 5", "c = 5"),
+        ("INT AUTO_INCREMENT UNIQUE", "c > 20200102"),
+    ] {
+        run(a, &format!("CREATE TABLE t (id INT PRIMARY KEY, c {column}); INSERT INTO t VALUES (1, 20200101), (2, 20200102)")).await;
+        let old = rows(a, "SELECT c FROM t WHERE id = 1").await;
+        let job = change(
+            a,
+            "ALTER TABLE t DROP c; INSERT INTO t VALUES (3); UPDATE t SET id = 4 WHERE id = 3",
+        )
+        .await;
+        assert_eq!(affected(a, "REPLACE INTO t VALUES (2)").await, 1);
+        ok(
+            a,
+            "IMPORT INTO t FROM (SELECT 5) WITH on_duplicate_key = 'replace'",
+        )
+        .await;
+        assert_eq!(undone(a, &job).await[0], old[0]);
+        let newer = rows(a, &format!("SELECT id FROM t WHERE {is_default} ORDER BY id")).await;
+        assert_eq!(newer, ["2", "4", "5"], "{column}");
+        let definition = rows(a, "SHOW CREATE TABLE t").await;
+        assert_eq!(definition[0].contains("UNIQUE"), column.contains("UNIQUE"));
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dropped_primary_key_column_returns_with_its_values() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for column in [
+        "INT AUTO_INCREMENT PRIMARY KEY",
+        "INT DEFAULT (id * 10), PRIMARY KEY (c, id)",
+    ] {
+        let job = change(
+            a,
+            &format!(
+                "CREATE TABLE t (id INT, c {column}); INSERT INTO t VALUES (1, 9), (2, 4);
+             ALTER TABLE t DROP c; UPDATE t SET id = 3 WHERE id = 2; INSERT INTO t VALUES (4)"
+            ),
+        )
+        .await;
+        assert_eq!(undone(a, &job).await[..2], ["9", "4"]);
+        assert_eq!(rows(a, "SELECT id FROM t WHERE c > 9").await, ["4"]);
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_geometry_or_vector_is_invented() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for (ty, value) in [
+        ("POINT", "POINT(1, 2)"),
+        ("VECTOR(2)", "STRING_TO_VECTOR('[1,2]')"),
+    ] {
+        let job = change(
+            a,
+            &format!(
+                "CREATE TABLE t (id INT PRIMARY KEY, c {ty} NOT NULL); INSERT INTO t VALUES (1, {value});
+             ALTER TABLE t DROP c; INSERT INTO t VALUES (2)"
+            ),
+        )
+        .await;
+        assert_eq!(undone(a, &job).await[1], "NULL");
+        assert_eq!(
+            rows(a, &format!("SELECT id FROM t WHERE HEX(c) = HEX({value})")).await,
+            ["1"]
+        );
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
