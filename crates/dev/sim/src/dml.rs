@@ -201,7 +201,9 @@ impl Client<'_> {
 
     async fn commit(mut self) -> ClientTxnOutcome {
         let (sim, node) = (self.sim, self.node);
-        if let Err(error) = ilmenite_table::write_locked_keys(&mut self.txn, &self.tables).await {
+        if let Err(error) =
+            ilmenite_table::write_locked_keys(&mut self.txn, &node.catalog, &self.tables).await
+        {
             judge_error(sim, node, &error);
             return ClientTxnOutcome::RolledBack;
         }

@@ -212,6 +212,8 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             sequence: None,
             partition: divided.then(|| Box::new(hash(3))),
             repartition_target: None,
+            row_numbering: None,
+            exchange_rule: None,
             ends_with_transaction: false,
             expression_collation: None,
             triggers: Vec::new(),
@@ -304,6 +306,7 @@ pub async fn change(
         foreign_keys: true,
         duplicates: Default::default(),
         partitions: None,
+        catalog: None,
     };
     let handle = Handle::Int(change.id());
     let datums = match change.after() {

@@ -35,7 +35,7 @@ pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback
 pub use coexistence::{overwrites_new_values, with_replaced_objects};
 pub use column_diff::lossy_columns;
 pub use create_table::{build_table, copy_table};
-pub use exchange::{check_exchange, have_same_layout};
+pub use exchange::{begin_row_ids, check_exchange, end_exchange, have_same_layout};
 pub use foreign_key::{
     check_foreign_key_values, check_referential_actions, own_path, rename_constraints, tie,
 };
@@ -48,7 +48,9 @@ pub use publish::publish_alter;
 pub use rebuild::{RebuiltTable, rebuilt_table};
 pub use retained_columns::{abandon_retention, begin_retention, keep_columns};
 pub use retention::keep_dropped;
-pub use row_keys::{change_row_keys, forget_row_keys};
+pub use row_keys::{
+    begin_renumbering, change_row_keys, cluster_primary_key, clusters_key, first_number, forget_row_keys,
+};
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use uncluster::leaves_clustered_key;

@@ -450,6 +450,9 @@ pub enum AlterAction {
         #[serde(default)]
         columns_until_ms: u64,
     },
+    /// Makes the final primary key clustered, by copying the rows. It has no effect if the key stays clustered
+    /// anyway, or if the table is partitioned.
+    ClusterPrimaryKey,
 }
 
 impl AlterAction {
@@ -555,9 +558,6 @@ pub struct JobSettings {
     /// The job that this job undoes, if any.
     #[serde(skip)]
     pub undoes: Option<UndoTarget>,
-    /// The statement's clause that rules out a blocking copy, such as `LOCK=NONE`, if it has one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub online_clause: Option<String>,
     pub origin: JobOrigin,
 }
 
@@ -584,7 +584,6 @@ impl Default for JobSettings {
             shuffles: false,
             undo_seconds: 0,
             undoes: None,
-            online_clause: None,
             origin: JobOrigin::Client,
         }
     }

@@ -46,8 +46,8 @@
 //!
 //! The main modules are:
 //!
-//! - `backfill_task`, `finish_task`, `shuffle` and `validate`: the task kinds. `engine` is their state on one
-//!   node, `meta` has their stored forms, and `totals` adds up their outputs for the job.
+//! - `backfill_task`, `finish_task`, `numbering`, `shuffle` and `validate`: the task kinds. `engine` is their
+//!   state on one node, `meta` has their stored forms, and `totals` adds up their outputs for the job.
 //! - `scan_plan` and `sort_plan`: the planners, which work in pages of bounded size. `sizing` has their
 //!   rules.
 //! - `read`, `merge`, `ingest`, `reconcile` and `verify`: the subtasks. `checkpoint` lets them resume.
@@ -72,6 +72,7 @@ mod inputs;
 pub mod job_rows;
 mod merge;
 pub mod meta;
+pub mod numbering;
 mod objects;
 mod ordered_ingest;
 mod plan;

@@ -177,6 +177,10 @@ impl BuildMeta {
     /// Returns the ids of the physical tables whose rows are read. Repartitioning reads only the partitions
     /// being replaced, unless there is a global index, which also needs the rows of the unchanged partitions.
     pub(crate) fn ids_read(&self) -> Vec<TableId> {
+        let source = self.table.target_layout().map(|layout| layout.source);
+        if let Some(only) = source.or(self.table.row_numbering.and_then(|numbering| numbering.partition)) {
+            return vec![only];
+        }
         match self.table.after_repartitioning() {
             Some(new) if !new.indexes.iter().any(IndexInfo::is_global) => self.table.ids_not_in(&new),
             _ => self.table.physical_ids().collect(),

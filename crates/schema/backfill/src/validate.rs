@@ -20,6 +20,7 @@
 //! 2. Implement a [`RowCheck`], and create it from the same state in `checks_of`.
 //! 3. Publish the constraint in `schema::publish_alter`.
 
+mod exchange;
 mod foreign_keys;
 mod index_parts;
 mod new_checks;
@@ -59,6 +60,9 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
     if !meta.only_foreign_keys {
         checks = value_checks(&meta.table)?;
+    }
+    if let Some(rule) = exchange::ExchangeCheck::new(&meta.table)? {
+        checks.push(Box::new(rule));
     }
     let all = meta
         .import

@@ -19,7 +19,7 @@ use ilmenite_types::{FieldFlags, TypeCode};
 use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
-use crate::meta::{Meta, auto_id_key, parse_decimal, row_id_key, sequence_key, table_key};
+use crate::meta::{Meta, auto_id_key, parse_decimal, row_id_key, row_number_key, sequence_key, table_key};
 use crate::metrics::METRICS;
 use crate::{Catalog, SchemaId, SchemaView, SequenceInfo, TableId, TableInfo};
 
@@ -39,6 +39,8 @@ pub(crate) enum Counter {
     AutoIncrement,
     /// Row handles of a table that has no clustered primary key.
     RowId,
+    /// The numbers of a `RowNumbering`.
+    RowNumber,
     /// The ordinals of a sequence's values (1 for its first value, and so on). The field is the id of the
     /// sequence's counter.
     Sequence(i64),
@@ -49,6 +51,7 @@ impl Counter {
         match self {
             Counter::AutoIncrement => auto_id_key(schema, table),
             Counter::RowId => row_id_key(schema, table),
+            Counter::RowNumber => row_number_key(schema, table),
             Counter::Sequence(counter) => sequence_key(counter),
         }
     }
@@ -199,11 +202,13 @@ impl AutoIds<'_> {
         AllocationLimits {
             in_store: match self.ids.counter {
                 Counter::AutoIncrement => batch == Some(1) || (batch.is_none() && !may_keep),
+                Counter::RowNumber => true,
                 _ => false,
             },
             limit: match (self.ids.counter, table) {
                 (Counter::AutoIncrement, Some(table)) => greatest_of(table),
                 (Counter::Sequence(_), _) => sequence.map_or(0, SequenceInfo::count),
+                (Counter::RowNumber, _) => u64::MAX - 1,
                 _ => i64::MAX as u64,
             },
             batch,
@@ -401,7 +406,7 @@ async fn step(
             // Older versions used one counter for both kinds of id, so row ids start after that counter's
             // value.
             Counter::RowId => stored = txn.get(&auto_id_key(schema, table)).await?,
-            Counter::Sequence(_) => {}
+            Counter::RowNumber | Counter::Sequence(_) => {}
         }
     }
     // As in TiDB, values above `i64::MAX` are stored as negative numbers.

@@ -54,6 +54,7 @@ pub mod pending_deletion;
 mod pins;
 mod reverse_stream;
 mod role;
+mod row_numbers;
 mod schema_sync;
 mod sequences;
 mod settings;

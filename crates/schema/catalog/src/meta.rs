@@ -177,6 +177,11 @@ pub(crate) fn row_id_key(schema: SchemaId, table: TableId) -> Vec<u8> {
     hash_key(&schema_field(schema), format!("RowID:{table}").as_bytes())
 }
 
+/// Returns the key of the counter for a table's `RowNumbering`.
+pub(crate) fn row_number_key(schema: SchemaId, table: TableId) -> Vec<u8> {
+    hash_key(&schema_field(schema), format!("RowNumber:{table}").as_bytes())
+}
+
 /// Returns the key that counts a sequence's reserved values. This key is specific to Ilmenite: TiDB stores
 /// the current value and a separate cycle count.
 pub(crate) fn sequence_key(counter: i64) -> Vec<u8> {
@@ -483,6 +488,7 @@ impl<'a> Meta<'a> {
     pub fn delete_table(&mut self, schema: SchemaId, id: TableId) -> Result<()> {
         self.delete(table_key(schema, id))?;
         self.delete(row_id_key(schema, id))?;
+        self.delete(row_number_key(schema, id))?;
         self.delete(auto_id_key(schema, id))
     }
 

@@ -39,7 +39,7 @@ pub use global_index::GlobalIndexInfo;
 pub use lineage::{FirstIds, TableLineage};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use program::{DatabaseProgram, ProgramContext, ProgramId, ProgramKind};
-pub use repartitioning::RepartitionTarget;
+pub use repartitioning::{ExchangeRule, RepartitionTarget, RowNumbering, TargetLayout};
 pub use retained::{NonUndoableJobs, RetainedColumn, RetainedIndex};
 pub use routine::{DataAccess, ParameterMode, RoutineInfo, RoutineKind, RoutineParameter, RoutineResult};
 pub use sequence::SequenceInfo;
@@ -481,6 +481,18 @@ pub struct TableInfo {
         skip_serializing_if = "Option::is_none"
     )]
     pub repartition_target: Option<Box<RepartitionTarget>>,
+    #[serde(
+        rename = "ilmenite_row_numbering",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub row_numbering: Option<RowNumbering>,
+    #[serde(
+        rename = "ilmenite_exchange_rule",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub exchange_rule: Option<Box<ExchangeRule>>,
     /// Whether this is a global temporary table (CREATE GLOBAL TEMPORARY TABLE). Its rows are private to each
     /// transaction and vanish when that transaction ends.
     #[serde(
@@ -572,7 +584,7 @@ impl TableInfo {
         self.kept_columns.clear();
         self.undone = NonUndoableJobs::default();
         self.lineage = TableLineage::default();
-        self.repartition_target = None;
+        (self.repartition_target, self.row_numbering, self.exchange_rule) = (None, None, None);
         self
     }
 

@@ -18,6 +18,7 @@ use crate::preview::Simulation;
 use crate::preview::import::{ImportPreview, preview_import};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
 use crate::worker::Worker;
+use ilmenite_backfill::numbering::NumberKind;
 use ilmenite_backfill::preflight::{PreflightKind, PreflightRequests};
 use ilmenite_backfill::shuffle::{ShuffleKind, ShuffleTransport};
 use ilmenite_backfill::validate::ValidateKind;
@@ -48,6 +49,7 @@ pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
     };
     vec![
         Arc::new(ValidateKind(backfill.clone())),
+        Arc::new(NumberKind(backfill.clone())),
         Arc::new(building(false)),
         Arc::new(building(true)),
         Arc::new(ShuffleKind(building(false))),

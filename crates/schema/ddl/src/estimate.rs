@@ -179,7 +179,8 @@ impl Estimator<'_> {
     ) -> Result<BuildEstimate> {
         let workers = self.workers(job).await?;
         let parts = self.parts(table, &workers).await?;
-        let added: Vec<IndexId> = job.subjobs.iter().filter_map(|s| s.added_index()).collect();
+        let added = job.subjobs.iter().filter_map(|s| s.added_index());
+        let added: Vec<IndexId> = added.filter(|_| table.target_layout().is_none()).collect();
         let indexes: Vec<&IndexInfo> = table.indexes.iter().filter(|i| added.contains(&i.id)).collect();
         let mut sample = TableSample::new(table, &indexes)?;
         let mut estimate = self

@@ -4,9 +4,9 @@
 mod cost;
 mod event;
 mod kind;
-mod locked_copy;
 mod pauses;
 mod plan;
+mod row_copy;
 mod rows;
 mod scheduling;
 mod stage;
@@ -18,7 +18,6 @@ pub use cost::BuildCost;
 pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
-pub(crate) use locked_copy::LockedCopy;
 pub(crate) use plan::Rollback;
 pub use plan::{ChangeWorkKind, JobPlan};
 pub use stage::JobStage;
@@ -34,6 +33,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::window::BuildWindow;
 use pauses::PauseHistory;
+use row_copy::RowCopy;
 
 pub use rows::DeleteRange;
 pub(crate) use rows::{
@@ -193,9 +193,8 @@ pub struct Job {
     /// hidden row ids from then on.
     #[serde(default)]
     pub leaves_key: bool,
-    /// The state of the row copy that the job makes under a table lock before it publishes the change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) locked_copy: Option<LockedCopy>,
+    #[serde(default, skip_serializing_if = "RowCopy::is_unused")]
+    pub(crate) row_copy: RowCopy,
     /// The last error of the current step, and the time of the next attempt.
     #[serde(default)]
     pub retry: Option<RetryStatus>,
@@ -243,9 +242,6 @@ pub struct Job {
     /// The longest time for which the job's table locks may delay a statement (`ilmenite_ddl_max_block_ms`).
     #[serde(default = "default_max_block_ms")]
     pub max_block_ms: u64,
-    /// The statement's clause that rules out a blocking copy, such as `LOCK=NONE`, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub online_clause: Option<String>,
     /// The session that submitted the job.
     #[serde(default)]
     pub session: Option<SessionId>,
@@ -384,7 +380,7 @@ impl Job {
             error: None,
             shadow_table: None,
             leaves_key: false,
-            locked_copy: None,
+            row_copy: RowCopy::default(),
             retry: None,
             error_count: 0,
             row_count: 0,
@@ -401,7 +397,6 @@ impl Job {
             skip_wait: false,
             lock_wait_seconds: settings.lock_wait_seconds,
             max_block_ms: settings.max_block_ms,
-            online_clause: settings.online_clause.clone(),
             session: settings.session.clone(),
             submitted_by: settings.submitted_by.clone(),
             baseline_p99_micros: None,
@@ -467,7 +462,9 @@ impl Job {
     /// table lock while it publishes.
     pub(crate) fn changes_row_keys(&self) -> bool {
         let numbers = |s: &SubJob| s.numbered_column().is_some();
-        self.leaves_key || self.plan == JobPlan::Copy || self.subjobs.iter().any(numbers)
+        self.leaves_key
+            || matches!(self.plan, JobPlan::Copy | JobPlan::Rekey)
+            || self.subjobs.iter().any(numbers)
     }
 
     /// Returns whether the job is an import that ingests into the existing table instead of a shadow table.
@@ -515,12 +512,9 @@ impl Job {
 
     /// Returns whether the job checks the existing rows against foreign keys that it adds.
     pub(crate) fn validates_foreign_keys(&self) -> bool {
-        let are_validated_on_copy = self
-            .locked_copy
-            .as_ref()
-            .is_some_and(|copy| copy.validates_foreign_keys);
+        // A job whose copy is still to be restarted lacks its AUTO_INCREMENT column, which a key may use.
         !self.loose_foreign_keys
-            && !are_validated_on_copy
+            && self.row_copy.abandoned.is_empty()
             && self.subjobs.iter().any(|s| s.added_foreign_key().is_some())
     }
 

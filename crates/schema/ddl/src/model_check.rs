@@ -463,6 +463,7 @@ impl ModelChecker {
             foreign_keys: true,
             duplicates: Default::default(),
             partitions: None,
+            catalog: None,
         };
         match now(writer.apply(txn, &[change], options)) {
             Ok(outcomes) => {

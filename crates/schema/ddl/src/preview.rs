@@ -92,6 +92,17 @@ impl Simulation {
         self.validated.take().transpose()
     }
 
+    /// Returns the kind of work that a change needs, without applying the change.
+    pub fn work_of<'a>(&'a mut self, request: &'a JobRequest) -> BoxFuture<'a, Result<ChangeWorkKind>> {
+        Box::pin(async move {
+            let savepoint = self.txn.savepoint();
+            let run = dry_run(&mut self.txn, &self.schema, request).await;
+            self.txn.rollback_to(savepoint);
+            self.txn.forget_savepoints();
+            Ok(run?.work)
+        })
+    }
+
     /// Returns the schema after the changes so far.
     pub fn schema(&self) -> Arc<SchemaView> {
         self.schema.clone()

@@ -257,7 +257,8 @@ impl JobProgress {
         };
         let mut sum = Progress::default();
         steps().for_each(|step| sum += step.progress);
-        let reading = steps().filter(|step| matches!(step.name, "read-keys" | "read-index" | "validate"));
+        let reading = steps()
+            .filter(|step| matches!(step.name, "read-keys" | "read-index" | "validate" | "count-rows"));
         let since = |ms: u64| job.pauses.worked_seconds(ms..now.millis());
         let is_at_work = job.state != JobState::Paused && job.stage != JobStage::Postponed;
         let step_seconds = step

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_catalog::{IndexId, TableId};
+use ilmenite_catalog::{Catalog, IndexId, TableId};
 use ilmenite_codec::Handle;
 use ilmenite_codec::key::record_key;
 use ilmenite_store::Timestamp;
@@ -11,7 +11,7 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
 /// The options for writing a batch of rows.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct WriteOptions<'a> {
     /// The for-update timestamp of a pessimistic transaction. A newer committed version causes a write
     /// conflict, so a caller that has locked its old rows passes `Timestamp::MAX`. An optimistic transaction
@@ -26,6 +26,8 @@ pub struct WriteOptions<'a> {
     pub duplicates: DuplicateHandling,
     /// If set, the only partitions that rows may be written to.
     pub partitions: Option<&'a [TableId]>,
+    /// The allocator of row numbers, which is required while a job numbers the table's rows.
+    pub catalog: Option<&'a Catalog>,
 }
 
 impl WriteOptions<'_> {

@@ -17,7 +17,7 @@
 //!   hide backfilled versions.
 //! - `partition.rs` ([`Partitioner`]): maps rows to partitions, for writes and for partition pruning.
 //! - `repartition_copier.rs` ([`RepartitionCopier`]): produces the rows and entries of a table that is being
-//!   repartitioned.
+//!   repartitioned. `relocation.rs` gives them another key or encoding, and `row_numbers.rs` numbers them.
 //! - `convert.rs` ([`RowConverter`]): converts rows to the storage layout of another table with the same
 //!   definition. `handle_maker.rs` computes their handles.
 //! - `type_change.rs`: validates values against a column's new type while the type is being changed.
@@ -69,8 +69,10 @@ mod partition;
 mod projection;
 mod ranges;
 mod referential_actions;
+mod relocation;
 mod repartition_copier;
 mod retained;
+mod row_numbers;
 mod scan;
 mod snapshot_correction;
 mod spatial_index;
@@ -108,6 +110,7 @@ pub use ranges::{SizedKeyRange, cut_range, cut_range_by_size, part_bytes, whole_
 pub use referential_actions::{cascade_order, is_char, referencing_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
+pub use row_numbers::NumberColumn;
 pub use scan::{options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation};

@@ -6,7 +6,7 @@
 //! writes such keys before it commits:
 //!
 //! - **A row** that is being rewritten is written with its new columns, which is the value that the job
-//!   ingests.
+//!   ingests. A row that is being numbered is treated like an updated one.
 //! - **A key of a unique index** that is being built is written with its current entry. If it has no entry,
 //!   the key is deleted and a note is recorded, so that reconciliation restores any ingested entry that the
 //!   delete marker hides.
@@ -19,14 +19,16 @@
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{IndexInfo, TableInfo, TableRef};
+use ilmenite_catalog::{Catalog, IndexInfo, TableInfo, TableRef};
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, index_prefix, record_range};
+use ilmenite_codec::row::RowWriter;
 use ilmenite_store::{Check, Transaction};
 
 use crate::error::Result;
 use crate::generated_columns::{RowExtender, is_looked_at};
 use crate::retained::is_saved_from_key;
+use crate::row_numbers::NumberColumn;
 use crate::unique_key_notes::append_note;
 
 /// The number of locked keys that are read and written together.
@@ -34,7 +36,7 @@ const BATCH_KEYS: usize = 256;
 
 /// Returns whether a job may be ingesting keys of this table that transactions can lock.
 pub fn has_lockable_backfill(table: &TableInfo) -> bool {
-    rewrites_rows(table) || unique_builds(table).next().is_some()
+    rewrites_rows(table) || table.row_numbering.is_some() || unique_builds(table).next().is_some()
 }
 
 /// Returns whether a job is adding a stored column to the existing rows.
@@ -52,7 +54,7 @@ fn unique_builds(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
 
 /// Writes the keys that the transaction has locked but not written, if a job may ingest them. Call this just
 /// before the commit, with the table versions that the transaction has pinned.
-pub async fn write_locked_keys(txn: &mut Transaction, tables: &[TableRef]) -> Result<()> {
+pub async fn write_locked_keys(txn: &mut Transaction, catalog: &Catalog, tables: &[TableRef]) -> Result<()> {
     let mut locked = txn.store().keys_leaving_lock_records(txn.start_ts())?;
     loop {
         let mut keys = Vec::with_capacity(BATCH_KEYS);
@@ -63,8 +65,8 @@ pub async fn write_locked_keys(txn: &mut Transaction, tables: &[TableRef]) -> Re
             return Ok(());
         }
         for table in tables {
-            if rewrites_rows(table) {
-                write_rows(txn, table, &keys).await?;
+            if rewrites_rows(table) || table.row_numbering.is_some() {
+                write_rows(txn, catalog, table, &keys).await?;
             }
             for index in unique_builds(table) {
                 write_entries(txn, table, index, &keys).await?;
@@ -78,16 +80,30 @@ fn matching(keys: &[Bytes], wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
     keys.iter().filter(|key| wanted(&key[..])).cloned().collect()
 }
 
-async fn write_rows(txn: &mut Transaction, table: &TableInfo, keys: &[Bytes]) -> Result<()> {
+async fn write_rows(
+    txn: &mut Transaction,
+    catalog: &Catalog,
+    table: &TableInfo,
+    keys: &[Bytes],
+) -> Result<()> {
     let is_row = |key: &[u8]| {
         let id = decode_table_id(key).filter(|id| table.physical_ids().any(|own| own == *id));
         id.is_some_and(|id| key.starts_with(&record_range(id).0))
     };
-    let locked = txn.unwritten_locks(matching(keys, is_row)).await?;
+    let mut locked = txn.unwritten_locks(matching(keys, is_row)).await?;
     if locked.is_empty() {
         return Ok(());
     }
     txn.keep_in_memory();
+    if let Some(numbers) = NumberColumn::of(table)?.filter(|column| column.numbering.writers_allocate) {
+        for row in locked.iter_mut().filter_map(|(_, row)| row.as_mut()) {
+            if numbers.read(row)?.is_none() {
+                let (number, mut numbered) = (numbers.reserve(catalog, 1).await? + 1, Vec::new());
+                numbers.write(row, number, &mut RowWriter::new(), &mut numbered)?;
+                *row = numbered.into();
+            }
+        }
+    }
     let mut extension = RowExtender::of_new_columns(table)?;
     for (key, row) in locked {
         // Skip a locked key that has no row. The row was deleted or never existed, so there is no backfilled

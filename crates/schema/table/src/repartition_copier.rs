@@ -16,12 +16,15 @@ use crate::error::{Error, Result};
 use crate::generated_columns::RowExtender;
 use crate::partition::StoredRowPartitioner;
 use crate::ranges::whole_tables;
+use crate::relocation::RowRelocator;
 
 pub struct RepartitionCopier {
     /// The mapping from rows to target partitions, or `None` if the target table is not partitioned.
     places: Option<StoredRowPartitioner>,
     whole: TableId,
     row_ids: Option<RowIdRenumbering>,
+    /// The conversion of each row, if the target has another key or encoding.
+    relocator: Option<Box<RowRelocator>>,
     /// The ids of the partitions that the repartitioning leaves unchanged, sorted. Their rows are not copied,
     /// but still need entries in the new global indexes.
     kept: Vec<TableId>,
@@ -71,6 +74,12 @@ impl RepartitionCopier {
         let Some(new) = table.after_repartitioning() else {
             return Ok(None);
         };
+        if let Some(layout) = table.target_layout() {
+            return Ok(Some(RepartitionCopier {
+                relocator: Some(Box::new(RowRelocator::new(table, layout)?)),
+                ..RepartitionCopier::filling(&new)?
+            }));
+        }
         let gone = table.ids_not_in(&new);
         let copied: BTreeSet<TableId> = gone.iter().copied().collect();
         let mut kept: Vec<TableId> = table.physical_ids().filter(|id| !copied.contains(id)).collect();
@@ -92,6 +101,7 @@ impl RepartitionCopier {
             places: StoredRowPartitioner::of(table)?,
             whole: table.id,
             row_ids: None,
+            relocator: None,
             kept: Vec::new(),
             extension: RowExtender::for_indexes(table, &ids)?,
             encoders: encoders.collect::<Result<_>>()?,
@@ -131,6 +141,18 @@ impl RepartitionCopier {
         handle: HandleRef<'_>,
         out: &mut KvBatch,
     ) -> Result<bool> {
+        let relocated;
+        let (handle, row) = match &mut self.relocator {
+            None => (handle, row),
+            Some(relocator) if relocator.source != from => return Ok(true),
+            Some(relocator) => {
+                relocated = relocator.relocate(row, handle)?;
+                let Some((handle, row)) = &relocated else {
+                    return Ok(false);
+                };
+                (handle.as_ref(), *row)
+            }
+        };
         let is_kept = |table: TableId| self.kept.binary_search(&table).is_ok();
         let stays = is_kept(from);
         let table = match &mut self.places {
@@ -177,7 +199,7 @@ impl RepartitionCopier {
                 Ok(None) => places.no_place().into(),
                 Err(error) => error,
             },
-            None => Error::Bug("a row fits no partition, but the target table is not partitioned".into()),
+            None => Error::Bug("cannot copy a row that lacks a value of its new key".into()),
         }
     }
 }

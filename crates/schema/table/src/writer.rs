@@ -13,7 +13,7 @@ mod row_write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_catalog::{IndexId, SchemaState, TableRef};
+use ilmenite_catalog::{IndexId, SchemaState, TableId, TableRef};
 use ilmenite_codec::row::RowWriter;
 use ilmenite_expr::EvalContext;
 use ilmenite_store::Transaction;
@@ -29,6 +29,7 @@ use crate::generated_columns::{RowExpressions, RowExtender};
 use crate::partition::Partitioner;
 use crate::repartition_copier::RepartitionCopier;
 use crate::retained::{RowDefaults, RowRestorer};
+use crate::row_numbers::NumberColumn;
 use crate::type_change::TypeChangeValidator;
 use batch_encoding::Encoders;
 use foreign_key::ForeignKeyLink;
@@ -67,6 +68,10 @@ pub struct TableWriter {
     /// The partitioner of the new layout during repartitioning.
     next_partitioner: Option<Arc<Partitioner>>,
     copiers: Mutex<Vec<RepartitionCopier>>,
+    /// The partitioner and the partition that rows must satisfy while the table is being exchanged.
+    exchange_rule: Option<(Arc<Partitioner>, TableId)>,
+    /// The column in which written rows must get a number, if they have none.
+    numbers: Option<NumberColumn>,
     /// A pool of encoder sets. Each concurrent batch needs its own set, because encoders contain buffers.
     encoders: Mutex<Vec<Encoders>>,
 }
@@ -120,6 +125,11 @@ impl TableWriter {
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         Ok(TableWriter {
             partitioner: Partitioner::of(&table)?,
+            exchange_rule: match &table.exchange_rule {
+                Some(rule) => Partitioner::of(&rule.applied_to(&table))?.zip(Some(rule.partition)),
+                None => None,
+            },
+            numbers: NumberColumn::of(&table)?.filter(|column| column.numbering.writers_allocate),
             ties: ForeignKeyLink::all(&table)?,
             new_types: TypeChangeValidator::of(&table)?,
             derived: RowExpressions::new(RowRestorer::other_expressions(&table).as_ref().unwrap_or(&table))?,
@@ -282,6 +292,18 @@ impl TableWriter {
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
     ) -> Result<Vec<RowOutcome>> {
+        let (numbered_rows, mut numbered_changes);
+        let mut changes = changes;
+        if let Some(numbers) = &self.numbers {
+            numbered_rows = Box::pin(numbers.number_changes(options.catalog, changes)).await?;
+            numbered_changes = changes.to_vec();
+            for (change, datums) in numbered_changes.iter_mut().zip(&numbered_rows) {
+                if let (Some(new), Some(datums)) = (&mut change.new, datums) {
+                    new.datums = datums;
+                }
+            }
+            changes = &numbered_changes;
+        }
         let max_rows = self.batch_rows(changes, options);
         let (mut outcomes, mut rows) = (Vec::with_capacity(changes.len()), max_rows);
         while outcomes.len() < changes.len() && !options.stops_after(&outcomes) {

@@ -41,6 +41,7 @@ mod locking_reads;
 mod multi_row_inserts;
 mod nested_statements;
 mod nesting;
+mod online_copy;
 mod optimizer;
 mod partitions;
 mod prepared;

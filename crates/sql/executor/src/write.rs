@@ -77,6 +77,7 @@ impl WriteContext<'_> {
             zone: None,
             foreign_keys: self.env.settings.foreign_key_checks,
             partitions: self.partitions,
+            catalog: Some(self.env.catalog),
         }
     }
 

@@ -146,6 +146,8 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         sequence: None,
         partition: None,
         repartition_target: None,
+        row_numbering: None,
+        exchange_rule: None,
         ends_with_transaction: false,
         expression_collation: None,
         triggers: Vec::new(),

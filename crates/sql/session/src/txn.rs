@@ -575,7 +575,7 @@ impl SessionTxn {
         };
         let backfilled = self.pins.lock().tables(|table| has_lockable_backfill(table));
         if !backfilled.is_empty() {
-            Box::pin(write_locked_keys(&mut txn, &backfilled)).await?;
+            Box::pin(write_locked_keys(&mut txn, &self.catalog, &backfilled)).await?;
         }
         txn.before_commit().await.map_err(failed)?;
         self.check_none_followed(&written)?;

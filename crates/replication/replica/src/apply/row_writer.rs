@@ -105,6 +105,7 @@ impl RowWriter {
             foreign_keys: false,
             duplicates: Default::default(),
             partitions: None,
+            catalog: Some(&self.tables.catalog),
         };
         let outcomes = table.writer.apply(&mut self.txn, changes, options).await?;
         for (change, outcome) in changes.iter().zip(outcomes) {

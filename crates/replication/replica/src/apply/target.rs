@@ -107,7 +107,8 @@ impl TargetTable {
             (None, Some(index)) => index.columns.iter().map(|part| part.offset).collect(),
             (None, None) => Vec::new(),
         };
-        let is_partitioned = table.partition.is_some() || table.repartition_target.is_some();
+        let is_partitioned =
+            table.partition.is_some() || table.repartition_target.is_some() || table.exchange_rule.is_some();
         let is_derived = |column: &ColumnInfo| match column.is_virtual() {
             true => is_partitioned && column.is_shown(),
             false => column.is_replaced() || (column.is_generated() && !column.is_shown()),

@@ -77,7 +77,7 @@ pub fn begin_alter(
     }
     check_auto_increment(&preview)?;
     let numbered = begin_numbering(table, &mut preview, &mut subjobs)?;
-    if table.partition.is_some() && (numbered.is_some() || leaves_clustered_key(table, &preview)) {
+    if table.partition.is_some() && leaves_clustered_key(table, &preview) {
         return Err(DdlError::unsupported(
             "change to the clustered primary key of a partitioned table",
         ));
@@ -294,7 +294,7 @@ pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
     end_checks(table, subjobs);
     abandon_retention(table);
     for index in &mut table.indexes {
-        if subjobs.iter().any(|s| s.added_index() == Some(index.id)) {
+        if index.state.deletes() && subjobs.iter().any(|s| s.added_index() == Some(index.id)) {
             index.state = SchemaState::DeleteOnly;
         }
     }
@@ -314,6 +314,7 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     // added refer to the columns by those names until the expressions are removed.
     if matches!(reached, None | Some(SchemaState::None)) {
         end_renames(table);
+        table.row_numbering = None;
     }
     Ok(reached)
 }

@@ -101,7 +101,7 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
 
 /// Chooses the row handle: an integer primary key, the encoded primary key columns (a common handle), or a
 /// hidden row id.
-fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
+pub(super) fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
     let Some(at) = table.indexes.iter().position(|i| i.primary) else {
         return Ok(());
     };

@@ -3,10 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ilmenite_catalog::{ColumnInfo, GeneratedColumnInfo, IndexInfo, Name, TableInfo};
+use ilmenite_catalog::{
+    ColumnInfo, GeneratedColumnInfo, IndexInfo, Name, RowNumbering, SchemaState, TableId, TableInfo,
+};
 use ilmenite_error::Error;
-use ilmenite_types::{Collation, FieldFlags, FieldType};
+use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
+use super::remove_column;
 use super::uncluster::make_key_plain;
 use super::undo::spec_of;
 use crate::error::Result;
@@ -51,7 +54,7 @@ fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &GeneratedColumnI
     let mut ty = column.field_type.clone();
     ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
     // The rounding methods differ only beyond the precision of a FLOAT.
-    if ty.tp == ilmenite_types::TypeCode::Float && !column.is_generated() {
+    if ty.tp == TypeCode::Float && !column.is_generated() {
         ty.flags.set(FieldFlags::ROUNDING, false);
     }
     // Compare collations by name, because a table created by an older version can use older sort weights for
@@ -107,4 +110,35 @@ pub fn have_same_layout(table: &TableInfo, other: &TableInfo) -> bool {
         && table.columns.len() == other.columns.len()
         && table.columns.iter().zip(&other.columns).all(is_same_column)
         && table.indexes.iter().all(has_same_entries)
+}
+
+/// Adds a hidden column for new row ids to `table`, if the rows under the id `source` need them to be copied to
+/// the layout of `target`. They do unless `target` is clustered or has the same kind of row ids.
+pub fn begin_row_ids(table: &mut TableInfo, source: TableId, target: &TableInfo) {
+    let has_same_ids =
+        !table.has_clustered_key() && table.has_common_row_ids() == target.has_common_row_ids();
+    if target.has_clustered_key() || has_same_ids {
+        return;
+    }
+    table.max_col_id += 1;
+    table.columns.push(ColumnInfo {
+        id: table.max_col_id,
+        offset: table.columns.len(),
+        state: SchemaState::WriteOnly,
+        // A user's column name cannot end with a space.
+        ..ColumnInfo::new("row id ", FieldType::new(TypeCode::LongLong))
+    });
+    table.row_numbering = Some(RowNumbering {
+        column: table.max_col_id,
+        first: 1,
+        partition: Some(source),
+        writers_allocate: false,
+    });
+}
+
+/// Removes the temporary state of an exchange from one of its tables, when it is published or rolled back.
+pub fn end_exchange(table: &mut TableInfo) -> Result<()> {
+    (table.exchange_rule, table.repartition_target) = (None, None);
+    let row_ids = table.row_numbering.take().map(|numbering| numbering.column);
+    remove_column(table, row_ids)
 }

@@ -33,6 +33,7 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     }
     end_retype(table);
     end_renames(table);
+    table.row_numbering = None;
     for column in &mut table.columns {
         // Reset an `origin_default` (the value for rows that predate the column) that does not fit the
         // column's new type. No row depends on it, because all rows were validated against the new type.
@@ -141,6 +142,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         | AlterAction::AutoIncrement(_)
         | AlterAction::Undo(_)
         | AlterAction::ForgetKept { .. }
+        | AlterAction::ClusterPrimaryKey
         | AlterAction::RenameTable(_) => {}
     }
     Ok(())

@@ -143,6 +143,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
         | AlterAction::AutoIncrement(_)
         | AlterAction::AutoIdCache(_)
         | AlterAction::ForgetKept { .. }
+        | AlterAction::ClusterPrimaryKey
         | AlterAction::Charset { .. } => Ok(ResolvedIds::default()),
     }
 }

@@ -26,6 +26,7 @@ pub(super) fn bears_kept(action: &AlterAction) -> bool {
         }
         AlterAction::AddColumn { column, .. } => !column.field_type.flags.has(FieldFlags::AUTO_INCREMENT),
         AlterAction::DropPrimaryKey
+        | AlterAction::ClusterPrimaryKey
         | AlterAction::DropColumn { .. }
         | AlterAction::ModifyColumn { .. }
         | AlterAction::RenameColumn { .. }

@@ -1,16 +1,21 @@
-//! Implements ADD COLUMN … AUTO_INCREMENT PRIMARY KEY.
+//! Implements ADD COLUMN … AUTO_INCREMENT, and makes a primary key clustered.
 //!
-//! A table without a clustered key stores its rows under generated row ids, and these ids become the column's
-//! values without rewriting any row. If the existing row ids are unsuitable, the worker renumbers the rows
-//! first.
+//! A table without a clustered key stores its rows under generated row ids. If the new column is the primary
+//! key, these ids can become its values without rewriting any row. In all other cases the job stores a number
+//! in each row, builds the column's indexes as usual, and copies the rows if the key is to be clustered.
 
-use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, RowNumbering, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use super::remove_column;
+use super::column::default_if_required;
+use super::create_table::cluster;
+use super::resolve::ResolvedIds;
 use super::subjob::SubJob;
-use super::uncluster::uncluster;
+use super::uncluster::{make_key_plain, uncluster};
+use super::{remove_column, spec_of};
 use crate::error::{DdlError, Result};
+use crate::ids::JobId;
+use crate::statement::AlterAction;
 
 /// Returns the id of the new AUTO_INCREMENT column whose values will be the row ids, if there is one. The
 /// column and its primary key are removed from `table` until the change is published.
@@ -26,14 +31,16 @@ pub(super) fn begin_numbering(
     let column = column.ok_or_else(|| DdlError::bug(format!("column {id} is missing from the table")))?;
     let has_it = |index: &&IndexInfo| index.columns.iter().any(|part| part.offset == column.offset);
     let keys: Vec<&IndexInfo> = after.indexes.iter().filter(has_it).collect();
-    let key = match keys[..] {
-        [key] if key.primary && key.columns.len() == 1 && column.field_type.is_integer() => key.id,
+    // An undo that restores the column keeps the old values, and decides itself whether to cluster the key.
+    let may_cluster =
+        column.field_type.is_integer() && table.partition.is_none() && table.kept_column(id).is_none();
+    let is_row_key = |key: &&IndexInfo| may_cluster && key.primary && key.columns.len() == 1;
+    let key = match &keys[..] {
+        [key] if is_row_key(key) => key.id,
         _ => {
-            return Err(DdlError::unsupported(format!(
-                "add column '{}' with AUTO_INCREMENT: it must be an integer column, the only column of the \
-                 primary key, and in no other index",
-                column.name
-            )));
+            subjobs.extend(keys.iter().any(is_row_key).then(clustering));
+            store_numbers(table, subjobs, id);
+            return Ok(None);
         }
     };
     subjobs.retain(|subjob| subjob.added_index() != Some(key));
@@ -42,6 +49,88 @@ pub(super) fn begin_numbering(
     }
     remove_column(table, Some(id))?;
     Ok(Some(id))
+}
+
+fn clustering() -> SubJob {
+    SubJob::new(AlterAction::ClusterPrimaryKey, ResolvedIds::default(), None)
+}
+
+/// Returns whether the job's final primary key is to be clustered.
+pub fn clusters_key(subjobs: &[SubJob]) -> bool {
+    subjobs
+        .iter()
+        .any(|subjob| subjob.action == AlterAction::ClusterPrimaryKey)
+}
+
+/// Returns the value that a new AUTO_INCREMENT column gives the first row.
+pub fn first_number(subjobs: &[SubJob]) -> u64 {
+    let asked = subjobs.iter().rev().find_map(|subjob| match subjob.action {
+        AlterAction::AutoIncrement(next) => Some(next as u64),
+        _ => None,
+    });
+    asked.unwrap_or(1).max(1)
+}
+
+/// Makes the job store a number in the write-only column `id` of every row.
+fn store_numbers(table: &mut TableInfo, subjobs: &mut [SubJob], id: ColumnId) {
+    for subjob in subjobs.iter_mut() {
+        subjob.fills_numbers = subjob.added_column() == Some(id);
+    }
+    table.row_numbering = Some(RowNumbering {
+        column: id,
+        first: first_number(subjobs),
+        partition: None,
+        writers_allocate: false,
+    });
+}
+
+/// Changes a job whose AUTO_INCREMENT primary key was to use the row ids, so that it numbers and copies the
+/// rows instead. Until the copy is published, the key is an ordinary index.
+pub fn begin_renumbering(table: &mut TableInfo, subjobs: &mut Vec<SubJob>, job: JobId) -> Result<()> {
+    let missing = || DdlError::bug("cannot renumber rows because the job adds no AUTO_INCREMENT primary key");
+    let mut keyed = table.clone();
+    change_row_keys(&mut keyed, false, subjobs);
+    let id = subjobs
+        .iter()
+        .find_map(SubJob::numbered_column)
+        .ok_or_else(missing)?;
+    table.max_idx_id += 1;
+    make_key_plain(&mut keyed, table.max_idx_id);
+    let key = keyed.index_by_id(table.max_idx_id).ok_or_else(missing)?;
+    let mut column = keyed.column_by_id(id).ok_or_else(missing)?.clone();
+    column.field_type.flags.set(FieldFlags::PRI_KEY, false);
+    default_if_required(&mut column);
+    table.columns.push(column);
+    table.indexes.push(IndexInfo {
+        state: SchemaState::DeleteOnly,
+        building_job: Some(job),
+        // The old key remains the primary key until the job is published.
+        primary: false,
+        value_version: if table.is_common_handle { 2 } else { 1 },
+        ..key.clone()
+    });
+    let ids = ResolvedIds {
+        index_id: Some(key.id),
+        ..ResolvedIds::default()
+    };
+    let action = AlterAction::AddIndex(spec_of(&keyed, key).ok_or_else(missing)?);
+    subjobs.extend([SubJob::new(action, ids, None), clustering()]);
+    store_numbers(table, subjobs, id);
+    Ok(())
+}
+
+/// Turns the primary key of a finished definition into a clustered key, for a copy of the rows. Returns
+/// `false`, and changes nothing, if the key is clustered already or cannot be.
+pub fn cluster_primary_key(table: &mut TableInfo) -> Result<bool> {
+    if table.has_clustered_key() || table.partition.is_some() {
+        return Ok(false);
+    }
+    cluster(table, None)?;
+    if table.has_clustered_key() {
+        forget_row_keys(table);
+        table.indexes.iter_mut().for_each(|index| index.value_version = 1);
+    }
+    Ok(table.has_clustered_key())
 }
 
 /// Makes this column the table's integer handle. Only the primary key flag identifies the handle column, so

@@ -40,6 +40,10 @@ pub struct SubJob {
     /// every existing row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fills_from_default: bool,
+    /// Whether the job stores a number in the added AUTO_INCREMENT column of every row, instead of using the
+    /// row ids as its values.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fills_numbers: bool,
     /// The note to report if the action is skipped because of IF EXISTS or IF NOT EXISTS.
     #[serde(default)]
     pub skipped: Option<JobWarning>,
@@ -58,6 +62,7 @@ impl SubJob {
             drops_when_published: false,
             fills_newer_rows: false,
             fills_from_default: false,
+            fills_numbers: false,
             skipped,
         }
     }
@@ -104,7 +109,7 @@ impl SubJob {
 
     pub fn new_numbered_column(&self) -> Option<&ColumnInfo> {
         match &self.action {
-            AlterAction::AddColumn { column, .. } if self.skipped.is_none() => {
+            AlterAction::AddColumn { column, .. } if self.skipped.is_none() && !self.fills_numbers => {
                 let is_automatic = column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
                 Some(&**column).filter(|_| is_automatic)
             }

@@ -79,6 +79,26 @@ impl DdlStatement {
         )
     }
 
+    pub fn is_exchange(&self) -> bool {
+        matches!(
+            self,
+            DdlStatement::AlterPartitions {
+                change: PartitionChange::Exchange { .. },
+                ..
+            }
+        )
+    }
+
+    pub fn validates_exchange(&self) -> bool {
+        matches!(
+            self,
+            DdlStatement::AlterPartitions {
+                change: PartitionChange::Exchange { validates: true, .. },
+                ..
+            }
+        )
+    }
+
     pub fn imports(&self) -> bool {
         self.import().is_some()
     }
@@ -116,7 +136,7 @@ impl DdlStatement {
             | DdlStatement::ImportInto(_)
             | DdlStatement::ReplaceTable(_)
             | DdlStatement::RenameTables { .. } => true,
-            DdlStatement::AlterPartitions { change, .. } => !change.copies_rows(),
+            DdlStatement::AlterPartitions { change, .. } => !change.copies_rows() && !self.is_exchange(),
             DdlStatement::Program(change) => change.table().is_some(),
             _ => self.is_about_locks() && !self.unlocks(),
         }

@@ -164,9 +164,9 @@ impl Planner<'_> {
     /// whether it does.
     fn number_rows(&mut self, table: &TableInfo, finished: &TableInfo) -> bool {
         let subjobs = self.change.subjobs;
-        let Some(column) = subjobs
-            .iter()
-            .find_map(SubJob::numbered_column)
+        let stored = table.row_numbering.map(|numbering| numbering.column);
+        let Some(column) = stored
+            .or_else(|| subjobs.iter().find_map(SubJob::numbered_column))
             .and_then(|id| finished.column_by_id(id))
         else {
             return false;

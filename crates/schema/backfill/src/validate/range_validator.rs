@@ -33,6 +33,10 @@ impl<'a> RangeValidator<'a> {
         context: &'a SubtaskContext,
         meta: &'a BuildMeta,
     ) -> Result<Option<Self>, TaskError> {
+        if meta.table.target_layout().is_some() {
+            // A copy to another layout begins only after the job has validated and rewritten the rows.
+            return Ok(None);
+        }
         let (rules, rewriting) = (checks_of(engine, meta)?, RowRewriter::new(meta)?);
         Ok(
             (!rules.is_empty() || rewriting.is_some()).then_some(RangeValidator {

@@ -1,8 +1,9 @@
-//! Describes a table whose rows are being copied for repartitioning.
+//! Describes a table whose rows are being copied to another layout, or prepared for one.
 
+use ilmenite_types::FieldType;
 use serde::{Deserialize, Serialize};
 
-use super::{IndexInfo, PartitionInfo, SchemaState, TableId, TableInfo};
+use super::{ColumnId, IndexInfo, PartitionInfo, SchemaState, TableId, TableInfo};
 
 /// The target layout of a repartitioning that is in progress.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -21,12 +22,69 @@ pub struct RepartitionTarget {
     /// copied. It is set only if rows in different partitions may share a row id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_ids: Option<i64>,
+    /// The destination of a copy that changes the rows' keys or encoding instead of their partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<TargetLayout>,
+}
+
+/// An unpartitioned table that receives a copy of the rows of one table or partition.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TargetLayout {
+    /// The table or partition whose rows are copied.
+    pub source: TableId,
+    /// The definition under which the copies are stored. No statement can reach its id yet.
+    pub table: TableInfo,
+    /// Whether the public columns are matched by position and encoded again. Otherwise only the row's key
+    /// changes, so the copy also has the values that are retained for an undo.
+    pub converts: bool,
+}
+
+/// A write-only integer column in which a job gives each row a distinct number. NULL and 0 stand for a row
+/// that has no number yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowNumbering {
+    pub column: ColumnId,
+    /// The smallest number to assign.
+    pub first: u64,
+    /// The only partition whose rows need numbers, if not all do.
+    pub partition: Option<TableId>,
+    /// Whether writers number the rows that they write. Until then they only preserve existing numbers.
+    pub writers_allocate: bool,
+}
+
+/// The requirement that a table's rows belong in the partition with which the table is being exchanged.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ExchangeRule {
+    pub partitioning: Box<PartitionInfo>,
+    pub partition: TableId,
+    /// The column types of the partitioned table, whose collations may have other sort weights.
+    pub types: Vec<FieldType>,
+}
+
+impl ExchangeRule {
+    /// Returns `table` with the partitioning that its rows must satisfy.
+    pub fn applied_to(&self, table: &TableInfo) -> TableInfo {
+        let mut table = table.clone();
+        for (column, ty) in table.columns.iter_mut().zip(&self.types) {
+            column.field_type.collation = ty.collation;
+        }
+        table.partition.insert(self.partitioning.clone()).compiled = Default::default();
+        table
+    }
 }
 
 impl TableInfo {
+    /// Returns the destination of the copy in progress, unless the copy is a repartitioning.
+    pub fn target_layout(&self) -> Option<&TargetLayout> {
+        self.repartition_target.as_ref()?.layout.as_ref()
+    }
+
     /// Returns the table's definition as it will be after the repartitioning in progress, if there is one.
     pub fn after_repartitioning(&self) -> Option<TableInfo> {
         let new = self.repartition_target.as_ref()?;
+        if let Some(layout) = &new.layout {
+            return Some(layout.table.clone());
+        }
         let mut table = TableInfo {
             partition: new.partition.clone(),
             repartition_target: None,

@@ -168,6 +168,7 @@ impl JobType {
             AlterAction::AddIndex(spec) if spec.primary => JobType::AddPrimaryKey,
             AlterAction::AddIndex(_) => JobType::AddIndex,
             AlterAction::DropIndex { .. } => JobType::DropIndex,
+            AlterAction::ClusterPrimaryKey => JobType::AddPrimaryKey,
             AlterAction::DropPrimaryKey => JobType::DropPrimaryKey,
             AlterAction::AddCheck(_) => JobType::AddCheck,
             AlterAction::DropCheck { .. } | AlterAction::DropConstraint { .. } => JobType::DropCheck,

@@ -26,6 +26,10 @@ pub enum JobPlan {
     IndexedRewrite,
     /// The rows are copied to a new layout.
     Copy,
+    /// An ALTER TABLE that numbers the rows, or copies them to a clustered primary key, or both.
+    Rekey,
+    /// An EXCHANGE PARTITION that copies the rows of both tables to each other's layout.
+    ExchangeCopy,
     Import,
 }
 
@@ -40,10 +44,6 @@ pub enum ChangeWorkKind {
     Build,
     /// Every row is written again.
     Rewrite,
-    /// All rows are copied while writes are blocked.
-    LockedCopy,
-    /// The incoming rows of EXCHANGE PARTITION are validated while both tables are locked.
-    LockedCheck,
 }
 
 /// The condition under which a job enters a group of stages.
@@ -58,6 +58,14 @@ enum When {
     NewForeignKeys,
     /// The job restores a column whose default differs from row to row.
     RowDefaults,
+    /// The job builds indexes (`true`), or builds none (`false`).
+    NewIndexes(bool),
+    /// The job numbers the rows of its first (0) or second (1) table.
+    NewNumbers(usize),
+    NewClusteredKey,
+    /// The job clusters the primary key and verifies fully.
+    VerifyingClusteredKey,
+    ValidatingExchange,
     Postponing,
     /// The previous step enters the group itself if it is needed.
     Requested,
@@ -73,6 +81,8 @@ const FILL: StageGroup = (When::Always, &[WriteOnly, Backfill]);
 const BARRIER: StageGroup = (When::UniqueEntries, &[Barrier]);
 const VERIFY: StageGroup = (When::Verifying, &[Reconcile, Verify]);
 const FOREIGN_KEYS: StageGroup = (When::NewForeignKeys, &[ForeignKeys, Validate, Validating]);
+const NUMBER_STAGES: &[JobStage] = &[Number, Numbering, AllocateNumbers, Number, Numbering, Numbered];
+const COPY_STAGES: &[JobStage] = &[PrepareCopy, DeleteOnly, WriteOnly, Backfill];
 const POSTPONE: StageGroup = (When::Postponing, &[Postponed]);
 const POSTPONE_AND_VERIFY: StageGroup = (When::Postponing, &[Postponed, Reconcile, Verify]);
 const PUBLISH: StageGroup = (When::Always, &[Publish]);
@@ -88,6 +98,41 @@ struct StageList {
     /// The stage whose step makes the change visible. After that step, the job cannot roll back.
     irreversible: JobStage,
 }
+
+const REKEY: &[StageGroup] = &[
+    BEGIN,
+    (When::NewNumbers(0), NUMBER_STAGES),
+    DEFAULTS,
+    (When::NewIndexes(false), SCAN.1),
+    (When::NewIndexes(true), BUILD.1),
+    BARRIER,
+    VERIFY,
+    FOREIGN_KEYS,
+    (When::NewClusteredKey, COPY_STAGES),
+    (When::VerifyingClusteredKey, VERIFY.1),
+    POSTPONE_AND_VERIFY,
+    PUBLISH,
+    DROP,
+    FINISH,
+];
+
+const EXCHANGE_COPY: &[StageGroup] = &[
+    BEGIN,
+    (When::ValidatingExchange, SCAN.1),
+    (When::NewNumbers(0), NUMBER_STAGES),
+    (When::Always, COPY_STAGES),
+    VERIFY,
+    (When::Always, &[OtherTable]),
+    (When::NewNumbers(1), NUMBER_STAGES),
+    (When::Always, COPY_STAGES),
+    VERIFY,
+    (
+        When::Postponing,
+        &[Postponed, Reconcile, Verify, OtherTable, Reconcile, Verify],
+    ),
+    PUBLISH,
+    FINISH,
+];
 
 impl JobPlan {
     fn stages(self) -> StageList {
@@ -150,6 +195,18 @@ impl JobPlan {
                 work: ChangeWorkKind::Rewrite,
                 groups: &[BEGIN, BUILD, VERIFY, POSTPONE_AND_VERIFY, PUBLISH, FINISH],
                 compatible_until: DeleteOnly,
+                irreversible: Publish,
+            },
+            JobPlan::Rekey => StageList {
+                work: ChangeWorkKind::Rewrite,
+                groups: REKEY,
+                compatible_until: Number,
+                irreversible: Publish,
+            },
+            JobPlan::ExchangeCopy => StageList {
+                work: ChangeWorkKind::Rewrite,
+                groups: EXCHANGE_COPY,
+                compatible_until: Validate,
                 irreversible: Publish,
             },
             JobPlan::Import => StageList {
@@ -231,9 +288,14 @@ impl Job {
         if let Some((at, (_, stage))) = starts.last() {
             self.move_to(at, stage);
         }
+        self.next_round();
+        self.row_count = 0;
+    }
+
+    /// Begins a new round, which has its own snapshot and tasks.
+    pub(crate) fn next_round(&mut self) {
         self.snapshot = Timestamp::ZERO;
         self.reorg.round += 1;
-        self.row_count = 0;
     }
 
     pub(crate) fn rollback(&self) -> Rollback {
@@ -279,8 +341,13 @@ impl Job {
                     && matches!(&subjob.action, AlterAction::AddIndex(spec) if spec.unique || spec.primary)
             }),
             When::Verifying => self.reorg.verify == VerifyLevel::Full || self.meets(When::UniqueEntries),
-            When::NewForeignKeys => self.validates_foreign_keys(),
             When::RowDefaults => subjobs.any(|subjob| subjob.fills_newer_rows),
+            When::NewForeignKeys => self.validates_foreign_keys() && self.builds_indexes(),
+            When::NewIndexes(builds) => self.builds_indexes() == builds,
+            When::NewNumbers(table) => self.row_copy.numbers[table],
+            When::NewClusteredKey => self.row_copy.clusters,
+            When::VerifyingClusteredKey => self.row_copy.clusters && self.reorg.verify == VerifyLevel::Full,
+            When::ValidatingExchange => self.statement.validates_exchange(),
             When::Postponing => self.postpones,
             When::Requested => false,
         }

@@ -34,6 +34,18 @@ pub enum JobStage {
     Verify,
     /// Starts enforcing the new foreign keys, whose indexes are now built.
     ForeignKeys,
+    /// Takes a snapshot and submits the task that numbers the rows that have no number.
+    Number,
+    /// The numbering task is running.
+    Numbering,
+    /// Makes writers number the rows that they write.
+    AllocateNumbers,
+    /// All rows have numbers. Makes the new indexes delete-only.
+    Numbered,
+    /// Adds the delete-only destination of a copy with another key or encoding.
+    PrepareCopy,
+    /// Turns to the other table of an exchange.
+    OtherTable,
     /// The work on the rows is done, but the change is still invisible. The job waits for
     /// `ADMIN COMPLETE DDL JOBS`.
     Postponed,
@@ -59,6 +71,6 @@ impl JobStage {
     }
 
     pub(crate) fn takes_snapshot(self) -> bool {
-        matches!(self, JobStage::Validate | JobStage::WriteOnly)
+        matches!(self, JobStage::Validate | JobStage::WriteOnly | JobStage::Number)
     }
 }

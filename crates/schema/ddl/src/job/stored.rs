@@ -2,6 +2,7 @@
 
 use ilmenite_alter::AlterAction;
 use ilmenite_base::JsonCodec;
+use ilmenite_catalog::TableId;
 use serde::Deserialize;
 
 use super::{Job, JobPlan, JobStage};
@@ -11,6 +12,12 @@ use super::{Job, JobPlan, JobStage};
 struct FormerFlags {
     validates: bool,
     copies_rows: bool,
+    locked_copy: FormerCopy,
+}
+
+#[derive(Default, Deserialize)]
+struct FormerCopy {
+    targets: Vec<TableId>,
 }
 
 impl FormerFlags {
@@ -41,7 +48,9 @@ impl JsonCodec for Job {
     fn from_json(text: &[u8]) -> serde_json::Result<Self> {
         let mut job: Job = serde_json::from_slice(text)?;
         if job.plan == JobPlan::default() {
-            job.plan = serde_json::from_slice::<FormerFlags>(text)?.plan_of(&job);
+            let flags: FormerFlags = serde_json::from_slice(text)?;
+            job.plan = flags.plan_of(&job);
+            job.row_copy.abandoned = flags.locked_copy.targets;
         }
         Ok(job)
     }

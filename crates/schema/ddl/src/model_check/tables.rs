@@ -45,6 +45,8 @@ pub(super) fn table() -> TableInfo {
             sequence: None,
             partition: None,
             repartition_target: None,
+            row_numbering: None,
+            exchange_rule: None,
             ends_with_transaction: false,
             expression_collation: None,
             triggers: Vec::new(),

@@ -1,9 +1,9 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_alter, begin_retention, check_foreign_key_values, check_referential_actions, drop_step,
-    index_warnings, leaves_clustered_key, lossy_columns, needs_validation_scan, overwrites_new_values,
-    publish_alter, with_replaced_objects,
+    SubJob, begin_alter, begin_retention, check_foreign_key_values, check_referential_actions,
+    cluster_primary_key, clusters_key, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
+    needs_validation_scan, overwrites_new_values, publish_alter, with_replaced_objects,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -43,6 +43,7 @@ impl Step<'_> {
         }
         self.delete_forgotten(&before, &table)?;
         self.check_planned_table(&schema, &preview)?;
+        let rekeys = self.plan_row_keys(&mut table, &preview).await?;
         let adds_index = self.job.builds_indexes();
         let adds_column = self.job.subjobs.iter().any(|s| s.added_column().is_some());
         for subjob in &self.job.subjobs {
@@ -62,7 +63,6 @@ impl Step<'_> {
                 ),
             });
         }
-        self.plan_numbering(&before, &preview).await?;
         // Foreign keys are added here only so that the existing rows can be validated. With
         // `foreign_key_checks` off there is no validation, and the publish step adds them.
         if self.job.validates_foreign_keys() && !adds_index {
@@ -73,6 +73,7 @@ impl Step<'_> {
             .iter()
             .any(|column| column.published_members().is_some());
         let (plan, state) = match (adds_index, ilmenite_table::rewrites_rows(&table)) {
+            _ if rekeys => (JobPlan::Rekey, SchemaState::WriteOnly),
             (true, true) => (JobPlan::IndexedRewrite, SchemaState::DeleteOnly),
             (true, false) => (JobPlan::IndexBuild, SchemaState::DeleteOnly),
             (false, true) => (JobPlan::Rewrite, SchemaState::WriteOnly),
@@ -92,6 +93,8 @@ impl Step<'_> {
     pub(super) async fn publish_to(&mut self, schema: SchemaInfo, mut table: TableInfo) -> Result<()> {
         let before = table.clone();
         self.change_row_keys(&schema, &mut table).await?;
+        let copy = table.repartition_target.take_if(|target| target.layout.is_some());
+        let copy = copy.and_then(|target| Some(target.layout?.table.id));
         self.finish_repartitioning(&mut table)?;
         let subjobs = std::mem::take(&mut self.job.subjobs);
         let published = publish_alter(&mut table, &subjobs);
@@ -104,6 +107,7 @@ impl Step<'_> {
         // invalid or misread under the new definition.
         let narrows = before.columns.iter().any(|column| column.changing_type.is_some());
         if narrows
+            || before.row_numbering.is_some()
             || self
                 .job
                 .subjobs
@@ -121,6 +125,9 @@ impl Step<'_> {
                 None | Some(SchemaState::None)
             ) {}
         }
+        if clusters_key(&self.job.subjobs) {
+            cluster_primary_key(&mut table)?;
+        }
         self.keep_for_undo(&schema, &before, &mut table)?;
         self.update_foreign_keys(&schema, &before, &mut table).await?;
         let alone = self.job.replaces() && !self.serve_previous_definition(&before, &mut table)?;
@@ -134,13 +141,9 @@ impl Step<'_> {
                 .collect();
             self.delete_indexes(&table, &removed)?;
         }
-        if let Some(copy) = self.job.locked_copy.take() {
-            let old = table.clone();
-            table.id = copy.targets[0];
-            self.replace_table(&schema, &old, &mut table).await?;
-            table.rows_since = self.txn.start_ts().0;
-            ilmenite_stats::write_counters::begin_with(self.txn, table.id, self.job.row_count, Some(old.id))
-                .await?;
+        let continued = self.continued_auto_id(&before).await?;
+        if let Some(copy) = copy {
+            self.switch_to_copy(&schema, &mut table, copy).await?;
         }
         // Update the state that is stored outside the table definition: the AUTO_INCREMENT counter and the
         // mapping from the table's name to its id.
@@ -148,6 +151,11 @@ impl Step<'_> {
         self.names
             .alter_auto_ids(self.txn, &schema, (&before, &mut table), subjobs)
             .await?;
+        if continued.is_some() {
+            self.names
+                .set_auto_id(self.txn, &schema, &table, continued)
+                .await?;
+        }
         let moved = subjobs
             .iter()
             .rev()

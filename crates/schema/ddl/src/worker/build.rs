@@ -65,7 +65,12 @@ impl Worker {
     fn build_meta(&self, job: &Job, table: TableInfo) -> StepResult<serde_json::Value> {
         let import = job.statement.import().cloned().map(Box::new);
         let copies = (table.repartition_target.is_some() || import.is_some()).then_some(COPIES);
-        let indexes = job.subjobs.iter().filter_map(|s| s.added_index());
+        // A copy includes all index entries.
+        let indexes = job
+            .subjobs
+            .iter()
+            .filter_map(|s| s.added_index())
+            .filter(|_| copies.is_none());
         let meta = BuildMeta {
             job_id: job.id,
             index_ids: indexes.chain(copies).collect(),

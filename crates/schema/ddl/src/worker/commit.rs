@@ -64,7 +64,10 @@ impl Worker {
                 .await
                 .ok(),
         };
-        if matches!(action, StepAction::StartValidation | StepAction::StartBuild) {
+        if matches!(
+            action,
+            StepAction::StartValidation | StepAction::StartBuild | StepAction::StartNumbering
+        ) {
             self.take_snapshot(&mut job).await?;
         }
         let (unchanged, gone) = (job.clone(), job.delete_ranges);
@@ -103,6 +106,7 @@ impl Worker {
         if let Some(table) = table {
             match action {
                 StepAction::StartValidation => self.submit_validation(&mut txn, &mut job, table).await?,
+                StepAction::StartNumbering => self.submit_numbering(&mut txn, &job, table).await?,
                 StepAction::StartBuild => self.submit_backfill(&mut txn, &mut job, table).await?,
                 _ => self.submit_finish(&mut txn, &mut job, table).await?,
             }

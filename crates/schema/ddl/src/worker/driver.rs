@@ -144,6 +144,7 @@ impl Worker {
         }
         let action = match job.stage {
             JobStage::Validating => self.watch_validation(stored, &mut next, term, interrupt).await?,
+            JobStage::Numbering => self.watch_numbering(&mut next, term, interrupt).await?,
             JobStage::Backfill => self.watch_backfill(stored, &mut next, term, interrupt).await?,
             JobStage::Verify => self.watch_finish(stored, &mut next, term, interrupt).await?,
             JobStage::Postponed => return Ok(DriverControl::End),
@@ -154,10 +155,6 @@ impl Worker {
             stage => StepAction::of(stage),
         };
         self.prepare(&mut next, action, term, live, interrupt).await?;
-        let action = match action {
-            StepAction::Publish => self.copy_before_publish(&mut next, term, interrupt).await?,
-            action => action,
-        };
         self.write(stored, next, term, action).await?;
         Ok(DriverControl::Next)
     }
@@ -199,16 +196,16 @@ impl Worker {
         // An import that restarts returns to its first stage, and any other job to the start of its task.
         if matches!(
             action,
-            StepAction::Begin | StepAction::StartValidation | StepAction::StartBuild
+            StepAction::Begin
+                | StepAction::StartValidation
+                | StepAction::StartBuild
+                | StepAction::StartNumbering
         ) {
             self.stop_earlier_rounds(job, term, interrupt).await?;
         }
         match action {
-            StepAction::Begin => {
-                if job.stage == JobStage::Begin {
-                    self.wait_for_earlier(job, live, interrupt).await?;
-                }
-                self.check_coming_rows(job, interrupt).await?;
+            StepAction::Begin if job.stage == JobStage::Begin => {
+                self.wait_for_earlier(job, live, interrupt).await?
             }
             StepAction::StartBuild => {
                 let estimate = self.estimator().estimate_of_build(job).await;

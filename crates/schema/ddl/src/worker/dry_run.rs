@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_alter::{DdlStatement, JobRequest, PartitionChange, Result};
+use ilmenite_alter::{JobRequest, Result};
 use ilmenite_catalog::{Catalog, LockMode, Meta, SchemaView, TableId, TableInfo};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 
@@ -56,7 +56,6 @@ impl Step<'_> {
     /// Performs all steps of the job's plan in this step's transaction, without their tasks and waits.
     pub(super) async fn simulate(&mut self) -> Result<DryRun> {
         let (mut locks, mut table, mut schema_versions, mut is_postponed) = (Vec::new(), None, 0, false);
-        let mut work = validates_exchange(&self.job.statement).then_some(ChangeWorkKind::LockedCheck);
         while self.job.stage != JobStage::Finish {
             let (action, writes) = (StepAction::of(self.job.stage), self.names.writes());
             if matches!(action, StepAction::JobOnly | StepAction::Postpone) {
@@ -68,15 +67,13 @@ impl Step<'_> {
             self.note_for_binary_log(action).await?;
             locks.extend(self.missing_locks(action));
             schema_versions += u32::from(action == StepAction::Begin || self.names.writes() > writes);
-            if self.job.locked_copy.is_some() {
-                work = Some(ChangeWorkKind::LockedCopy);
-            } else if action == StepAction::Begin && self.job.plan.work() != ChangeWorkKind::Schema {
+            if action == StepAction::Begin && self.job.plan.work() != ChangeWorkKind::Schema {
                 table = Some(self.own_table().await?.1);
             }
         }
         Ok(DryRun {
             job: self.job.clone(),
-            work: work.unwrap_or(self.job.plan.work()),
+            work: self.job.plan.work(),
             table,
             schema_versions,
             locks,
@@ -108,14 +105,4 @@ pub(crate) async fn dry_run_import(
     check_replacing(import, &table, &with_rows)?;
     let snapshot = (!with_rows.is_empty()).then_some(ts);
     Ok(ImportDryRun { job, table, snapshot })
-}
-
-fn validates_exchange(statement: &DdlStatement) -> bool {
-    matches!(
-        statement,
-        DdlStatement::AlterPartitions {
-            change: PartitionChange::Exchange { validates: true, .. },
-            ..
-        }
-    )
 }

@@ -257,7 +257,7 @@ impl Step<'_> {
             };
         }
         let only_row = action == StepAction::JobOnly && self.job.state != JobState::Paused;
-        if only_row || action == StepAction::LockForCopy || !self.job.needs_locks() {
+        if only_row || !self.job.needs_locks() {
             return Ok(());
         }
         self.names.locks.settle(self.txn).await

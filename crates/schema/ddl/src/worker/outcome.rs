@@ -72,8 +72,11 @@ pub(super) enum StepAction {
     StartFinish,
     /// Adds the foreign keys that were deferred until the indexes were built.
     AddForeignKeys,
-    /// Locks out writers before rows are copied.
-    LockForCopy,
+    StartNumbering,
+    AllocateNumbers,
+    EndNumbering,
+    PrepareCopy,
+    SwitchTable,
     /// Releases the locks of a lock attempt that has taken too long.
     Unlock,
     Publish,
@@ -98,13 +101,20 @@ impl StepAction {
             JobStage::Barrier => StepAction::Barrier,
             JobStage::Reconcile => StepAction::StartFinish,
             JobStage::ForeignKeys => StepAction::AddForeignKeys,
+            JobStage::Number => StepAction::StartNumbering,
+            JobStage::AllocateNumbers => StepAction::AllocateNumbers,
+            JobStage::Numbered => StepAction::EndNumbering,
+            JobStage::PrepareCopy => StepAction::PrepareCopy,
+            JobStage::OtherTable => StepAction::SwitchTable,
             JobStage::Postponed => StepAction::Postpone,
             JobStage::Publish => StepAction::Publish,
             JobStage::Dropping => StepAction::Drop,
             JobStage::RollingBack => StepAction::RollBack,
-            JobStage::Validating | JobStage::Backfill | JobStage::Verify | JobStage::Finish => {
-                StepAction::JobOnly
-            }
+            JobStage::Validating
+            | JobStage::Numbering
+            | JobStage::Backfill
+            | JobStage::Verify
+            | JobStage::Finish => StepAction::JobOnly,
         }
     }
 
@@ -127,6 +137,11 @@ impl StepAction {
                 | Barrier
                 | StartFinish
                 | AddForeignKeys
+                | StartNumbering
+                | AllocateNumbers
+                | EndNumbering
+                | PrepareCopy
+                | SwitchTable
         )
     }
 }

@@ -1,13 +1,12 @@
 //! The job steps that add, drop, truncate, exchange and reorganize partitions. Like a table, a partition is
 //! switched under an exclusive table lock, so two nodes never disagree about which partition holds a row.
 
-use ilmenite_alter::schema::{change_partitions, check_exchange, divide, have_same_layout};
+use ilmenite_alter::schema::{change_partitions, divide, end_exchange};
 use ilmenite_alter::{DdlError, PartitionChange, Result, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
     IndexInfo, LockMode, Meta, Name, RepartitionTarget, SchemaState, TableInfo, pending_deletion,
 };
-use ilmenite_error::Error;
 use ilmenite_store::KeyRange;
 use ilmenite_table::{greatest_auto_id, ranges_only_in};
 
@@ -21,8 +20,8 @@ impl Step<'_> {
         change: &PartitionChange,
         indexes: &[(Name, bool)],
     ) -> Result<()> {
-        if let PartitionChange::Exchange { partition, with, .. } = change {
-            return self.exchange(name, partition, with).await;
+        if self.job.statement.is_exchange() {
+            return self.begin_exchange().await;
         }
         if change.copies_rows() {
             return self.begin_repartitioning(name, change, indexes).await;
@@ -50,29 +49,17 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Swaps the ids of the table and the partition, so that no data moves. If their layouts differ, the
-    /// first call plans a copy, and the second call switches both to the copies.
-    pub(super) async fn exchange(
-        &mut self,
-        name: &TableName,
-        partition: &Name,
-        with: &TableName,
-    ) -> Result<()> {
-        let (schema, mut table) = self.known_base_table(name).await?;
-        if table.partition.is_none() {
-            return Err(Error::not_partitioned().into());
-        }
-        let (other_schema, mut other) = self.known_base_table(with).await?;
-        if table.id == other.id {
-            return Err(Error::not_unique_table(&with.table).into());
-        }
-        let at = check_exchange(&table, partition, &other)?;
+    /// Swaps the ids of the table and the partition, so that no data moves. If their layouts differ, both
+    /// switch to the copies that the job has made.
+    pub(super) async fn exchange(&mut self) -> Result<()> {
+        let tables = self.exchanged_tables().await?;
+        let ((schema, mut table), (other_schema, mut other), at) =
+            (tables.partitioned, tables.other, tables.at);
         (self.job.schema_id, self.job.table_id) = (schema.id, table.id);
-        let copy = self.job.locked_copy.take();
-        if copy.is_none() && !have_same_layout(&table, &other) {
-            self.job.follow(JobPlan::Prepared);
-            return self.plan_locked_copy(vec![table.id, other.id]).await;
-        }
+        let copy_of = |table: &TableInfo| Some(table.target_layout()?.table.id);
+        let copy = copy_of(&other).zip(copy_of(&table));
+        end_exchange(&mut table)?;
+        end_exchange(&mut other)?;
         // The data of dropped indexes may still await deletion, so neither table may reuse the other's index
         // ids.
         let last_index = table.max_idx_id.max(other.max_idx_id);
@@ -109,7 +96,7 @@ impl Step<'_> {
         let (coming, going) = match copy {
             Some(copy) => {
                 self.delete_tables(vec![of.definitions[at].id, other.id])?;
-                (copy.targets[0], copy.targets[1])
+                copy
             }
             None => (other.id, of.definitions[at].id),
         };
@@ -165,6 +152,7 @@ impl Step<'_> {
             partition: new.partition,
             indexes: new.indexes,
             row_ids,
+            layout: None,
         }));
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.schema_state = SchemaState::DeleteOnly;

@@ -1,54 +1,150 @@
 //! Handles the existing rows' keys when a table gains or loses a clustered primary key.
 
-use ilmenite_alter::schema::{SubJob, change_row_keys, forget_row_keys};
+use ilmenite_alter::schema::{
+    SubJob, begin_renumbering, change_row_keys, cluster_primary_key, clusters_key, finished_table,
+    first_number, forget_row_keys,
+};
 use ilmenite_alter::{AlterAction, DdlError, Result};
-use ilmenite_catalog::{ColumnInfo, Meta, SchemaInfo, TableInfo};
+use ilmenite_catalog::{Meta, RepartitionTarget, SchemaInfo, SchemaState, TableId, TableInfo, TargetLayout};
 use ilmenite_codec::Handle;
+use ilmenite_stats::write_counters;
 use ilmenite_table::row_handles;
 
-use super::new_foreign_keys::parents_if_numbered;
+use super::new_foreign_keys::validates_key_on;
 use super::step::Step;
-
-/// Returns the value that a new AUTO_INCREMENT column gives the first row.
-pub(super) fn first_number(subjobs: &[SubJob]) -> u64 {
-    let asked = subjobs.iter().rev().find_map(|subjob| match subjob.action {
-        AlterAction::AutoIncrement(next) => Some(next as u64),
-        _ => None,
-    });
-    asked.unwrap_or(1).max(1)
-}
+use crate::job::JobPlan;
 
 impl Step<'_> {
-    /// Plans to renumber the rows for a new AUTO_INCREMENT primary key, unless their row ids can serve as the
-    /// key's values.
-    pub(super) async fn plan_numbering(&mut self, table: &TableInfo, after: &TableInfo) -> Result<()> {
+    /// Decides whether the job numbers or copies the rows of `table`, and returns whether it does either.
+    /// `after` is the final table.
+    pub(super) async fn plan_row_keys(&mut self, table: &mut TableInfo, after: &TableInfo) -> Result<bool> {
+        if let Some(column) = self.job.subjobs.iter().find_map(SubJob::new_numbered_column) {
+            let are_key_values = self.job.leaves_key || table.keyed_row_ids || table.has_common_row_ids();
+            // Writers can enforce a foreign key only on a column that the table has before it is published.
+            if are_key_values
+                || first_number(&self.job.subjobs) > 1
+                || validates_key_on(self.job, after, column)
+                || !self.row_ids_fit().await?
+            {
+                begin_renumbering(table, &mut self.job.subjobs, self.job.id)?;
+            }
+        }
+        self.plan_rekeying(table).await
+    }
+
+    async fn plan_rekeying(&mut self, table: &mut TableInfo) -> Result<bool> {
+        self.prepare_numbering(table).await?;
+        self.job.row_copy.numbers[0] = table.row_numbering.is_some();
+        let clusters = self.clustered(table)?.is_some();
+        // A global temporary table has no stored rows to copy.
+        self.job.row_copy.clusters = clusters && table.has_rows();
+        Ok(clusters || table.row_numbering.is_some())
+    }
+
+    /// Returns the final definition of `table`, if the job makes its primary key clustered.
+    fn clustered(&self, table: &TableInfo) -> Result<Option<TableInfo>> {
+        if !clusters_key(&self.job.subjobs) {
+            return Ok(None);
+        }
+        let mut finished = finished_table(table, self.job.leaves_key, &self.job.subjobs)?;
+        Ok(cluster_primary_key(&mut finished)?.then_some(finished))
+    }
+
+    /// Returns `false` if the row ids are to become the values of a new column, but do not fit its type.
+    async fn row_ids_fit(&mut self) -> Result<bool> {
         let Some(column) = self.job.subjobs.iter().find_map(SubJob::new_numbered_column) else {
-            return Ok(());
+            return Ok(true);
         };
-        let handles = row_handles(self.txn.store(), table.id, self.txn.start_ts()).await?;
-        let are_key_values = self.job.leaves_key || table.keyed_row_ids || table.has_common_row_ids();
-        let fit = handles.is_none_or(|handles| check_numbers(column, &handles).is_ok());
-        // Existing rows have no values in the new AUTO_INCREMENT column yet, so writers cannot enforce a new
-        // foreign key that uses it. In that case the rows are copied while the table and its parent tables
-        // are locked.
-        let parents = parents_if_numbered(self.job, after);
-        if are_key_values || !fit || first_number(&self.job.subjobs) > 1 || parents.is_some() {
-            self.plan_locked_copy(vec![table.id]).await?;
+        let (_, greatest) = column.field_type.integer_range();
+        let fits = |handle| matches!(handle, Handle::Int(id) if id > 0 && id as u64 <= greatest);
+        let handles = row_handles(self.txn.store(), self.job.table_id, self.txn.start_ts()).await?;
+        Ok(handles.is_none_or(|(least, last)| fits(least) && fits(last)))
+    }
+
+    /// Starts a copy in place of the publish step, and returns whether it did. This happens if new row ids have
+    /// outgrown the column that was to take them, or if an earlier version planned a copy under a table lock.
+    pub(super) async fn restart_with_copy(&mut self) -> Result<bool> {
+        if self.job.row_copy.abandoned.is_empty() && self.row_ids_fit().await? {
+            return Ok(false);
         }
-        if let (Some(copy), Some(parents)) = (&mut self.job.locked_copy, parents) {
-            copy.locked.extend(parents);
-            copy.validates_foreign_keys = true;
+        self.discard_abandoned_copy()?;
+        self.job.next_round();
+        if self.job.statement.is_exchange() {
+            return self.begin_exchange().await.map(|()| true);
         }
-        Ok(())
+        let (schema, mut table) = self.own_table().await?;
+        begin_renumbering(&mut table, &mut self.job.subjobs, self.job.id)?;
+        self.plan_rekeying(&mut table).await?;
+        self.names.update_table(self.txn, &schema, &table).await?;
+        self.job.follow(JobPlan::Rekey);
+        Ok(true)
+    }
+
+    pub(super) fn discard_abandoned_copy(&mut self) -> Result<()> {
+        let abandoned = std::mem::take(&mut self.job.row_copy.abandoned);
+        self.delete_tables(abandoned)
+    }
+
+    /// Adds the destination of the job's copy to its table. The stages of a repartitioning then fill it. Its
+    /// unique keys need no reconciliation, because the table has a complete index for each of them by now.
+    pub(super) async fn prepare_copy(&mut self) -> Result<()> {
+        let (schema, mut table) = self.own_table().await?;
+        let converts = self.job.statement.is_exchange();
+        let (source, mut target) = match self.clustered(&table)? {
+            Some(clustered) => (table.id, clustered),
+            None => self.exchange_destination().await?,
+        };
+        target.id = self.names.new_id(self.txn).await?;
+        table.repartition_target = Some(Box::new(RepartitionTarget {
+            state: SchemaState::DeleteOnly,
+            partition: None,
+            indexes: Vec::new(),
+            row_ids: None,
+            layout: Some(TargetLayout {
+                source,
+                table: target,
+                converts,
+            }),
+        }));
+        self.job.schema_state = SchemaState::DeleteOnly;
+        self.job.next_round();
+        self.names.update_table(self.txn, &schema, &table).await
+    }
+
+    /// Gives the finished table the id under which its rows were copied, and deletes the old rows.
+    pub(super) async fn switch_to_copy(
+        &mut self,
+        schema: &SchemaInfo,
+        table: &mut TableInfo,
+        copy: TableId,
+    ) -> Result<()> {
+        let old = table.clone();
+        (table.id, table.rows_since) = (copy, self.txn.start_ts().0);
+        self.replace_table(schema, &old, table).await?;
+        Ok(write_counters::begin_with(self.txn, copy, self.job.row_count, Some(old.id)).await?)
+    }
+
+    /// Returns the AUTO_INCREMENT counter that must survive the job's numbering or copy. There is none if the
+    /// statement sets the counter, or numbers a new column.
+    pub(super) async fn continued_auto_id(&mut self, before: &TableInfo) -> Result<Option<u64>> {
+        let is_new = before
+            .row_numbering
+            .is_some_and(|numbering| before.kept_column(numbering.column).is_none());
+        let sets_counter = |subjob: &SubJob| matches!(subjob.action, AlterAction::AutoIncrement(_));
+        if self.job.plan != JobPlan::Rekey || is_new || self.job.subjobs.iter().any(sets_counter) {
+            return Ok(None);
+        }
+        Ok(Some(
+            Meta::new(self.txn).auto_id(self.job.schema_id, before.id).await?,
+        ))
     }
 
     /// Switches the table between a clustered primary key and row ids without rewriting row keys. The
     /// existing keys must be valid in their new role, and new row ids are allocated above them.
     pub(super) async fn change_row_keys(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         let numbered = self.job.subjobs.iter().find_map(SubJob::new_numbered_column);
-        if self.job.locked_copy.is_some() {
+        if self.job.row_copy.clusters {
             change_row_keys(table, self.job.leaves_key, &self.job.subjobs);
-            forget_row_keys(table);
             return Ok(());
         }
         if !self.job.leaves_key && numbered.is_none() {
@@ -56,8 +152,7 @@ impl Step<'_> {
         }
         let handles = row_handles(self.txn.store(), table.id, self.txn.start_ts()).await?;
         match (numbered, &handles) {
-            (_, None) => {}
-            (Some(column), Some(handles)) => check_numbers(column, handles)?,
+            (_, None) | (Some(_), _) => {}
             (None, Some((_, Handle::Int(greatest)))) => {
                 if *greatest == i64::MAX {
                     return Err(DdlError::unsupported(format!(
@@ -75,22 +170,5 @@ impl Step<'_> {
             forget_row_keys(table);
         }
         Ok(())
-    }
-}
-
-/// Checks that the smallest and the largest row handle are valid values of the AUTO_INCREMENT column.
-fn check_numbers(column: &ColumnInfo, handles: &(Handle, Handle)) -> Result<()> {
-    let (_, greatest) = column.field_type.integer_range();
-    let fits = |handle: &Handle| match handle {
-        Handle::Int(id) => *id > 0 && i128::from(*id) <= i128::from(greatest),
-        Handle::Common(_) => false,
-    };
-    match fits(&handles.0) && fits(&handles.1) {
-        true => Ok(()),
-        false => Err(DdlError::unsupported(format!(
-            "add column '{}' with AUTO_INCREMENT: the existing row ids would become its values, but do not \
-             fit its type",
-            column.name
-        ))),
     }
 }

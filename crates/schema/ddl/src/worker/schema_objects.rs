@@ -194,6 +194,8 @@ impl Step<'_> {
             sequence: Some(Box::new(sequence)),
             partition: None,
             repartition_target: None,
+            row_numbering: None,
+            exchange_rule: None,
             ends_with_transaction: false,
             expression_collation: None,
             triggers: Vec::new(),

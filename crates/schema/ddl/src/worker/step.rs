@@ -5,7 +5,7 @@
 use ilmenite_alter::schema::{
     check_database_name, check_table_name, copy_table, drop_step, rollback_alter, rollback_step,
 };
-use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, PartitionChange, Result, TableName};
+use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, Result, TableName};
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::{KeyRange, Timestamp, Transaction};
 
@@ -39,11 +39,16 @@ impl<'a> Step<'a> {
             StepAction::StartBuild => {
                 table = Some(self.advance_indexes(SchemaState::WriteReorganization).await?)
             }
-            StepAction::StartValidation | StepAction::StartFinish => table = Some(self.table_built().await?),
+            StepAction::StartValidation | StepAction::StartNumbering | StepAction::StartFinish => {
+                table = Some(self.table_built().await?)
+            }
             StepAction::Barrier => self.touch_table().await?,
             StepAction::Postpone => self.postpone().await?,
             StepAction::AddForeignKeys => self.add_waiting_foreign_keys().await?,
-            StepAction::LockForCopy => self.lock_for_copy().await?,
+            StepAction::AllocateNumbers => self.allocate_numbers().await?,
+            StepAction::EndNumbering => self.end_numbering().await?,
+            StepAction::PrepareCopy => self.prepare_copy().await?,
+            StepAction::SwitchTable => self.switch_table().await?,
             StepAction::Unlock => self.unlock().await?,
             StepAction::Publish => self.publish().await?,
             StepAction::Drop => self.drop_further().await?,
@@ -343,13 +348,10 @@ impl<'a> Step<'a> {
         } else if self.job.imports_in_place() {
             return self.publish_in_place().await;
         }
-        if let DdlStatement::AlterPartitions {
-            table,
-            change: PartitionChange::Exchange { partition, with, .. },
-            ..
-        } = self.job.statement.clone()
-        {
-            return self.exchange(&table, &partition, &with).await;
+        if self.restart_with_copy().await? {
+            return Ok(());
+        } else if self.job.statement.is_exchange() {
+            return self.exchange().await;
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
@@ -450,6 +452,8 @@ impl<'a> Step<'a> {
     pub(super) async fn begin_rollback(&mut self) -> Result<()> {
         if self.job.statement.imports() {
             return self.roll_back_import().await;
+        } else if self.job.statement.is_exchange() {
+            return self.roll_back_exchange().await;
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
@@ -493,6 +497,8 @@ impl<'a> Step<'a> {
         if self.job.stage == JobStage::Locked {
             // The job has only taken locks and has changed nothing.
             return self.end_rollback(None);
+        } else if self.job.statement.is_exchange() {
+            return self.roll_back_exchange().await;
         }
         let (schema, mut table) = self.own_table().await?;
         if table.state != SchemaState::Public {
@@ -516,9 +522,7 @@ impl<'a> Step<'a> {
         if let Some(table) = table.into() {
             self.delete_indexes(table, &added)?;
         }
-        if let Some(copy) = self.job.locked_copy.take() {
-            self.delete_tables(copy.targets)?;
-        }
+        self.discard_abandoned_copy()?;
         self.job.schema_state = SchemaState::None;
         self.job.state = JobState::RollbackDone;
         self.job.stage = JobStage::Finish;

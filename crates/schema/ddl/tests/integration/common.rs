@@ -236,6 +236,7 @@ impl Node {
             foreign_keys: true,
             duplicates: Default::default(),
             partitions: None,
+            catalog: Some(&self.catalog),
         };
         let eval = EvalContext::new(StatementFacts {
             writes: true,

@@ -382,6 +382,7 @@ async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
             foreign_keys: true,
             duplicates: Default::default(),
             partitions: None,
+            catalog: None,
         };
         let outcomes = writer.apply(&mut txn, &changes, options).await.unwrap();
         assert!(outcomes.iter().all(|o| *o == RowOutcome::Written), "{outcomes:?}");

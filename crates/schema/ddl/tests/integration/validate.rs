@@ -145,6 +145,7 @@ async fn other_columns_of_a_violating_row_can_be_updated_during_validation() {
             foreign_keys: true,
             duplicates: Default::default(),
             partitions: None,
+            catalog: None,
         };
         let (handle, datums) = (Handle::Int(id), row(id, a, b));
         let change = ilmenite_table::RowChange {

@@ -9,6 +9,7 @@ use ilmenite_error::Error as SqlError;
 use ilmenite_types::Datum;
 
 use super::Partitioner;
+use crate::duplicate::push_value;
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 use crate::generated_columns::RowExtender;
@@ -54,6 +55,17 @@ impl StoredRowPartitioner {
         }
         let place = self.partitioner.place(&self.row, None)?;
         Ok(place.map(|at| self.partitioner.ids()[at]))
+    }
+
+    /// Formats the partitioning columns of the last row passed to `place`, as `v1-v2`.
+    pub fn last_values(&self, table: &TableInfo) -> String {
+        let mut text = String::new();
+        for at in self.partitioner.columns() {
+            push_value(&table.columns[*at].field_type, -1, &self.row[*at], &mut text);
+            text.push('-');
+        }
+        text.pop();
+        text
     }
 
     /// Returns the error for the last row passed to `place`, which fit no partition.

@@ -29,7 +29,7 @@ impl TableWriter {
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
     ) -> Result<BatchPartitions> {
-        if self.partitioner.is_none() && self.next_partitioner.is_none() {
+        if self.partitioner.is_none() && self.next_partitioner.is_none() && self.exchange_rule.is_none() {
             return Ok(BatchPartitions::Table(self.table.id));
         }
         let mut places = Vec::with_capacity(changes.len());
@@ -43,6 +43,12 @@ impl TableWriter {
                 && next.place(new.datums, options.zone)?.is_none()
             {
                 places.push(Err(next.no_place(new.datums)));
+                continue;
+            }
+            if let Some((rule, partition)) = &self.exchange_rule
+                && rule.place(new.datums, options.zone)? != rule.place_of(*partition)
+            {
+                places.push(Err(Error::exchange_of_misfit()));
                 continue;
             }
             let Some(partitioner) = &self.partitioner else {

@@ -1,6 +1,6 @@
 //! Translates the clauses of ALTER TABLE into actions, preserving their order.
 
-use ilmenite_alter::schema::{SubJob, begin_alter, needs_validation_scan};
+use ilmenite_alter::schema::{SubJob, begin_alter, clusters_key, needs_validation_scan};
 use ilmenite_alter::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result};
@@ -140,8 +140,8 @@ fn warn_of_ignored_clustering(
     // Apply the actions to a copy of the table definition to see whether the key ends up clustered. Errors
     // are ignored here because the DDL job reports them.
     if let Some(clustered) = requested
-        && let Ok((_, after)) = begin_alter(&mut table.clone(), 0, actions, "UTC")
-        && after.has_clustered_key() != clustered
+        && let Ok((subjobs, after)) = begin_alter(&mut table.clone(), 0, actions, "UTC")
+        && (after.has_clustered_key() || clusters_key(&subjobs)) != clustered
     {
         let option = if clustered { "CLUSTERED" } else { "NONCLUSTERED" };
         warnings.warn(&Error::option_ignored(option));

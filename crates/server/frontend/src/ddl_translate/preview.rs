@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::definitions::{DefinitionChange, definition_changes};
 use super::impact::ImpactFinder;
 use super::privileges::check_ddl_privileges;
-use super::run::{job_settings, job_statement, online_clause};
+use super::run::{asks_for_instant, check_instant, job_settings, job_statement};
 use crate::temporary_tables::preview::{RemainingChange, preview_own};
 
 /// A reason why the check of a script fails.
@@ -164,13 +164,15 @@ impl Previewer {
         statement: DdlStatement,
     ) -> Result<Vec<PreviewRow>> {
         ctx.table_locks.check_ddl(&statement)?;
-        let mut settings = job_settings(ctx)?;
-        settings.online_clause = online_clause(ddl);
+        let settings = job_settings(ctx)?;
         let request = JobRequest {
             query: String::new(),
             settings,
             statement,
         };
+        if asks_for_instant(ddl) {
+            check_instant(&mut self.simulation, &request).await?;
+        }
         let before = self.simulation.schema();
         // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.
         let preview = ctx
@@ -209,14 +211,6 @@ impl Previewer {
 
 fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
     let (how, info) = match preview.work {
-        ChangeWorkKind::LockedCopy => (
-            "blocking",
-            "every row is copied; writes to the table wait until the job ends",
-        ),
-        ChangeWorkKind::LockedCheck => (
-            "blocking",
-            "every incoming row is validated; reads and writes of both tables wait until the job ends",
-        ),
         ChangeWorkKind::Schema if !preview.losses.is_empty() => ("instant", "no row is read or written"),
         ChangeWorkKind::Schema => ("instant", "only the schema changes, no row is read or written"),
         ChangeWorkKind::Check => ("online", "every row is validated"),

@@ -71,7 +71,9 @@ pub(crate) async fn run(
     }
     ctx.table_locks.check_ddl(&statement)?;
     let mut request = request(ctx, statement)?;
-    request.settings.online_clause = online_clause(ddl);
+    if asks_for_instant(ddl) {
+        check_instant(&mut ctx.engine.ddl.simulate().await?, &request).await?;
+    }
     if can_run_async(&request.statement)
         // A session that holds table locks never runs a job asynchronously. The job relies on those locks to
         // exclude writers, so the session must wait instead of writing concurrently.
@@ -126,6 +128,26 @@ pub(super) async fn job_statement(ctx: &mut SessionContext, ddl: &Ddl) -> Result
     Ok(statement)
 }
 
+pub(super) fn asks_for_instant(ddl: &Ddl) -> bool {
+    matches!(ddl, Ddl::AlterTable { online, .. } if online.algorithm.as_deref() == Some("INSTANT"))
+}
+
+/// Refuses ALGORITHM=INSTANT for a new AUTO_INCREMENT key that needs a copy. Only a dry run can tell, because
+/// that depends on the stored row ids. The job reports any other error.
+pub(super) async fn check_instant(
+    simulation: &mut ilmenite_ddl::Simulation,
+    request: &JobRequest,
+) -> Result<()> {
+    match simulation.work_of(request).await {
+        Ok(ilmenite_ddl::ChangeWorkKind::Rewrite) => Err(Error::alter_not_supported_reason(
+            "ALGORITHM=INSTANT",
+            "Every row must be copied",
+            "ALGORITHM=INPLACE",
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Builds the table definition for CREATE TABLE … SELECT, including the `selected` columns.
 pub(crate) async fn table_with(
     ctx: &mut SessionContext,
@@ -178,18 +200,6 @@ pub(super) fn request(ctx: &SessionContext, statement: DdlStatement) -> Result<J
         settings: job_settings(ctx)?,
         statement,
     })
-}
-
-/// Returns the ALGORITHM or LOCK clause with which the statement rules out a blocking copy, if it has one.
-pub(super) fn online_clause(ddl: &Ddl) -> Option<String> {
-    let Ddl::AlterTable { online, .. } = ddl else {
-        return None;
-    };
-    match (online.algorithm.as_deref(), online.lock.as_deref()) {
-        (Some("INSTANT"), _) => Some("ALGORITHM=INSTANT".to_owned()),
-        (_, Some("NONE")) => Some("LOCK=NONE".to_owned()),
-        _ => None,
-    }
 }
 
 /// Returns whether `ilmenite_ddl_async` applies to the statement.
@@ -278,7 +288,6 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         max_block_ms: number("ilmenite_ddl_max_block_ms")?,
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
-        online_clause: None,
         origin: ctx.job_origin,
         undoes: None,
     })

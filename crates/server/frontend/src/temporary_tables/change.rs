@@ -1,7 +1,9 @@
 //! Runs DDL on temporary tables. These changes need no job or schema version, and do not wait for other
 //! sessions.
 
-use ilmenite_alter::schema::{begin_alter, build_table, copy_table, finished_table, leaves_clustered_key};
+use ilmenite_alter::schema::{
+    begin_alter, build_table, copy_table, finished_table, forget_row_keys, leaves_clustered_key,
+};
 use ilmenite_alter::{AlterAction as Action, DdlStatement, PartitionChange};
 use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
@@ -246,6 +248,8 @@ pub(crate) fn altered(
     let mut new = old.clone();
     let (subjobs, after) = begin_alter(&mut new, 0, &actions, "UTC")?;
     let mut new = finished_table(&new, leaves_clustered_key(&old, &after), &subjobs)?;
+    // The copy gives all rows new keys.
+    forget_row_keys(&mut new);
     for note in subjobs.iter().filter_map(|subjob| subjob.skipped.as_ref()) {
         ctx.warnings
             .push(WarningLevel::Note, note.code, note.message.clone());

@@ -73,7 +73,7 @@ async fn explain_describes_and_estimates_a_schema_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explain_reports_an_exchange_that_scans_or_copies_as_blocking() {
+async fn explain_reports_an_exchange_that_scans_or_copies_as_online() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(
@@ -84,14 +84,10 @@ async fn explain_reports_an_exchange_that_scans_or_copies_as_blocking() {
     ok(a, "CREATE TABLE same_layout (id INT PRIMARY KEY)").await;
     ok(a, "CREATE TABLE other_layout (id INT PRIMARY KEY NONCLUSTERED)").await;
     for (with, how, info) in [
-        ("same_layout", "blocking", "every incoming row is validated"),
+        ("same_layout", "online", "every row is validated"),
         ("same_layout WITHOUT VALIDATION", "instant", "no row is read"),
-        ("other_layout", "blocking", "every row is copied"),
-        (
-            "other_layout WITHOUT VALIDATION",
-            "blocking",
-            "every row is copied",
-        ),
+        ("other_layout", "online", "rewritten"),
+        ("other_layout WITHOUT VALIDATION", "online", "rewritten"),
     ] {
         let explain = format!("EXPLAIN ALTER TABLE p EXCHANGE PARTITION p0 WITH TABLE {with}");
         let planned = rows(a, &explain).await;

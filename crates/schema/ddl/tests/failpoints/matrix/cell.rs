@@ -114,6 +114,10 @@ axis! {
         /// Replaces the clustered primary key with a non-clustered one. Rows keep their existing keys as row
         /// ids.
         Unclustered = "unclustered",
+        /// Replaces the primary key's column with an AUTO_INCREMENT column, which numbers and copies the rows.
+        Renumbered = "renumbered",
+        /// Drops the primary key, and copies the rows to a new clustered key on the same column.
+        Reclustered = "reclustered",
         /// Adds a self-referencing foreign key, which every row satisfies by referencing itself.
         Referring = "referring",
         /// Undoes a DROP INDEX while the dropped index is still retained.

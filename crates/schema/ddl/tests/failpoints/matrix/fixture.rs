@@ -7,13 +7,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ilmenite_alter::{
-    AlterAction, DdlError, DdlStatement, ForeignKeySpec, IndexSpec, JobId, JobRequest, JobSettings, TableName,
+    AlterAction, ColumnPosition, DdlError, DdlStatement, ForeignKeySpec, IndexSpec, JobId, JobRequest,
+    JobSettings, TableName,
 };
 use ilmenite_catalog::{
     CheckInfo, FulltextInfo, FulltextParser, Name, ReferentialAction, SchemaState, TableId,
 };
 use ilmenite_codec::Handle;
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
+use ilmenite_types::FieldFlags;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
@@ -214,7 +216,7 @@ impl MatrixFixture {
         let node = self.node();
         let mut actions = Vec::new();
         let table = node.table("t");
-        if !table.has_clustered_key() {
+        if table.handle_column().is_none_or(|key| key.id != 1) {
             node.run(drop_table("t")).await.unwrap();
             fill(node, self.size).await;
         } else if self.is_altered() {
@@ -438,6 +440,13 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
                 .map_or(0, |kept| kept.index.id),
             name: Name::new("i"),
         }],
+        Kind::Renumbered => renumbered(),
+        Kind::Reclustered => vec![
+            AlterAction::DropPrimaryKey,
+            add(primary(&["id"])),
+            add(key("i", &["a"])),
+            AlterAction::ClusterPrimaryKey,
+        ],
         Kind::Unclustered => vec![
             AlterAction::DropPrimaryKey,
             add(primary(&["id"])),
@@ -473,6 +482,25 @@ fn fulltext(size: Size) -> IndexSpec {
         fulltext: Some(Box::new(FulltextInfo::new(parser, None))),
         ..key("i", &["b"])
     }
+}
+
+/// Builds the actions for `DROP id, ADD id INT AUTO_INCREMENT PRIMARY KEY FIRST, ADD KEY i (a)`.
+fn renumbered() -> Vec<AlterAction> {
+    let mut column = Box::new(int("id"));
+    column.field_type.flags.set(FieldFlags::AUTO_INCREMENT, true);
+    vec![
+        AlterAction::DropColumn {
+            name: Name::new("id"),
+            if_exists: false,
+        },
+        AlterAction::AddColumn {
+            column,
+            position: Some(ColumnPosition::First),
+            if_not_exists: false,
+        },
+        add(primary(&["id"])),
+        add(key("i", &["a"])),
+    ]
 }
 
 /// Builds `FOREIGN KEY (id) REFERENCES t (id)`.

@@ -1,0 +1,239 @@
+//! Implements the `number` task, which gives consecutive numbers, in key order, to the rows that lack one.
+//!
+//! The first step counts such rows in each range. The second step divides the numbers among the ranges, and
+//! ingests the numbered rows at the snapshot, like any other rewrite.
+//!
+//! A job runs the task twice. During the first run, writers allocate no numbers, so a table whose rows do not
+//! fit the column fails the job without failing any write. Rows that are written during that run may end up
+//! without a number. Writers then start to allocate, and the second run numbers those rows.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::TryStreamExt;
+use ilmenite_alter::{DdlError, Result};
+use ilmenite_codec::row::RowWriter;
+use ilmenite_store::KvBatch;
+use ilmenite_table::NumberColumn;
+use ilmenite_task::{
+    Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, SubtaskReader, Task, TaskError, TaskKind,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Backfill;
+use crate::checkpoint::{Checkpoints, ScanPosition, restore};
+use crate::ingest_writer::IngestWriter;
+use crate::meta::{BuildMeta, ReadMeta, cancelled, parse, store_error, value};
+use crate::plan::{PlanPage, cursor_of};
+use crate::scan_plan::plan_read;
+
+pub const NUMBER_KIND: &str = "number";
+const COUNT_STEP: usize = 0;
+
+pub struct NumberKind(pub Arc<Backfill>);
+
+/// The output of a subtask, or the sum of the outputs of the counting step.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub struct NumberCounts {
+    /// The number of rows that had no number at the snapshot.
+    pub unnumbered: u64,
+    /// The greatest number that a row had at the snapshot. The sum also counts the numbers below
+    /// `RowNumbering::first` as taken.
+    pub greatest: u64,
+}
+
+impl NumberCounts {
+    /// Adds up the outputs of the task's counting step.
+    pub async fn read(subtasks: &SubtaskReader, meta: &BuildMeta) -> Result<NumberCounts> {
+        let greatest = column_of(meta)?.numbering.first.saturating_sub(1);
+        let (mut sum, mut counted) = (
+            NumberCounts {
+                unnumbered: 0,
+                greatest,
+            },
+            subtasks.stream(COUNT_STEP),
+        );
+        while let Some(subtask) = counted.try_next().await? {
+            let counts: NumberCounts = parse(&subtask.output.unwrap_or_default())?;
+            sum.unnumbered += counts.unnumbered;
+            sum.greatest = sum.greatest.max(counts.greatest);
+        }
+        Ok(sum)
+    }
+}
+
+/// The input of a subtask that assigns the `count` numbers after `last`.
+#[derive(Serialize, Deserialize)]
+struct NumberPart {
+    rows: ReadMeta,
+    last: u64,
+    count: u64,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct NumberCheckpoint {
+    position: ScanPosition,
+    progress: Progress,
+    counts: NumberCounts,
+}
+
+fn column_of(meta: &BuildMeta) -> Result<NumberColumn> {
+    NumberColumn::of(&meta.table)?.ok_or_else(|| DdlError::bug("the task's table has no column to number"))
+}
+
+impl NumberPart {
+    /// Adds the rows of `batch` to `counts`, and appends those that get a number to `numbered`.
+    fn number(
+        &self,
+        column: &NumberColumn,
+        batch: &KvBatch,
+        counts: &mut NumberCounts,
+        numbered: &mut KvBatch,
+    ) -> Result<()> {
+        let (mut writer, mut new_row) = (RowWriter::new(), Vec::new());
+        // The snapshot contains the rows that an earlier attempt ingested. They get the same numbers again.
+        let is_own = |number: u64| number > self.last && number - self.last <= self.count;
+        for (at, (key, row)) in batch.iter().enumerate() {
+            ilmenite_base::background::at(at);
+            if let Some(number) = column.read(row)?.filter(|number| !is_own(*number)) {
+                counts.greatest = counts.greatest.max(number);
+                continue;
+            }
+            counts.unnumbered += 1;
+            if counts.unnumbered <= self.count {
+                column.write(row, self.last + counts.unnumbered, &mut writer, &mut new_row)?;
+                numbered.push(key, &new_row);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl NumberKind {
+    /// Chooses the numbers that the task assigns, and returns the number that precedes them. If planning is
+    /// repeated, an earlier reservation only leaves a gap.
+    async fn reserve(&self, subtasks: &SubtaskReader, meta: &BuildMeta) -> Result<u64> {
+        let (column, counts) = (column_of(meta)?, NumberCounts::read(subtasks, meta).await?);
+        if column.numbering.writers_allocate && counts.unnumbered > 0 {
+            return Ok(column.reserve(self.0.catalog(), counts.unnumbered).await?);
+        }
+        column.check_fit(counts.greatest, counts.unnumbered)?;
+        Ok(counts.greatest)
+    }
+
+    async fn plan_numbers(&self, input: &GatherInput<'_>, meta: &BuildMeta) -> Result<PlanPage, TaskError> {
+        let (mut ordinal, mut last) = match cursor_of(input)? {
+            Some(cursor) => cursor,
+            None => (0, self.reserve(input.subtasks, meta).await?),
+        };
+        let (end, mut subtasks) = (input.task.planned(COUNT_STEP), Vec::new());
+        for counted in input
+            .subtasks
+            .page(COUNT_STEP, ordinal..end)
+            .await
+            .map_err(DdlError::from)?
+        {
+            let count = parse::<NumberCounts>(&counted.output.unwrap_or_default())?.unnumbered;
+            if count > 0 {
+                let rows = parse(&counted.meta)?;
+                subtasks.push(value(&NumberPart { rows, last, count })?);
+            }
+            (ordinal, last) = (counted.ordinal + 1, last + count);
+        }
+        let reason = format!("{} ranges have rows without a number", subtasks.len());
+        PlanPage::new(subtasks, reason, (ordinal < end).then_some((ordinal, last)))
+    }
+}
+
+#[async_trait]
+impl TaskKind for NumberKind {
+    fn name(&self) -> &'static str {
+        NUMBER_KIND
+    }
+
+    fn steps(&self) -> &'static [&'static str] {
+        &["count-rows", "number-rows"]
+    }
+
+    async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
+        let meta = input.task.meta.parsed::<BuildMeta>()?;
+        let page = match input.step {
+            COUNT_STEP => plan_read(self.0.store(), input, &meta).await?,
+            _ => self.plan_numbers(input, &meta).await?,
+        };
+        Ok(value(&page)?)
+    }
+
+    fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
+        PlanPage::unpack(input)
+    }
+
+    async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
+        let meta = context.task.meta.parsed::<BuildMeta>()?;
+        let part = match context.subtask.step {
+            COUNT_STEP => NumberPart {
+                rows: parse(&context.subtask.meta)?,
+                last: 0,
+                count: 0,
+            },
+            _ => parse(&context.subtask.meta)?,
+        };
+        let (column, ranges) = (column_of(&meta)?, part.rows.ranges());
+        let options = ilmenite_table::scan_options(self.0.settings(meta.job_id).await?.1);
+        let mut state: NumberCheckpoint = restore(&context)?;
+        state.progress.rows_expected = part.rows.rows;
+        let mut checkpoints = Checkpoints::new(&self.0, &context);
+        let (mut batch, mut numbered) = (KvBatch::new(), KvBatch::new());
+        while let Some(range) = state.position.rest_of(&ranges) {
+            let mut scan = self
+                .0
+                .store()
+                .scan(range.clone(), meta.snapshot, options)
+                .map_err(store_error)?;
+            let mut ingest = match part.count {
+                0 => None,
+                _ => Some(IngestWriter::begin(&self.0, &context, &meta, range).await?),
+            };
+            let mut is_due = false;
+            while !is_due {
+                if !scan.next_batch(&mut batch).await.map_err(store_error)? {
+                    state.position.end_range();
+                    break;
+                }
+                if context.cancel.is_cancelled() {
+                    return Err(cancelled());
+                }
+                numbered.clear();
+                part.number(&column, &batch, &mut state.counts, &mut numbered)?;
+                if let Some(ingest) = &mut ingest {
+                    ingest.write(&numbered).await?;
+                }
+                state.position.pass(&batch);
+                state.progress.rows += batch.len() as u64;
+                state.progress.bytes += batch.bytes() as u64;
+                context.progress(state.progress);
+                is_due = checkpoints.is_due();
+            }
+            if let Some(ingest) = ingest {
+                ingest.finish().await?;
+            }
+            if is_due {
+                checkpoints.record(&state).await?;
+            }
+        }
+        let (counted, found) = (part.count, state.counts.unnumbered);
+        if counted > 0 && counted != found {
+            let message =
+                format!("two scans of one snapshot found {counted} and {found} rows without a number");
+            return Err(DdlError::bug(message).into());
+        }
+        Ok(value(&state.counts)?)
+    }
+
+    /// Only drops the cached job settings, because this task writes no objects.
+    async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError> {
+        self.0.forget_settings(task.meta.parsed::<BuildMeta>()?.job_id);
+        Ok(Cleanup::Done)
+    }
+}

@@ -1,0 +1,55 @@
+//! Validates that the incoming rows of EXCHANGE PARTITION belong in the partition.
+
+use async_trait::async_trait;
+use ilmenite_alter::{DdlError, Result};
+use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_error::Error;
+use ilmenite_table::StoredRowPartitioner;
+use ilmenite_task::TaskError;
+
+use super::{RowCheck, StoredRowBatch, Violation};
+
+pub(super) struct ExchangeCheck {
+    /// The incoming table, with the partitioning of the other table.
+    table: TableInfo,
+    partitioner: StoredRowPartitioner,
+    partition: TableId,
+}
+
+impl ExchangeCheck {
+    /// Returns `None` if the table is not being exchanged with validation.
+    pub(super) fn new(table: &TableInfo) -> Result<Option<Self>> {
+        let Some(rule) = &table.exchange_rule else {
+            return Ok(None);
+        };
+        let table = rule.applied_to(table);
+        Ok(
+            StoredRowPartitioner::of(&table)?.map(|partitioner| ExchangeCheck {
+                table,
+                partitioner,
+                partition: rule.partition,
+            }),
+        )
+    }
+}
+
+#[async_trait]
+impl RowCheck for ExchangeCheck {
+    async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
+        for at in 0..rows.len() {
+            ilmenite_base::background::at(at);
+            let found = self.partitioner.place(&rows.row(at), rows.handle(at)?);
+            if found.map_err(DdlError::from)? != Some(self.partition) {
+                let mut partitions = self.table.partition.iter().flat_map(|of| &of.definitions);
+                let partition = partitions.find(|one| one.id == self.partition);
+                return Ok(Some(Violation {
+                    at,
+                    error: Error::exchange_of_misfit().into(),
+                    rule: partition.map(|one| one.name.original.clone()).unwrap_or_default(),
+                    values: self.partitioner.last_values(&self.table),
+                }));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,115 @@
+//! Computes the key and the value under which a row is stored in a [`TargetLayout`].
+//!
+//! The result depends only on the stored row, so writers, the backfill and the verification agree on it.
+
+use bytes::Bytes;
+use ilmenite_catalog::{TableId, TableInfo, TargetLayout};
+use ilmenite_codec::{Handle, HandleRef, RowDecoder};
+use ilmenite_types::{Datum, FieldFlags};
+
+use crate::convert::RowConverter;
+use crate::encoding::{handle_layout, row_column};
+use crate::error::Result;
+use crate::handle_maker::HandleMaker;
+use crate::row_numbers::NumberColumn;
+
+pub(crate) struct RowRelocator {
+    pub source: TableId,
+    method: RelocationMethod,
+    converted: Vec<u8>,
+}
+
+enum RelocationMethod {
+    /// The row is unchanged, and its primary key becomes its handle.
+    Cluster {
+        /// The decoder of the key's columns, and their positions in the target table.
+        decoder: RowDecoder,
+        positions: Vec<usize>,
+        handles: HandleMaker,
+        key: Vec<Datum>,
+        row: Vec<Datum>,
+    },
+    /// The row is encoded with the target's column ids.
+    Convert {
+        converter: Box<RowConverter>,
+        /// The column with the new row ids, if the target needs any.
+        row_ids: Option<NumberColumn>,
+        keeps_handle: bool,
+    },
+}
+
+impl RowRelocator {
+    pub(crate) fn new(table: &TableInfo, layout: &TargetLayout) -> Result<RowRelocator> {
+        let target = &layout.table;
+        let method = if layout.converts {
+            RelocationMethod::Convert {
+                converter: Box::new(RowConverter::new(table, target)?),
+                row_ids: NumberColumn::of(table)?,
+                keeps_handle: !target.has_clustered_key() && table.row_numbering.is_none(),
+            }
+        } else {
+            let key = || {
+                target
+                    .columns
+                    .iter()
+                    .filter(|column| column.field_type.flags.has(FieldFlags::PRI_KEY))
+            };
+            let columns: Vec<_> = key().map(row_column).collect::<Result<_>>()?;
+            RelocationMethod::Cluster {
+                decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
+                positions: key().map(|column| column.offset).collect(),
+                handles: HandleMaker::new(target)?,
+                key: Vec::new(),
+                row: vec![Datum::Null; target.columns.len()],
+            }
+        };
+        Ok(RowRelocator {
+            source: layout.source,
+            method,
+            converted: Vec::new(),
+        })
+    }
+
+    /// Returns the row's handle and value in the target, or `None` if the row lacks a value of its new key.
+    /// Only an optimistic transaction whose snapshot predates the job's rewrite reads such a row version, and
+    /// its commit then conflicts with the rewritten version.
+    pub(crate) fn relocate<'a>(
+        &'a mut self,
+        stored: &'a [u8],
+        handle: HandleRef<'_>,
+    ) -> Result<Option<(Handle, &'a [u8])>> {
+        match &mut self.method {
+            RelocationMethod::Cluster {
+                decoder,
+                positions,
+                handles,
+                key,
+                row,
+            } => {
+                key.clear();
+                decoder.decode(&Bytes::copy_from_slice(stored), handle, None, key)?;
+                if key.contains(&Datum::Null) {
+                    return Ok(None);
+                }
+                for (at, value) in positions.iter().zip(key.drain(..)) {
+                    row[*at] = value;
+                }
+                Ok(Some((handles.handle(row, None, None)?, stored)))
+            }
+            RelocationMethod::Convert {
+                converter,
+                row_ids,
+                keeps_handle,
+            } => {
+                let Some(row_id) = row_ids.as_ref().map_or(Ok(Some(0)), |ids| ids.read(stored))? else {
+                    return Ok(None);
+                };
+                let new = converter.convert(stored, handle, row_id as i64, &mut self.converted)?;
+                Ok(Some((
+                    if *keeps_handle { handle.to_owned() } else { new },
+                    &self.converted,
+                )))
+            }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Reads and assigns the numbers of a [`RowNumbering`], in stored rows and in rows that are being written.
+
+use bytes::Bytes;
+use ilmenite_catalog::{Catalog, RowNumbering, TableId, TableInfo};
+use ilmenite_codec::row::{Cell, RowWriter};
+use ilmenite_codec::{ColumnCodec, RowView};
+use ilmenite_error::Error as SqlError;
+use ilmenite_types::{Datum, TypeCode};
+
+use crate::change::RowChange;
+use crate::error::{Error, Result};
+
+/// The column that a job fills with row numbers.
+pub struct NumberColumn {
+    pub numbering: RowNumbering,
+    table: TableId,
+    name: String,
+    offset: usize,
+    codec: ColumnCodec,
+    /// Converts a number to a value of the column's type.
+    datum: fn(u64) -> Datum,
+    greatest: u64,
+}
+
+/// Returns the number that a value stands for. A negative value counts as 0, because it is below all numbers.
+fn number_in(value: &Datum) -> Option<u64> {
+    match *value {
+        Datum::Int(number) if number != 0 => Some(u64::try_from(number).unwrap_or(0)),
+        Datum::UInt(number) if number != 0 => Some(number),
+        Datum::Float(number) if number != 0.0 => Some(number.ceil() as u64),
+        Datum::Double(number) if number != 0.0 => Some(number.ceil() as u64),
+        _ => None,
+    }
+}
+
+impl NumberColumn {
+    /// Returns `None` if the table's rows are not being numbered.
+    pub fn of(table: &TableInfo) -> Result<Option<NumberColumn>> {
+        let Some(numbering) = table.row_numbering else {
+            return Ok(None);
+        };
+        let missing = || {
+            Error::Damaged(format!(
+                "table {} lacks the column that is being numbered",
+                table.name
+            ))
+        };
+        let column = table.column_by_id(numbering.column).ok_or_else(missing)?;
+        let ty = &column.field_type;
+        let (datum, greatest): (fn(u64) -> Datum, u64) = match ty.tp {
+            TypeCode::Float => (|number| Datum::Float(number as f32), 1 << f32::MANTISSA_DIGITS),
+            TypeCode::Double => (|number| Datum::Double(number as f64), 1 << f64::MANTISSA_DIGITS),
+            _ if ty.is_unsigned() => (Datum::UInt, ty.integer_range().1),
+            _ => (|number| Datum::Int(number as i64), ty.integer_range().1),
+        };
+        Ok(Some(NumberColumn {
+            numbering,
+            table: table.id,
+            name: column.name.original.clone(),
+            offset: column.offset,
+            codec: ColumnCodec::new(ty)?,
+            datum,
+            greatest,
+        }))
+    }
+
+    /// Returns the number of a stored row, if it has one.
+    pub fn read(&self, row: &[u8]) -> Result<Option<u64>> {
+        Ok(match RowView::new(row)?.find(self.numbering.column)? {
+            Cell::Value(cell) => number_in(&self.codec.decode_cell(cell, &Bytes::new(), None)?),
+            Cell::Null | Cell::Missing => None,
+        })
+    }
+
+    /// Replaces `out` with the stored row `row`, numbered `number`. All other cells are preserved.
+    pub fn write(&self, row: &[u8], number: u64, writer: &mut RowWriter, out: &mut Vec<u8>) -> Result<()> {
+        let (own, mut pending) = (self.numbering.column, Some((self.datum)(number)));
+        let mut put_number = |writer: &mut RowWriter| match pending.take() {
+            Some(value) => writer.value(own as u32, |data| self.codec.encode_cell(&value, None, data)),
+            None => Ok(()),
+        };
+        writer.clear();
+        for cell in RowView::new(row)?.cells() {
+            match cell? {
+                (id, _) if id == own => {}
+                (id, Cell::Value(bytes)) => {
+                    if id > own {
+                        put_number(writer)?;
+                    }
+                    writer.value(id as u32, |data| {
+                        data.extend_from_slice(bytes);
+                        Ok(())
+                    })?;
+                }
+                (id, Cell::Null | Cell::Missing) => writer.null(id as u32),
+            }
+        }
+        put_number(writer)?;
+        out.clear();
+        writer.finish(out);
+        Ok(())
+    }
+
+    /// Fails with error 1264 unless the `count` numbers after `last` fit the column's type.
+    pub fn check_fit(&self, last: u64, count: u64) -> Result<()> {
+        match self.greatest.saturating_sub(last) {
+            left if left < count => Err(SqlError::out_of_range(&self.name, left + 1).into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reserves `count` consecutive numbers, and returns the number that precedes them.
+    pub async fn reserve(&self, catalog: &Catalog, count: u64) -> Result<u64> {
+        let last = catalog
+            .alloc_row_numbers(self.table, count)
+            .await
+            .map_err(SqlError::from)?
+            - 1;
+        self.check_fit(last, count).map(|()| last)
+    }
+
+    /// Returns, for each change whose new row lacks a number, the row's values with a new number.
+    pub(crate) async fn number_changes(
+        &self,
+        catalog: Option<&Catalog>,
+        changes: &[RowChange<'_>],
+    ) -> Result<Vec<Option<Vec<Datum>>>> {
+        let unnumbered = |change: &RowChange<'_>| {
+            let datums = change.new?.datums;
+            number_in(datums.get(self.offset)?)
+                .is_none()
+                .then(|| datums.to_vec())
+        };
+        let mut rows: Vec<_> = changes.iter().map(unnumbered).collect();
+        let count = rows.iter().flatten().count() as u64;
+        if count > 0 {
+            let missing = || Error::Bug("cannot number a written row without the catalog".into());
+            let last = self.reserve(catalog.ok_or_else(missing)?, count).await?;
+            for (row, ordinal) in rows.iter_mut().flatten().zip(1..) {
+                row[self.offset] = (self.datum)(last + ordinal);
+            }
+        }
+        Ok(rows)
+    }
+}
