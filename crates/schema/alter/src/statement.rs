@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::ids::JobId;
 use crate::import::ImportInto;
 use program::ProgramChange;
-pub(crate) use undo::ReversibleChange;
 use undo::{UndoRequest, UndoTarget};
 
 /// A table name qualified with its database.

@@ -236,7 +236,7 @@ impl Merge<'_> {
                 now.is_some_and(|now| data_type(now) == data_type(new) && now.generated == new.generated);
         }
         if key.clustered && !stays_clustered {
-            self.warn("The primary key may be nonclustered after the undo".into());
+            self.actions.push(AlterAction::ClusterPrimaryKey);
         }
         Ok(())
     }
