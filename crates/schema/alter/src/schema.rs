@@ -54,7 +54,10 @@ pub use row_keys::{
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use uncluster::leaves_clustered_key;
-pub use undo::{TableChange, UndoPlan, net_renames, plan_undo, spec_of, track_identities};
+pub use undo::{
+    ObjectDefinition, PartitionExchange, PartitioningChange, TableChange, UndoPlan, net_renames, plan_undo,
+    spec_of, track_identities,
+};
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, SchemaState, TableInfo};
 

@@ -95,6 +95,12 @@ impl Job {
             (None, JobState::Synced) if self.kind == JobType::DropSchema => {
                 "use FLASHBACK DATABASE to recover the dropped database".into()
             }
+            (None, JobState::Synced) if !self.kind.drops_tables() && !self.retained_tables.is_empty() => {
+                format!(
+                    "use FLASHBACK TABLE with BY JOB {} to recover the removed rows as a new table",
+                    self.id
+                )
+            }
             (None, JobState::Synced) if self.kind.drops_tables() => {
                 "use RECOVER TABLE to recover the dropped or truncated table".into()
             }

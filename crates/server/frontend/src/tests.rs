@@ -62,6 +62,7 @@ mod table_checksums;
 mod transactions;
 mod undo;
 mod undo_definitions;
+mod undo_objects;
 mod undo_values;
 mod unsupported_tables;
 mod views_and_temporary_tables;

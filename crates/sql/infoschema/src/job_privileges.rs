@@ -6,7 +6,7 @@
 use ilmenite_alter::{
     AlterAction, DdlStatement, IndexSpec, JobId, PartitionChange, ProgramAction, ProgramChange, TableName,
 };
-use ilmenite_catalog::{Name, ProgramKind};
+use ilmenite_catalog::{Definer, Name, ProgramKind};
 use ilmenite_ddl::Job;
 use ilmenite_error::Result;
 use ilmenite_plan::Privilege::{self, Alter, Create, Drop, Index, Insert, References, Select};
@@ -70,14 +70,31 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
                 .try_for_each(|key| check_parent(ctx, &child, &key.ref_schema, &key.ref_table))
         }
         S::CreateTableLike { like, .. } => on_subject(&[Create]).and(on_table(ctx, &[Select], like)),
-        S::CreateView(create) if create.replace || create.alter => on_subject(&[Privilege::CreateView, Drop]),
+        S::CreateView(create) if create.replace || create.alter => {
+            on_subject(&[Privilege::CreateView, Drop])?;
+            create
+                .view
+                .view
+                .iter()
+                .try_for_each(|view| check_definer(ctx, &view.definer))
+        }
         S::CreateView(_) => on_subject(&[Privilege::CreateView]),
         S::DropTables { tables, .. }
         | S::DropViews { views: tables, .. }
         | S::DropSequences {
             sequences: tables, ..
         } => tables.iter().try_for_each(|table| on_table(ctx, &[Drop], table)),
-        S::Program(change) => on_subject(&[program_privilege(change)]),
+        S::Program(change) => {
+            on_subject(&[program_privilege(change)])?;
+            let ProgramAction::AlterEvent { change, .. } = &change.action else {
+                return Ok(());
+            };
+            check_definer(ctx, &change.context.definer)?;
+            change
+                .rename
+                .iter()
+                .try_for_each(|to| require(ctx, &[Privilege::Event], &to.schema.original, ""))
+        }
         // An import holds the credentials of its submitter, so no other account could make the same change.
         S::ImportInto(import) if import.user == ctx.users.account => on_subject(&[Insert]),
         S::RecoverTable {
@@ -102,6 +119,13 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
             .iter()
             .try_for_each(|action| check_action(ctx, table, action)),
         _ => check_super(ctx),
+    }
+}
+
+fn check_definer(ctx: &SessionContext, definer: &Definer) -> Result<()> {
+    match ctx.privileges.is_definer(definer) {
+        true => Ok(()),
+        false => check_super(ctx),
     }
 }
 

@@ -32,7 +32,11 @@ async fn row_of(server: &Server, kind: &ChangeKind) -> [String; 4] {
         &format!("SELECT MAX(OFFERS) FROM information_schema.ddl_jobs WHERE JOB_ID = {id}"),
     )
     .await;
-    assert_eq!(offers == "undo", has("can be undone"), "{sql}: {preview:?}");
+    assert_eq!(
+        matches!(&*offers, "undo" | "recover"),
+        has("can be undone"),
+        "{sql}: {preview:?}"
+    );
     if offers == "undo" {
         let after = contents(conn).await;
         assert_ne!(before, after, "{sql}");

@@ -258,7 +258,7 @@ fn change_indexes(new: &mut TableInfo, given: &[(Name, bool)]) -> Result<()> {
 }
 
 /// Marks every partition as new, so that all rows are copied.
-fn all_new(mut partition: Box<PartitionInfo>) -> Box<PartitionInfo> {
+pub(super) fn all_new(mut partition: Box<PartitionInfo>) -> Box<PartitionInfo> {
     partition.definitions.iter_mut().for_each(|one| one.id = 0);
     partition.exchanged = false;
     partition

@@ -7,13 +7,16 @@
 //! 3. The differences between the current and the merged definition become ordinary clauses (`columns`,
 //!    `indexes`, `constraints`). The undo is therefore validated, logged and recorded like any other job.
 //!
-//! `renames` undoes RENAME TABLE, and `released` converts the records of earlier releases.
+//! `renames` undoes RENAME TABLE, `partitions` a change of partitions, and `objects` any other ALTER.
+//! `released` converts the records of earlier releases.
 
 mod columns;
 mod constraints;
 mod identities;
 mod indexes;
 mod merge;
+mod objects;
+mod partitions;
 mod released;
 mod renames;
 mod snapshot;
@@ -25,6 +28,8 @@ use crate::ids::JobId;
 use crate::statement::undo::{RenamedTable, RestoredIdentities, ReversibleChange, UndoTarget};
 use crate::statement::{AlterAction, DdlStatement, IndexPart, IndexSpec, JobWarning, TableName};
 pub use identities::track_identities;
+pub use objects::ObjectDefinition;
+pub use partitions::{PartitionExchange, PartitioningChange};
 pub use renames::net_renames;
 pub use snapshot::TableChange;
 
@@ -57,6 +62,9 @@ pub fn plan_undo(
 ) -> Result<UndoPlan> {
     match changes {
         [ReversibleChange::AlterTable(change)] => plan_alter(view, target, change),
+        [ReversibleChange::Partitioning(change)] => change.plan(view, target.job),
+        [ReversibleChange::Exchange(exchange)] => exchange.plan(view, target.job),
+        [ReversibleChange::Object { before, after }] => objects::plan(view, target.job, before, after),
         [ReversibleChange::RenameTables(tables)] => renames::plan(view, target.job, tables),
         [ReversibleChange::RenameTable { from, to }] => {
             let (from, to) = (from.clone(), to.clone());

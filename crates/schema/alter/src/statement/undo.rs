@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{IndexSpec, TableName};
 use crate::ids::JobId;
-use crate::schema::TableChange;
+use crate::schema::{ObjectDefinition, PartitionExchange, PartitioningChange, TableChange};
 
 /// A change that a job made and that can be undone. Only earlier releases write the variants from `AddIndex`
 /// on, one for each clause.
@@ -16,6 +16,12 @@ pub enum ReversibleChange {
     AlterTable(Box<TableChange>),
     /// The net effect of a RENAME TABLE.
     RenameTables(Vec<RenamedTable>),
+    Partitioning(PartitioningChange),
+    Exchange(PartitionExchange),
+    Object {
+        before: ObjectDefinition,
+        after: ObjectDefinition,
+    },
     AddIndex(IndexId),
     DropIndex(IndexId, Box<IndexSpec>),
     RenameIndex {

@@ -72,6 +72,9 @@ pub(crate) struct DroppedTable {
     /// that name then belong to the new database and give no access to this table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub name_reused: bool,
+    /// Whether the table has only the rows of partitions that were removed from a table of the same name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
     pub table: TableInfo,
     /// The last AUTO_INCREMENT value allocated for the table.
     pub last_auto_id: u64,

@@ -91,7 +91,7 @@ pub(super) async fn data_losses(
                 // Clear the table id, so that the rows of the selected partitions are not estimated from
                 // the statistics of the whole table.
                 table.id = 0;
-                lost.push((what, table, None));
+                lost.push((what, table, retained("FLASHBACK TABLE")));
             }
         }
         DdlStatement::AlterTable { table: name, actions } => {

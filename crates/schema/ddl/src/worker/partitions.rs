@@ -1,8 +1,8 @@
 //! The job steps that add, drop, truncate, exchange and reorganize partitions. Like a table, a partition is
 //! switched under an exclusive table lock, so two nodes never disagree about which partition holds a row.
 
-use ilmenite_alter::schema::{change_partitions, divide, end_exchange};
-use ilmenite_alter::{DdlError, PartitionChange, Result, TableName};
+use ilmenite_alter::schema::{PartitionExchange, change_partitions, divide, end_exchange};
+use ilmenite_alter::{DdlError, PartitionChange, Result, ReversibleChange, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
     IndexInfo, LockMode, Meta, Name, RepartitionTarget, SchemaState, TableInfo, pending_deletion,
@@ -29,6 +29,7 @@ impl Step<'_> {
         let (schema, mut table) = self.known_base_table(name).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
+        let before = table.clone();
         let gone = change_partitions(&mut table, change)?;
         if !gone.is_empty() {
             // An older snapshot must not read the table, because the rows of the removed partitions would be
@@ -37,8 +38,13 @@ impl Step<'_> {
         }
         self.names.number_partitions(self.txn, &mut table).await?;
         self.names.locks.need(table.id, LockMode::Write);
+        if gone.is_empty() {
+            self.record_partitioning(&before, &table);
+            self.open_undo_window(&mut table);
+        } else {
+            self.delete_partitions(&schema, before, &gone).await?;
+        }
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.delete_tables(gone.clone())?;
         self.done(SchemaState::Public);
         if table.maintained_indexes().any(IndexInfo::is_global) && !gone.is_empty() {
             // The removed partitions' global index entries are deleted online, after the table is unlocked.
@@ -101,6 +107,7 @@ impl Step<'_> {
             None => (other.id, of.definitions[at].id),
         };
         of.definitions[at].id = coming;
+        let partition = of.definitions[at].name.clone();
         self.names.drop_table(self.txn, &other_schema, &other).await?;
         self.names.locks.table_gone(other.id, Some(going));
         other.id = going;
@@ -112,6 +119,13 @@ impl Step<'_> {
             index.readable_since = now;
         }
         other.update_ts = now;
+        self.record_undo(vec![ReversibleChange::Exchange(PartitionExchange {
+            table: table.first_id(),
+            partition,
+            with: other.first_id(),
+        })]);
+        self.open_undo_window(&mut table);
+        self.open_undo_window(&mut other);
         self.names.create_table(self.txn, &other_schema, &other).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         // Both tables continue their AUTO_INCREMENT values after the largest value that either has used.

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_alter::schema::{add_trigger, altered_event};
+use ilmenite_alter::schema::{ObjectDefinition, add_trigger, altered_event};
 use ilmenite_alter::{
     DdlError, EventChange, ProgramAction, ProgramChange, Result, TableName, TriggerPosition,
 };
@@ -52,6 +52,9 @@ impl Step<'_> {
                 new.data_access = data_access.unwrap_or(new.data_access);
                 new.security = security.unwrap_or(new.security);
                 new.context.altered_micros = self.now_micros();
+                self.record_object(
+                    [old, &new].map(|one| ObjectDefinition::Routine(schema.clone(), Box::new(one.clone()))),
+                );
                 let program = DatabaseProgram::Routine(Arc::new(new));
                 self.names.put_program(self.txn, self.job.schema_id, program)?;
                 self.done(SchemaState::Public);
@@ -150,6 +153,13 @@ impl Step<'_> {
         }
         self.disable_if_replicated(&mut new);
         self.job.schema_id = target.id;
+        if self.job.undoes().is_some() {
+            new.context.altered_micros = self.now_micros();
+        }
+        let versions = [(schema, &**old), (&target.name, &new)];
+        self.record_object(
+            versions.map(|(schema, one)| ObjectDefinition::Event(schema.clone(), Box::new(one.clone()))),
+        );
         self.revise_event(new).await
     }
 

@@ -1,7 +1,7 @@
 //! The job steps for views and sequences, for dropping tables, and for publishing tables whose rows already
 //! exist.
 
-use ilmenite_alter::schema::{check_table_name, define_sequence};
+use ilmenite_alter::schema::{ObjectDefinition, check_table_name, define_sequence};
 use ilmenite_alter::{
     AdoptTable, AdoptTables, CreateView, DdlError, DdlStatement, JobWarning, Result, SequenceOptions,
     TableName,
@@ -112,6 +112,7 @@ impl Step<'_> {
             Some(existing) if create.replace => {
                 check_kind(&name, &existing, "VIEW")?;
                 view.id = existing.id;
+                self.record_view_or_sequence(&schema, [existing, view.clone()]);
                 self.names.update_table(self.txn, &schema, &view).await?;
             }
             Some(_) => {
@@ -128,6 +129,12 @@ impl Step<'_> {
         self.job.table_id = view.id;
         self.done(SchemaState::Public);
         Ok(())
+    }
+
+    fn record_view_or_sequence(&mut self, schema: &SchemaInfo, versions: [TableInfo; 2]) {
+        self.record_object(
+            versions.map(|one| ObjectDefinition::ViewOrSequence(schema.name.clone(), Box::new(one))),
+        );
     }
 
     /// Executes CREATE, ALTER or DROP SEQUENCE.
@@ -223,6 +230,7 @@ impl Step<'_> {
         check_kind(name, &table, "SEQUENCE")?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
+        let before = table.clone();
         let Some(old) = table.sequence.take() else {
             return Err(DdlError::bug("the sequence object has no sequence definition"));
         };
@@ -234,7 +242,8 @@ impl Step<'_> {
         let behind = |taken| old.value(taken).saturating_add(old.increment);
         let first = match (options.restart, taken) {
             (true, _) => options.restart_with.unwrap_or(new.start),
-            (false, 0) if options.start.is_some() => new.start,
+            // An earlier ALTER SEQUENCE has reset the count, so only `first` shows that values were used.
+            (false, 0) if options.start.is_some() && old.first == old.start => new.start,
             (false, 0) => old.first,
             (false, taken) => behind(taken),
         };
@@ -251,6 +260,10 @@ impl Step<'_> {
             counter,
             ..new
         }));
+        // After a restart, no position is certain to avoid the values that have been used.
+        if !options.restart {
+            self.record_view_or_sequence(&schema, [before, table.clone()]);
+        }
         self.names.update_table(self.txn, &schema, &table).await?;
         self.done(SchemaState::Public);
         Ok(())

@@ -3,7 +3,8 @@
 //! step.
 
 use ilmenite_alter::schema::{
-    check_database_name, check_table_name, copy_table, drop_step, rollback_alter, rollback_step,
+    ObjectDefinition, check_database_name, check_table_name, copy_table, drop_step, rollback_alter,
+    rollback_step,
 };
 use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, Result, TableName};
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
@@ -95,9 +96,13 @@ impl<'a> Step<'a> {
                 charset,
                 collate,
             } => {
-                let mut info = self.known_schema(&name).await?;
-                info.charset = charset;
-                info.collate = collate;
+                let old = self.known_schema(&name).await?;
+                let info = SchemaInfo {
+                    charset,
+                    collate,
+                    ..old.clone()
+                };
+                self.record_object([old, info.clone()].map(|one| ObjectDefinition::Database(Box::new(one))));
                 self.job.schema_id = info.id;
                 self.names.update_schema(self.txn, &info).await?;
                 self.done(SchemaState::Public);

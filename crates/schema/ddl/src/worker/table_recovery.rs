@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use ilmenite_alter::schema::{check_database_name, check_table_name, rename_constraints};
+use ilmenite_alter::schema::{
+    check_database_name, check_table_name, recompute_key_flags, rename_constraints,
+};
 use ilmenite_alter::{DdlError, DdlStatement, JobId, JobWarning, NewDatabase, Result, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
@@ -36,6 +38,7 @@ impl Step<'_> {
             schema: schema.name.clone(),
             dropped_schema: (self.job.kind == JobType::DropSchema).then(|| schema.clone()),
             name_reused: false,
+            is_partial: matches!(self.job.statement, DdlStatement::AlterPartitions { .. }),
             table: table.clone(),
             last_auto_id: Meta::new(self.txn).auto_id(schema.id, table.id).await?,
             until_ms: self.txn.start_ts().millis() + self.job.undo_seconds * 1000,
@@ -44,6 +47,30 @@ impl Step<'_> {
             .put(dropped_key(table.id), encode(&dropped)?, Check::None)?;
         self.job.retained_tables.push(table.id);
         Ok(())
+    }
+
+    /// Works like `delete_rows` for the partitions `ids` of `table`. They are retained as a table of their own,
+    /// whose other partitions are empty.
+    pub(super) async fn delete_partitions(
+        &mut self,
+        schema: &SchemaInfo,
+        mut table: TableInfo,
+        ids: &[TableId],
+    ) -> Result<()> {
+        if self.job.undo_seconds == 0 {
+            return self.delete_tables(ids.to_vec());
+        }
+        let partitions = table.partition.iter_mut().flat_map(|of| &mut of.definitions);
+        partitions
+            .filter(|one| !ids.contains(&one.id))
+            .for_each(|one| one.id = 0);
+        table.id = self.names.new_id(self.txn).await?;
+        self.names.number_partitions(self.txn, &mut table).await?;
+        // Global indexes stay with the original table, and so do the objects whose names must be unique.
+        table.indexes.retain(|index| !index.is_global());
+        recompute_key_flags(&mut table);
+        (table.triggers, table.checks, table.lineage) = Default::default();
+        self.delete_rows(schema, &table).await
     }
 
     /// Schedules all data of the given tables or partitions for deletion.
@@ -277,7 +304,15 @@ impl Step<'_> {
                 .or(job.map(|job| format!("of job {job}")));
             DdlError::from(Error::no_dropped_table(what.unwrap_or_default()))
         };
-        found.max_by_key(|row| row.value.job).ok_or_else(missing)
+        let found = found
+            .max_by_key(|row| (!row.value.is_partial, row.value.job))
+            .ok_or_else(missing)?;
+        // The job that removed partitions reads their rows until it has cleaned the global indexes.
+        let jobs = JobStore::new(self.txn.store().clone());
+        match found.value.is_partial && jobs.job(found.value.job).await?.is_some() {
+            true => Err(missing()),
+            false => Ok(found),
+        }
     }
 }
 

@@ -1,7 +1,10 @@
 //! The parts of job steps that concern undo: planning an undo, recording a change for a later undo, and ending
 //! the undo windows of earlier jobs.
 
-use ilmenite_alter::schema::{TableChange, abandon_retention, keep_columns, keep_dropped, track_identities};
+use ilmenite_alter::schema::{
+    ObjectDefinition, PartitioningChange, TableChange, abandon_retention, keep_columns, keep_dropped,
+    track_identities,
+};
 use ilmenite_alter::{
     AlterAction, DdlError, DdlStatement, JobId, JobRequest, JobWarning, Result, ReversibleChange, UndoTarget,
 };
@@ -87,6 +90,9 @@ impl Step<'_> {
             );
             self.record_undo(vec![ReversibleChange::AlterTable(Box::new(change))]);
         }
+        if matches!(self.job.statement, DdlStatement::AlterPartitions { .. }) {
+            self.record_partitioning(before, table);
+        }
         self.open_undo_window(table);
         let replaces = self.job.replaces();
         if let Some(undo) = &self.job.undo {
@@ -104,6 +110,18 @@ impl Step<'_> {
         }
         abandon_retention(table);
         self.delete_forgotten(before, table)
+    }
+
+    /// Records how to undo a change of partitions that has turned `before` into `after`.
+    pub(super) fn record_partitioning(&mut self, before: &TableInfo, after: &TableInfo) {
+        self.record_undo(vec![ReversibleChange::Partitioning(PartitioningChange::new(
+            before, after,
+        ))]);
+    }
+
+    /// Records how to undo an ALTER of an object without rows, given its definitions before and after.
+    pub(super) fn record_object(&mut self, [before, after]: [ObjectDefinition; 2]) {
+        self.record_undo(vec![ReversibleChange::Object { before, after }]);
     }
 
     /// Stores the job's changes in its row, unless the job has no undo window.

@@ -1,0 +1,100 @@
+//! Undoes a change of a table's partitions, by an online repartitioning or by a second exchange. Neither discards
+//! a row: one that fits no old partition fails the undo.
+
+use std::collections::BTreeMap;
+
+use ilmenite_catalog::{IndexId, Name, PartitionInfo, SchemaView, TableId, TableInfo};
+use serde::{Deserialize, Serialize};
+
+use super::{UndoPlan, find_table, refusal};
+use crate::error::Result;
+use crate::ids::JobId;
+use crate::schema::partition::all_new;
+use crate::statement::{DdlStatement, PartitionChange};
+
+/// A table's partitioning before and after a job that removed no rows.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PartitioningChange {
+    /// The table's first id.
+    table: TableId,
+    before: Option<Box<PartitionInfo>>,
+    after: Option<Box<PartitionInfo>>,
+    /// The first id of each index whose scope the job changed, and whether the index was global.
+    indexes: Vec<(IndexId, bool)>,
+}
+
+impl PartitioningChange {
+    pub fn new(before: &TableInfo, after: &TableInfo) -> Self {
+        let rescoped = before.indexes.iter().filter(|old| {
+            after
+                .index(&old.name.lower)
+                .is_some_and(|new| new.is_global() != old.is_global())
+        });
+        PartitioningChange {
+            table: before.first_id(),
+            before: before.partition.clone(),
+            after: after.partition.clone(),
+            indexes: rescoped
+                .map(|index| (before.lineage.indexes.of(index.id), index.is_global()))
+                .collect(),
+        }
+    }
+
+    pub(super) fn plan(&self, view: &SchemaView, job: JobId) -> Result<UndoPlan> {
+        let (name, table) = find_table(view, job, self.table)?;
+        if table.partition.clone().map(all_new) != self.after.clone().map(all_new) {
+            return Err(refusal(
+                job,
+                "the table's partitions have been changed since the job ran",
+            ));
+        }
+        let change = match self.before.clone() {
+            None => PartitionChange::Unite,
+            Some(mut old) => {
+                // A partition that the job left alone is not copied now either. It may have a new id.
+                let after = self.after.iter().flat_map(|of| &of.definitions).map(|one| one.id);
+                let current: BTreeMap<TableId, TableId> = after.zip(table.physical_ids()).collect();
+                for one in &mut old.definitions {
+                    one.id = current.get(&one.id).copied().unwrap_or(0);
+                }
+                old.exchanged = table.partition.as_ref().is_some_and(|of| of.exchanged);
+                PartitionChange::Divide(old)
+            }
+        };
+        let indexes = table.indexes.iter().filter_map(|index| {
+            let first = table.lineage.indexes.of(index.id);
+            let (_, was_global) = self.indexes.iter().find(|(id, _)| *id == first)?;
+            Some((index.name.clone(), *was_global))
+        });
+        Ok(DdlStatement::AlterPartitions {
+            table: name,
+            change,
+            indexes: indexes.collect(),
+        }
+        .into())
+    }
+}
+
+/// An EXCHANGE PARTITION, with the first ids that its tables have afterwards.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PartitionExchange {
+    pub table: TableId,
+    pub partition: Name,
+    pub with: TableId,
+}
+
+impl PartitionExchange {
+    pub(super) fn plan(&self, view: &SchemaView, job: JobId) -> Result<UndoPlan> {
+        let change = PartitionChange::Exchange {
+            partition: self.partition.clone(),
+            with: find_table(view, job, self.with)?.0,
+            validates: true,
+        };
+        Ok(DdlStatement::AlterPartitions {
+            table: find_table(view, job, self.table)?.0,
+            change,
+            indexes: Vec::new(),
+        }
+        .into())
+    }
+}
