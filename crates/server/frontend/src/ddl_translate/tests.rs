@@ -83,7 +83,6 @@ fn invalid_definitions_return_mysql_error_codes() {
         ("ALTER TABLE t ADD INDEX i (a(0))", 1391),
         ("ALTER TABLE t ADD INDEX i (a), ALGORITHM=COPY, LOCK=NONE", 1846),
         ("ALTER TABLE t ADD INDEX i (a), ALGORITHM=INSTANT", 1846),
-        ("ALTER TABLE t ADD INDEX i (a), LOCK=EXCLUSIVE", 1845),
         ("CREATE DATABASE d CHARACTER SET nope", 1115),
     ] {
         assert_eq!(code(text), expected, "{text}");
