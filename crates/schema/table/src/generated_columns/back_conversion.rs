@@ -75,19 +75,19 @@ impl BackConversion {
             new.is_ok_and(|new| is_same_value(&new, value))
         };
         let (from, to) = (&self.forward.field_type, &self.backward.field_type);
+        let backward = |context: &EvalContext| self.backward.value(from_ref(value), context).ok();
         let assigned = |value| {
             convert_for_column(value, from, to, "", &self.lenient)
                 .ok()
                 .filter(is_exact)
         };
-        // Clipping reverses what the conversion has added: 9.99 was rounded to 10.0, or '5' became 5.00.
-        let clipped = self.backward.value(from_ref(value), &self.lenient).ok();
-        clipped
-            .filter(is_exact)
-            // An ENUM becomes a number by position, whereas a number becomes an ENUM by name.
+        // A number becomes an ENUM or SET by name, whereas the reverse conversion goes by position.
+        let name = from.elems.as_ref().and_then(|_| value.to_text(from));
+        name.and_then(|name| assigned(Datum::Bytes(name.into())))
+            // Clipping reverses what the conversion has added: 9.99 was rounded to 10.0, or '5' became 5.00.
+            .or_else(|| backward(&self.lenient).filter(is_exact))
             .or_else(|| assigned(value.clone()))
-            .or_else(|| assigned(Datum::Bytes(value.to_text(from)?.into())))
-            .or_else(|| self.backward.value(from_ref(value), &self.strict).ok())
+            .or_else(|| backward(&self.strict))
             .filter(|old| *old != Datum::Null)
     }
 
