@@ -63,9 +63,12 @@ impl MigrationFiles {
     fn add(&mut self, path: &Path, bytes: std::io::Result<Vec<u8>>) -> Result<(), String> {
         let name = path.display().to_string();
         let bytes = bytes.map_err(|error| format!("{name}: {error}"))?;
-        let mut decoded = ilmenite_formats::decode_script(&bytes)
-            .map_err(|error| format!("{name}: {error}"))?
-            .to_vec();
+        let decoded = ilmenite_formats::decode_script(&bytes).map_err(|error| {
+            // The advice after the semicolon applies to imports.
+            let cause = error.0.split(';').next().unwrap_or_default();
+            format!("{name}: {cause}; a migration must be SQL text in UTF-8 or UTF-16")
+        });
+        let mut decoded = decoded?.to_vec();
         // With carriage returns alone as line ends, the first comment would hide the rest of the file.
         if !decoded.trim_ascii_end().contains(&b'\n') {
             decoded

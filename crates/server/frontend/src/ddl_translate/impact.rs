@@ -9,7 +9,7 @@ use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{RecordedStatements, StatementEffect, changed_tables, dropped_routines};
 
 use super::dependents::broken_objects;
-use super::preview::{BrokenObject, FindingKind, PreviewRow};
+use super::preview::{BrokenObject, FindingKind, PreviewRow, span};
 
 /// The maximum number of statements that are listed for another plan or result. Those with the highest total
 /// execution time are chosen. Failing statements are all listed.
@@ -57,11 +57,12 @@ impl ImpactFinder {
                 ctx.check(Privilege::Select, database, &table.name.original)
                     .is_ok()
             });
+            let age = span(ilmenite_base::clock::wall_ms().saturating_sub(statement.last_ms) as f64 / 1e3);
             rows.push(match effect {
                 StatementEffect::Fails(error) | StatementEffect::ValuesFail(error) => PreviewRow {
                     finding: fails.then_some(FindingKind::Breaks),
                     broken: Some(BrokenObject::Statements(vec![at])),
-                    ..row("fails", &error.message)
+                    ..row("fails", &format!("{}; last run {age} ago", error.message))
                 },
                 _ if rows.len() >= CHANGED_STATEMENTS_MAX => continue,
                 StatementEffect::OtherColumns => row(

@@ -204,7 +204,10 @@ impl Previewer {
             rows.extend(in_the_way(ctx, preview.tables.clone()).await?);
         }
         rows.extend(lock_rows(ctx, &preview, &before, request.settings.max_block_ms));
-        rows.extend(control_rows(&preview, &request.settings));
+        // An ALTER TABLE whose clauses are all ignored runs without a job.
+        if !matches!(&request.statement, DdlStatement::AlterTable { actions, .. } if actions.is_empty()) {
+            rows.extend(control_rows(&preview, &request.settings));
+        }
         Ok(rows)
     }
 }
@@ -450,7 +453,7 @@ fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
 }
 
 /// Formats a duration for display, with no more precision than an estimate has.
-fn span(seconds: f64) -> String {
+pub(super) fn span(seconds: f64) -> String {
     match seconds {
         ..0.95 => format!("{:.0} ms", (seconds * 100.0).ceil() * 10.0),
         ..9.5 => format!("{seconds:.1} s"),

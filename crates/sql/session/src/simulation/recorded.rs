@@ -24,6 +24,8 @@ pub struct RecordedStatement {
     database: Option<String>,
     pub sample: Sample,
     pub executions: u64,
+    /// The time of the latest execution, in milliseconds since 1970.
+    pub last_ms: u64,
     nanos: u64,
     /// Whether the user may see the statement. Another account's statements require PROCESS.
     pub is_visible: bool,
@@ -81,10 +83,12 @@ impl RecordedStatements {
                         database: key.database,
                         sample: row.sample,
                         executions: 0,
+                        last_ms: 0,
                         nanos: 0,
                         is_visible,
                     });
                 all.executions += row.totals.count;
+                all.last_ms = all.last_ms.max(row.totals.last_ms);
                 all.nanos += row.totals.nanos;
             }
         }
