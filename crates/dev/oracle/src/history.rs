@@ -7,6 +7,7 @@ mod server_pair;
 pub(crate) mod statements;
 mod steps;
 pub(crate) mod table_definition;
+pub(crate) mod undo;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

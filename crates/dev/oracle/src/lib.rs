@@ -9,7 +9,7 @@
 //! - [`compare`] decides whether two outcomes are equivalent. [`arbiter`] consults additional servers about a
 //!   difference, and [`known_differences`] lists accepted differences that no server confirms.
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
-//!   after each step.
+//!   after each step. Its `undo` module compares undos and previews of files with a model.
 //! - [`chain`](mod@chain) replicates random DML and DDL through Ilmenite while it kills the servers.
 //! - [`migration`] migrates random source servers to Ilmenite and back, and compares what clients read.
 //! - [`programs`](mod@programs) runs DML on tables with random triggers, functions and procedures, and
@@ -52,6 +52,7 @@ mod type_pairs;
 pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;
 pub use fulltext::{FulltextSettings, fulltext};
+pub use history::undo::{UndoHistorySettings, undo_histories};
 pub use history::{HistorySettings, histories};
 pub use locking::{
     LockingSettings, lock_workloads, random_interleavings, record_interleavings, scripted_interleavings,

@@ -1,5 +1,6 @@
 //! The command-line interface of `ilmenite-oracle`.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -54,6 +55,19 @@ struct Arguments {
     /// with --peer, or by default with a second Ilmenite.
     #[arg(long, value_name = "COUNT")]
     histories: Option<u64>,
+    /// Run this many random sequences of schema changes, undos and previews of files, and compare with a model.
+    #[arg(long, value_name = "COUNT")]
+    undo_histories: Option<u64>,
+    /// Use these running nodes of one local cluster, as root without a password. Their --secure-file-priv must
+    /// include the temporary directory.
+    #[arg(
+        long,
+        value_name = "IP:PORT",
+        value_delimiter = ',',
+        requires = "undo_histories",
+        conflicts_with = "store"
+    )]
+    nodes: Vec<SocketAddr>,
     /// Replicate random DML and DDL from --source through Ilmenite to --peer for --minutes, and kill one of
     /// the servers this many times. Another Ilmenite takes the place of a server that is not specified.
     #[arg(long, value_name = "KILLS", group = "replication")]
@@ -158,6 +172,34 @@ async fn fulltext(settings: Settings) -> Result<Vec<String>, String> {
     .await
 }
 
+async fn histories(settings: Settings, count: u64) -> Result<Vec<String>, String> {
+    let first = settings.seeds[0];
+    let found = ilmenite_oracle::histories(HistorySettings {
+        server: settings.server,
+        store: settings.store,
+        mysqld: settings.peer,
+        seeds: first..first.saturating_add(count),
+    })
+    .await?;
+    found.iter().for_each(|report| println!("\n{report}"));
+    Ok(found)
+}
+
+async fn undo_histories(
+    settings: Settings,
+    nodes: Vec<SocketAddr>,
+    count: u64,
+) -> Result<Vec<String>, String> {
+    let first = settings.seeds[0];
+    ilmenite_oracle::undo_histories(ilmenite_oracle::UndoHistorySettings {
+        server: settings.server,
+        store: settings.store,
+        nodes,
+        seeds: first..first.saturating_add(count),
+    })
+    .await
+}
+
 async fn migrations(settings: Settings, source: PathBuf, count: u64) -> Result<Vec<String>, String> {
     let first = settings.seeds[0];
     ilmenite_oracle::migrations(ilmenite_oracle::MigrationSettings {
@@ -211,16 +253,10 @@ async fn main() -> ExitCode {
             return Ok(found);
         }
         if let Some(count) = arguments.histories {
-            let first = settings.seeds[0];
-            let found = ilmenite_oracle::histories(HistorySettings {
-                server: settings.server,
-                store: settings.store,
-                mysqld: settings.peer,
-                seeds: first..first.saturating_add(count),
-            })
-            .await?;
-            found.iter().for_each(|report| println!("\n{report}"));
-            return Ok(found);
+            return histories(settings, count).await;
+        }
+        if let Some(count) = arguments.undo_histories {
+            return undo_histories(settings, arguments.nodes, count).await;
         }
         if let (Some(count), Some(source)) = (arguments.migrations, &arguments.source) {
             return migrations(settings, source.clone(), count).await;

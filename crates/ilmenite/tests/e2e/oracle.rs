@@ -74,6 +74,28 @@ async fn histories_on_a_store_process_match_mysql() {
     check_histories(StoreKind::Process, 41..41 + rounds(2, 12)).await;
 }
 
+/// Undoes random jobs and previews migration files, and compares the results with a model.
+#[tokio::test]
+async fn undo_histories_match_the_model() {
+    for (store, seeds) in [
+        (StoreKind::Embedded, 1..1 + rounds(6, 100)),
+        (StoreKind::Process, 101..101 + rounds(1, 10)),
+    ] {
+        let settings = ilmenite_oracle::UndoHistorySettings {
+            server: env!("CARGO_BIN_EXE_ilmenite").into(),
+            store,
+            nodes: Vec::new(),
+            seeds,
+        };
+        let found = ilmenite_oracle::undo_histories(settings).await;
+        assert_eq!(
+            found.expect("the servers start").len(),
+            0,
+            "see the printed histories"
+        );
+    }
+}
+
 /// Runs random triggers, functions and procedures, and compares their effects with MySQL's.
 #[tokio::test]
 #[ignore = "needs MySQL"]

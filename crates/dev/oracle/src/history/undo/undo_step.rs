@@ -1,0 +1,183 @@
+//! Undoes a random job, and checks what the server reports about the undo.
+
+use super::execution::documented_limit;
+use super::reversal::reverse;
+use super::rows::{Change, Contents};
+use super::steps::UndoHistory;
+
+#[derive(Clone)]
+pub(super) struct FinishedJob {
+    pub job_id: u64,
+    pub change: Change,
+    /// The output of SHOW CREATE TABLE before the job.
+    pub shown_before: Vec<String>,
+    /// The reason why the job can no longer be undone, whatever the definitions are.
+    pub closed: Option<&'static str>,
+}
+
+impl UndoHistory<'_> {
+    /// Returns the id of the newest job in this history's database.
+    pub(super) async fn newest_job(&mut self) -> Result<u64, String> {
+        // Other histories run on the same server, and listing many jobs is slow.
+        for limit in [1, 4, 16, 64, 1024] {
+            let rows = self
+                .query(&format!(
+                    "ADMIN SHOW DDL JOBS {limit} WHERE DB_NAME = '{}'",
+                    self.database
+                ))
+                .await?;
+            if let Some(id) = rows.iter().filter_map(|row| row[0].as_ref()?.parse().ok()).max() {
+                return Ok(id);
+            }
+        }
+        Err("the job is not listed".into())
+    }
+
+    pub(super) async fn remember(
+        &mut self,
+        change: &Change,
+        shown_before: Vec<String>,
+    ) -> Result<(), String> {
+        let job_id = self.newest_job().await?;
+        self.log.push(format!("-- job {job_id}"));
+        self.jobs.push(FinishedJob {
+            job_id,
+            change: change.clone(),
+            shown_before,
+            closed: None,
+        });
+        Ok(())
+    }
+
+    pub(super) async fn undo(&mut self) -> Result<(), String> {
+        let allows_closed = self.generator.rng.percent(10);
+        let open = (0..self.jobs.len()).filter(|at| allows_closed || self.jobs[*at].closed.is_none());
+        let Some(at) = self.generator.choose(open) else {
+            return Ok(());
+        };
+        let job = self.jobs[at].clone();
+        let (id, is_latest) = (job.job_id, at + 1 == self.jobs.len());
+        let plan =
+            job.closed
+                .map_or(Ok(()), Err)
+                .and(reverse(&job.change, &self.schema, self.generator.id()));
+        let shown = self
+            .query(&format!(
+                "SELECT OFFERS, COMMENTS FROM information_schema.ddl_jobs WHERE JOB_ID = {id}"
+            ))
+            .await?
+            .concat();
+        let has = |column: usize, text| {
+            shown
+                .get(column)
+                .is_some_and(|cell| cell.as_ref().is_some_and(|cell| cell.contains(text)))
+        };
+        let sql = format!("ADMIN UNDO DDL JOBS {id}");
+        let limit = shown
+            .iter()
+            .flatten()
+            .find_map(|text| documented_limit(text))
+            .filter(|_| !is_latest);
+        let plan = limit.map_or(plan, Err);
+        if [has(0, "undo"), has(1, "can be undone")] != [plan.is_ok(); 2] {
+            self.attempt(&sql).await?;
+            return Err(format!(
+                "the model's refusal is {:?}, but the job shows {shown:?}",
+                plan.err()
+            ));
+        }
+        let alternatives = match plan {
+            Ok(alternatives) if alternatives[0].computes_foreign_key() => return Ok(()),
+            Ok(alternatives) => alternatives,
+            Err(reason) => {
+                self.count(&format!("undo refused: {reason}"), 1);
+                return self.expect_refusal(&sql, reason).await.map(drop);
+            }
+        };
+        let (has_writer, rows) = (self.generator.rng.percent(35), self.candidates[0].clone());
+        if self.execute(&sql, &alternatives, has_writer).await?.is_some() {
+            let failed = self.newest_job().await?;
+            let conflicts = self
+                .query(&format!(
+                    "SELECT 1 FROM information_schema.ddl_conflicts WHERE JOB_ID = {failed}"
+                ))
+                .await?;
+            return conflicts
+                .first()
+                .map(drop)
+                .ok_or("ddl_conflicts has no row of the failed undo".into());
+        }
+        self.jobs[at].closed = Some("already undone");
+        // This comparison includes what the model omits: the order of keys, and clustering.
+        if is_latest && self.schema == alternatives[0].after && self.shown != job.shown_before {
+            return Err(format!(
+                "the undo did not restore the definition\nbefore: {:?}\nnow:    {:?}",
+                job.shown_before, self.shown
+            ));
+        }
+        for kind in job.change.kinds.iter().filter(|_| job.change.undoes.is_none()) {
+            self.count(&format!("undone: {kind}"), 1);
+        }
+        self.count("undo: succeeded", 1);
+        self.count(
+            "undo: out of order",
+            usize::from(job.change.after != alternatives[0].before),
+        );
+        self.count("undo: of an undo", usize::from(job.change.undoes.is_some()));
+        self.count("undo: under a writer", usize::from(has_writer));
+        self.count_restored_values(&alternatives[0], &rows);
+        self.check_loss_is_reported(&alternatives[0], &rows)
+    }
+
+    fn check_loss_is_reported(&self, undo: &Change, rows: &Contents) -> Result<(), String> {
+        let Some(at) = undo.table.filter(|at| !rows.tables[*at].is_empty()) else {
+            return Ok(());
+        };
+        for column in undo.before[at]
+            .columns
+            .iter()
+            .filter(|column| column.generated.is_none() && undo.after[at].column(column.id).is_none())
+        {
+            if !self.warnings.iter().any(|warning| {
+                warning
+                    .replace('\'', "")
+                    .contains(&format!("values of column {}", column.name))
+            }) {
+                return Err(format!(
+                    "the undo discards column {} without a warning: {:?}",
+                    column.name, self.warnings
+                ));
+            }
+            self.count("undo: discarded columns reported", 1);
+        }
+        Ok(())
+    }
+
+    fn count_restored_values(&self, undo: &Change, rows: &Contents) {
+        let Some((at, undone)) = undo.table.zip(undo.undoes) else {
+            return;
+        };
+        for column in undo.after[at]
+            .columns
+            .iter()
+            .filter(|column| column.generated.is_none())
+        {
+            for row in rows.tables[at].values() {
+                let converted = |from| column.data_type.convert(row.get(column.id)?, from);
+                let kind = match (
+                    undo.before[at].column(column.id),
+                    row.old_values.get(&(undone, column.id)),
+                ) {
+                    (None, Some(_)) => "values: restored after a drop",
+                    (None, None) => "values: defaults in newer rows",
+                    (Some(now), _) if now.data_type == column.data_type => continue,
+                    (Some(now), Some(old)) if *old != converted(now.data_type) => {
+                        "values: exact after rounding"
+                    }
+                    (Some(_), _) => "values: converted back",
+                };
+                self.count(kind, 1);
+            }
+        }
+    }
+}
