@@ -6,7 +6,7 @@
 use ilmenite_alter::{
     AlterAction, DdlStatement, IndexSpec, JobId, PartitionChange, ProgramAction, ProgramChange, TableName,
 };
-use ilmenite_catalog::{Definer, Name, ProgramKind};
+use ilmenite_catalog::{Definer, Name, ProgramKind, RoutineKind, ViewSecurity};
 use ilmenite_ddl::Job;
 use ilmenite_error::Result;
 use ilmenite_plan::Privilege::{self, Alter, Create, Drop, Index, Insert, References, Select};
@@ -84,17 +84,7 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
         | S::DropSequences {
             sequences: tables, ..
         } => tables.iter().try_for_each(|table| on_table(ctx, &[Drop], table)),
-        S::Program(change) => {
-            on_subject(&[program_privilege(change)])?;
-            let ProgramAction::AlterEvent { change, .. } = &change.action else {
-                return Ok(());
-            };
-            check_definer(ctx, &change.context.definer)?;
-            change
-                .rename
-                .iter()
-                .try_for_each(|to| require(ctx, &[Privilege::Event], &to.schema.original, ""))
-        }
+        S::Program(change) => check_program(ctx, change),
         // An import holds the credentials of its submitter, so no other account could make the same change.
         S::ImportInto(import) if import.user == ctx.users.account => on_subject(&[Insert]),
         S::RecoverTable {
@@ -129,19 +119,54 @@ fn check_definer(ctx: &SessionContext, definer: &Definer) -> Result<()> {
     }
 }
 
-fn program_privilege(change: &ProgramChange) -> Privilege {
+fn check_program(ctx: &SessionContext, change: &ProgramChange) -> Result<()> {
+    use Privilege::{AlterRoutine, CreateRoutine, Event, Trigger};
     use ProgramAction as A;
-    match change.action {
-        A::CreateTrigger { .. } | A::DropTrigger { .. } => Privilege::Trigger,
-        A::CreateEvent { .. }
-        | A::AlterEvent { .. }
-        | A::CompleteEvent { .. }
-        | A::Drop {
-            kind: ProgramKind::Event,
+    let database = &change.schema.original;
+    let on_database = |privilege| require(ctx, &[privilege], database, "");
+    let on_routine = |kind, name: &Name| {
+        ctx.privileges
+            .check_routine(AlterRoutine, database, kind, &name.original)
+            .or_else(|_| on_database(AlterRoutine))
+    };
+    match &change.action {
+        A::CreateTrigger { table, .. } | A::DropTrigger { table, .. } => {
+            require(ctx, &[Trigger], database, &table.original)
+        }
+        A::CreateRoutine { .. } => on_database(CreateRoutine),
+        A::AlterRoutine {
+            kind, name, security, ..
+        } => {
+            on_routine(*kind, name)?;
+            // A routine that changes to SQL SECURITY DEFINER gains its definer's privileges.
+            let view = ctx.engine.catalog.view();
+            match view.routine(database, *kind, &name.original) {
+                Some(now)
+                    if now.security == ViewSecurity::Invoker && *security == Some(ViewSecurity::Definer) =>
+                {
+                    check_definer(ctx, &now.context.definer)
+                }
+                _ => Ok(()),
+            }
+        }
+        A::Drop {
+            kind: ProgramKind::Procedure,
+            name,
             ..
-        } => Privilege::Event,
-        A::CreateRoutine { .. } => Privilege::CreateRoutine,
-        A::AlterRoutine { .. } | A::Drop { .. } => Privilege::AlterRoutine,
+        } => on_routine(RoutineKind::Procedure, name),
+        A::Drop {
+            kind: ProgramKind::Function,
+            name,
+            ..
+        } => on_routine(RoutineKind::Function, name),
+        A::AlterEvent { change, .. } => {
+            on_database(Event).and(check_definer(ctx, &change.context.definer))?;
+            change
+                .rename
+                .iter()
+                .try_for_each(|to| require(ctx, &[Event], &to.schema.original, ""))
+        }
+        A::CreateEvent { .. } | A::CompleteEvent { .. } | A::Drop { .. } => on_database(Event),
     }
 }
 
@@ -151,8 +176,16 @@ fn check_action(ctx: &SessionContext, table: &TableName, action: &AlterAction) -
     }
     match action {
         AlterAction::AddIndex(index) => check_new_index(ctx, table, index),
-        AlterAction::DropIndex { .. } | AlterAction::DropPrimaryKey | AlterAction::RestoreIndex { .. } => {
-            check_index_change(ctx, table)
+        AlterAction::DropIndex { .. } | AlterAction::DropPrimaryKey => check_index_change(ctx, table),
+        AlterAction::RestoreIndex { id, .. } => {
+            check_index_change(ctx, table)?;
+            let view = ctx.engine.catalog.view();
+            let found = view.table(&table.schema.lower, &table.table.lower);
+            let mut retained = found.into_iter().flat_map(|table| &table.retained_indexes);
+            match retained.any(|one| one.index.id == *id && !one.index.condition.is_empty()) {
+                true => on_table(ctx, &[Select], table),
+                false => Ok(()),
+            }
         }
         AlterAction::AddForeignKey(key) => {
             on_table(ctx, &[Alter], table).and(check_parent(ctx, table, &key.ref_schema, &key.ref_table))

@@ -55,6 +55,25 @@ async fn undo_requires_the_privileges_of_the_change_and_of_its_reverse() {
     ok(root, "CREATE INDEX partial ON t (a) WHERE a > 5").await;
     let id = job(indexer, "DROP INDEX partial ON t").await;
     admin(indexer, "UNDO", &id, "SELECT command denied").await;
+    for (setup, change) in [
+        (
+            "CREATE PROCEDURE p() DO 1",
+            "ALTER PROCEDURE p SQL SECURITY INVOKER",
+        ),
+        (
+            "CREATE VIEW v AS SELECT id FROM other.secret",
+            "ALTER DEFINER = dba VIEW v AS SELECT 1",
+        ),
+        (
+            "ALTER TABLE t ADD CONSTRAINT f FOREIGN KEY (b) REFERENCES other.secret (id)",
+            "ALTER TABLE t DROP FOREIGN KEY f",
+        ),
+    ] {
+        ok(root, setup).await;
+        let id = job(root, change).await;
+        admin(dba, "WAIT FOR", &id, "successful").await;
+        admin(dba, "UNDO", &id, "the SUPER privilege").await;
+    }
     let id = job(dba, "CREATE INDEX i ON t (a)").await;
     let moved = job(root, "RENAME TABLE t TO other.moved").await;
     for id in [&id, &moved, "999999"] {
