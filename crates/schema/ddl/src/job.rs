@@ -492,8 +492,17 @@ impl Job {
     }
 
     /// Returns the keys that identify the tasks of the build's current attempt, in execution order.
-    pub(crate) fn task_keys(&self) -> [String; 3] {
-        [self.validate_key(), self.backfill_key(), self.finish_key()]
+    pub(crate) fn task_keys(&self) -> [String; 4] {
+        [
+            self.number_key(),
+            self.validate_key(),
+            self.backfill_key(),
+            self.finish_key(),
+        ]
+    }
+
+    pub(crate) fn number_key(&self) -> String {
+        format!("ddl/number/{}/{}", self.id, self.reorg.round)
     }
 
     pub fn validate_key(&self) -> String {

@@ -5,6 +5,7 @@ use ilmenite_backfill::meta::BuildMeta;
 use ilmenite_backfill::numbering::{NUMBER_KIND, NumberCounts};
 use ilmenite_catalog::{Meta, OwnerTerm, SchemaState, TableInfo};
 use ilmenite_store::Transaction;
+use ilmenite_types::FieldFlags;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
@@ -20,8 +21,7 @@ impl Worker {
         job: &Job,
         table: TableInfo,
     ) -> StepResult<()> {
-        // The task has its round to itself, so no validation uses this key.
-        self.submit(txn, job, table, job.validate_key(), NUMBER_KIND, None)
+        self.submit(txn, job, table, job.number_key(), NUMBER_KIND, None)
             .await
     }
 
@@ -32,7 +32,7 @@ impl Worker {
         term: &OwnerTerm,
         interrupt: &CancellationToken,
     ) -> StepResult<StepAction> {
-        let key = job.validate_key();
+        let key = job.number_key();
         let Some(task) = self.watch_task(job, &key, term, interrupt).await? else {
             return Ok(StepAction::JobOnly);
         };
@@ -50,7 +50,7 @@ impl Step<'_> {
         let Some(mut numbering) = table.row_numbering else {
             return Ok(());
         };
-        if table.kept_column(numbering.column).is_some() {
+        if continues_counter(table) {
             // A restored column does not reuse the values of deleted rows.
             let used = Meta::new(self.txn).auto_id(self.job.schema_id, table.id).await?;
             numbering.first = numbering.first.max(used.saturating_add(1));
@@ -77,6 +77,17 @@ impl Step<'_> {
         self.job.schema_state = SchemaState::DeleteOnly;
         self.names.update_table(self.txn, &schema, &table).await
     }
+}
+
+/// Returns whether the table's AUTO_INCREMENT counter still applies after the job. It does not if the job
+/// numbers a new column, or restores a column in place of another AUTO_INCREMENT column.
+pub(super) fn continues_counter(table: &TableInfo) -> bool {
+    let has_other = table
+        .public_columns()
+        .any(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
+    table
+        .row_numbering
+        .is_none_or(|numbering| table.kept_column(numbering.column).is_some() && !has_other)
 }
 
 fn move_indexes(table: &mut TableInfo, from: SchemaState, to: SchemaState) {

@@ -11,6 +11,7 @@ use ilmenite_stats::write_counters;
 use ilmenite_table::row_handles;
 
 use super::new_foreign_keys::validates_key_on;
+use super::numbering::continues_counter;
 use super::step::Step;
 use crate::job::JobPlan;
 
@@ -127,11 +128,11 @@ impl Step<'_> {
     /// Returns the AUTO_INCREMENT counter that must survive the job's numbering or copy. There is none if the
     /// statement sets the counter, or numbers a new column.
     pub(super) async fn continued_auto_id(&mut self, before: &TableInfo) -> Result<Option<u64>> {
-        let is_new = before
-            .row_numbering
-            .is_some_and(|numbering| before.kept_column(numbering.column).is_none());
         let sets_counter = |subjob: &SubJob| matches!(subjob.action, AlterAction::AutoIncrement(_));
-        if self.job.plan != JobPlan::Rekey || is_new || self.job.subjobs.iter().any(sets_counter) {
+        if self.job.plan != JobPlan::Rekey
+            || !continues_counter(before)
+            || self.job.subjobs.iter().any(sets_counter)
+        {
             return Ok(None);
         }
         Ok(Some(
