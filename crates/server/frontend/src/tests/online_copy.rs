@@ -193,3 +193,26 @@ async fn exchange_loses_no_write_and_refuses_rows_of_other_partitions() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn row_that_is_rewritten_while_it_is_locked_can_be_updated() {
+    let node = Node::open().await;
+    let (s, early, writer) = (&mut node.session(), &mut node.session(), &mut node.session());
+    all(s, "CREATE TABLE t (k INT PRIMARY KEY, v INT UNIQUE); INSERT INTO t VALUES (1, 1); SET ilmenite_ddl_async = ON").await;
+    all(early, "BEGIN; SELECT * FROM t").await;
+    let id = rows(s, RENUMBER).await[0]
+        .split('|')
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap();
+    let first = until(s, id, |job| job.last_schema_version > 0).await;
+    s.engine.catalog.refresh().await.unwrap();
+    all(writer, "BEGIN; SELECT * FROM t WHERE k = 1 FOR UPDATE").await;
+    ok(early, "COMMIT").await;
+    until(s, id, |job| job.last_schema_version > first.last_schema_version).await;
+    all(writer, "UPDATE t SET v = 2 WHERE k = 1; COMMIT").await;
+    until(s, id, |job| job.state == JobState::Synced).await;
+    assert_eq!(rows(s, "SELECT * FROM t").await, ["1|2|1"]);
+    node.stop().await;
+}
