@@ -1,6 +1,6 @@
 //! Translates the clauses of ALTER TABLE into actions, preserving their order.
 
-use ilmenite_alter::schema::{SubJob, begin_alter, clusters_key, needs_validation_scan};
+use ilmenite_alter::schema::{begin_alter, clusters_key};
 use ilmenite_alter::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result};
@@ -98,22 +98,6 @@ pub(super) fn alter_table(
         warn_of_ignored_clustering(table, clauses, &actions, warnings);
         if ctx.generate_primary_key {
             check_keeps_key(table, &actions)?;
-        }
-    }
-    if online.algorithm.as_deref() == Some("INSTANT")
-        && let Some(table) = ctx.table(&target)
-    {
-        // Apply the actions to a copy of the table definition, to find out whether they would read or rewrite
-        // rows, which ALGORITHM=INSTANT forbids. Errors are ignored here because the DDL job reports them.
-        let mut table = TableInfo::clone(table);
-        let begun = begin_alter(&mut table, 0, &actions, "UTC").map(|(subjobs, _)| subjobs);
-        let checks_rows = |s: &SubJob| s.added_index().is_some() || s.added_foreign_key().is_some();
-        if needs_validation_scan(&table) || begun.iter().flatten().any(checks_rows) {
-            return Err(Error::alter_not_supported_reason(
-                "ALGORITHM=INSTANT",
-                "Need to rebuild the table to change column type",
-                "ALGORITHM=INPLACE",
-            ));
         }
     }
     Ok(DdlStatement::AlterTable {

@@ -132,16 +132,16 @@ pub(super) fn asks_for_instant(ddl: &Ddl) -> bool {
     matches!(ddl, Ddl::AlterTable { online, .. } if online.algorithm.as_deref() == Some("INSTANT"))
 }
 
-/// Refuses ALGORITHM=INSTANT for a new AUTO_INCREMENT key that needs a copy. Only a dry run can tell, because
-/// that depends on the stored row ids. The job reports any other error.
+/// Refuses ALGORITHM=INSTANT for a change that reads or writes rows. Only a dry run can tell, because
+/// that can depend on the stored row ids. The job reports any other error.
 pub(super) async fn check_instant(
     simulation: &mut ilmenite_ddl::Simulation,
     request: &JobRequest,
 ) -> Result<()> {
     match simulation.work_of(request).await {
-        Ok(ilmenite_ddl::ChangeWorkKind::Rewrite) => Err(Error::alter_not_supported_reason(
+        Ok(work) if work != ilmenite_ddl::ChangeWorkKind::Schema => Err(Error::alter_not_supported_reason(
             "ALGORITHM=INSTANT",
-            "Every row must be copied",
+            "Every row must be read or rewritten",
             "ALGORITHM=INPLACE",
         )),
         _ => Ok(()),
