@@ -49,6 +49,7 @@ pub struct PlannedChange<'a> {
     pub request: &'a JobRequest,
     pub subjobs: &'a [SubJob],
     /// The job's table after its first step, with the shadow columns and the new indexes and constraints.
+    /// It is `None` if the job reads no rows.
     pub table: Option<&'a TableInfo>,
     pub before: &'a SchemaView,
     pub after: &'a SchemaView,

@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 pub struct NumberColumn {
     pub numbering: RowNumbering,
     table: TableId,
-    name: String,
+    pub name: String,
     offset: usize,
     codec: ColumnCodec,
     /// Converts a number to a value of the column's type.

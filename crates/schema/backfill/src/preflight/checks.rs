@@ -3,13 +3,11 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
-use ilmenite_catalog::{ColumnInfo, ForeignKeyTarget, KeyPath, TableInfo};
-use ilmenite_codec::{HandleRef, RowDecoder, index_range};
+use ilmenite_catalog::{ForeignKeyTarget, KeyPath, TableInfo};
+use ilmenite_codec::{HandleRef, index_range};
 use ilmenite_error::Error;
 use ilmenite_store::{StoreRef, Timestamp};
-use ilmenite_table::{
-    OrphanRowFinder, Partitioner, RowExtender, StoredRowPartitioner, handle_layout, row_column, values_text,
-};
+use ilmenite_table::{OrphanRowFinder, Partitioner, StoredRowPartitioner};
 use ilmenite_task::TaskError;
 use serde::{Deserialize, Serialize};
 
@@ -39,34 +37,28 @@ impl RowStage for ValuesStage {
 
 /// A formatter for the values that determine a row's partition.
 pub(super) struct PartitioningValues {
-    columns: Vec<ColumnInfo>,
-    extender: RowExtender,
-    decoder: RowDecoder,
+    table: TableInfo,
+    names: String,
+    partitioner: Option<StoredRowPartitioner>,
 }
 
 impl PartitioningValues {
     pub(super) fn new(table: &TableInfo) -> Result<Self> {
         let partitioner = Partitioner::of(table)?;
-        let offsets = partitioner.as_ref().map_or(&[][..], |of| of.columns());
-        let columns: Vec<ColumnInfo> = offsets.iter().map(|at| table.columns[*at].clone()).collect();
-        let stored = columns.iter().map(row_column).collect::<Result<Vec<_>, _>>()?;
+        let offsets = partitioner.iter().flat_map(|of| of.columns());
+        let names: Vec<&str> = offsets.map(|at| &*table.columns[*at].name.original).collect();
         Ok(PartitioningValues {
-            extender: RowExtender::new(table, |column| {
-                column.is_virtual() && offsets.contains(&column.offset)
-            })?,
-            decoder: RowDecoder::new(&stored, &handle_layout(table)?)?,
-            columns,
+            table: table.clone(),
+            names: names.join(", "),
+            partitioner: StoredRowPartitioner::of(table)?,
         })
     }
 
-    /// Returns the names of the columns, and the row's values.
-    pub(super) fn describe(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Result<(String, String)> {
-        let row = self.extender.extended(row, handle)?;
-        let mut values = Vec::new();
-        self.decoder.decode(&row, handle, None, &mut values)?;
-        let names: Vec<&str> = self.columns.iter().map(|column| &*column.name.original).collect();
-        let types = self.columns.iter().map(|column| &column.field_type);
-        Ok((names.join(", "), values_text(types.zip(&values))))
+    /// Returns the names of the columns and the row's values, or `None` if they cannot be evaluated.
+    pub(super) fn describe(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Option<(String, String)> {
+        let partitioner = self.partitioner.as_mut()?;
+        partitioner.place(row, handle).ok()?;
+        Some((self.names.clone(), partitioner.last_values(&self.table)))
     }
 }
 
@@ -95,7 +87,7 @@ impl RowStage for PlacementStage {
                 Ok(_) => Error::exchange_of_misfit().into(),
                 Err(error) => error,
             };
-            let cause = self.values.describe(&row, handle).ok();
+            let cause = self.values.describe(&row, handle);
             batch.report(Phase::Scan, Violation::of_expression(at, error, cause)?);
         }
         Ok(())

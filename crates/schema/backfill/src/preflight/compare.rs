@@ -131,8 +131,10 @@ impl KeyGroups {
             return Ok(());
         }
         let mut rows: Vec<_> = self.first_rows.iter().collect();
+        // Equal keys can be spelled differently. A build reports the entry with the smallest value.
+        let value = rows.iter().map(|(_, value)| *value).min().unwrap_or_default();
+        let violation = rule.violation(key, &Bytes::copy_from_slice(value))?;
         rows.sort_unstable();
-        let violation = rule.violation(key, &Bytes::copy_from_slice(rows[0].1))?;
         let keys = rows.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
         let at = self.findings.add(Finding::new(phase, violation, keys, self.rows));
         if self.findings.0[at].examples.len() == MAX_EXAMPLES {

@@ -1,8 +1,8 @@
 //! Derives the stages that validate a statement's rows from the statement's dry run.
 
 use ilmenite_alter::schema::SubJob;
-use ilmenite_alter::{AlterAction, DdlError, DdlStatement, PartitionChange, Result, TableName};
-use ilmenite_catalog::{ForeignKey, ForeignKeys, Name, SchemaView, TableId, TableInfo};
+use ilmenite_alter::{DdlError, DdlStatement, PartitionChange, Result, TableName};
+use ilmenite_catalog::{ForeignKey, ForeignKeys, Name, RowNumbering, SchemaView, TableId, TableInfo};
 use ilmenite_table::RowExtender;
 
 use super::PlannedChange;
@@ -48,6 +48,11 @@ pub(super) fn plan(history: &mut RowHistory, change: &PlannedChange<'_>) -> Resu
         ) => planner.exchange(table, partition, with, *validates)?,
         (DdlStatement::AlterPartitions { .. }, Some(table)) => planner.repartition(table),
         (DdlStatement::AlterTable { table: name, .. }, Some(table)) => planner.alter(name, table)?,
+        // A job without a scan can still change the meaning of the rows' handles.
+        (DdlStatement::AlterTable { table: name, .. }, None) => match named(change.before, name) {
+            Ok(table) if table.has_rows() => planner.alter(name, &table.clone().settled())?,
+            _ => Vec::new(),
+        },
         _ => Vec::new(),
     };
     if planner.stages.is_empty() {
@@ -136,7 +141,7 @@ impl Planner<'_> {
         let has_common_handles = |table: &TableInfo| table.is_common_handle || table.has_common_row_ids();
         if table.id != finished.id
             || has_common_handles(table) != has_common_handles(finished)
-            || (is_numbered && finished.has_clustered_key())
+            || (is_numbered && table.row_numbering.is_none())
         {
             let (from, to) = (without_partitions(table), without_partitions(finished));
             self.transform(RowStep::between(table, finished, Transform::Rekey { from, to }));
@@ -163,29 +168,21 @@ impl Planner<'_> {
     /// Numbers the rows for a new AUTO_INCREMENT column, unless their row ids become its values. Returns
     /// whether it does.
     fn number_rows(&mut self, table: &TableInfo, finished: &TableInfo) -> bool {
-        let subjobs = self.change.subjobs;
-        let stored = table.row_numbering.map(|numbering| numbering.column);
-        let Some(column) = stored
-            .or_else(|| subjobs.iter().find_map(SubJob::numbered_column))
-            .and_then(|id| finished.column_by_id(id))
-        else {
-            return false;
+        let numbered = match self.change.subjobs.iter().find_map(SubJob::numbered_column) {
+            _ if table.row_numbering.is_some() => without_partitions(table),
+            // The dry run has checked only the row ids that are stored under the table's id.
+            Some(column) if self.history.replay([table.id]).sources != [table.id] => Box::new(TableInfo {
+                row_numbering: Some(RowNumbering {
+                    column,
+                    first: 1,
+                    partition: None,
+                    writers_allocate: false,
+                }),
+                ..finished.clone()
+            }),
+            _ => return false,
         };
-        // The dry run has checked only the row ids that are stored under the table's id.
-        let are_ids_checked = self.history.replay([table.id]).sources == [table.id];
-        if table.column_by_id(column.id).is_none() && table.id == finished.id && are_ids_checked {
-            return false;
-        }
-        let first = subjobs.iter().rev().find_map(|subjob| match subjob.action {
-            AlterAction::AutoIncrement(next) => Some(next as u64),
-            _ => None,
-        });
-        let (column, first) = (Box::new(column.clone()), first.unwrap_or(1).max(1));
-        self.transform(RowStep::between(
-            table,
-            table,
-            Transform::Number { column, first },
-        ));
+        self.transform(RowStep::between(table, table, Transform::Number(numbered)));
         true
     }
 

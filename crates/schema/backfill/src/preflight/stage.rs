@@ -27,9 +27,9 @@ pub(super) struct Pipeline {
 impl Pipeline {
     /// Returns whether one subtask must read all rows, because each row's number depends on the rows before.
     pub(super) fn is_sequential(&self) -> bool {
-        self.stages.iter().any(|stage| {
-            matches!(stage, Stage::Transform(step) if matches!(step.transform, Transform::Number { .. }))
-        })
+        self.stages.iter().any(
+            |stage| matches!(stage, Stage::Transform(step) if matches!(step.transform, Transform::Number(_))),
+        )
     }
 }
 

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
-use ilmenite_catalog::{ColumnInfo, TableId, TableInfo};
-use ilmenite_codec::row::{Cell, RowWriter};
-use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView, encode_record_key};
-use ilmenite_error::Error;
+use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_codec::row::RowWriter;
+use ilmenite_codec::{HandleRef, RowDecoder, encode_record_key};
 use ilmenite_store::KvBatch;
-use ilmenite_table::{HandleMaker, RepartitionCopier, RowConverter, RowExtender, handle_layout, row_column};
+use ilmenite_table::{
+    HandleMaker, NumberColumn, RepartitionCopier, RowConverter, RowExtender, handle_layout, row_column,
+};
 use ilmenite_task::TaskError;
 use ilmenite_types::Datum;
 use serde::{Deserialize, Serialize};
@@ -31,8 +32,8 @@ pub(super) struct RowStep {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Transform {
-    /// Stores consecutive numbers in a new AUTO_INCREMENT column.
-    Number { column: Box<ColumnInfo>, first: u64 },
+    /// Stores consecutive numbers in the column of the table's `row_numbering`.
+    Number(Box<TableInfo>),
     /// Computes the shadow columns and new stored columns of a table that is being altered.
     Rewrite(Box<TableInfo>),
     /// Replaces the handles of `from` with those of `to`, and leaves the rows' values unchanged.
@@ -66,40 +67,39 @@ impl RowStep {
             .collect();
         match self.transform {
             _ if filled.is_empty() => return false,
-            Transform::Number { .. } | Transform::Repartition(_) => ids.extend(&self.from),
+            Transform::Number(_) | Transform::Repartition(_) => ids.extend(&self.from),
             _ => ids.extend(filled.iter().filter_map(|at| self.from.get(*at))),
         }
         true
     }
 }
 
-enum Transformer<'a> {
-    Number(Box<RowNumberer<'a>>),
+enum Transformer {
+    Number(Box<(NumberColumn, RowWriter)>),
     Rewrite(RowExtender),
     Rekey(Box<(RowDecoder, HandleMaker, Vec<Datum>)>),
     Convert(Box<RowConverter>),
     Repartition(Box<(RepartitionCopier, PartitioningValues)>),
 }
 
-pub(super) struct TransformStage<'a> {
+pub(super) struct TransformStage {
     /// The destination of each table or partition that the step applies to.
     destinations: BTreeMap<TableId, TableId>,
-    transformer: Transformer<'a>,
+    transformer: Transformer,
     /// The number of rows so far, which also serves as a new hidden row id.
     rows: i64,
     key: Vec<u8>,
     value: Vec<u8>,
 }
 
-impl<'a> TransformStage<'a> {
-    pub(super) fn new(step: &'a RowStep) -> Result<Self> {
+impl TransformStage {
+    pub(super) fn new(step: &RowStep) -> Result<Self> {
         let transformer = match &step.transform {
-            Transform::Number { column, first } => Transformer::Number(Box::new(RowNumberer {
-                column,
-                first: *first,
-                codec: ColumnCodec::new(&column.field_type)?,
-                writer: RowWriter::new(),
-            })),
+            Transform::Number(table) => {
+                let column = NumberColumn::of(table)?
+                    .ok_or_else(|| DdlError::bug("the table has no column to number"))?;
+                Transformer::Number(Box::new((column, RowWriter::new())))
+            }
             Transform::Rewrite(table) => Transformer::Rewrite(RowExtender::of_new_columns(table)?),
             Transform::Rekey { from, to } => {
                 let columns = to.columns.iter().map(row_column).collect::<Result<Vec<_>, _>>()?;
@@ -137,8 +137,11 @@ impl<'a> TransformStage<'a> {
     ) -> ilmenite_table::Result<()> {
         self.rows += 1;
         let (new_handle, row) = match &mut self.transformer {
-            Transformer::Number(numberer) => {
-                numberer.number(row, self.rows as u64, &mut self.value)?;
+            Transformer::Number(state) => {
+                let (column, writer) = &mut **state;
+                let (last, count) = (column.numbering.first.saturating_sub(1), self.rows as u64);
+                column.check_fit(last, count)?;
+                column.write(row, last + count, writer, &mut self.value)?;
                 (None, &self.value[..])
             }
             Transformer::Rewrite(extender) => (None, extender.extend_shared(row, handle, &mut self.value)?),
@@ -171,7 +174,7 @@ impl<'a> TransformStage<'a> {
 }
 
 #[async_trait]
-impl RowStage for TransformStage<'_> {
+impl RowStage for TransformStage {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         batch.replace_rows(|batch, at, out| {
             let (from, handle, row) = (batch.table_id(at), batch.rows.handle(at)?, batch.rows.row(at));
@@ -183,66 +186,16 @@ impl RowStage for TransformStage<'_> {
                 return Ok(());
             };
             let (phase, cause) = match &mut self.transformer {
-                Transformer::Number(numberer) => {
-                    let number = u128::from(numberer.first) + self.rows as u128 - 1;
-                    (
-                        Phase::Numbering,
-                        Some((numberer.column.name.original.clone(), number.to_string())),
-                    )
+                Transformer::Number(state) => {
+                    let number = u128::from(state.0.numbering.first) + self.rows as u128 - 1;
+                    (Phase::Numbering, Some((state.0.name.clone(), number.to_string())))
                 }
                 Transformer::Rewrite(extender) => (Phase::Scan, extender.failed_column()),
-                Transformer::Repartition(state) => (Phase::Scan, state.1.describe(&row, handle).ok()),
+                Transformer::Repartition(state) => (Phase::Scan, state.1.describe(&row, handle)),
                 Transformer::Rekey(_) | Transformer::Convert(_) => (Phase::Scan, None),
             };
             batch.report(phase, Violation::of_expression(at, error, cause)?);
             Ok(())
         })
-    }
-}
-
-struct RowNumberer<'a> {
-    column: &'a ColumnInfo,
-    first: u64,
-    codec: ColumnCodec,
-    writer: RowWriter,
-}
-
-impl RowNumberer<'_> {
-    /// Replaces `out` with the row and its number. `position` counts the rows from 1.
-    fn number(&mut self, row: &[u8], position: u64, out: &mut Vec<u8>) -> ilmenite_table::Result<()> {
-        let (id, ty) = (self.column.id, &self.column.field_type);
-        let number = self
-            .first
-            .checked_add(position - 1)
-            .filter(|number| *number <= ty.integer_range().1);
-        let number = number.ok_or_else(|| Error::out_of_range(&self.column.name, position))?;
-        let number = if ty.is_unsigned() {
-            Datum::UInt(number)
-        } else {
-            Datum::Int(number as i64)
-        };
-        self.writer.clear();
-        // The writer needs the cells in the order of their ids.
-        self.copy_cells(row, |other| other < id)?;
-        self.writer
-            .value(id as u32, |data| self.codec.encode_cell(&number, None, data))?;
-        self.copy_cells(row, |other| other > id)?;
-        out.clear();
-        self.writer.finish(out);
-        Ok(())
-    }
-
-    fn copy_cells(&mut self, row: &[u8], is_wanted: impl Fn(i64) -> bool) -> ilmenite_table::Result<()> {
-        for cell in RowView::new(row)?.cells() {
-            match cell? {
-                (id, _) if !is_wanted(id) => {}
-                (id, Cell::Value(bytes)) => self.writer.value(id as u32, |data| {
-                    data.extend_from_slice(bytes);
-                    Ok(())
-                })?,
-                (id, _) => self.writer.null(id as u32),
-            }
-        }
-        Ok(())
     }
 }

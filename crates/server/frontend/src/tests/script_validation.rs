@@ -133,6 +133,17 @@ async fn rows_are_followed_through_partition_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_auto_increment_columns_number_the_rows_wherever_they_are_stored() {
+    let setup = "CREATE TABLE t (a INT) PARTITION BY HASH (a) PARTITIONS 2;
+        INSERT INTO t WITH RECURSIVE h (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM h WHERE n < 130) SELECT n FROM h";
+    let script = "
+        0 ALTER TABLE t REMOVE PARTITIONING
+        1264 ALTER TABLE t ADD id TINYINT AUTO_INCREMENT PRIMARY KEY
+        0 ALTER TABLE t ADD id DOUBLE AUTO_INCREMENT UNIQUE";
+    assert_predicted(setup, script).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn examples_name_the_stored_rows_and_require_select_on_their_table() {
     let node = Node::open().await;
     let s = &mut node.session();
