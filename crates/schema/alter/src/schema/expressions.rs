@@ -304,9 +304,9 @@ pub(super) fn check_readers(before: &TableInfo, after: &TableInfo) -> Result<()>
         }
     }
     for column in after.columns.iter().filter(|column| column.is_generated()) {
-        let was_there = before
-            .public_columns()
-            .any(|old| old.id == column.id && old.generated.expression == column.generated.expression);
+        let was_there = before.column_by_id(column.id).is_some_and(|old| {
+            old.state == SchemaState::Public && old.generated.expression == column.generated.expression
+        });
         for name in column.generated.reads.keys() {
             let Some(read) = still_read(before, after, name, was_there) else {
                 let name = shown_name(before, name);

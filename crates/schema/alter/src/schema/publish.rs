@@ -254,7 +254,12 @@ fn modify_column(
     column.generated = new.generated.clone();
     // A prefix that covers the whole column is stored as a full-column index part, and stays one if the
     // column is widened.
-    let parts = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
+    // An index that the statement adds was defined for the new type.
+    let existing = table
+        .indexes
+        .iter_mut()
+        .filter(|index| index.state == SchemaState::Public);
+    let parts = existing.flat_map(|index| &mut index.columns);
     for part in parts.filter(|part| part.offset == offset) {
         part.length = length_in(length_in(part.length, &old_type), &new.field_type);
     }
