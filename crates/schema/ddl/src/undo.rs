@@ -84,7 +84,13 @@ impl Job {
         target: &UndoTarget,
         now: Timestamp,
     ) -> Result<UndoPlan> {
-        let reason = match (&self.undo, self.state) {
+        // Earlier releases stored an empty record for a repartitioning, which they could not undo.
+        let repartitions = matches!(self.statement, DdlStatement::AlterPartitions { .. });
+        let record = self
+            .undo
+            .as_ref()
+            .filter(|undo| !repartitions || !undo.changes.is_empty());
+        let reason = match (record, self.state) {
             (Some(undo), _) => match undo.undone_by {
                 Some(by) => format!("it has already been undone by job {by}"),
                 None if now.millis() >= undo.until_ms => {

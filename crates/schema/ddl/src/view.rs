@@ -365,7 +365,7 @@ impl Ddl {
             .undo
             .as_ref()
             .map(|undo| undo.until_ms.saturating_sub(now.millis()));
-        let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0 && job.state.is_finished()) else {
+        let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0 && job.state == JobState::Synced) else {
             return Ok(None);
         };
         let discarded = match self.check_undo(job, now).await {

@@ -304,3 +304,20 @@ async fn a_check_can_be_replaced_while_its_column_is_renamed() {
     assert_eq!(fails(s, "INSERT INTO t VALUES (5, 4)").await, 3819);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undo_is_offered_once_all_transactions_have_the_change() {
+    let node = Node::open().await;
+    let (s, idle) = (&mut node.session(), &mut node.session());
+    run_all(s, &["CREATE TABLE t (a INT)", "SET ilmenite_ddl_async = ON"]).await;
+    run_all(idle, &["BEGIN", "INSERT INTO t VALUES (1)"]).await;
+    let job = rows(s, "ALTER TABLE t COMMENT 'c'").await.remove(0);
+    while !rows(s, "ADMIN SHOW DDL JOBS 1").await[0].contains("|done|") {
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+    assert!(!comments(s, &job).await.contains("undo"));
+    ok(idle, "COMMIT").await;
+    rows(s, &format!("ADMIN WAIT FOR DDL JOBS {job}")).await;
+    assert!(comments(s, &job).await.starts_with("undo|"));
+    node.stop().await;
+}
