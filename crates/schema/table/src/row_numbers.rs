@@ -20,16 +20,19 @@ pub struct NumberColumn {
     /// Converts a number to a value of the column's type.
     datum: fn(u64) -> Datum,
     greatest: u64,
+    /// Whether 0 is a number, as in a column that an undo restores. Only NULL is then replaced.
+    keeps_zero: bool,
 }
 
 /// Returns the number that a value stands for. A negative value counts as 0, because it is below all numbers.
-fn number_in(value: &Datum) -> Option<u64> {
+fn number_in(value: &Datum, keeps_zero: bool) -> Option<u64> {
     match *value {
         Datum::Int(number) if number != 0 => Some(u64::try_from(number).unwrap_or(0)),
         Datum::UInt(number) if number != 0 => Some(number),
         Datum::Float(number) if number != 0.0 => Some(number.ceil() as u64),
         Datum::Double(number) if number != 0.0 => Some(number.ceil() as u64),
-        _ => None,
+        Datum::Null => None,
+        _ => keeps_zero.then_some(0),
     }
 }
 
@@ -61,13 +64,17 @@ impl NumberColumn {
             codec: ColumnCodec::new(ty)?,
             datum,
             greatest,
+            keeps_zero: table.restored_from(column.id).is_some(),
         }))
     }
 
     /// Returns the number of a stored row, if it has one.
     pub fn read(&self, row: &[u8]) -> Result<Option<u64>> {
         Ok(match RowView::new(row)?.find(self.numbering.column)? {
-            Cell::Value(cell) => number_in(&self.codec.decode_cell(cell, &Bytes::new(), None)?),
+            Cell::Value(cell) => number_in(
+                &self.codec.decode_cell(cell, &Bytes::new(), None)?,
+                self.keeps_zero,
+            ),
             Cell::Null | Cell::Missing => None,
         })
     }
@@ -127,7 +134,7 @@ impl NumberColumn {
     ) -> Result<Vec<Option<Vec<Datum>>>> {
         let unnumbered = |change: &RowChange<'_>| {
             let datums = change.new?.datums;
-            number_in(datums.get(self.offset)?)
+            number_in(datums.get(self.offset)?, self.keeps_zero)
                 .is_none()
                 .then(|| datums.to_vec())
         };

@@ -112,7 +112,9 @@ pub fn keep_columns(
         let (ty, default) = (&column.field_type, default_value_at(column, before, now, &zone));
         let needs_marker = default.is_err() || has_row_default(before, column) || lacks_default(column);
         let marker = needs_marker.then(|| new_marker(table));
-        let has_zero = ty.is_not_null() && !ty.is_geometry() && !ty.is_vector();
+        // NULL identifies the rows that an undo must number, because 0 can be an old value.
+        let is_numbered = ty.flags.has(FieldFlags::AUTO_INCREMENT);
+        let has_zero = ty.is_not_null() && !is_numbered && !ty.is_geometry() && !ty.is_vector();
         let fill = default
             .unwrap_or_default()
             .or_else(|| implicit_default(ty).filter(|_| has_zero));

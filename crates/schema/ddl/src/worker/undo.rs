@@ -151,10 +151,16 @@ impl Step<'_> {
         let mut pairs = table.columns.iter().zip(&other.columns);
         let loses_identity =
             pairs.any(|(own, other)| own.first_id.is_some() && own.first_id != other.first_id);
-        if !loses_identity {
+        // Without the retained values, the undo of a conversion would silently be inexact.
+        let ends_all = loses_identity
+            || table
+                .kept_columns
+                .iter()
+                .any(|kept| kept.is_converted && kept.restored_as.is_none());
+        if !ends_all {
             self.warn_of_ended_windows(table, Vec::new(), "exchanged");
         }
-        for table in loses_identity.then_some(table).into_iter().chain([other]) {
+        for table in ends_all.then_some(table).into_iter().chain([other]) {
             self.end_undo_windows(table, "exchanged");
             // The plain table's new id may have belonged to another table, whose jobs must not be undone on it.
             table.undone = NonUndoableJobs::all_before(self.job.id);

@@ -3,7 +3,7 @@
 use ilmenite_session::SessionContext;
 
 use super::undo::{last_job, undo, undo_of};
-use super::{affected, ok, rows};
+use super::{affected, fails, ok, rows};
 use crate::testing::Node;
 
 async fn run(ctx: &mut SessionContext, script: &str) {
@@ -208,12 +208,12 @@ async fn dropped_primary_key_column_returns_with_its_values() {
         let job = change(
             a,
             &format!(
-                "CREATE TABLE t (id INT, c {column}); INSERT INTO t VALUES (1, 9), (2, 4);
+                "CREATE TABLE t (id INT, c {column}); INSERT INTO t VALUES (1, 9), (2, 4); UPDATE t SET c = 0 WHERE c = 4;
              ALTER TABLE t DROP c; UPDATE t SET id = 3 WHERE id = 2; INSERT INTO t VALUES (4)"
             ),
         )
         .await;
-        assert_eq!(undone(a, &job).await[..2], ["9", "4"]);
+        assert_eq!(undone(a, &job).await[..2], ["9", "0"]);
         assert_eq!(rows(a, "SELECT id FROM t WHERE c > 9").await, ["4"]);
         ok(a, "DROP TABLE t").await;
     }
@@ -243,5 +243,61 @@ async fn no_geometry_or_vector_is_invented() {
         );
         ok(a, "DROP TABLE t").await;
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn exchange_ends_the_undo_window_of_a_conversion() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let job = change(
+        a,
+        "CREATE TABLE t (id INT, c DOUBLE) PARTITION BY HASH (id) PARTITIONS 2;
+         CREATE TABLE u (id INT, c DOUBLE); INSERT INTO t VALUES (1, 1.25);
+         ALTER TABLE u MODIFY c INT; ALTER TABLE t MODIFY c INT",
+    )
+    .await;
+    ok(a, "ALTER TABLE t EXCHANGE PARTITION p0 WITH TABLE u").await;
+    assert!(undo_of(a, &job).await.contains("8290"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_written_during_an_undo_get_the_right_values() {
+    let node = Node::open().await;
+    let (a, idle, undoer) = (&mut node.session(), &mut node.session(), &mut node.session());
+    let job = change(
+        a,
+        "CREATE TABLE t (id INT PRIMARY KEY, c DECIMAL(3,1), KEY (c),
+           u CHAR(36) NOT NULL DEFAULT (UUID()) UNIQUE CHECK (u <> ''));
+         INSERT INTO t VALUES (1, 99.9, 'x'), (2, 2.2, 'y');
+         ALTER TABLE t MODIFY c INT, DROP u; INSERT INTO t VALUES (3, 3)",
+    )
+    .await;
+    // The transaction holds the undo in its first schema state.
+    run(idle, "BEGIN; SELECT * FROM t").await;
+    let write = async {
+        let is_restoring = |ctx: &SessionContext| {
+            let view = ctx.engine.catalog.view();
+            view.table("test", "t").unwrap().column("u").is_some()
+        };
+        while !is_restoring(a) {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+        // The present value of row 1 does not fit the old type, and row 3 has no UUID yet.
+        run(
+            a,
+            "UPDATE t SET id = id + 10; UPDATE t SET c = 7 WHERE id = 12; INSERT INTO t VALUES (14, 4)",
+        )
+        .await;
+        assert_eq!(fails(a, "INSERT INTO t VALUES (15, 100)").await, 1264);
+        ok(idle, "COMMIT").await;
+    };
+    let (values, ()) = tokio::join!(undone(undoer, &job), write);
+    assert_eq!(values, ["99.9", "7.0", "3.0", "4.0"]);
+    assert_eq!(
+        rows(a, "SELECT LENGTH(u) FROM t ORDER BY id").await,
+        ["1", "1", "36", "36"]
+    );
     node.stop().await;
 }
