@@ -18,6 +18,7 @@ use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 use crate::dispatch::StatementWork;
 use crate::session::Session;
 use crate::set::set_by_hints;
+use crate::statement::preparable::check_preparable;
 
 /// The description of a prepared statement that is returned to the client.
 #[derive(Debug, Clone)]
@@ -108,22 +109,6 @@ impl PreparedStatements {
             return Err(Error::recursive_prepared_statement());
         }
         Ok(self.by_name.remove(name))
-    }
-}
-
-/// Fails unless the text has exactly one statement, of a kind that can be prepared.
-pub(crate) fn check_preparable(statements: &Statements) -> Result<()> {
-    if statements.len() != 1 {
-        return Err(Error::syntax(format!("near '{}' at line 1", statements[1].text)));
-    }
-    match &statements[0].statement {
-        Statement::Prepare { .. }
-        | Statement::Execute { .. }
-        | Statement::Deallocate { .. }
-        | Statement::Use(_)
-        | Statement::LoadData(_)
-        | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
-        _ => Ok(()),
     }
 }
 

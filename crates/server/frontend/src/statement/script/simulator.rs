@@ -21,6 +21,7 @@ use sqlparser::ast as sql;
 
 use crate::ddl_translate::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
 use crate::set::run_set;
+use crate::statement::preparable::check_preparable;
 
 pub(super) struct ScriptSimulator {
     pub ctx: Box<SessionContext>,
@@ -348,10 +349,7 @@ impl ScriptSimulator {
                     .parse(text.as_bytes(), ctx.lex_mode(), &ctx.memory)
             })
             .transpose()?;
-        parsed
-            .as_deref()
-            .map(crate::prepared::check_preparable)
-            .transpose()?;
+        parsed.as_deref().map(check_preparable).transpose()?;
         self.prepared.insert(name.to_owned(), parsed);
         Ok(applied("prepare"))
     }

@@ -1,0 +1,20 @@
+//! Decides which statements PREPARE accepts.
+
+use ilmenite_error::{Error, Result};
+use ilmenite_parser::{Statement, Statements};
+
+/// Fails unless the text has exactly one statement, of a kind that can be prepared.
+pub(crate) fn check_preparable(statements: &Statements) -> Result<()> {
+    if statements.len() != 1 {
+        return Err(Error::syntax(format!("near '{}' at line 1", statements[1].text)));
+    }
+    match &statements[0].statement {
+        Statement::Prepare { .. }
+        | Statement::Execute { .. }
+        | Statement::Deallocate { .. }
+        | Statement::Use(_)
+        | Statement::LoadData(_)
+        | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
+        _ => Ok(()),
+    }
+}
