@@ -484,11 +484,12 @@ fn fulltext(size: Size) -> IndexSpec {
     }
 }
 
-/// Builds the actions for `DROP id, ADD id INT AUTO_INCREMENT PRIMARY KEY FIRST, ADD KEY i (a)`.
+/// Builds the actions for `DROP PRIMARY KEY, DROP id, ADD id INT AUTO_INCREMENT PRIMARY KEY FIRST, ADD KEY i (a)`.
 fn renumbered() -> Vec<AlterAction> {
     let mut column = Box::new(int("id"));
     column.field_type.flags.set(FieldFlags::AUTO_INCREMENT, true);
     vec![
+        AlterAction::DropPrimaryKey,
         AlterAction::DropColumn {
             name: Name::new("id"),
             if_exists: false,
