@@ -179,12 +179,47 @@ impl Alter<'_> {
                 "ADD COLUMN"
             }
         };
+        self.inherit_indexes(&column)?;
         let (id, needs_key) = (column.id, column.auto_increment);
         let mut sql = format!("ADD {}", self.place(column, self.table.columns.len()));
         if needs_key {
             sql = format!("{sql}, {}", self.push_key(KeyKind::Primary, vec![id])?);
         }
         Some((kind, sql))
+    }
+
+    /// Puts a new column into the indexes of a dropped column of the same name, as MySQL does. Returns `None`
+    /// if an expression or a constraint used that name, which the model does not rebind.
+    fn inherit_indexes(&mut self, column: &Column) -> Option<()> {
+        let before = &self.before[self.at];
+        let Some(old) = before
+            .named(&column.name)
+            .filter(|old| self.table.column(old.id).is_none())
+        else {
+            return Some(());
+        };
+        for key in before
+            .keys
+            .iter()
+            .filter(|key| key.columns.contains(&old.id) && !self.touched.contains(&key.id))
+        {
+            if key.is_foreign() || column.auto_increment || column.generated.is_some() {
+                return None;
+            }
+            let kept = key
+                .columns
+                .iter()
+                .filter(|id| **id == old.id || self.table.column(**id).is_some());
+            let columns = kept
+                .map(|id| if *id == old.id { column.id } else { *id })
+                .collect();
+            self.table.keys.retain(|other| other.id != key.id);
+            self.table.keys.push(Key {
+                columns,
+                ..key.clone()
+            });
+        }
+        (!before.has_expression_on(old.id)).then_some(())
     }
 
     fn drop_column(&mut self) -> Option<Clause> {

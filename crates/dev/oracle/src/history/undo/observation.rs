@@ -107,9 +107,8 @@ fn different_rows(contents: &mut Contents, schema: &Schema, at: usize, found: &[
     let ids = || schema[at].columns.iter().map(|column| column.id);
     let mut expected: Vec<Row> = Vec::new();
     for (nth, row) in contents.tables[at].values_mut().enumerate() {
-        let guessed = row.guessed.take();
         for (id, value) in ids().zip(found.get(nth).into_iter().flatten()) {
-            if Some(id) == guessed && value.as_deref() != Some("0") {
+            if row.guessed.remove(&id) && value.as_deref() != Some("0") {
                 row.cells.insert(id, value.clone());
             }
         }

@@ -35,6 +35,10 @@ pub(super) fn reverse(job: &Change, now: &Schema, id: Id) -> Refusable<Vec<Chang
         &new.counter_change,
         &mut table.counter_change,
     )?;
+    ensure(
+        old.partitioning == new.partitioning || table.partitioning == new.partitioning,
+        "changed since",
+    )?;
     revert(&old.partitioning, &new.partitioning, &mut table.partitioning)?;
     reversal.columns(old, new, table, &job.moved)?;
     reversal.keys(old, new, table)?;

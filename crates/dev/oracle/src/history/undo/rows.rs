@@ -1,6 +1,6 @@
 //! The model's rows, and the effects of writes and schema changes on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::schema::{
     Column, ColumnDefault, Expression, Id, Key, KeyKind, Schema, Table, are_distinct, ensure,
@@ -42,8 +42,8 @@ pub(super) struct Row {
     pub cells: BTreeMap<Id, Value>,
     /// The values that changes have dropped or converted, by change and column.
     pub old_values: BTreeMap<(Id, Id), Value>,
-    /// The AUTO_INCREMENT column whose value the server chose. It holds a guess until the row is read.
-    pub guessed: Option<Id>,
+    /// The AUTO_INCREMENT columns whose values the server chose. Each holds a guess until it is read.
+    pub guessed: BTreeSet<Id>,
 }
 
 /// A table's rows by their row key.
@@ -77,7 +77,7 @@ impl Row {
                 (_, Some(ColumnDefault::Computed(expression))) => self.evaluate(*expression),
                 (_, Some(ColumnDefault::Literal(text))) => Some(text.clone()),
                 _ if column.auto_increment => {
-                    self.guessed = Some(column.id);
+                    self.guessed.insert(column.id);
                     Some((GUESS_OFFSET + row_key).to_string())
                 }
                 _ => column.data_type.zero().filter(|_| column.not_null && allows_zero),
@@ -183,7 +183,7 @@ impl Contents {
                 .as_ref()
                 .map(|text| column.data_type.store(text).ok_or("value does not fit"));
             row.cells.insert(column.id, stored.transpose()?);
-            row.guessed.take_if(|guessed| *guessed == column.id);
+            row.guessed.remove(&column.id);
         }
         row.complete(table, write.row_key, false);
         row.old_values

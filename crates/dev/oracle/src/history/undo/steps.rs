@@ -250,6 +250,21 @@ impl UndoHistory<'_> {
             table.name
         ))
         .await?;
+        // Only the jobs that the exchange names in its warning may lose their undo.
+        let warnings: Vec<String> = self
+            .query("SHOW WARNINGS")
+            .await?
+            .into_iter()
+            .filter_map(|mut row| row.pop()?)
+            .collect();
+        let ended: Vec<u64> = warnings
+            .join(" ")
+            .split([' ', ','])
+            .filter_map(|word| word.parse().ok())
+            .collect();
+        for job in self.jobs.iter_mut().filter(|job| ended.contains(&job.job_id)) {
+            job.closed = Some("ended by an exchange, with a warning");
+        }
         let before = std::mem::replace(&mut self.candidates, vec![exchanged]);
         self.compare_rows().await?;
         let id = self.newest_job().await?;
