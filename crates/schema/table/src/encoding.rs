@@ -179,9 +179,16 @@ impl StoredColumn {
             id: cell_id(column.id)?,
             source,
             codec: ColumnCodec::new(&column.field_type)?,
-            skip_null: missing_value(column)? == Datum::Null,
+            skip_null: omits_null(column)?,
         })
     }
+}
+
+/// Returns whether a row may omit the column's NULL. A rewritten column and its shadow store it, because ADMIN
+/// CHECK TABLE reports an old value without a new cell as lost, and an expression can turn a value into NULL.
+pub(crate) fn omits_null(column: &ColumnInfo) -> Result<bool> {
+    let is_being_computed = column.generated.stored && column.state != ilmenite_catalog::SchemaState::Public;
+    Ok(column.first_id.is_none() && !is_being_computed && missing_value(column)? == Datum::Null)
 }
 
 /// Returns the encoded value that an inserted row gets in a column that statements cannot see. `None` means

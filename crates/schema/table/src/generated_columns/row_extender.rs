@@ -17,7 +17,7 @@ use super::{
     CompiledGeneratedColumn, ExprOwner, ReferencingObject, TableExpr, cell_type, compile, is_computed,
     is_looked_at,
 };
-use crate::encoding::{cell_id, handle_layout, missing_value, row_column};
+use crate::encoding::{cell_id, handle_layout, omits_null, row_column};
 use crate::error::{Error, Result};
 use crate::retained::{RetainedValue, is_saved_from_key};
 use crate::type_change::strict;
@@ -438,7 +438,7 @@ impl ExtenderOutputColumn {
             id: cell_id(column.id)?,
             position: column.offset,
             codec: ColumnCodec::new(&cell_type(column))?,
-            skip_null: missing_value(column)? == Datum::Null,
+            skip_null: omits_null(column)?,
         })
     }
 }

@@ -108,3 +108,21 @@ async fn a_snapshot_older_than_a_unique_key_does_not_rely_on_it() {
     ok(b, "COMMIT").await;
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn value_that_an_expression_replaced_with_null_is_not_reported_as_lost() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for sql in [
+        "CREATE TABLE t (a INT, b INT)",
+        "INSERT INTO t VALUES (1, NULL)",
+        "ALTER TABLE t MODIFY a INT AS (b) STORED",
+        "ALTER TABLE t MODIFY a INT",
+        "ADMIN CHECK TABLE t",
+        "UPDATE t SET b = 2",
+        "ADMIN CHECK TABLE t",
+    ] {
+        ok(s, sql).await;
+    }
+    node.stop().await;
+}
