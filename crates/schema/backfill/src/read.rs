@@ -261,7 +261,7 @@ impl<'a> ReadPass<'a> {
                 [COPIES] | [COPIES, AS_READ] => of
                     .meta
                     .copier()?
-                    .map(|copier| RowCopyState::new(copier, of.context.subtask.ordinal)),
+                    .map(|copier| RowCopyState::new(copier, &of.meta.table, of.context.subtask.ordinal)),
                 _ => None,
             },
             outbox: of

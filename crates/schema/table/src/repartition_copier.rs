@@ -190,6 +190,14 @@ impl RepartitionCopier {
         Ok(true)
     }
 
+    /// Formats the partitioning columns of the last row that was passed to `no_place`.
+    pub fn last_values(&self, table: &TableInfo) -> String {
+        self.places
+            .as_ref()
+            .map(|places| places.last_values(table))
+            .unwrap_or_default()
+    }
+
     /// Returns the error for a row that fits no partition, or that maps to an unchanged partition and so was
     /// stored in the wrong one.
     pub fn no_place(&mut self, row: &[u8], handle: HandleRef<'_>) -> Error {

@@ -1,12 +1,13 @@
 //! Copies whole rows, with all their index entries, into the destination table of an import or
 //! repartitioning.
 
-use ilmenite_alter::DdlError;
+use ilmenite_alter::{BuildFailure, Conflict, DdlError};
 use ilmenite_base::background;
+use ilmenite_catalog::TableInfo;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
 use ilmenite_sort::RunSorter;
 use ilmenite_store::KvBatch;
-use ilmenite_table::RepartitionCopier;
+use ilmenite_table::{RepartitionCopier, handle_text};
 use ilmenite_task::TaskError;
 
 use crate::conflict_resolution::{place, row_key};
@@ -15,6 +16,8 @@ use crate::ordered_ingest::OrderedIngest;
 
 pub(super) struct RowCopyState<'a> {
     copier: RepartitionCopier,
+    /// The table whose rows are read.
+    table: &'a TableInfo,
     pub in_order: Option<OrderedIngest<'a>>,
     /// Whether the rows already exist in the destination table, so that only their unique keys are needed,
     /// for conflict detection.
@@ -30,10 +33,11 @@ pub(super) struct RowCopyState<'a> {
     key: Vec<u8>,
 }
 
-impl RowCopyState<'_> {
-    pub(super) fn new(copier: RepartitionCopier, ordinal: u32) -> Self {
+impl<'a> RowCopyState<'a> {
+    pub(super) fn new(copier: RepartitionCopier, table: &'a TableInfo, ordinal: u32) -> Self {
         RowCopyState {
             copier,
+            table,
             in_order: None,
             rows_stay: false,
             ordinal,
@@ -55,16 +59,31 @@ impl RowCopyState<'_> {
     }
 
     /// Generates the destination key-value pairs of one row into `pairs`.
-    fn make(&mut self, key: &[u8], row: &[u8]) -> ilmenite_alter::Result<()> {
+    fn make(&mut self, key: &[u8], row: &[u8]) -> Result<(), TaskError> {
         let (from, handle) = (
             decode_table_id(key).unwrap_or_default(),
-            decode_record_handle(key)?,
+            decode_record_handle(key).map_err(DdlError::from)?,
         );
         self.pairs.clear();
-        match self.copier.copy(from, row, handle, &mut self.pairs)? {
-            true => Ok(()),
-            false => Err(self.copier.no_place(row, handle).into()),
+        let copied = self.copier.copy(from, row, handle, &mut self.pairs);
+        if copied.map_err(DdlError::from)? {
+            return Ok(());
         }
+        let error = self.copier.no_place(row, handle).into();
+        // An imported row is not in the table, and an exchanged row may have another layout.
+        let is_repartitioned =
+            self.table.repartition_target.is_some() && self.table.target_layout().is_none();
+        let conflict = is_repartitioned.then(|| Conflict {
+            index: "PARTITION".into(),
+            entry: self.copier.last_values(self.table),
+            handles: vec![handle_text(self.table, &handle.to_owned())],
+            keys: vec![key.to_vec()],
+        });
+        Err(BuildFailure {
+            error,
+            conflicts: Vec::from_iter(conflict),
+        }
+        .into())
     }
 
     async fn copy(&mut self, rows: &KvBatch, sorter: &mut RunSorter) -> Result<(), TaskError> {

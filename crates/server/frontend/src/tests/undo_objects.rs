@@ -75,6 +75,9 @@ async fn partition_changes_are_undone_or_recovered_without_losing_rows() {
             undo(ctx, &id).await.contains("no partition for value 3"),
             "{change}"
         );
+        let failed = job_of(ctx, "SELECT 1").await;
+        let conflicts = format!("SELECT ENTRY FROM information_schema.ddl_conflicts WHERE JOB_ID = {failed}");
+        assert_eq!(rows(ctx, &conflicts).await, ["3"]);
         ok(ctx, "DELETE FROM t WHERE a = 3").await;
         assert_eq!(undo(ctx, &id).await, "successful");
         assert_eq!(rows(ctx, "SHOW CREATE TABLE t").await, before);
