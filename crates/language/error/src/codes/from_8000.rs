@@ -74,9 +74,9 @@ codes! {
     cannot_alter_job(id, reason) = 8265 b"HY000" User "Job [{id}] can't be altered: {reason}",
         "See the reason in the message, and check the job's type and state with ADMIN SHOW DDL JOBS.";
     cannot_undo_job(id, reason) = 8290 b"HY000" User "Job [{id}] can't be undone: {reason}",
-        "Reverse the change manually with another statement.";
-    ddl_postponed(id) = 8291 b"HY000" User "Job [{id}] has built and verified its indexes; run ADMIN COMPLETE DDL JOBS {id} to make them visible",
-        "This note appears when ilmenite_ddl_postpone_publish is on. To discard the indexes, run ADMIN CANCEL DDL JOBS.";
+        "Undo the later change that conflicts with it, or reverse the change with another statement.";
+    ddl_postponed(id) = 8291 b"HY000" User "Job [{id}] has built and verified its change; run ADMIN COMPLETE DDL JOBS {id} to make it visible",
+        "This note appears when ilmenite_ddl_postpone_publish is on. To discard the change, run ADMIN CANCEL DDL JOBS.";
     no_dropped_table(what) = 8292 b"HY000" User "Can't find dropped or truncated table {what}",
         "A dropped table is retained for ilmenite_ddl_undo_hours, or less if the store runs low on space.";
     foreign_key_not_recovered(table, clause) = 8293 b"HY000" User "A foreign key was not recovered with table '{table}': {clause}",

@@ -198,7 +198,7 @@ pub(super) const FEATURES: &[Feature] = &[
     done(Alteration, "LOCK=NONE", "DROP KEY k, LOCK = NONE"),
     other(
         Alteration,
-        Support::Refused(1845),
+        Support::Warned(1845),
         "LOCK=SHARED",
         "ADD KEY k2 (a), LOCK = SHARED",
     ),
