@@ -10,7 +10,7 @@ use ilmenite_codec::{
     ColumnCodec, Handle, HandleColumn, HandleLayout, HandleRef, IndexColumn, IndexDecoder, IndexEncoder,
     IndexLayout, PartitionIdLocation, RowColumn, RowEncoder, RowView,
 };
-use ilmenite_types::{DateFlags, Datum, TypeCode};
+use ilmenite_types::{DateFlags, Datum, FieldFlags, TypeCode};
 use jiff::tz::TimeZone;
 
 use crate::change::RowId;
@@ -179,7 +179,9 @@ impl StoredColumn {
             id: cell_id(column.id)?,
             source,
             codec: ColumnCodec::new(&column.field_type)?,
-            skip_null: omits_null(column)?,
+            // NULL in a dropped AUTO_INCREMENT column requests a number. An absent cell would read as 0 while
+            // the column is being dropped or restored.
+            skip_null: omits_null(column)? && !column.field_type.flags.has(FieldFlags::AUTO_INCREMENT),
         })
     }
 }

@@ -269,9 +269,9 @@ async fn rows_written_during_an_undo_get_the_right_values() {
     let job = change(
         a,
         "CREATE TABLE t (id INT PRIMARY KEY, c DECIMAL(3,1), KEY (c),
-           u CHAR(36) NOT NULL DEFAULT (UUID()) UNIQUE CHECK (u <> ''));
-         INSERT INTO t VALUES (1, 99.9, 'x'), (2, 2.2, 'y');
-         ALTER TABLE t MODIFY c INT, DROP u; INSERT INTO t VALUES (3, 3)",
+           u CHAR(36) NOT NULL DEFAULT (UUID()) UNIQUE CHECK (u <> ''), n INT AUTO_INCREMENT UNIQUE);
+         INSERT INTO t VALUES (1, 99.9, 'x', 1), (2, 2.2, 'y', 2);
+         ALTER TABLE t MODIFY c INT, DROP u, DROP n; INSERT INTO t VALUES (3, 3)",
     )
     .await;
     // The transaction holds the undo in its first schema state.
@@ -294,6 +294,10 @@ async fn rows_written_during_an_undo_get_the_right_values() {
         ok(idle, "COMMIT").await;
     };
     let (values, ()) = tokio::join!(undone(undoer, &job), write);
+    assert_eq!(
+        rows(a, "SELECT id FROM t WHERE n > 2 ORDER BY id").await,
+        ["13", "14"]
+    );
     assert_eq!(values, ["99.9", "7.0", "3.0", "4.0"]);
     assert_eq!(
         rows(a, "SELECT LENGTH(u) FROM t ORDER BY id").await,
