@@ -149,10 +149,13 @@ impl Reversal {
         let mut optional = Vec::new();
         for dropped in old.keys.iter().filter(|key| new.key(key.id).is_none()) {
             let mut key = dropped.clone();
-            ensure(table.key(key.id).is_none(), "second primary key")?;
             if key.columns.iter().any(|id| self.restored_columns.contains(id)) {
                 let lacks_parent = matches!(key.kind, KeyKind::Foreign { table, column, .. } if schema[table].column(column).is_none());
-                if lacks_parent || key.columns.iter().any(|id| table.column(*id).is_none()) {
+                let is_second_primary = key.id == PRIMARY && table.key(PRIMARY).is_some();
+                if lacks_parent
+                    || is_second_primary
+                    || key.columns.iter().any(|id| table.column(*id).is_none())
+                {
                     continue;
                 }
                 let mut suffix = 2;
