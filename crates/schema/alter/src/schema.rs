@@ -55,8 +55,8 @@ pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use uncluster::leaves_clustered_key;
 pub use undo::{
-    ObjectDefinition, PartitionExchange, PartitioningChange, TableChange, UndoPlan, net_renames, plan_undo,
-    spec_of, track_identities,
+    ObjectDefinition, PartitionExchange, PartitioningChange, ReversibleChange, TableChange, UndoPlan,
+    net_renames, plan_undo, spec_of, track_identities,
 };
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, SchemaState, TableInfo};

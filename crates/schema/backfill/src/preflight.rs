@@ -13,11 +13,13 @@
 //!
 //! The caller's open transaction protects the snapshot from garbage collection.
 
+mod batch;
 mod checks;
 mod compare;
 mod findings;
 mod history;
 mod keys;
+mod meta;
 mod planning;
 mod report;
 mod requests;
@@ -37,11 +39,11 @@ use ilmenite_error::{Error, Result};
 use ilmenite_store::Timestamp;
 
 use history::RowHistory;
+use meta::PreflightMeta;
 use planning::ValidationPlan;
 pub use report::{ProblemExample, RowProblem, ValidationOutcome};
 pub use requests::PreflightRequests;
 pub use task::PreflightKind;
-use task::PreflightMeta;
 use transform::RowStep;
 
 /// A statement that has passed its dry run.

@@ -130,6 +130,8 @@ fn table(id: TableId, name: &str) -> TableInfo {
     TableInfo {
         id,
         name: Name::new(name),
+        exchange_rule: None,
+        row_numbering: None,
         charset: "utf8mb4".into(),
         collate: "utf8mb4_bin".into(),
         columns: vec![

@@ -126,3 +126,15 @@ pub enum RowOutcome {
         foreign_key: i64,
     },
 }
+
+/// Returns whether two values are stored identically. JSON 1 and 1.0 are not, nor are the doubles 0 and -0,
+/// although they compare as equal.
+#[inline]
+pub fn is_same_value(old: &Datum, new: &Datum) -> bool {
+    match (old, new) {
+        (Datum::Json(old), Datum::Json(new)) => old.as_slice() == new.as_slice(),
+        (Datum::Double(old), Datum::Double(new)) => old.to_bits() == new.to_bits(),
+        (Datum::Float(old), Datum::Float(new)) => old.to_bits() == new.to_bits(),
+        (old, new) => old == new,
+    }
+}

@@ -3,6 +3,7 @@
 //! Expressions are compiled once per table version and do not depend on the session's time zone, SQL mode or
 //! current time. A row's index entry is therefore the same no matter which session or job computes it.
 
+mod array_cells;
 mod back_conversion;
 mod check_constraints;
 mod index_set;
@@ -17,12 +18,13 @@ use ilmenite_expr::{EvalContext, Expr, Op, convert_for_column};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
+use crate::change::is_same_value;
 use crate::error::{Error, Result};
 
+pub(crate) use array_cells::{array_of, array_text, cell_type};
 pub use back_conversion::BackConversion;
 pub use check_constraints::CheckConstraintValidator;
 pub use multi_valued::ArrayElementConverter;
-pub(crate) use multi_valued::{array_of, array_text, cell_type};
 use new_members::NewMemberGuard;
 pub use row_extender::RowExtender;
 pub(crate) use table_expr::ReferencingObject;
@@ -154,18 +156,6 @@ impl CompiledGeneratedColumn {
             &self.name,
             row,
         )
-    }
-}
-
-/// Returns whether two values are stored identically. JSON 1 and 1.0 are not, nor are the doubles 0 and -0,
-/// although they compare as equal.
-#[inline]
-pub fn is_same_value(old: &Datum, new: &Datum) -> bool {
-    match (old, new) {
-        (Datum::Json(old), Datum::Json(new)) => old.as_slice() == new.as_slice(),
-        (Datum::Double(old), Datum::Double(new)) => old.to_bits() == new.to_bits(),
-        (Datum::Float(old), Datum::Float(new)) => old.to_bits() == new.to_bits(),
-        (old, new) => old == new,
     }
 }
 

@@ -80,7 +80,7 @@ mod type_change;
 mod unique_key_notes;
 mod writer;
 
-pub use change::{DuplicateHandling, OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions};
+pub use change::{DuplicateHandling, OldRow, Row, RowChange, RowId, RowOutcome, WriteOptions, is_same_value};
 pub use check::{
     IndexMismatch, IndexReport, TableCheckContext, ValueCheck, check_index_at, check_table_at,
     checksum_table_at, compare_table_at, has_misplaced_row,
@@ -95,10 +95,9 @@ pub use encoding::{
 pub use error::{Error, Result};
 pub use fulltext::{fulltext_tokenizer, read_stopwords};
 pub use generated_columns::{
-    AS_IT_WAS, ArrayElementConverter, CheckConstraintValidator, ExprOwner, RowExtender, TableExpr,
-    is_looked_at, newest_column,
+    AS_IT_WAS, ArrayElementConverter, BackConversion, CheckConstraintValidator, ExprOwner, RowExtender,
+    TableExpr, is_looked_at, newest_column,
 };
-pub use generated_columns::{BackConversion, is_same_value};
 pub use handle_maker::HandleMaker;
 pub use ilmenite_coprocessor::Checksum as TableChecksum;
 pub use key_bounds::{greatest_auto_id, row_handles};

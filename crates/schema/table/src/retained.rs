@@ -11,21 +11,23 @@
 
 mod defaults;
 mod fill;
+mod restorer;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnId, ColumnInfo, GeneratedColumnInfo, RetainedColumn, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, RetainedColumn, SchemaState, TableInfo};
 use ilmenite_codec::row::Cell;
 use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
+use crate::change::is_same_value;
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::Result;
-use crate::generated_columns::{AS_IT_WAS, CheckConstraintValidator, RowExtender, is_same_value};
 
 pub(crate) use defaults::RowDefaults;
 pub use defaults::{has_row_default, lacks_default};
 pub use fill::DefaultFill;
+pub(crate) use restorer::RowRestorer;
 
 /// Returns whether a running job writes this key column into the rows, so that its values outlast the key.
 pub(crate) fn is_saved_from_key(table: &TableInfo, column: &ColumnInfo) -> bool {
@@ -226,64 +228,5 @@ impl RetainedValue {
                 Ok(Some(self.cell.read(row, None)?).filter(|old| self.is_nullable || *old != Datum::Null))
             }
         }
-    }
-}
-
-/// Completes written rows while an undo restores values. The job's new columns and CHECK constraints depend
-/// on cells that statements do not see, so they are evaluated on the encoded row, as in the job's scan.
-pub(crate) struct RowRestorer {
-    extender: RowExtender,
-    checks: Option<CheckConstraintValidator>,
-    unfilled: Vec<ColumnId>,
-}
-
-impl RowRestorer {
-    fn is_needed(table: &TableInfo) -> bool {
-        let mut restored = table.columns.iter().filter_map(|column| restoring(table, column));
-        restored.any(|kept| kept.marker.is_some())
-    }
-
-    pub(crate) fn of(table: &TableInfo) -> Result<Option<Box<Self>>> {
-        if !RowRestorer::is_needed(table) {
-            return Ok(None);
-        }
-        Ok(Some(Box::new(RowRestorer {
-            extender: RowExtender::of_new_columns(table)?,
-            checks: CheckConstraintValidator::of(table)?,
-            unfilled: unfilled_markers(table),
-        })))
-    }
-
-    /// Returns the table without the expressions that a restorer evaluates, or `None` if it needs no restorer.
-    pub(crate) fn other_expressions(table: &TableInfo) -> Option<TableInfo> {
-        let mut rest = RowRestorer::is_needed(table).then(|| table.clone())?;
-        for column in rest
-            .columns
-            .iter_mut()
-            .filter(|column| column.state != SchemaState::Public)
-        {
-            if reverted_to(table, column).is_some() || !column.generated.expression.contains(AS_IT_WAS) {
-                column.generated = GeneratedColumnInfo::default();
-            }
-        }
-        rest.checks
-            .list
-            .retain(|check| check.state == SchemaState::Public);
-        Some(rest)
-    }
-
-    pub(crate) fn complete(&mut self, handle: HandleRef<'_>, row: &mut Vec<u8>) -> Result<()> {
-        // The job fills a marked row before its scan, which then completes and validates the row.
-        if is_marked(row, &self.unfilled)? {
-            return Ok(());
-        }
-        let written = Bytes::copy_from_slice(row);
-        self.extender.extend_shared(&written, handle, row)?;
-        if let Some(checks) = &mut self.checks
-            && let Some(broken) = checks.broken_by(&written, handle)?
-        {
-            return Err(ilmenite_error::Error::check_violated(broken.check).into());
-        }
-        Ok(())
     }
 }

@@ -17,40 +17,26 @@ mod indexes;
 mod merge;
 mod objects;
 mod partitions;
+mod plan;
+mod record;
 mod released;
 mod renames;
 mod snapshot;
 
-use ilmenite_catalog::{IndexInfo, SchemaView, TableId, TableInfo};
+use ilmenite_catalog::{SchemaView, TableId};
 
-use crate::error::{DdlError, Result};
-use crate::ids::JobId;
-use crate::statement::undo::{RenamedTable, RestoredIdentities, ReversibleChange, UndoTarget};
-use crate::statement::{AlterAction, DdlStatement, IndexPart, IndexSpec, JobWarning, TableName};
+use crate::error::Result;
+use crate::statement::AlterAction;
+use crate::statement::undo::UndoTarget;
 pub use identities::track_identities;
 pub use objects::ObjectDefinition;
 pub use partitions::{PartitionExchange, PartitioningChange};
+pub use plan::UndoPlan;
+use plan::find_table;
+use record::RenamedTable;
+pub use record::ReversibleChange;
 pub use renames::net_renames;
-pub use snapshot::TableChange;
-
-/// The statement that undoes a job in the current schema.
-#[derive(Debug)]
-pub struct UndoPlan {
-    pub statement: DdlStatement,
-    /// The objects that the undo renames or leaves out.
-    pub warnings: Vec<JobWarning>,
-    pub identities: RestoredIdentities,
-}
-
-impl From<DdlStatement> for UndoPlan {
-    fn from(statement: DdlStatement) -> Self {
-        UndoPlan {
-            statement,
-            warnings: Vec::new(),
-            identities: RestoredIdentities::default(),
-        }
-    }
-}
+pub use snapshot::{TableChange, spec_of};
 
 /// Plans the undo of `changes`, which a job on the table `table` has recorded. Fails with `CannotUndo` if a
 /// later change conflicts with it. The planned statement has yet to be validated.
@@ -93,61 +79,4 @@ fn plan_alter(view: &SchemaView, target: &UndoTarget, change: &TableChange) -> R
         rename = Some(AlterAction::RenameTable(from.clone()));
     }
     merge::plan(view, target, (name, table), change, rename)
-}
-
-/// Returns the current name and definition of the table with the first id `table`, on which `job` ran.
-fn find_table(view: &SchemaView, job: JobId, table: TableId) -> Result<(TableName, &TableInfo)> {
-    let found = view.table_by_lineage(table);
-    let Some((schema, table)) = found.and_then(|table| Some((view.schema_of(table.id)?, table))) else {
-        return Err(refusal(
-            job,
-            "the table has since been dropped or truncated, or exchanged with a partition",
-        ));
-    };
-    view.check_usable(table)?;
-    if table.undone.has(job) {
-        return Err(refusal(
-            job,
-            "it has already been undone, or its table has been exchanged since the job ran",
-        ));
-    }
-    let name = TableName {
-        schema: schema.name.clone(),
-        table: table.name.clone(),
-    };
-    Ok((name, table))
-}
-
-fn refusal(id: JobId, reason: impl Into<String>) -> DdlError {
-    let reason = reason.into();
-    DdlError::CannotUndo { id, reason }
-}
-
-/// Returns the specification with which a statement would create this index.
-pub fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
-    let parts = index.columns.iter().map(|part| {
-        let column = table.columns.get(part.offset)?;
-        let is_hidden = column.generated.hidden;
-        Some(IndexPart {
-            column: column.name.clone(),
-            column_id: (!is_hidden).then_some(column.lineage()),
-            length: u32::try_from(part.length).ok(),
-            expression: is_hidden.then(|| column.generated.expression.clone()),
-            descending: part.descending,
-        })
-    });
-    Some(IndexSpec {
-        name: Some(index.name.clone()),
-        columns: parts.collect::<Option<_>>()?,
-        unique: index.unique,
-        primary: index.primary,
-        invisible: index.invisible,
-        comment: index.comment.clone(),
-        if_not_exists: false,
-        condition: Some(index.condition.clone()).filter(|condition| !condition.is_empty()),
-        global: index.global.given,
-        implicit: index.implicit,
-        fulltext: index.fulltext.clone(),
-        spatial: index.spatial,
-    })
 }

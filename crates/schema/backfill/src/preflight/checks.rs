@@ -11,8 +11,8 @@ use ilmenite_table::{OrphanRowFinder, Partitioner, StoredRowPartitioner};
 use ilmenite_task::TaskError;
 use serde::{Deserialize, Serialize};
 
+use super::batch::{RowStage, StagedBatch};
 use super::findings::Phase;
-use super::stage::{RowStage, StagedBatch};
 use crate::validate::{RowCheck, Violation, all_violations, value_checks};
 
 pub(super) struct ValuesStage(Vec<Box<dyn RowCheck>>);

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::findings::{Finding, Findings, MAX_EXAMPLES, Phase};
 use super::keys::{KeyRule, split_key, split_value};
+use super::meta::PreflightMeta;
 use super::requests::sort_storage;
-use super::task::{PreflightMeta, PreflightOutput};
+use super::task::PreflightOutput;
 use crate::Backfill;
 use crate::inputs::SubtaskPages;
 use crate::meta::{SubtaskRange, parse, sort_error};

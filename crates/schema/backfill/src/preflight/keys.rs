@@ -17,9 +17,9 @@ use ilmenite_task::TaskError;
 use ilmenite_types::FieldType;
 use serde::{Deserialize, Serialize};
 
+use super::batch::{RowStage, StagedBatch};
 use super::checks::ReferenceViolation;
 use super::findings::Phase;
-use super::stage::{RowStage, StagedBatch};
 use crate::conflict::duplicate_in_partitions;
 use crate::validate::Violation;
 

@@ -22,8 +22,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::meta::PreflightMeta;
 use super::report::PreflightTotals;
-use super::task::{KIND, PreflightMeta, STEPS};
+use super::task::{KIND, STEPS};
 use crate::meta::{parse, value};
 use crate::range_merge::observed;
 use crate::{Backfill, StorageLocation};

@@ -8,10 +8,11 @@ use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
 
+use super::batch::StagedBatch;
 use super::findings::{Finding, Findings, Phase};
+use super::meta::PreflightMeta;
 use super::requests::sort_storage;
-use super::stage::StagedBatch;
-use super::task::{PreflightMeta, PreflightOutput};
+use super::task::PreflightOutput;
 use crate::Backfill;
 use crate::meta::{cancelled, parse, sort_error, store_error};
 use crate::sizing::{SCAN_BYTES, sorters};

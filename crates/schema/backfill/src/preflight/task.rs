@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::compare::{self, CompareMeta};
 use super::findings::Findings;
-use super::keys::KeyRule;
+use super::meta::PreflightMeta;
 use super::scan::{self, ScanMeta};
 use super::stage::{Pipeline, Stage};
 use crate::Backfill;
@@ -28,50 +28,6 @@ use crate::sizing::scan_bytes;
 pub(super) const KIND: &str = "preflight";
 pub(super) const STEPS: &[&str] = &["scan", "compare"];
 const SCAN_STEP: usize = 0;
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct PreflightMeta {
-    pub snapshot: Timestamp,
-    pub batch_rows: u32,
-    /// The pipeline for the changed table, followed by those for parent tables.
-    pub pipelines: Vec<Pipeline>,
-    pub key_rules: Vec<KeyRule>,
-}
-
-ilmenite_base::json_codec!(PreflightMeta);
-
-impl PreflightMeta {
-    pub(super) fn pipeline(&self, at: usize) -> Result<&Pipeline> {
-        self.pipelines
-            .get(at)
-            .ok_or_else(|| DdlError::bug(format!("the row validation has no pipeline {at}")))
-    }
-
-    pub(super) fn key_rule(&self, number: u16) -> Result<&KeyRule> {
-        let missing = || DdlError::bug(format!("the row validation has no key rule {number}"));
-        self.key_rules.get(usize::from(number)).ok_or_else(missing)
-    }
-
-    pub(super) fn looked_up_parents(&self) -> impl Iterator<Item = ForeignKeyTarget> {
-        self.pipelines
-            .iter()
-            .flat_map(|pipeline| &pipeline.stages)
-            .filter_map(|stage| match stage {
-                Stage::ParentLookup(lookup) => Some(lookup.parent),
-                _ => None,
-            })
-    }
-
-    /// Returns the stored tables and partitions that the task reads.
-    pub(super) fn sources(&self) -> impl Iterator<Item = TableId> {
-        let scanned = self
-            .pipelines
-            .iter()
-            .flat_map(|pipeline| &pipeline.sources)
-            .copied();
-        scanned.chain(self.looked_up_parents().map(|parent| parent.table))
-    }
-}
 
 /// The output of a subtask of either step.
 #[derive(Default, Serialize, Deserialize)]

@@ -16,9 +16,9 @@ use ilmenite_task::TaskError;
 use ilmenite_types::Datum;
 use serde::{Deserialize, Serialize};
 
+use super::batch::{RowStage, StagedBatch};
 use super::checks::PartitioningValues;
 use super::findings::Phase;
-use super::stage::{RowStage, StagedBatch};
 use crate::validate::Violation;
 
 /// A transformation of the rows of the tables or partitions `from`, which are in `to` afterwards. Except for

@@ -7,7 +7,8 @@ use ilmenite_catalog::{ColumnInfo, ColumnTransition, GeneratedColumnInfo, Schema
 use ilmenite_expr::{EvalContext, convert_for_column};
 use ilmenite_types::Datum;
 
-use super::{CompiledGeneratedColumn, is_same_value};
+use super::CompiledGeneratedColumn;
+use crate::change::is_same_value;
 use crate::error::{Error, Result};
 use crate::type_change::strict;
 

@@ -7,8 +7,8 @@ use ilmenite_catalog::{ColumnId, ColumnInfo, Name, SchemaView, TableInfo};
 use ilmenite_error::{Error, code};
 use ilmenite_types::FieldFlags;
 
+use super::plan::{UndoPlan, refusal};
 use super::snapshot::{Definition, Objects, TableChange, TableSnapshot};
-use super::{UndoPlan, refusal};
 use crate::error::{DdlError, Result};
 use crate::schema::MAX_NAME_CHARS;
 use crate::statement::undo::{ColumnRule, RestoredIdentities, UndoTarget};

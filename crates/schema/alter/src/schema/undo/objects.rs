@@ -3,7 +3,7 @@
 use ilmenite_catalog::{EventInfo, Name, ProgramContext, RoutineInfo, SchemaInfo, SchemaView, TableInfo};
 use serde::{Deserialize, Serialize};
 
-use super::{UndoPlan, refusal};
+use super::plan::{UndoPlan, refusal};
 use crate::error::Result;
 use crate::ids::JobId;
 use crate::statement::program::{EventChange, ProgramAction, ProgramChange};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ilmenite_catalog::{IndexId, Name, PartitionInfo, SchemaView, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
-use super::{UndoPlan, find_table, refusal};
+use super::plan::{UndoPlan, find_table, refusal};
 use crate::error::Result;
 use crate::ids::JobId;
 use crate::schema::partition::all_new;

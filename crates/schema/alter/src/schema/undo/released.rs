@@ -3,13 +3,13 @@
 use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use super::refusal;
+use super::plan::refusal;
+use super::record::ReversibleChange;
 use super::snapshot::{
     Definition, IndexDefinition, Objects, TableChange, TableSnapshot, TrackedObject, without_derived,
 };
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
-use crate::statement::undo::ReversibleChange;
 
 /// Derives the definitions before and after the job from the current definition `table`.
 pub(super) fn convert(

@@ -2,10 +2,10 @@
 
 use ilmenite_catalog::{Name, SchemaView};
 
-use super::{UndoPlan, find_table, refusal};
+use super::plan::{UndoPlan, find_table, refusal};
+use super::record::RenamedTable;
 use crate::error::Result;
 use crate::ids::JobId;
-use crate::statement::undo::RenamedTable;
 use crate::statement::{DdlStatement, TableName};
 
 fn is_same_name(one: &TableName, other: &TableName) -> bool {

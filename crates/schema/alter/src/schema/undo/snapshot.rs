@@ -10,11 +10,10 @@ use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
 use ilmenite_types::FieldFlags;
 use serde::{Deserialize, Serialize};
 
-use super::spec_of;
 use crate::ids::JobId;
 use crate::schema::SubJob;
 use crate::schema::uncluster::make_key_plain;
-use crate::statement::{AlterAction, ForeignKeySpec, IndexSpec, TableName};
+use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec, TableName};
 
 /// The identity of every primary key, because an integer clustered key has no index id.
 pub(super) const PRIMARY_KEY: IndexId = -1;
@@ -390,4 +389,33 @@ impl TableChange {
             renamed: new_name.map(|to| (TableName::new(&schema.original, &old.name.original), to.clone())),
         }
     }
+}
+
+/// Returns the specification with which a statement would create this index.
+pub fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
+    let parts = index.columns.iter().map(|part| {
+        let column = table.columns.get(part.offset)?;
+        let is_hidden = column.generated.hidden;
+        Some(IndexPart {
+            column: column.name.clone(),
+            column_id: (!is_hidden).then_some(column.lineage()),
+            length: u32::try_from(part.length).ok(),
+            expression: is_hidden.then(|| column.generated.expression.clone()),
+            descending: part.descending,
+        })
+    });
+    Some(IndexSpec {
+        name: Some(index.name.clone()),
+        columns: parts.collect::<Option<_>>()?,
+        unique: index.unique,
+        primary: index.primary,
+        invisible: index.invisible,
+        comment: index.comment.clone(),
+        if_not_exists: false,
+        condition: Some(index.condition.clone()).filter(|condition| !condition.is_empty()),
+        global: index.global.given,
+        implicit: index.implicit,
+        fulltext: index.fulltext.clone(),
+        spatial: index.spatial,
+    })
 }
