@@ -32,7 +32,7 @@ mod uncluster;
 mod undo;
 
 pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback_step};
-pub use coexistence::{overwrites_new_values, with_replaced_objects};
+pub use coexistence::{overwrites_new_values, repeats_dropped_key, with_replaced_objects};
 pub use column_diff::lossy_columns;
 pub use create_table::{build_table, copy_table};
 pub use exchange::{begin_row_ids, check_exchange, end_exchange, have_same_layout};

@@ -100,7 +100,7 @@ pub fn with_replaced_objects(
     let id = |column: &ColumnInfo| column.id;
     let resolves =
         |name: &String| newest_column(&table.columns, name, None).map(id) == before.column(name).map(id);
-    Ok(names.iter().all(resolves).then_some(table))
+    Ok((names.iter().all(resolves) && !repeats_dropped_key(&table)).then_some(table))
 }
 
 /// Returns the write-only form of a column that is replaced by `new`, or dropped.
@@ -208,4 +208,22 @@ fn converts_back(old: &FieldType, new: &FieldType) -> bool {
         || are_both(&is_numbered)
         || are_both(&is_bits)
         || are_both(&FieldType::is_time)
+}
+
+/// Returns whether a unique index that is being dropped has a dropped column for which all new rows store the same
+/// value. The second such row would be rejected as a duplicate for as long as writers maintain the index.
+pub fn repeats_dropped_key(published: &TableInfo) -> bool {
+    let dropped = published
+        .indexes
+        .iter()
+        .filter(|index| index.unique && index.state == SchemaState::WriteOnly);
+    dropped.flat_map(|index| &index.columns).any(|part| {
+        let column = &published.columns[part.offset];
+        column.state == SchemaState::WriteOnly
+            && !column.is_replaced()
+            && !column.is_generated()
+            && (column.field_type.is_not_null()
+                || column.default.is_some()
+                || column.origin_default.is_some())
+    })
 }

@@ -30,7 +30,7 @@ pub struct SubJob {
     /// Whether the dropped index is retained so that the drop can be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps: bool,
-    /// Whether the publish step removes the dropped objects, because their expressions would not be valid after it.
+    /// Whether the publish step removes the dropped objects, because writers could not maintain them after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drops_when_published: bool,
     /// Whether the action restores a column whose default must be evaluated for each row inserted since the drop.

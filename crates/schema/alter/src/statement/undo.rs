@@ -1,6 +1,6 @@
 //! Marks a job as the undo of another job.
 
-use ilmenite_catalog::{IndexId, Name};
+use ilmenite_catalog::{ColumnId, IndexId, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
@@ -60,4 +60,6 @@ pub struct RestoredIdentities {
     pub foreign_keys: Vec<(Name, i64)>,
     /// The new value of `TableLineage::counter_job`.
     pub counter_job: JobId,
+    /// The new value of `TableLineage::column_order`.
+    pub column_order: Vec<(ColumnId, ColumnId)>,
 }

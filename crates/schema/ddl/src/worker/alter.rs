@@ -3,7 +3,7 @@
 use ilmenite_alter::schema::{
     SubJob, begin_alter, begin_retention, check_foreign_key_values, check_referential_actions,
     cluster_primary_key, clusters_key, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
-    needs_validation_scan, overwrites_new_values, publish_alter, with_replaced_objects,
+    needs_validation_scan, overwrites_new_values, publish_alter, repeats_dropped_key, with_replaced_objects,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -118,6 +118,11 @@ impl Step<'_> {
         }
         if overwrites_new_values(&before, &table) {
             self.names.locks.need(table.id, LockMode::Write);
+        }
+        if !self.job.replaces() && repeats_dropped_key(&table) {
+            for subjob in &mut self.job.subjobs {
+                subjob.drops_when_published |= subjob.removed_column().is_some();
+            }
         }
         if self.job.replaces() {
             while !matches!(

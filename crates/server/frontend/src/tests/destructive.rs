@@ -54,11 +54,11 @@ async fn explain_reports_lost_data_affected_rows_and_how_to_undo() {
         ),
         (
             "ALTER TABLE p DROP PARTITION b",
-            "rows affected: 2; it cannot be undone",
+            "rows affected: 2; FLASHBACK TABLE can undo it",
         ),
         (
             "ALTER TABLE p TRUNCATE PARTITION a",
-            "rows affected: 1; it cannot be undone",
+            "rows affected: 1; FLASHBACK TABLE can undo it",
         ),
     ] {
         let found = losses(a, statement).await;

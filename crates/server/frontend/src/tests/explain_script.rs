@@ -117,6 +117,7 @@ async fn script_preview_reports_findings_by_line() {
         CALL p()";
     for (script, expected) in [
         ("TRUNCATE t", "1:destructive 1:blocking"),
+        ("DELETE t FROM t", "1:destructive"),
         ("DELETE FROM t WHERE a = 1;;\nDELETE FROM t", "2:destructive"),
         (
             "-- a;\r\nALTER t;\r\n/* b; */\r\n/*!40101 DROP TABLE u */;\nDO 'open",

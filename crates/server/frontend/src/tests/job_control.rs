@@ -1,4 +1,5 @@
-//! Tests that PAUSE and CANCEL take effect while a store call hangs, and that a pause keeps finished work.
+//! Tests that PAUSE and CANCEL take effect while a store call hangs, that a pause keeps finished work, and
+//! that a waiting job rejects no valid write.
 
 use std::time::Duration;
 
@@ -82,5 +83,29 @@ async fn each_pause_keeps_the_entries_that_a_sort_in_memory_has_written() {
     ok(ctx, &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0")).await;
     until(ctx, &id, "STATE = 'synced'").await;
     ok(ctx, "ADMIN CHECK TABLE t").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_unique_column_that_waits_to_be_dropped_rejects_no_insert() {
+    let node = Node::open().await;
+    let (ctx, idle) = (&mut node.session(), &mut node.session());
+    ok(ctx, "CREATE TABLE t (a INT, u INT NOT NULL UNIQUE)").await;
+    ok(ctx, "SET ilmenite_ddl_async = ON").await;
+    ok(idle, "BEGIN").await;
+    ok(idle, "SELECT * FROM t").await;
+    let id = rows(ctx, "ALTER TABLE t DROP u").await.remove(0);
+    until(ctx, &id, "COMMENTS LIKE '%blocked by connection%'").await;
+    let columns = rows(ctx, "SHOW COLUMNS FROM t").await.len();
+    for value in ["1", "2"] {
+        ok(
+            ctx,
+            &format!("INSERT INTO t VALUES ({})", vec![value; columns].join(", ")),
+        )
+        .await;
+    }
+    ok(idle, "COMMIT").await;
+    until(ctx, &id, "STATE = 'synced'").await;
+    assert_eq!(rows(ctx, "SELECT * FROM t").await, ["1", "2"]);
     node.stop().await;
 }

@@ -259,10 +259,10 @@ async fn data_of_dropped_and_truncated_partitions_is_deleted() {
         view.table("test", "t").unwrap().physical_ids().collect()
     };
     assert_eq!(keys_left(&node, &ids[..2]).await, 6);
+    ok(s, "SET ilmenite_ddl_undo_hours = 0").await;
     ok(s, "ALTER TABLE t DROP PARTITION p0").await;
     ok(s, "ALTER TABLE t TRUNCATE PARTITION p1").await;
     ok(s, "INSERT INTO t VALUES (5, 1)").await;
-    ok(s, "SET ilmenite_ddl_undo_hours = 0").await;
     ok(s, "DROP TABLE t").await;
     let gone = async {
         while keys_left(&node, &ids).await > 0 {

@@ -95,3 +95,49 @@ async fn partition_changes_are_undone_or_recovered_without_losing_rows() {
     assert_eq!(rows(ctx, "SELECT COUNT(*) FROM t").await, ["0"]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_partitioning_follows_its_columns() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    let create =
+        "CREATE TABLE t (a INT, b INT) PARTITION BY HASH (a) PARTITIONS 2; INSERT INTO t VALUES (1, 2)";
+    let id = job_of(ctx, &format!("{create}; ALTER TABLE t REMOVE PARTITIONING")).await;
+    ok(ctx, "ALTER TABLE t RENAME COLUMN a TO b, RENAME COLUMN b TO a").await;
+    let dropping = job_of(ctx, "ALTER TABLE t DROP b").await;
+    assert!(undo(ctx, &id).await.contains("no longer exists"));
+    for id in [dropping, id] {
+        assert_eq!(undo(ctx, &id).await, "successful");
+    }
+    assert_eq!(rows(ctx, "SELECT b FROM t PARTITION (p1)").await, ["1"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_neighbours_return_to_their_positions_in_any_order() {
+    const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    job_of(
+        ctx,
+        "CREATE TABLE t (a INT, c0 INT, c2 INT); ALTER TABLE t ADD c1 INT AFTER c0",
+    )
+    .await;
+    let before = rows(ctx, "SHOW CREATE TABLE t").await;
+    for (drops, undos) in ORDERS.iter().flat_map(|drops| ORDERS.map(|undos| (drops, undos))) {
+        let mut jobs = Vec::new();
+        for column in drops {
+            ok(ctx, &format!("ALTER TABLE t DROP c{column}")).await;
+            jobs.extend(ok(ctx, "ADMIN SHOW DDL JOBS 1").await.column("JOB_ID"));
+        }
+        for at in undos {
+            assert_eq!(undo(ctx, &jobs[at]).await, "successful");
+        }
+        assert_eq!(
+            rows(ctx, "SHOW CREATE TABLE t").await,
+            before,
+            "{drops:?} {undos:?}"
+        );
+    }
+    node.stop().await;
+}

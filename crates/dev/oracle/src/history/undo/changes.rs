@@ -87,6 +87,7 @@ impl Generator {
             collation: COLLATIONS[0],
             comment: None,
             counter_change: 0,
+            restored_before: Default::default(),
             partitioning: Partitioning::None,
         }
     }

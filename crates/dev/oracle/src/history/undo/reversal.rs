@@ -108,6 +108,26 @@ impl Reversal {
             );
         }
         let existing = column_ids(table);
+        for (mut at, id) in existing
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, id)| self.restored_columns.contains(id))
+        {
+            let earlier = table.restored_before.remove(id).unwrap_or_default();
+            while table
+                .columns
+                .get(at + 1)
+                .is_some_and(|next| earlier.contains(&next.id))
+            {
+                table.columns.swap(at, at + 1);
+                at += 1;
+            }
+            let followers = column_ids(old).into_iter().skip_while(|other| other != id);
+            for dropped in followers.filter(|other| !existing.contains(other)) {
+                table.restored_before.entry(dropped).or_default().insert(*id);
+            }
+        }
         for column in &mut table.columns {
             if self.restored_columns.contains(&column.id)
                 && column.input().is_some_and(|input| !existing.contains(&input))

@@ -1,6 +1,6 @@
 //! The model's table definitions, the rules that make them valid, and their SQL text.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::value::{DataType, Domain, StringKind};
 
@@ -173,6 +173,8 @@ pub(super) struct Table {
     pub comment: Option<usize>,
     /// Identifies the last `AUTO_INCREMENT = n` clause. The counter itself is not modelled.
     pub counter_change: Id,
+    /// For each dropped column, the columns that preceded it and have been restored since its drop.
+    pub restored_before: BTreeMap<Id, BTreeSet<Id>>,
     pub partitioning: Partitioning,
 }
 

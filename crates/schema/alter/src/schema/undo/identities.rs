@@ -71,4 +71,5 @@ fn restore(table: &mut TableInfo, restored: &RestoredIdentities) {
         }
     }
     table.lineage.counter_job = restored.counter_job;
+    table.lineage.column_order.clone_from(&restored.column_order);
 }

@@ -7,6 +7,7 @@ use ilmenite_catalog::{IndexId, Name, PartitionInfo, SchemaView, TableId, TableI
 use serde::{Deserialize, Serialize};
 
 use super::plan::{UndoPlan, find_table, refusal};
+use super::snapshot::{Definition, TrackedObject};
 use crate::error::Result;
 use crate::ids::JobId;
 use crate::schema::partition::all_new;
@@ -17,8 +18,8 @@ use crate::statement::{DdlStatement, PartitionChange};
 pub struct PartitioningChange {
     /// The table's first id.
     table: TableId,
-    before: Option<Box<PartitionInfo>>,
-    after: Option<Box<PartitionInfo>>,
+    before: Option<TrackedObject<Box<PartitionInfo>>>,
+    after: Option<TrackedObject<Box<PartitionInfo>>>,
     /// The first id of each index whose scope the job changed, and whether the index was global.
     indexes: Vec<(IndexId, bool)>,
 }
@@ -30,10 +31,12 @@ impl PartitioningChange {
                 .index(&old.name.lower)
                 .is_some_and(|new| new.is_global() != old.is_global())
         });
+        let tracked =
+            |table: &TableInfo| Some(TrackedObject::new(0, table.partition.clone()?, &table.columns));
         PartitioningChange {
             table: before.first_id(),
-            before: before.partition.clone(),
-            after: after.partition.clone(),
+            before: tracked(before),
+            after: tracked(after),
             indexes: rescoped
                 .map(|index| (before.lineage.indexes.of(index.id), index.is_global()))
                 .collect(),
@@ -42,17 +45,29 @@ impl PartitioningChange {
 
     pub(super) fn plan(&self, view: &SchemaView, job: JobId) -> Result<UndoPlan> {
         let (name, table) = find_table(view, job, self.table)?;
-        if table.partition.clone().map(all_new) != self.after.clone().map(all_new) {
+        let names = table
+            .public_columns()
+            .map(|column| (column.lineage(), column.name.clone()))
+            .collect();
+        let [before, after] =
+            [&self.before, &self.after].map(|of| Some(of.as_ref()?.with_column_names(&names)));
+        if let Some(column) = before.as_ref().and_then(Definition::missing_column) {
+            return Err(refusal(
+                job,
+                format!("the partitioning column '{column}' no longer exists"),
+            ));
+        }
+        if table.partition.clone().map(all_new) != after.clone().map(all_new) {
             return Err(refusal(
                 job,
                 "the table's partitions have been changed since the job ran",
             ));
         }
-        let change = match self.before.clone() {
+        let change = match before {
             None => PartitionChange::Unite,
             Some(mut old) => {
                 // A partition that the job left alone is not copied now either. It may have a new id.
-                let after = self.after.iter().flat_map(|of| &of.definitions).map(|one| one.id);
+                let after = after.iter().flat_map(|of| &of.definitions).map(|one| one.id);
                 let current: BTreeMap<TableId, TableId> = after.zip(table.physical_ids()).collect();
                 for one in &mut old.definitions {
                     one.id = current.get(&one.id).copied().unwrap_or(0);

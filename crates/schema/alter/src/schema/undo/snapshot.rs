@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use ilmenite_catalog::{
-    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, IndexInfo, Name, SchemaView, TableId, TableInfo,
+    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, IndexInfo, Name, PartitionInfo, SchemaView,
+    TableId, TableInfo,
 };
 use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
 use ilmenite_types::FieldFlags;
@@ -93,6 +94,20 @@ impl Definition for ColumnInfo {
         if let Some(default) = self.default.as_mut().filter(|_| self.default_is_expr) {
             rename_in_expression(default, rename);
         }
+    }
+}
+
+impl Definition for Box<PartitionInfo> {
+    const KIND: &'static str = "partitioning";
+
+    fn name(&self) -> Name {
+        Name::new(self.kind.as_str())
+    }
+
+    fn rename_columns(&mut self, rename: &mut Renamer<'_>) {
+        rename_in_expression(&mut self.expression, rename);
+        rename_all(&mut self.columns, rename);
+        self.compiled = Default::default();
     }
 }
 
@@ -210,6 +225,16 @@ impl<T: Definition> TrackedObject<T> {
             definition,
         }
     }
+
+    /// Returns the definition as it is written if the table's columns are `names`.
+    pub(super) fn with_column_names(&self, names: &BTreeMap<ColumnId, Name>) -> T {
+        let mut definition = self.definition.clone();
+        definition.rename_columns(&mut |name| match names.get(self.uses.get(name)?) {
+            Some(new) => (new.lower != name.to_lowercase()).then(|| new.original.clone()),
+            None => Some(format!("{name}{MISSING}")),
+        });
+        definition
+    }
 }
 
 /// A table's objects of one kind.
@@ -248,11 +273,8 @@ impl<T: Definition> Objects<T> {
     /// Returns the objects as they are written if the table's columns are `names`.
     pub(super) fn with_column_names(&self, names: &BTreeMap<ColumnId, Name>) -> Self {
         let mut objects = self.clone();
-        for TrackedObject { definition, uses, .. } in &mut objects.list {
-            definition.rename_columns(&mut |name| match names.get(uses.get(name)?) {
-                Some(new) => (new.lower != name.to_lowercase()).then(|| new.original.clone()),
-                None => Some(format!("{name}{MISSING}")),
-            });
+        for object in &mut objects.list {
+            object.definition = object.with_column_names(names);
         }
         objects
     }

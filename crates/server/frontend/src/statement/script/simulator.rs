@@ -200,7 +200,7 @@ impl ScriptSimulator {
                 note(unseen_writes(name));
             } else if counts_rows && self.copied.contains(&old.id) {
                 note(format!(
-                    "The estimates leave out the rows of {name} that an earlier statement copies"
+                    "The row counts and estimates leave out the rows of {name} that an earlier statement copies"
                 ));
             }
             let new = after
@@ -240,13 +240,10 @@ impl ScriptSimulator {
             change,
             "it is only planned, so errors that depend on the rows are not found",
         )];
-        if let (sql::Statement::Delete(delete), [table]) = (query, &targets[..])
-            && delete.selection.is_none()
-            && delete.limit.is_none()
-            && delete.tables.is_empty()
-            && delete.using.is_none()
-            && !self.ctx.temp_tables.has(table.info.id)
-        {
+        let emptied = targets
+            .iter()
+            .filter(|table| deletes_all_rows(query) && !self.ctx.temp_tables.has(table.info.id));
+        for table in emptied {
             let info = format!(
                 "deletes from table {} without a WHERE clause; it cannot be undone",
                 table.info.name
@@ -353,4 +350,14 @@ impl ScriptSimulator {
         self.prepared.insert(name.to_owned(), parsed);
         Ok(applied("prepare"))
     }
+}
+
+/// Returns whether the statement is a DELETE that no WHERE clause, limit or join restricts.
+fn deletes_all_rows(statement: &sql::Statement) -> bool {
+    let sql::Statement::Delete(delete) = statement else {
+        return false;
+    };
+    let (sql::FromTable::WithFromKeyword(from) | sql::FromTable::WithoutKeyword(from)) = &delete.from;
+    let mut sources = from.iter().chain(delete.using.iter().flatten());
+    delete.selection.is_none() && delete.limit.is_none() && sources.all(|source| source.joins.is_empty())
 }
