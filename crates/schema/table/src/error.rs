@@ -27,6 +27,9 @@ pub enum Error {
     /// An expression in the table's definition failed or rejected a row.
     #[error("{}", .0.message)]
     Expression(#[from] ilmenite_error::Error),
+    /// A row violates a rule that a running job may still roll back, so IGNORE must not skip the row.
+    #[error("{}", .0.message)]
+    PendingRule(ilmenite_error::Error),
     #[error("Key '{key}' doesn't exist in table '{table}'")]
     KeyMissing { key: String, table: String },
     /// A table definition or a stored row is corrupt.
@@ -40,7 +43,7 @@ impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
             Error::Store(error) => error.class(),
-            Error::Expression(error) => error.class(),
+            Error::Expression(error) | Error::PendingRule(error) => error.class(),
             Error::DuplicateEntry { .. } | Error::KeyMissing { .. } => ErrorClass::User,
             Error::Value(_) | Error::Inconsistent { .. } | Error::Damaged(_) => ErrorClass::Permanent,
             Error::Bug(_) => ErrorClass::Bug,
@@ -56,7 +59,7 @@ impl From<Error> for ilmenite_error::Error {
         match error {
             Error::Store(error) => error.into(),
             Error::Value(error) => error.into(),
-            Error::Expression(error) => error,
+            Error::Expression(error) | Error::PendingRule(error) => error,
             Error::DuplicateEntry { entry, key } => E::duplicate_entry(entry, key),
             Error::Inconsistent { table, index, detail } => E::data_inconsistent(table, index, detail),
             Error::KeyMissing { key, table } => E::key_does_not_exist(key, table),

@@ -222,8 +222,8 @@ fn compile(table: &TableInfo) -> Result<Vec<CompiledGeneratedColumn>> {
 #[derive(Debug)]
 pub(crate) struct RowExpressions {
     columns: Vec<CompiledGeneratedColumn>,
-    /// The enforced CHECK constraints, with their names.
-    checks: Vec<(String, Expr)>,
+    /// The enforced CHECK constraints, with their names and states.
+    checks: Vec<(String, SchemaState, Expr)>,
     /// The positions of the TIMESTAMP columns that expressions read or compute. They are converted to UTC for
     /// evaluation.
     timestamps: Vec<usize>,
@@ -244,7 +244,7 @@ impl RowExpressions {
                 let reader = ReferencingObject::of(check.state);
                 let made = TableExpr::read_by(reader, table, &check.condition, ExprOwner::Check(name))?;
                 concerned.extend(&made.reads);
-                checks.push((name.clone(), made.expr));
+                checks.push((name.clone(), check.state, made.expr));
             }
         }
         let new_members: Vec<_> = table.columns.iter().filter_map(NewMemberGuard::of).collect();
@@ -313,9 +313,13 @@ impl RowExpressions {
                 false => column.value(row, of_tables)?,
             };
         }
-        for (name, condition) in &self.checks {
+        for (name, state, condition) in &self.checks {
             if condition.eval_bool(row, of_tables)? == Some(false) {
-                return Err(ilmenite_error::Error::check_violated(name).into());
+                let error = ilmenite_error::Error::check_violated(name);
+                return Err(match state {
+                    SchemaState::Public => Error::Expression(error),
+                    _ => Error::PendingRule(error),
+                });
             }
         }
         if let Some(zone) = zone {

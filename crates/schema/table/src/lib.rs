@@ -112,6 +112,6 @@ pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
 pub use row_numbers::NumberColumn;
 pub use scan::{options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
-pub use type_change::{TypeChangeValidator, TypeChangeViolation};
+pub use type_change::{TypeChangeValidator, TypeChangeViolation, is_of_wider_type};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};

@@ -132,6 +132,14 @@ impl TypeChangeValidator {
     }
 }
 
+/// Returns whether a stored value exceeds its column's type, because it was written under a newer definition. A
+/// transaction on the old definition must not clip such a value.
+pub fn is_of_wider_type(stored: &Datum, column: &ColumnInfo) -> bool {
+    let ty = &column.field_type;
+    convert_for_column(stored.clone(), ty, ty, &column.name.original, &strict(1))
+        .is_err_and(|error| [code::out_of_range, code::data_too_long].contains(&error.code))
+}
+
 /// Returns an evaluation context in which a value that does not fit is an error, regardless of the session's
 /// SQL mode.
 pub(crate) fn strict(row: u64) -> EvalContext {

@@ -10,7 +10,7 @@ use ilmenite_catalog::TableId;
 use ilmenite_codec::Handle;
 use ilmenite_codec::key::{self, TableKey};
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
-use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowOutcome};
+use ilmenite_table::{OldRow, Row as WriteRow, RowChange, RowOutcome, is_of_wider_type};
 use ilmenite_types::{Datum, TimeKind};
 
 use super::insert::WRITE_ROWS;
@@ -139,8 +139,12 @@ impl<'p> RowAssigner<'p> {
         if is_itself || table.info().columns[assignment.column].is_generated() {
             return Ok(());
         }
+        let warnings = eval.warnings.count();
         let value = value_of(table, assignment, working, eval, self.refuses_null)?;
         let info = &table.info().columns[assignment.column];
+        if eval.warnings.count() > warnings && is_of_wider_type(&new[assignment.column], info) {
+            return Err(Error::table_changed());
+        }
         if value == Datum::Null && info.field_type.is_not_null() && !table.defers_nulls {
             return Err(Error::column_cannot_be_null(&info.name));
         }

@@ -104,15 +104,21 @@ impl WriteContext<'_> {
                 Some(error)
             }
             RowOutcome::NoParent { foreign_key } => {
-                let constraint = self.constraint(table.info(), *foreign_key);
-                Some(Error::no_referenced_row(constraint))
+                let error = Error::no_referenced_row(self.constraint(table.info(), *foreign_key));
+                if is_pending(table.info(), *foreign_key) {
+                    return Err(error);
+                }
+                Some(error)
             }
             RowOutcome::Referenced { child, foreign_key } => {
                 let view = self.env.catalog.view();
-                let child = view
-                    .table_by_id(*child)
-                    .map(|child| self.constraint(child, *foreign_key));
-                Some(Error::row_is_referenced(child.unwrap_or_default()))
+                let child = view.table_by_id(*child);
+                let constraint = child.map(|child| self.constraint(child, *foreign_key));
+                let error = Error::row_is_referenced(constraint.unwrap_or_default());
+                if child.is_some_and(|child| is_pending(child, *foreign_key)) {
+                    return Err(error);
+                }
+                Some(error)
             }
         })
     }
@@ -285,6 +291,14 @@ pub(crate) fn omitted_value(
     default_value(table, column, default, row, eval)
 }
 
+/// Returns whether a running job may still roll the foreign key back, so that IGNORE must not skip a row for it.
+fn is_pending(table: &TableInfo, foreign_key: i64) -> bool {
+    table
+        .foreign_keys
+        .by_id(foreign_key)
+        .is_some_and(|key| key.state != SchemaState::Public)
+}
+
 /// The errors that make IGNORE skip a whole row: CHECK violations, and values that a functional or
 /// multi-valued index cannot store.
 const FORGIVEN: &[u16] = &[
@@ -319,13 +333,13 @@ pub(crate) fn derived_update(
 }
 
 fn is_accepted(derived: ilmenite_table::Result<()>, eval: &EvalContext) -> Result<bool> {
-    match derived.map_err(Error::from) {
+    match derived {
         Ok(()) => Ok(true),
-        Err(error) if FORGIVEN.contains(&error.code) && eval.ignores() => {
+        Err(ilmenite_table::Error::Expression(error)) if FORGIVEN.contains(&error.code) && eval.ignores() => {
             eval.warn(error);
             Ok(false)
         }
-        Err(error) => Err(error),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -124,6 +124,9 @@ fn rounds(old: &FieldType, new: &FieldType) -> bool {
         (T::Float | T::Tiny | T::Short | T::Int24 | T::Year, T::Float) => false,
         (T::LongLong, T::Double) | (_, T::Float) => true,
         (T::NewDecimal, T::Double) => old.flen > 15,
+        // The text of a FLOAT has six digits, and JSON holds fractions as doubles.
+        (T::Float, _) => new.is_string(),
+        (_, T::Json) => old.is_string(),
         _ => false,
     };
     let has_digits = !matches!(old.tp, T::Enum | T::Set);

@@ -61,5 +61,5 @@ pub struct RestoredIdentities {
     /// The new value of `TableLineage::counter_job`.
     pub counter_job: JobId,
     /// The new value of `TableLineage::column_order`.
-    pub column_order: Vec<(ColumnId, ColumnId)>,
+    pub column_order: Vec<(Option<IndexId>, ColumnId, ColumnId)>,
 }

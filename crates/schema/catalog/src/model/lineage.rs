@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ColumnId, TableId, TableInfo};
+use super::{ColumnId, IndexId, TableId, TableInfo};
 
 /// The first ids of objects that have been rebuilt or restored, as pairs of the current and the first id.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,9 +36,9 @@ pub struct TableLineage {
     pub foreign_keys: FirstIds,
     /// The last job that set `AUTO_INCREMENT = n` and has not been undone, or 0.
     pub counter_job: i64,
-    /// Pairs of column lineages: a restored column, and a column that followed it and is still dropped. The job
-    /// that dropped the second column has not seen the first, so its undo needs the pair to restore their order.
-    pub column_order: Vec<(ColumnId, ColumnId)>,
+    /// The lineages of a restored column and of a dropped column that followed it, in the table or in the given
+    /// index. The job that dropped the second has not seen the first, so its undo needs the pair to order them.
+    pub column_order: Vec<(Option<IndexId>, ColumnId, ColumnId)>,
     /// The table's newest jobs that have not been undone, each with the end of its undo window in Unix
     /// milliseconds. A statement that ends those windows names them in a warning.
     pub undo_windows: Vec<(i64, u64)>,

@@ -5,6 +5,7 @@ use ilmenite_error::Error;
 
 use super::TableWriter;
 use crate::change::{RowChange, WriteOptions};
+use crate::error::Error::PendingRule;
 use crate::error::Result;
 
 /// The partition of each row in a batch, or the error if the row has none.
@@ -38,31 +39,31 @@ impl TableWriter {
                 places.push(Ok(change.old.map_or(self.table.id, |old| old.table)));
                 continue;
             };
+            let place = match &self.partitioner {
+                None => Ok(self.table.id),
+                Some(partitioner) => match partitioner
+                    .place(new.datums, options.zone)?
+                    .map(|at| partitioner.ids()[at])
+                {
+                    None => Err(partitioner.no_place(new.datums)),
+                    Some(id) if options.partitions.is_some_and(|named| !named.contains(&id)) => {
+                        Err(Error::row_outside_partitions())
+                    }
+                    Some(id) => Ok(id),
+                },
+            };
             // During repartitioning, the row must also fit a partition of the new layout.
-            if let Some(next) = &self.next_partitioner
+            if let (Ok(_), Some(next)) = (&place, &self.next_partitioner)
                 && next.place(new.datums, options.zone)?.is_none()
             {
-                places.push(Err(next.no_place(new.datums)));
-                continue;
+                return Err(PendingRule(next.no_place(new.datums)));
             }
             if let Some((rule, partition)) = &self.exchange_rule
                 && rule.place(new.datums, options.zone)? != rule.place_of(*partition)
             {
-                places.push(Err(Error::exchange_of_misfit()));
-                continue;
+                return Err(PendingRule(Error::exchange_of_misfit()));
             }
-            let Some(partitioner) = &self.partitioner else {
-                places.push(Ok(self.table.id));
-                continue;
-            };
-            let place = partitioner.place(new.datums, options.zone)?;
-            places.push(match place.map(|at| partitioner.ids()[at]) {
-                None => Err(partitioner.no_place(new.datums)),
-                Some(id) if options.partitions.is_some_and(|named| !named.contains(&id)) => {
-                    Err(Error::row_outside_partitions())
-                }
-                Some(id) => Ok(id),
-            });
+            places.push(place);
         }
         Ok(BatchPartitions::Partitions(places))
     }

@@ -16,7 +16,7 @@ use super::column::{ColumnContext, ColumnDefault, check_info, declared_column, d
 use super::create::auto_id_cache;
 use super::field_type::{collation_said, max_varchar};
 use super::foreign_key::foreign_key;
-use super::generated_key::check_keeps_key;
+use super::generated_key::loses_key;
 use super::index::{check_primary_parts, column_key};
 use super::partition::{check_partitions_named, partition_change};
 use super::{TranslateContext, check_engine, check_online};
@@ -96,8 +96,13 @@ pub(super) fn alter_table(
     }
     if let Some(table) = ctx.table(&target) {
         warn_of_ignored_clustering(table, clauses, &actions, warnings);
-        if ctx.generate_primary_key {
-            check_keeps_key(table, &actions)?;
+        if ctx.generate_primary_key && loses_key(table, &actions) {
+            return Err(Error::not_supported_yet(
+                "dropping a primary key without adding one while sql_generate_invisible_primary_key is ON",
+            ));
+        }
+        if ctx.require_primary_key && loses_key(table, &actions) {
+            return Err(Error::table_without_primary_key());
         }
     }
     Ok(DdlStatement::AlterTable {

@@ -1,7 +1,7 @@
 //! Translates column definitions into `ColumnInfo` and enforces MySQL's limits.
 
 use ilmenite_catalog::{CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaState};
-use ilmenite_types::{Charset, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{Charset, Collation, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 use sqlparser::ast as sql;
 
 use ilmenite_error::{Error, Result, code};
@@ -279,13 +279,23 @@ pub(super) fn default_of(
                 .and_then(|()| time.convert_zone(&ctx.zone, &jiff::tz::TimeZone::UTC))
                 .map_err(|_| invalid())?,
         ),
-        // Apply the range and rounding of FLOAT(M,D) and DOUBLE(M,D).
-        number @ (Datum::Float(_) | Datum::Double(_)) => {
+        // Apply the range and rounding of FLOAT(M,D) and DOUBLE(M,D), and the repertoire of the character set.
+        value
+            if matches!(value, Datum::Float(_) | Datum::Double(_))
+                || (has_characters && field_type.is_string()) =>
+        {
             let strict = EvalContext::new(StatementFacts {
                 writes: true,
                 ..StatementFacts::default()
             });
-            convert_for_column(number, field_type, field_type, column, &strict).map_err(|_| invalid())?
+            let source = match has_characters {
+                true => &FieldType {
+                    collation: Collation::UTF8MB4_BIN,
+                    ..field_type.clone()
+                },
+                false => field_type,
+            };
+            convert_for_column(value, source, field_type, column, &strict).map_err(|_| invalid())?
         }
         other => other,
     };

@@ -74,14 +74,10 @@ fn key_column() -> ColumnDef {
     }
 }
 
-/// Rejects an ALTER TABLE that drops the table's primary key without adding another.
-pub(super) fn check_keeps_key(table: &TableInfo, actions: &[AlterAction]) -> Result<()> {
+/// Returns whether an ALTER TABLE drops the table's primary key without adding another.
+pub(super) fn loses_key(table: &TableInfo, actions: &[AlterAction]) -> bool {
     let has_key = |table: &TableInfo| table.pk_is_handle || table.primary_index().is_some();
-    // Other errors are ignored here because the DDL job reports them.
-    match begin_alter(&mut table.clone(), 0, actions, "UTC") {
-        Ok((_, after)) if has_key(table) && !has_key(&after) => Err(Error::not_supported_yet(
-            "dropping a primary key without adding one while sql_generate_invisible_primary_key is ON",
-        )),
-        _ => Ok(()),
-    }
+    // Errors are ignored here because the DDL job reports them.
+    has_key(table)
+        && begin_alter(&mut table.clone(), 0, actions, "UTC").is_ok_and(|(_, after)| !has_key(&after))
 }

@@ -31,7 +31,9 @@ async fn explain_reports_lost_data_affected_rows_and_how_to_undo() {
     table(a).await;
     ok(a, "CREATE TABLE p (id INT) PARTITION BY LIST (id) (PARTITION a VALUES IN (1), PARTITION b VALUES IN (2))").await;
     ok(a, "INSERT INTO p VALUES (1), (2), (2)").await;
+    ok(a, "CREATE TABLE f (f FLOAT)").await;
     for (statement, said) in [
+        ("ALTER TABLE f MODIFY f CHAR(20)", "the precision"),
         (
             "ALTER TABLE t DROP x",
             "column x; rows affected: 3; ADMIN UNDO DDL JOBS can undo it for 24 h",

@@ -1,5 +1,5 @@
 //! Tests that PAUSE and CANCEL take effect while a store call hangs, that a pause keeps finished work, and
-//! that a waiting job rejects no valid write.
+//! that a waiting job neither rejects nor falsifies writes.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use ilmenite_store::rows::pairs_at;
 use ilmenite_store::{KeyRange, ScanOptions};
 
 use super::gated_store::gated_node;
-use super::{ok, rows};
+use super::{fails, ok, rows};
 use crate::testing::Node;
 
 async fn until(ctx: &mut SessionContext, id: &str, condition: &str) {
@@ -107,5 +107,52 @@ async fn a_unique_column_that_waits_to_be_dropped_rejects_no_insert() {
     ok(idle, "COMMIT").await;
     until(ctx, &id, "STATE = 'synced'").await;
     assert_eq!(rows(ctx, "SELECT * FROM t").await, ["1", "2"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ignore_skips_no_row_for_a_rule_that_may_be_rolled_back() {
+    let node = Node::open().await;
+    let ctx = &mut node.session();
+    ok(ctx, "CREATE TABLE parent (id INT PRIMARY KEY)").await;
+    ok(ctx, "SET ilmenite_ddl_postpone_publish = ON").await;
+    for (code, clause) in [
+        (3819, "ADD CHECK (n > 0)"),
+        (1452, "ADD FOREIGN KEY (n) REFERENCES parent (id)"),
+        (1526, "PARTITION BY LIST (n) (PARTITION p VALUES IN (1))"),
+    ] {
+        ok(ctx, &format!("CREATE TABLE t{code} (n INT, KEY (n))")).await;
+        ok(ctx, &format!("ALTER TABLE t{code} {clause}")).await;
+        assert_eq!(
+            fails(ctx, &format!("INSERT IGNORE t{code} VALUES (-1)")).await,
+            code
+        );
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_transaction_does_not_clip_a_value_of_a_wider_type() {
+    let node = Node::open().await;
+    let (ctx, old) = (&mut node.session(), &mut node.session());
+    for sql in [
+        "CREATE TABLE t (n TINYINT, v VARCHAR(2))",
+        "INSERT t VALUES (1, 'a')",
+        "SET sql_mode = ''",
+        "BEGIN",
+        "TABLE t",
+    ] {
+        ok(old, sql).await;
+    }
+    ok(ctx, "SET ilmenite_ddl_async = ON").await;
+    let id = rows(ctx, "ALTER TABLE t MODIFY n INT, MODIFY v VARCHAR(9)")
+        .await
+        .remove(0);
+    until(ctx, &id, "COMMENTS LIKE '%blocked by connection%'").await;
+    ok(ctx, "UPDATE t SET n = 1000, v = 'abcdef'").await;
+    for assignment in ["n = n + 1", "v = CONCAT(v, 'g')"] {
+        assert_eq!(fails(old, &format!("UPDATE t SET {assignment}")).await, 1412);
+    }
+    ok(old, "COMMIT").await;
     node.stop().await;
 }

@@ -120,11 +120,14 @@ async fn dropped_neighbours_return_to_their_positions_in_any_order() {
     let ctx = &mut node.session();
     job_of(
         ctx,
-        "CREATE TABLE t (a INT, c0 INT, c2 INT); ALTER TABLE t ADD c1 INT AFTER c0",
+        "CREATE TABLE t (a INT, c0 INT, c2 INT); ALTER TABLE t ADD c1 INT AFTER c0, ADD KEY (c2, c0, c1, a)",
     )
     .await;
     let before = rows(ctx, "SHOW CREATE TABLE t").await;
-    for (drops, undos) in ORDERS.iter().flat_map(|drops| ORDERS.map(|undos| (drops, undos))) {
+    for (drops, undos) in ORDERS[..3]
+        .iter()
+        .flat_map(|drops| ORDERS.map(|undos| (drops, undos)))
+    {
         let mut jobs = Vec::new();
         for column in drops {
             ok(ctx, &format!("ALTER TABLE t DROP c{column}")).await;

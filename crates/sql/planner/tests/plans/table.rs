@@ -48,6 +48,8 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         sequence: None,
         partition: None,
         repartition_target: None,
+        exchange_rule: None,
+        row_numbering: None,
         ends_with_transaction: false,
         expression_collation: None,
         triggers: Vec::new(),

@@ -108,26 +108,10 @@ impl Reversal {
             );
         }
         let existing = column_ids(table);
-        for (mut at, id) in existing
-            .iter()
-            .enumerate()
-            .rev()
-            .filter(|(_, id)| self.restored_columns.contains(id))
-        {
-            let earlier = table.restored_before.remove(id).unwrap_or_default();
-            while table
-                .columns
-                .get(at + 1)
-                .is_some_and(|next| earlier.contains(&next.id))
-            {
-                table.columns.swap(at, at + 1);
-                at += 1;
-            }
-            let followers = column_ids(old).into_iter().skip_while(|other| other != id);
-            for dropped in followers.filter(|other| !existing.contains(other)) {
-                table.restored_before.entry(dropped).or_default().insert(*id);
-            }
-        }
+        let order = self.ordered(table, None, &column_ids(old), existing.clone());
+        table
+            .columns
+            .sort_by_key(|column| order.iter().position(|id| *id == column.id));
         for column in &mut table.columns {
             if self.restored_columns.contains(&column.id)
                 && column.input().is_some_and(|input| !existing.contains(&input))
@@ -138,13 +122,44 @@ impl Reversal {
         Ok(())
     }
 
+    /// Puts the restored columns of the table or of `key` behind the predecessors that were missing at their drop.
+    fn ordered(&self, table: &mut Table, key: Option<Id>, old: &[Id], mut now: Vec<Id>) -> Vec<Id> {
+        let existing = column_ids(table);
+        for (mut at, id) in now
+            .clone()
+            .into_iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, id)| self.restored_columns.contains(id))
+        {
+            let earlier = table.restored_before.remove(&(key, id)).unwrap_or_default();
+            while now.get(at + 1).is_some_and(|next| earlier.contains(next)) {
+                now.swap(at, at + 1);
+                at += 1;
+            }
+            let followers = old.iter().skip_while(|other| **other != id);
+            for dropped in followers.filter(|other| !existing.contains(other)) {
+                table
+                    .restored_before
+                    .entry((key, *dropped))
+                    .or_default()
+                    .insert(id);
+            }
+        }
+        now
+    }
+
     fn keys(&mut self, old: &Table, new: &Table, table: &mut Table) -> Refusable {
         for key in &new.keys {
             match (
                 old.key(key.id),
                 table.keys.iter().position(|now| now.id == key.id),
             ) {
-                (Some(before), Some(at)) => revert_key(before, key, &mut table.keys[at])?,
+                (Some(before), Some(at)) => {
+                    revert_key(before, key, &mut table.keys[at])?;
+                    let parts = table.keys[at].columns.clone();
+                    table.keys[at].columns = self.ordered(table, Some(key.id), &before.columns, parts);
+                }
                 (None, Some(at)) => {
                     let dropped = table.keys.remove(at);
                     ensure(

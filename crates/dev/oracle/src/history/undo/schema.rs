@@ -173,10 +173,12 @@ pub(super) struct Table {
     pub comment: Option<usize>,
     /// Identifies the last `AUTO_INCREMENT = n` clause. The counter itself is not modelled.
     pub counter_change: Id,
-    /// For each dropped column, the columns that preceded it and have been restored since its drop.
-    pub restored_before: BTreeMap<Id, BTreeSet<Id>>,
+    pub restored_before: RestoredPredecessors,
     pub partitioning: Partitioning,
 }
+
+/// For each dropped column, the columns that preceded it in the table or in a key, and have been restored since.
+pub(super) type RestoredPredecessors = BTreeMap<(Option<Id>, Id), BTreeSet<Id>>;
 
 /// The tables of a database. A table's position is its identity.
 pub(super) type Schema = Vec<Table>;

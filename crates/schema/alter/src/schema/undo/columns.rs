@@ -3,7 +3,7 @@
 use ilmenite_catalog::{ColumnId, ColumnInfo};
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 
-use super::merge::{Merge, MergedObject, Versions};
+use super::merge::{Merge, Versions};
 use super::snapshot::Definition;
 use crate::error::Result;
 use crate::statement::undo::ColumnRule;
@@ -26,35 +26,13 @@ fn has_no_default(column: &ColumnInfo) -> bool {
 }
 
 impl Merge<'_> {
-    /// Moves each restored column behind the columns that preceded it, were dropped before it and have returned.
-    fn order_restored(&mut self, columns: &mut [MergedObject<ColumnInfo>]) {
-        let mut pairs = self.table.lineage.column_order.clone();
-        let old_order = &self.snapshots.before.columns.order;
-        for at in (0..columns.len()).rev() {
-            let MergedObject {
-                lineage,
-                is_restored: true,
-                ..
-            } = columns[at]
-            else {
-                continue;
-            };
-            let precedes = |other: &&MergedObject<_>| pairs.contains(&(other.lineage, lineage));
-            let passed = columns[at + 1..].iter().take_while(precedes).count();
-            columns[at..=at + passed].rotate_left(1);
-            pairs.retain(|(_, second)| *second != lineage);
-            let followers = old_order.iter().skip_while(|id| **id != lineage);
-            let dropped = followers.filter(|id| !self.column_names.contains_key(id));
-            pairs.extend(dropped.map(|id| (lineage, *id)));
-        }
-        self.identities.column_order = pairs;
-    }
-
     pub(super) fn revert_columns(&mut self, moved: &[ColumnId]) -> Result<()> {
         self.name_columns()?;
         let versions = self.snapshots.map(|table| &table.columns);
         let mut columns = self.objects(versions, moved, |merge, column| merge.reverted_column(column))?;
-        self.order_restored(&mut columns);
+        self.order_restored(None, &versions.before.order, &mut columns, |column| {
+            Some(column.lineage)
+        });
         for added in versions
             .now
             .list

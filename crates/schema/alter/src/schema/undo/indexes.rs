@@ -39,7 +39,16 @@ impl Merge<'_> {
         self.check_replaced_primary_key()?;
         let versions = self.snapshots.map(|table| &table.indexes);
         let mut indexes = Vec::new();
-        for index in self.objects(versions, &[], Self::reverted_index)? {
+        for mut index in self.objects(versions, &[], Self::reverted_index)? {
+            if let Some(old) = versions.before.get(index.lineage).filter(|_| !index.is_restored) {
+                let old_order = Vec::from_iter(old.spec.columns.iter().filter_map(|part| part.column_id));
+                self.order_restored(
+                    Some(index.lineage),
+                    &old_order,
+                    &mut index.definition.spec.columns,
+                    |part| part.column_id,
+                );
+            }
             let spec = &index.definition.spec;
             let rule = match spec.spatial {
                 true => Some(ColumnRule::NotNull),

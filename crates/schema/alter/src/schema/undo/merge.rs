@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use ilmenite_catalog::{ColumnId, ColumnInfo, Name, SchemaView, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, Name, SchemaView, TableInfo};
 use ilmenite_error::{Error, code};
 use ilmenite_types::FieldFlags;
 
@@ -88,7 +88,10 @@ pub(super) fn plan(
         column_names: BTreeMap::new(),
         columns: Vec::new(),
         actions: Vec::from_iter(rename),
-        identities: RestoredIdentities::default(),
+        identities: RestoredIdentities {
+            column_order: table.lineage.column_order.clone(),
+            ..RestoredIdentities::default()
+        },
         warnings: Vec::new(),
         vanished: None,
     };
@@ -206,6 +209,35 @@ impl Merge<'_> {
             merged.insert(to, object);
         }
         Ok(merged)
+    }
+
+    /// Moves each restored column among the `items` of the table or of `index` behind the columns that preceded
+    /// it, were dropped before it and have returned. `old_order` is the order before the job.
+    pub(super) fn order_restored<T>(
+        &mut self,
+        index: Option<IndexId>,
+        old_order: &[ColumnId],
+        items: &mut [T],
+        lineage_of: impl Fn(&T) -> Option<ColumnId>,
+    ) {
+        let (pairs, existing) = (
+            &mut self.identities.column_order,
+            &self.snapshots.now.columns.order,
+        );
+        for at in (0..items.len()).rev() {
+            let Some(restored) = lineage_of(&items[at]).filter(|id| !existing.contains(id)) else {
+                continue;
+            };
+            let next = items[at + 1..].iter().map_while(&lineage_of);
+            let passed = next
+                .take_while(|id| pairs.contains(&(index, *id, restored)))
+                .count();
+            items[at..=at + passed].rotate_left(1);
+            pairs.retain(|(of, _, second)| (*of, *second) != (index, restored));
+            let followers = old_order.iter().skip_while(|id| **id != restored);
+            let dropped = followers.filter(|id| !self.column_names.contains_key(id));
+            pairs.extend(dropped.map(|id| (index, restored, *id)));
+        }
     }
 
     /// Returns whether the object uses a column that the undo restores. Such an object yields to later
