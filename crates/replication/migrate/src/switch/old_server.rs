@@ -187,8 +187,10 @@ impl<'a> OldServer<'a> {
     /// of its coordinator, which omits the cause.
     async fn applier_error(&mut self, status: &Row) -> Result<String> {
         let (number, mut message) = (cell(status, "Last_SQL_Errno"), cell(status, "Last_SQL_Error"));
-        if message.is_empty() {
-            return Ok(message);
+        // An applier that is starting still shows its previous error, and START REPLICA has no effect on one that is
+        // stopping. The error therefore counts only once the applier has stopped.
+        if message.is_empty() || replica_status::column(status, "Replica_SQL_Running") == "Yes" {
+            return Ok(String::new());
         }
         if message.starts_with("Coordinator stopped") {
             let sql = "SELECT LAST_ERROR_MESSAGE FROM performance_schema.replication_applier_status_by_worker \
