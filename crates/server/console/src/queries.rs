@@ -75,11 +75,15 @@ pub(crate) fn conflicts(id: i64) -> String {
     format!("SELECT * FROM information_schema.ddl_conflicts WHERE JOB_ID = {id}")
 }
 
-pub(crate) fn subtasks(id: i64) -> String {
+pub(crate) fn subtasks(id: i64, sees_nodes: bool) -> String {
+    let nodes = match sees_nodes {
+        true => "information_schema.cluster_info",
+        false => "(SELECT '' AS NODE, NULL AS INSTANCE, NULL AS BUILD_BYTES, NULL AS BUILD_BUDGET_BYTES)",
+    };
     format!(
         "SELECT s.*, IFNULL(c.INSTANCE, s.NODE) AS ADDRESS, c.BUILD_BYTES, c.BUILD_BUDGET_BYTES, UNIX_TIMESTAMP(s.START_TIME) AS BEGAN, \
          UNIX_TIMESTAMP(IFNULL(s.END_TIME, NOW(6))) AS ENDED FROM information_schema.ddl_subtasks s \
-         LEFT JOIN information_schema.cluster_info c ON c.NODE = s.NODE WHERE s.JOB_ID = {id} \
+         LEFT JOIN {nodes} c ON c.NODE = s.NODE WHERE s.JOB_ID = {id} \
          ORDER BY s.START_TIME DESC"
     )
 }

@@ -47,6 +47,8 @@ pub(crate) struct QueryBatch {
     /// Assignments for a SET statement that runs first. If it fails, no other statement runs.
     pub settings: Option<String>,
     pub statements: Vec<String>,
+    /// The statements that run instead for an account without the PROCESS privilege.
+    pub without_process: Option<Vec<String>>,
     pub then: Option<FollowUp>,
 }
 
@@ -58,6 +60,14 @@ impl QueryBatch {
         QueryBatch {
             statements: statements.into(),
             ..QueryBatch::default()
+        }
+    }
+
+    /// Builds a batch whose statements depend on whether the account has the PROCESS privilege.
+    pub(crate) fn by_process<const N: usize>(statements: impl Fn(bool) -> [String; N]) -> QueryBatch {
+        QueryBatch {
+            without_process: Some(statements(false).into()),
+            ..QueryBatch::of(statements(true))
         }
     }
 }
@@ -159,7 +169,8 @@ async fn execute_all(
         .execute(settings.as_bytes(), false, &mut ResultSet::default())
         .await?;
     let mut results = Vec::new();
-    for statement in &batch.statements {
+    let restricted = batch.without_process.filter(|_| !session.may(Privilege::Process));
+    for statement in &restricted.unwrap_or(batch.statements) {
         results.push(execute_with_timeout(engine, session, statement).await);
     }
     for statement in batch.then.map(|then| then(&results)).unwrap_or_default() {

@@ -126,7 +126,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     get(
         "/jobs/{job}/subtasks",
         "List the subtasks of an active job",
-        |f| of_job(f, queries::subtasks),
+        |f| job(f).map(|id| QueryBatch::by_process(|nodes| [queries::job(id), queries::subtasks(id, nodes)])),
     )
     .replies(Reply::OfJob),
     get(
@@ -136,7 +136,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     )
     .replies(Reply::OfJob),
     get("/jobs/{job}/trace", "Get a job as an OpenTelemetry trace", |f| {
-        job(f).map(|id| QueryBatch::of([queries::job(id), queries::samples(id), queries::subtasks(id)]))
+        job(f).map(|id| QueryBatch::by_process(|nodes| [queries::job(id), queries::samples(id), queries::subtasks(id, nodes)]))
     })
     .replies(Reply::Trace),
     post(

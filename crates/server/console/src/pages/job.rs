@@ -55,13 +55,15 @@ impl Page for Job {
 
     fn batch(&self) -> QueryBatch {
         let id = self.0;
-        QueryBatch::of([
-            queries::job(id),
-            queries::blockers(id),
-            queries::conflicts(id),
-            queries::first(SUBTASKS, &queries::subtasks(id)),
-            queries::samples(id),
-        ])
+        QueryBatch::by_process(|nodes| {
+            [
+                queries::job(id),
+                queries::blockers(id),
+                queries::conflicts(id),
+                queries::first(SUBTASKS, &queries::subtasks(id, nodes)),
+                queries::samples(id),
+            ]
+        })
     }
 
     fn title(&self, results: &BatchResults) -> String {
