@@ -46,7 +46,7 @@ pub(crate) async fn dry_run(
     let (statement, settings) = (request.statement.clone(), &request.settings);
     let mut job = Job::new(id, statement, String::new(), settings, txn.start_ts());
     job.involve_relatives(view);
-    let mut step = Step::new(txn, StepCatalog::over(view.clone(), &job), &mut job);
+    let mut step = Step::dry(txn, StepCatalog::over(view.clone(), &job), &mut job);
     let run = step.simulate().await?;
     step.finish().await?;
     Ok(run)
@@ -97,7 +97,7 @@ pub(crate) async fn dry_run_import(
         import.state.needs_shadow_table = needs_shadow_table;
     }
     let names = StepCatalog::new(catalog, &job);
-    let mut step = Step::new(&mut txn, names, &mut job);
+    let mut step = Step::dry(&mut txn, names, &mut job);
     step.begin().await?;
     let table = step.own_table().await?.1;
     let with_rows = step.with_rows(&table).await?;

@@ -188,6 +188,10 @@ impl Step<'_> {
                          retains the rows of that layout; try again after it finishes",
                     ));
                 }
+                // The job would only wait for the deletion, so its preview and the offer of an undo do not fail.
+                if self.is_dry_run {
+                    break;
+                }
                 let message = format!("the old data of {} has not been deleted yet", stored.value.what);
                 let class = ErrorClass::Transient;
                 return Err(DdlError::Internal { class, message });

@@ -21,11 +21,27 @@ pub(super) struct Step<'a> {
     pub txn: &'a mut Transaction,
     pub names: StepCatalog,
     pub job: &'a mut Job,
+    /// Whether the transaction is never committed.
+    pub is_dry_run: bool,
 }
 
 impl<'a> Step<'a> {
     pub(super) fn new(txn: &'a mut Transaction, names: StepCatalog, job: &'a mut Job) -> Self {
-        Step { txn, names, job }
+        Step {
+            txn,
+            names,
+            job,
+            is_dry_run: false,
+        }
+    }
+
+    pub(super) fn dry(txn: &'a mut Transaction, names: StepCatalog, job: &'a mut Job) -> Self {
+        Step {
+            txn,
+            names,
+            job,
+            is_dry_run: true,
+        }
     }
 
     /// Makes the changes of `action`. Returns the table on which to start a task, if the action starts one.

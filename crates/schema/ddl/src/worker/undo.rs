@@ -244,7 +244,7 @@ impl Worker {
             txn.start_ts(),
         );
         let names = StepCatalog::new(&self.catalog, &job);
-        let mut step = Step::new(&mut txn, names, &mut job);
+        let mut step = Step::dry(&mut txn, names, &mut job);
         step.begin().await?;
         step.note_for_binary_log(StepAction::Begin).await
     }

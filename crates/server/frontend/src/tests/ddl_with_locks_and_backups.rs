@@ -231,7 +231,11 @@ async fn backup_of_an_old_snapshot_is_complete_or_rejected() {
     all(s, KEPT).await;
     let directory = tempfile::tempdir().unwrap();
     let ts = node.engine.store.timestamp().await.unwrap().0;
-    ok(s, "ALTER TABLE d.p TRUNCATE PARTITION a").await;
+    all(
+        s,
+        "SET ilmenite_ddl_undo_hours = 0; ALTER TABLE d.p TRUNCATE PARTITION a",
+    )
+    .await;
     let mut refusal = None;
     // Retry until the truncated partition's rows have been deleted, which happens in the background.
     for round in 0..100 {

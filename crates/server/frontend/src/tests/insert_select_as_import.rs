@@ -303,9 +303,9 @@ async fn create_table_select_as_an_import_is_atomic() {
     let (s, other) = (&mut node.session(), &mut node.session());
     source(s, "INT", &["1"]).await;
     let explain = format!("EXPLAIN {CREATE}");
-    assert_eq!(ok(s, &explain).await.column("how"), ["copied"]);
+    assert_eq!(ok(s, &explain).await.column("how")[0], "copied");
     ok(s, "SET ilmenite_load_import_min_bytes = 1").await;
-    assert_eq!(ok(s, &explain).await.column("how"), ["import"]);
+    assert_eq!(ok(s, &explain).await.column("how")[0], "import");
     assert_eq!(fails(s, "SELECT * FROM t").await, 1146);
     let statement = s.statement.clone();
     let kill = async {

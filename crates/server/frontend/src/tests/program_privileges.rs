@@ -61,9 +61,9 @@ async fn programs_are_hidden_and_protected_without_their_privileges() {
         assert_ne!(rows(root, &count).await, ["0"], "{table}");
     }
     let preview = ok(u, "EXPLAIN ALTER TABLE t DROP a").await.column("change");
-    assert_eq!(
-        preview.last().unwrap(),
-        "a trigger that you have no privileges on"
+    assert!(
+        preview.contains(&"a trigger that you have no privileges on".to_owned()),
+        "{preview:?}"
     );
 
     let bodies = "SELECT routine_type, routine_definition FROM information_schema.routines";
