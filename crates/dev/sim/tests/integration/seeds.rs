@@ -46,6 +46,12 @@ fn fixed_seeds_pass() {
     assert_eq!(run(seeds, Duration::from_secs(600)), count);
 }
 
+/// Guards against an insert that waits for a lock skipping its unique keys, because its hidden row id is in use.
+#[test]
+fn seed_with_a_reused_row_id_passes() {
+    run(83..84, Duration::from_secs(600));
+}
+
 /// Guards against a "snapshot too old" error rolling back a job instead of being retried. In this seed, a
 /// clock jump and a freeze delay the owner's scan until its snapshot has been garbage collected.
 #[test]

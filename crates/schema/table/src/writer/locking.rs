@@ -20,6 +20,14 @@ enum KeyUsage {
     Referenced,
     /// The row is a duplicate if the key exists.
     Inserted,
+    /// The record key of a generated handle. It is never reported as a duplicate, so the unique keys decide.
+    Generated,
+}
+
+impl KeyUsage {
+    fn is_new(&self) -> bool {
+        matches!(self, KeyUsage::Inserted | KeyUsage::Generated)
+    }
 }
 
 struct NeededKey {
@@ -83,8 +91,10 @@ impl TableWriter {
                 }
             }
             // A generated handle cannot be in use, but it can be in a locked range.
-            if !stays && (mode == TxnMode::Pessimistic || old_row.present || !self.generated_handle) {
+            if !stays && (old_row.present || !self.generated_handle) {
                 add(new_row, KeyUsage::Inserted);
+            } else if !stays && mode == TxnMode::Pessimistic {
+                add(new_row, KeyUsage::Generated);
             }
             for (index, old, new) in self.index_entries(entries, encoded.pairs_of(row)) {
                 let is_same = index.unique && encoded.same_key(old, new);
@@ -159,7 +169,7 @@ impl TableWriter {
     ) -> Result<()> {
         let mut unused = std::mem::take(&mut current.acquired);
         let needed = self.needed_keys(encoded, txn.mode());
-        let kept = sorted_keys(needed.iter().filter(|key| key.usage != KeyUsage::Inserted));
+        let kept = sorted_keys(needed.iter().filter(|key| !key.usage.is_new()));
         violated.retain(|key| current.get(key).is_some());
         violated.sort_unstable();
         let is_violated = |key: &Bytes| violated.binary_search(key).is_ok();
@@ -216,9 +226,7 @@ async fn lock_without_waiting(
 ) -> Result<Option<CurrentKeyValues>> {
     let (ts, mut keys) = (options.for_update_ts, sorted_keys(needed.iter()));
     let (mut duplicates, mut shared) = (Vec::new(), LockedKeys::default());
-    if options.duplicates == DuplicateHandling::Ignore
-        && needed.iter().all(|key| key.usage == KeyUsage::Inserted)
-    {
+    if options.duplicates == DuplicateHandling::Ignore && needed.iter().all(|key| key.usage.is_new()) {
         (duplicates, keys) = Box::pin(split_by_existence(txn, keys)).await?;
         let locking = txn.lock_as(LockKind::Shared, duplicates.clone(), ts, Duration::ZERO);
         let Some(locked) = unless_busy(locking.await)? else {
