@@ -139,7 +139,7 @@ async fn a_postponed_change_is_invisible_and_ends_like_an_immediate_one() {
     for kind in kinds() {
         let (mut conn, mut plain) = tokio::join!(server.connect(), server.connect());
         kind.prepare(&mut conn).await;
-        if rows(&mut conn, &format!("EXPLAIN {}", kind.statement)).await[0][1] == "instant" {
+        if kind.preview(&mut conn).await[0][1] == "instant" {
             continue;
         }
         kind.prepare(&mut plain).await;

@@ -18,7 +18,7 @@ const WORK: [(&str, &str); 4] = [
 async fn row_of(server: &Server, kind: &ChangeKind) -> [String; 4] {
     let (conn, sql) = (&mut server.connect().await, &kind.statement);
     kind.prepare(conn).await;
-    let preview = rows(conn, &format!("EXPLAIN {sql}")).await;
+    let preview = kind.preview(conn).await;
     let has = |how: &str| preview.iter().any(|row| row[1] == how);
     let (_, work) = WORK
         .iter()

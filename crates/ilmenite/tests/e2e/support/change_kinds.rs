@@ -34,6 +34,12 @@ pub(crate) fn kinds() -> impl Iterator<Item = ChangeKind> {
 }
 
 impl ChangeKind {
+    /// Returns the rows of the statement's preview.
+    pub(crate) async fn preview(&self, conn: &mut Conn) -> Vec<Vec<String>> {
+        let all = rows(conn, &format!("EXPLAIN FOR SCRIPT \"{}\"", self.statement)).await;
+        all.into_iter().map(|row| row[2..].to_vec()).collect()
+    }
+
     /// Creates the tables `t` and `other` in a new database, which becomes the connection's. Returns its name.
     pub(crate) async fn prepare(&self, conn: &mut Conn) -> String {
         let database = format!("d{}", conn.id());

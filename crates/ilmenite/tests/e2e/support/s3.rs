@@ -1,8 +1,9 @@
 //! An in-process S3 server for tests, served over HTTP on the loopback interface.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use hyper::service::service_fn;
 use hyper::{Request, StatusCode, body::Incoming};
@@ -97,7 +98,7 @@ impl S3 {
         S3::serve(denied, false).await
     }
 
-    /// Starts a server that corrupts half of all range reads.
+    /// Starts a server that corrupts up to half of all range reads, but never three in a row of one range.
     pub(crate) async fn unreliable() -> S3 {
         S3::serve(&[], true).await
     }
@@ -122,18 +123,26 @@ impl S3 {
         let port = listener.local_addr().expect("an address").port();
         let parts = Arc::new(AtomicU64::new(0));
         let counter = parts.clone();
+        let reads_of_range = Arc::new(Mutex::new(HashMap::<_, u32>::new()));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 // Ignore the error, because the client may already have disconnected.
                 let _ = socket.set_nodelay(true);
-                let (service, counter) = (service.clone(), counter.clone());
+                let (service, counter, reads_of_range) =
+                    (service.clone(), counter.clone(), reads_of_range.clone());
                 let service = service_fn(move |request: Request<Incoming>| {
                     let (service, counter) = (service.clone(), counter.clone());
+                    // Concurrent readers can fall into step, so that one of them would get every corrupted response.
+                    let range = (request.uri().clone(), request.headers().get("range").cloned());
+                    let may_spoil = unreliable && {
+                        let mut reads = reads_of_range.lock().expect("no handler panics");
+                        *reads.entry(range).and_modify(|count| *count += 1).or_insert(1) % 3 != 0
+                    };
                     async move {
                         let mut answer = service.call(request.map(Body::from)).await?;
                         if answer.status() == StatusCode::PARTIAL_CONTENT {
                             let nth = counter.fetch_add(1, Ordering::Relaxed);
-                            if unreliable {
+                            if may_spoil {
                                 spoil(&mut answer, nth).await;
                             }
                         }

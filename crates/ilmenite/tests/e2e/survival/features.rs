@@ -111,6 +111,9 @@ async fn every_sql_feature_matches_its_declared_support_level() {
         if example.starts_with("ALTER SEQUENCE") || example.starts_with("DROP SEQUENCE") {
             run(&mut conn, "CREATE SEQUENCE s").await;
         }
+        if example.contains("ADD KEY k2") {
+            run(&mut conn, "ALTER TABLE t DROP KEY IF EXISTS k2").await;
+        }
         if example.starts_with("ALTER VIEW") {
             run(&mut conn, "CREATE VIEW v AS SELECT 1").await;
         }

@@ -37,6 +37,9 @@ async fn waits<T>(work: &JoinHandle<T>, what: &str) {
     assert!(!work.is_finished(), "{what} did not wait");
 }
 
+/// Makes a schema change keep its lock while it waits, so that statements queue behind it.
+const ONE_LOCK_ATTEMPT: &str = "SET ilmenite_ddl_max_block_ms = 3600000";
+
 async fn new_tables(conn: &mut Conn) {
     run(conn, "DROP TABLE IF EXISTS t, gone, ready").await;
     run(conn, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
@@ -48,6 +51,7 @@ async fn new_tables(conn: &mut Conn) {
 /// Checks that a schema change by `changer` waits for the open transaction of `holder`, and that a later
 /// statement by `late` waits for the change.
 async fn keeps_its_table(holder: &mut Conn, mut changer: Conn, mut late: Conn) {
+    run(&mut changer, ONE_LOCK_ATTEMPT).await;
     let ends = [
         ("TRUNCATE TABLE t", "SELECT COUNT(*) FROM t", 0),
         (
@@ -133,7 +137,9 @@ async fn schema_changes_obey_lock_wait_timeout() {
             .await;
         }
         // The timeout also applies while a change is queued behind another change.
-        let waiting = beside(server.connect().await, "TRUNCATE TABLE t");
+        let mut truncater = server.connect().await;
+        run(&mut truncater, ONE_LOCK_ATTEMPT).await;
+        let waiting = beside(truncater, "TRUNCATE TABLE t");
         blocked(&mut changer).await;
         assert_eq!(
             refused(&mut changer, "ALTER TABLE t ADD COLUMN b INT").await,
