@@ -190,6 +190,23 @@ fn is_now(name: &str) -> bool {
         .any(|known| name.eq_ignore_ascii_case(known))
 }
 
+/// Applies the range and rounding of FLOAT(M,D) and DOUBLE(M,D), and the repertoire of a character set.
+fn as_stored(value: Datum, field_type: &FieldType, column: &str) -> Result<Datum> {
+    let source = match value {
+        Datum::Float(_) | Datum::Double(_) => field_type,
+        _ if field_type.is_string() && !field_type.is_binary_string() => &FieldType {
+            collation: Collation::UTF8MB4_BIN,
+            ..field_type.clone()
+        },
+        _ => return Ok(value),
+    };
+    let strict = EvalContext::new(StatementFacts {
+        writes: true,
+        ..StatementFacts::default()
+    });
+    convert_for_column(value, source, field_type, column, &strict)
+}
+
 /// Validates a default value against the column's type. Fails with error 1067 if the value does not fit.
 pub(super) fn default_of(
     column: &str,
@@ -279,25 +296,7 @@ pub(super) fn default_of(
                 .and_then(|()| time.convert_zone(&ctx.zone, &jiff::tz::TimeZone::UTC))
                 .map_err(|_| invalid())?,
         ),
-        // Apply the range and rounding of FLOAT(M,D) and DOUBLE(M,D), and the repertoire of the character set.
-        value
-            if matches!(value, Datum::Float(_) | Datum::Double(_))
-                || (has_characters && field_type.is_string()) =>
-        {
-            let strict = EvalContext::new(StatementFacts {
-                writes: true,
-                ..StatementFacts::default()
-            });
-            let source = match has_characters {
-                true => &FieldType {
-                    collation: Collation::UTF8MB4_BIN,
-                    ..field_type.clone()
-                },
-                false => field_type,
-            };
-            convert_for_column(value, source, field_type, column, &strict).map_err(|_| invalid())?
-        }
-        other => other,
+        other => as_stored(other, field_type, column).map_err(|_| invalid())?,
     };
     let text = datum.to_default(field_type).unwrap_or_default();
     Ok(ColumnDefault::Literal(text))
