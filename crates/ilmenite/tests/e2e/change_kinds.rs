@@ -12,9 +12,13 @@ use crate::support::change_kinds::{ChangeKind, contents, kinds, newest_job};
 use crate::support::cluster::Cluster;
 use crate::support::{Server, code, job, rows, run, value, within};
 
-/// The number of idle transactions that a job meets in turn. A job with a lock gets as far as that lock.
-const IDLE_TRANSACTIONS: usize = 24;
 const SCHEDULING_NOISE: Duration = Duration::from_millis(300);
+
+/// Returns the number of idle transactions that a job meets in turn. In the long tier, even the job with the most
+/// steps gets as far as its lock.
+fn idle_transactions() -> usize {
+    by_tier(8, 24)
+}
 
 fn max_block_ms() -> u64 {
     by_tier(100, 500)
@@ -58,7 +62,7 @@ async fn change_behind_idle_transactions(kind: &ChangeKind, nodes: &[Server], fi
     run(&mut idle, "SELECT * FROM t").await;
     let sql = change.clone();
     let job = tokio::spawn(async move { run(&mut admin, &sql).await });
-    for _ in 0..IDLE_TRANSACTIONS {
+    for _ in 0..idle_transactions() {
         while !job.is_finished() && !is_blocker(&mut client, idle.id()).await {
             tokio::time::sleep(Duration::from_millis(30)).await;
         }
@@ -86,8 +90,10 @@ async fn all_kinds_behind_idle_transactions(nodes: &[Server]) {
         )
         .await
     };
+    // The long tier checks time limits, so its changes must not compete for the CPU.
+    let at_once: usize = by_tier(6, 1);
     futures::stream::iter(kinds().enumerate())
-        .for_each_concurrent(6, each)
+        .for_each_concurrent(at_once, each)
         .await;
 }
 

@@ -1,7 +1,7 @@
 //! Tests the schema states of a change that is published or rolled back.
 
-use ilmenite_alter::{AlterAction, Result};
 use ilmenite_alter::schema::{SubJob, drop_step, publish_alter, rollback_alter, rollback_step};
+use ilmenite_alter::{AlterAction, Result};
 use ilmenite_catalog::{SchemaState, TableInfo};
 use ilmenite_types::{FieldType, TypeCode};
 
