@@ -175,3 +175,25 @@ async fn a_postponed_change_is_invisible_and_ends_like_an_immediate_one() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_replaced_by_an_expression_return_after_a_later_type_change_is_undone() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, "CREATE TABLE t (a INT, x INT)").await;
+    run(conn, "INSERT INTO t VALUES (1, 91)").await;
+    let mut undos = Vec::new();
+    for data_type in ["INT", "BIGINT"] {
+        run(
+            conn,
+            &format!("ALTER TABLE t MODIFY x {data_type} AS (a * 2) STORED"),
+        )
+        .await;
+        undos.push(format!("ADMIN UNDO DDL JOBS {}", newest_job(conn).await));
+    }
+    assert!(rows(conn, &undos[0]).await[0][1].contains("the type of 'x' has been changed"));
+    for undo in undos.iter().rev() {
+        assert_eq!(rows(conn, undo).await[0][1], "successful");
+    }
+    assert_eq!(value(conn, "SELECT x FROM t").await, "91");
+}

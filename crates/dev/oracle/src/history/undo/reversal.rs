@@ -221,6 +221,8 @@ fn revert<T: PartialEq + Clone>(old: &T, new: &T, now: &mut T) -> Refusable {
 fn revert_column(old: &Column, new: &Column, now: &mut Column) -> Refusable {
     revert(&old.name, &new.name, &mut now.name)?;
     revert(&old.data_type, &new.data_type, &mut now.data_type)?;
+    let regains_values = old.generated.is_none() && new.generated.is_some() && now.generated.is_some();
+    ensure(!regains_values || now.data_type == old.data_type, "changed since")?;
     revert(&old.not_null, &new.not_null, &mut now.not_null)?;
     revert(&old.default, &new.default, &mut now.default)?;
     revert(&old.generated, &new.generated, &mut now.generated)?;

@@ -143,6 +143,11 @@ impl Merge<'_> {
             generated: self.attribute("expression", name, all.map(|column| column.generated.clone()))?,
             ..all.now.clone()
         };
+        // The values that an expression has replaced can return only in their own type.
+        let regains_values = !all.before.is_generated() && all.after.is_generated() && all.now.is_generated();
+        if regains_values && column.field_type != data_type(all.before) {
+            return Err(self.conflict("type", name));
+        }
         let defaults = all.map(|column| (column.default.clone(), column.default_is_expr));
         (column.default, column.default_is_expr) = self.attribute("default", name, defaults)?;
         let flags = all.map(|column| column.field_type.flags.0 & ATTRIBUTE_FLAGS);
