@@ -390,7 +390,9 @@ pub fn jobs_ended_rightly(sim: &Sim) {
             DdlError::CannotDrop { .. } => !job.is_reorg(),
             // Another client has already undone the same job, or has since changed the table or index that
             // the undo would restore.
-            DdlError::CannotUndo { .. } | DdlError::DuplicateKeyName { .. } => !job.is_reorg(),
+            DdlError::CannotUndo { .. } | DdlError::DuplicateKeyName { .. } => {
+                job.state == JobState::Cancelled
+            }
             // Another client has already dropped the constraint.
             other if other.code() == CHECK_MISSING => !job.is_reorg(),
             // The table was repartitioned after the client built the statement.
