@@ -104,7 +104,11 @@ fn dropped(sim: &Sim) -> Vec<(TableId, JobId)> {
 async fn fill(sim: &Sim, table: TableRef) {
     let is_filled = sim.oracle.filled.lock().iter().any(|known| known.id == table.id);
     let is_there = sim.world.core.lock().has_table(table.id);
-    if is_filled || !is_there || table.is_unreadable() {
+    // A recovered partition of another client's table brings its own rows.
+    let has_rows = table
+        .physical_ids()
+        .any(|id| !sim.world.pairs(&record_range(id).0).is_empty());
+    if is_filled || has_rows || !is_there || table.is_unreadable() {
         return;
     }
     let Ok(mut txn) = Transaction::begin(&sim.truth, TxnMode::Pessimistic).await else {
