@@ -39,7 +39,7 @@ pub struct UndoHistorySettings {
     pub seeds: Range<u64>,
 }
 
-/// Runs one history per seed, prints each difference and what was exercised, and returns the differences.
+/// Runs one history per seed, prints each difference and the coverage counts, and returns the differences.
 pub async fn undo_histories(settings: UndoHistorySettings) -> Result<Vec<String>, String> {
     let directory = tempfile::tempdir().map_err(|e| format!("cannot create a temporary directory: {e}"))?;
     let (counts, differences) = (RefCell::default(), RefCell::new(Vec::new()));

@@ -1,4 +1,4 @@
-//! Transforms rows in memory in the way that a job would transform them in the store.
+//! Applies a job's row transformations in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -139,7 +139,7 @@ impl Step<'_> {
         windows.drain(..windows.len().saturating_sub(TableLineage::MAX_WINDOWS));
     }
 
-    /// Makes all earlier jobs of the table final, with a warning. `how` is what the job does to the table.
+    /// Makes all earlier jobs of the table final, with a warning. `how` names the operation in that warning.
     pub(super) fn end_undo_windows(&mut self, table: &mut TableInfo, how: &str) {
         let windows = std::mem::take(&mut table.lineage).undo_windows;
         self.warn_of_ended_windows(table, windows, how);

@@ -82,10 +82,10 @@ impl BackConversion {
                 .ok()
                 .filter(is_exact)
         };
-        // A number becomes an ENUM or SET by name, whereas the reverse conversion goes by position.
+        // A number becomes an ENUM or SET by name, whereas the reverse conversion uses the position.
         let name = from.elems.as_ref().and_then(|_| value.to_text(from));
         name.and_then(|name| assigned(Datum::Bytes(name.into())))
-            // Clipping reverses what the conversion has added: 9.99 was rounded to 10.0, or '5' became 5.00.
+            // Clipping reverses rounding and padding: 9.99 was rounded to 10.0, or '5' became 5.00.
             .or_else(|| backward(&self.lenient).filter(is_exact))
             .or_else(|| assigned(value.clone()))
             .or_else(|| backward(&self.strict))

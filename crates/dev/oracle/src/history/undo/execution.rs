@@ -1,7 +1,7 @@
 //! Runs one schema change or undo, possibly under a concurrent writer, and checks its outcome.
 //!
 //! A change takes effect at an unknown point in the writer's sequence. The model tries every point, and keeps
-//! all results that have the server's rows as *candidates*. They differ only in what a later undo restores.
+//! all results that have the server's rows as *candidates*. They differ only in their retained values.
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Undoes a random job, and checks what the server reports about the undo.
+//! Undoes a random job, and checks the undo's status and warnings.
 
 use super::execution::documented_limit;
 use super::reversal::reverse;
@@ -11,7 +11,7 @@ pub(super) struct FinishedJob {
     pub change: Change,
     /// The output of SHOW CREATE TABLE before the job.
     pub shown_before: Vec<String>,
-    /// The reason why the job can no longer be undone, whatever the definitions are.
+    /// The reason why the job can no longer be undone, regardless of the definitions.
     pub closed: Option<&'static str>,
 }
 
@@ -108,7 +108,7 @@ impl UndoHistory<'_> {
                 .ok_or("ddl_conflicts has no row of the failed undo".into());
         }
         self.jobs[at].closed = Some("already undone");
-        // This comparison includes what the model omits: the order of keys, and clustering.
+        // This comparison also covers key order and clustering, which the model omits.
         if is_latest && self.schema == alternatives[0].after && self.shown != job.shown_before {
             return Err(format!(
                 "the undo did not restore the definition\nbefore: {:?}\nnow:    {:?}",
