@@ -48,6 +48,8 @@ pub(crate) enum OutputColumn {
 pub struct RunOptions {
     /// The maximum number of requests that run ahead of the caller. Use zero for a small limit.
     pub prefetch: usize,
+    /// The maximum number of rows in the first page, whose size in bytes cannot be known in advance.
+    pub max_first_rows: u64,
     /// The time zone of the returned TIMESTAMP values. `None` means UTC.
     pub zone: Option<TimeZone>,
 }
@@ -56,6 +58,7 @@ impl Default for RunOptions {
     fn default() -> Self {
         RunOptions {
             prefetch: 8,
+            max_first_rows: u64::MAX,
             zone: None,
         }
     }
@@ -87,7 +90,7 @@ impl Program {
             ts,
             reverse: self.reverse,
             paging: self.first_page_rows.map(|first_rows| Paging {
-                first_rows,
+                first_rows: first_rows.min(options.max_first_rows),
                 bytes: PAGE_BYTES,
             }),
             prefetch: options.prefetch,

@@ -218,7 +218,14 @@ pub(crate) fn read_ranges(
 
 /// Implements `Store::batch_get` with a single forward iterator. Returns `None` if the keys are too few or
 /// are not all in one existing partition.
-pub(crate) fn batch_get(core: &Core, keys: &[Bytes], ts: Timestamp) -> Result<Option<Vec<Option<Bytes>>>> {
+///
+/// Subtracts the size of the values from `budget`. If that reaches zero, the result is incomplete.
+pub(crate) fn batch_get(
+    core: &Core,
+    keys: &[Bytes],
+    ts: Timestamp,
+    budget: &mut usize,
+) -> Result<Option<Vec<Option<Bytes>>>> {
     let mut order: Vec<u32> = (0..keys.len() as u32).collect();
     order.sort_unstable_by(|a, b| keys[*a as usize].cmp(&keys[*b as usize]));
     let (Some(first), Some(last)) = (order.first(), order.last()) else {
@@ -240,6 +247,10 @@ pub(crate) fn batch_get(core: &Core, keys: &[Bytes], ts: Timestamp) -> Result<Op
             Some(before) => values[before].clone(),
             None => lookup.get(&keys[at])?.map(Bytes::copy_from_slice),
         };
+        *budget = budget.saturating_sub(values[at].as_ref().map_or(0, Bytes::len));
+        if *budget == 0 {
+            break;
+        }
         before = Some(at);
     }
     Ok(Some(values))

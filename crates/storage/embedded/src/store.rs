@@ -68,6 +68,46 @@ impl EmbeddedStore {
         self.core.keyspaces.compactions.damage.set_namer(namer);
     }
 
+    /// Returns the values of `keys`, and subtracts the size of the uncached ones from `budget`. If that reaches
+    /// zero, the result is incomplete.
+    fn values(&self, keys: &[Bytes], ts: Timestamp, budget: &mut usize) -> Result<Vec<Option<Bytes>>> {
+        let Core { keyspaces, .. } = &*self.core;
+        self.core.check_open()?;
+        // A large set of keys is unlikely to be entirely in the range cache.
+        let many = keys.len() > MANY_KEYS;
+        if many && let Some(values) = lookup::batch_get(&self.core, keys, ts, budget)? {
+            return Ok(values);
+        }
+        let mut values = Vec::with_capacity(keys.len());
+        let mut missed = Vec::new();
+        self.core.gc.check_readable(ts)?;
+        for (at, key) in keys.iter().enumerate() {
+            let cached = read::get_cached(keyspaces, key, ts);
+            if cached.is_none() {
+                missed.push(at);
+            }
+            values.push(cached.flatten());
+        }
+        if missed.len() >= keyspaces.thresholds.min_lookups && !many {
+            let wanted: Vec<Bytes> = missed.iter().map(|at| keys[*at].clone()).collect();
+            if let Some(found) = lookup::batch_get(&self.core, &wanted, ts, budget)? {
+                for (at, value) in missed.into_iter().zip(found) {
+                    values[at] = value;
+                }
+                return Ok(values);
+            }
+        }
+        let (mut view, mut gap) = (None, KeyGapCache::for_keys(missed.len()));
+        for at in missed {
+            values[at] = self.value(&mut view, &mut gap, &keys[at], ts)?;
+            *budget = budget.saturating_sub(values[at].as_ref().map_or(0, Bytes::len));
+            if *budget == 0 {
+                break;
+            }
+        }
+        Ok(values)
+    }
+
     /// Returns the value of `key` at `ts`. The snapshot in `view` is created at the first cache miss and
     /// reused for later keys.
     fn value(
@@ -121,37 +161,19 @@ impl Store for EmbeddedStore {
     }
 
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
-        let Core { keyspaces, .. } = &*self.core;
-        self.core.check_open()?;
-        // A large set of keys is unlikely to be entirely in the range cache.
-        let many = keys.len() > MANY_KEYS;
-        if many && let Some(values) = lookup::batch_get(&self.core, keys, ts)? {
-            return Ok(values);
-        }
-        let mut values = Vec::with_capacity(keys.len());
-        let mut missed = Vec::new();
-        self.core.gc.check_readable(ts)?;
-        for (at, key) in keys.iter().enumerate() {
-            let cached = read::get_cached(keyspaces, key, ts);
-            if cached.is_none() {
-                missed.push(at);
-            }
-            values.push(cached.flatten());
-        }
-        if missed.len() >= keyspaces.thresholds.min_lookups && !many {
-            let wanted: Vec<Bytes> = missed.iter().map(|at| keys[*at].clone()).collect();
-            if let Some(found) = lookup::batch_get(&self.core, &wanted, ts)? {
-                for (at, value) in missed.into_iter().zip(found) {
-                    values[at] = value;
-                }
-                return Ok(values);
-            }
-        }
-        let (mut view, mut gap) = (None, KeyGapCache::for_keys(missed.len()));
-        for at in missed {
-            values[at] = self.value(&mut view, &mut gap, &keys[at], ts)?;
-        }
-        Ok(values)
+        let mut unlimited = usize::MAX;
+        self.values(keys, ts, &mut unlimited)
+    }
+
+    async fn batch_get_within(
+        &self,
+        keys: &[Bytes],
+        ts: Timestamp,
+        max_bytes: usize,
+    ) -> Result<Option<Vec<Option<Bytes>>>> {
+        let mut budget = max_bytes.saturating_add(1);
+        let values = self.values(keys, ts, &mut budget)?;
+        Ok((budget > 0).then_some(values))
     }
 
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {

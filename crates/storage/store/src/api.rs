@@ -155,6 +155,8 @@ pub struct ScanOptions {
     pub limit: usize,
     /// The approximate size of each batch.
     pub batch_bytes: usize,
+    /// The number of pairs in the first request of an engine that cannot limit a response by its size.
+    pub first_pairs: usize,
     /// Whether to bypass the engine's row cache, neither reading nor filling it. Used for consistency checks
     /// of stored data and for long scans.
     pub bypass_cache: bool,
@@ -167,6 +169,7 @@ impl Default for ScanOptions {
             key_only: false,
             limit: usize::MAX,
             batch_bytes: 256 << 10,
+            first_pairs: 256,
             bypass_cache: false,
         }
     }
@@ -410,6 +413,17 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns the values of `keys` at `ts`, in the same order as the keys.
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>>;
+
+    /// Works like `batch_get`, but may stop and return `None` once the values exceed `max_bytes`. The caller
+    /// then asks for fewer keys. A remote engine learns the size too late to stop.
+    async fn batch_get_within(
+        &self,
+        keys: &[Bytes],
+        ts: Timestamp,
+        _max_bytes: usize,
+    ) -> Result<Option<Vec<Option<Bytes>>>> {
+        self.batch_get(keys, ts).await.map(Some)
+    }
 
     /// Opens a scan. The set of versions that it can return is fixed by this call. Dropping the scan frees
     /// its resources.

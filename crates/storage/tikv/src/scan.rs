@@ -17,8 +17,6 @@ use crate::key_error::to_error;
 use crate::metrics::METRICS;
 use crate::resolve::ReadView;
 
-/// The number of pairs in the first request, when their size is still unknown.
-const FIRST_PAIRS: usize = 256;
 const MAX_PAIRS: usize = 64 << 10;
 /// The maximum growth factor of the pair limit between requests. Growth is limited because later pairs may be
 /// larger.
@@ -79,7 +77,7 @@ impl TikvScan {
                 range,
                 remaining: options.limit,
                 pair_bytes: 0,
-                last_pairs: FIRST_PAIRS,
+                last_pairs: options.first_pairs.max(1),
                 view,
             })),
             answers: 0,
@@ -166,7 +164,7 @@ impl Cursor {
 
     fn wanted_pairs(&self) -> usize {
         let wanted = match self.pair_bytes {
-            0 => FIRST_PAIRS,
+            0 => self.options.first_pairs,
             bytes => self.wanted_bytes() / bytes,
         };
         let most = self.last_pairs.saturating_mul(GROWTH).clamp(1, MAX_PAIRS);

@@ -80,7 +80,7 @@ impl TableScanCursor {
             } else {
                 ScanOptions::default().batch_bytes
             },
-            bypass_cache: false,
+            ..ScanOptions::default()
         };
         TableScanCursor {
             ranges,

@@ -387,6 +387,7 @@ async fn read_all(s: &EmbeddedStore, model: &Model, read: &Read) {
             batch_bytes: read.batch as usize,
             key_only: false,
             bypass_cache,
+            ..ScanOptions::default()
         };
         let mut scan = s.scan(range.clone(), ts, options).unwrap();
         let mut rows = Vec::new();

@@ -267,6 +267,7 @@ impl TwoPhase {
             limit: (limit - answer.pairs).saturating_add(overlay.len()),
             batch_bytes: BATCH_BYTES,
             bypass_cache,
+            ..ScanOptions::default()
         };
         let keyspaces = self.core.keyspaces.clone();
         let scan = EmbeddedScan::new(keyspaces, snapshot, &part, options.ts, scan_options);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Transaction;
-use crate::{Result, Timestamp};
+use crate::{Error, Result, Timestamp};
 
 impl Transaction {
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
@@ -41,8 +41,19 @@ impl Transaction {
     }
 
     pub async fn batch_get_at(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
+        let values = self.batch_get_within(keys, ts, usize::MAX).await?;
+        values.ok_or_else(|| Error::Bug("a read without a size limit was abandoned".into()))
+    }
+
+    /// Works like `batch_get_at`, with the size limit of `Store::batch_get_within`.
+    pub async fn batch_get_within(
+        &self,
+        keys: &[Bytes],
+        ts: Timestamp,
+        max_bytes: usize,
+    ) -> Result<Option<Vec<Option<Bytes>>>> {
         if self.writes.is_empty() && self.spill.runs.is_empty() && self.corrections(ts).is_none() {
-            return self.read(keys, ts).await;
+            return self.read(keys, ts, max_bytes).await;
         }
         let mut own = Vec::with_capacity(keys.len());
         for key in keys {
@@ -50,21 +61,30 @@ impl Transaction {
         }
         let missing = keys.iter().zip(&own).filter(|(_, own)| own.is_none());
         let missing: Vec<Bytes> = missing.map(|(key, _)| key.clone()).collect();
-        let mut read = self.read(&missing, ts).await?.into_iter();
-        let values = own.into_iter();
-        Ok(values
-            .map(|own| own.unwrap_or_else(|| read.next().flatten()))
-            .collect())
+        let Some(read) = self.read(&missing, ts, max_bytes).await? else {
+            return Ok(None);
+        };
+        let mut read = read.into_iter();
+        let values = own
+            .into_iter()
+            .map(|own| own.unwrap_or_else(|| read.next().flatten()));
+        Ok(Some(values.collect()))
     }
 
     /// Reads from the store, including staged writes, and bypasses the write buffer.
-    async fn read(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
+    async fn read(
+        &self,
+        keys: &[Bytes],
+        ts: Timestamp,
+        max_bytes: usize,
+    ) -> Result<Option<Vec<Option<Bytes>>>> {
         if let Some(values) = self.prefetched_values(keys, ts) {
-            return Ok(values);
+            return Ok(Some(values));
         }
         match &self.large.stage {
-            Some(stage) => stage.batch_get(keys, ts).await,
-            None => self.store.batch_get(keys, ts).await,
+            Some(stage) => stage.batch_get(keys, ts).await.map(Some),
+            None if max_bytes == usize::MAX => self.store.batch_get(keys, ts).await.map(Some),
+            None => self.store.batch_get_within(keys, ts, max_bytes).await,
         }
     }
 
@@ -77,8 +97,9 @@ impl Transaction {
         }
         keys.sort_unstable();
         keys.dedup();
-        let values = self.read(&keys, self.start_ts).await?;
-        self.prefetched.extend(keys.into_iter().zip(values));
+        let values = self.read(&keys, self.start_ts, usize::MAX).await?;
+        self.prefetched
+            .extend(keys.into_iter().zip(values.into_iter().flatten()));
         Ok(())
     }
 

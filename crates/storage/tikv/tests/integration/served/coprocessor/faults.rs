@@ -40,7 +40,7 @@ async fn retries_and_region_changes_repeat_no_row() {
     {
         let options = RunOptions {
             prefetch: 0,
-            zone: None,
+            ..RunOptions::default()
         };
         let mut stream = program.run(&store, vec![table.range()], ts, options);
         let (mut found, mut values) = (Vec::new(), Vec::new());
