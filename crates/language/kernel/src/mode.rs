@@ -27,7 +27,7 @@ impl SqlMode {
     pub(crate) const ERROR_FOR_DIVISION_BY_ZERO: u64 = 1 << 26;
     pub(crate) const TRADITIONAL: u64 = 1 << 27;
     pub(crate) const NO_AUTO_CREATE_USER: u64 = 1 << 28;
-    pub(crate) const HIGH_NOT_PRECEDENCE: u64 = 1 << 29;
+    pub const HIGH_NOT_PRECEDENCE: u64 = 1 << 29;
     pub const NO_ENGINE_SUBSTITUTION: u64 = 1 << 30;
     pub(crate) const PAD_CHAR_TO_FULL_LENGTH: u64 = 1 << 31;
     pub(crate) const TIME_TRUNCATE_FRACTIONAL: u64 = 1 << 32;
@@ -73,7 +73,7 @@ impl SqlMode {
                 .ok_or_else(|| Error::wrong_value_for_variable("sql_mode", name))?
                 .1;
             modes |= match bit {
-                Self::HIGH_NOT_PRECEDENCE | Self::PAD_CHAR_TO_FULL_LENGTH => {
+                Self::PAD_CHAR_TO_FULL_LENGTH => {
                     return Err(Error::not_supported_yet(format!("sql_mode {name}")));
                 }
                 Self::ANSI => {
