@@ -1,7 +1,7 @@
 //! Implements collations: string comparison, and the sort keys that order strings in index keys.
 //!
 //! The `_bin` collations compare bytes. Most compare UTF-8, in which all text is stored, but those of
-//! the other non-Unicode character sets, except `latin1`, compare their own bytes. All other collations
+//! the other non-Unicode character sets compare their own bytes. All other collations
 //! compare MySQL's character weights:
 //!
 //! - `general_ci` has one weight per character: its unaccented upper case according to Unicode 3.0.0.
@@ -46,7 +46,7 @@ use parking_lot::Mutex;
 use chars::without_common;
 pub use charset::Charset;
 use charset::CharsetEncoding;
-use list::{ALL, CollationInfo, CollationOrder, FIRST, info};
+use list::{ALL, CollationInfo, CollationOrder, FIRST, LEGACY_LATIN1_BIN, info};
 
 /// The collations that stored schemas name but this release does not implement. They are interned so that
 /// such a schema can be read and written back unchanged. The list grows only with the distinct names in
@@ -68,6 +68,9 @@ const fn numbered(id: u16) -> Collation {
 
 impl Collation {
     pub const BINARY: Collation = numbered(63);
+    pub const LATIN1_BIN: Collation = numbered(47);
+    /// The `latin1_bin` of the columns whose keys are in code point order.
+    pub const LEGACY_LATIN1_BIN: Collation = Collation(&LEGACY_LATIN1_BIN);
     pub const UTF8MB3_GENERAL_CI: Collation = numbered(33);
     pub const UTF8MB4_BIN: Collation = numbered(46);
     pub const UTF8MB4_GENERAL_CI: Collation = numbered(45);
@@ -136,11 +139,6 @@ impl Collation {
 
     pub fn has_first_weights(self) -> bool {
         FIRST.iter().any(|i| std::ptr::eq(i, self.0))
-    }
-
-    /// Returns the variant of this collation that uses the current weights, which new columns get.
-    pub fn with_todays_weights(self) -> Collation {
-        Collation::by_id(self.0.id).unwrap_or(self)
     }
 
     /// Returns whether both collations produce the same sort key for every string.

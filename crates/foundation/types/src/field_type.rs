@@ -155,6 +155,13 @@ struct StoredFieldType {
         skip_serializing_if = "std::ops::Not::not"
     )]
     first_weights: bool,
+    /// An Ilmenite extension: whether a `latin1_bin` column sorts by byte, as in MySQL, and not by code point.
+    #[serde(
+        rename = "IlmeniteByteOrder",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    byte_order: bool,
     /// An Ilmenite extension: whether a `FLOAT(M,D)` or `DOUBLE(M,D)` column rounds as MySQL does.
     #[serde(
         rename = "IlmeniteRoundsFraction",
@@ -192,6 +199,9 @@ impl TryFrom<StoredFieldType> for FieldType {
             subtype: stored.subtype,
             srid: stored.srid,
         };
+        if ty.collation == Collation::LATIN1_BIN && !stored.byte_order {
+            ty.collation = Collation::LEGACY_LATIN1_BIN;
+        }
         if ty.is_rounded_float() {
             ty.flags.set(FieldFlags::ROUNDS_FRACTION, stored.rounds_fraction);
             ty.flags.set(FieldFlags::ROUNDS_SCALED, !stored.rounds_fraction);
@@ -217,6 +227,7 @@ impl From<FieldType> for StoredFieldType {
             binary_elems: None,
             array: ty.array,
             first_weights: ty.collation.has_first_weights(),
+            byte_order: ty.collation == Collation::LATIN1_BIN,
             subtype: ty.subtype,
             srid: ty.srid,
         }
@@ -449,6 +460,20 @@ impl FieldType {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stored_latin1_bin_columns_keep_their_sort_keys() {
+        for (mark, expected) in [("", "€".as_bytes()), (r#","IlmeniteByteOrder":true"#, b"\x80")] {
+            let text = format!(
+                r#"{{"Tp":15,"Flag":0,"Flen":1,"Decimal":0,"Charset":"latin1","Collate":"latin1_bin","Elems":null{mark}}}"#
+            );
+            let ty: FieldType = serde_json::from_str(&text).unwrap();
+            let mut key = Vec::new();
+            ty.collation.sort_key("€".as_bytes(), &mut key);
+            assert_eq!(key, expected);
+            assert_eq!(serde_json::to_string(&ty).unwrap(), text);
+        }
+    }
 
     #[test]
     fn field_types_round_trip_through_tidb_json() {

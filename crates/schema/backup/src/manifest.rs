@@ -334,9 +334,10 @@ fn path_of(snapshot: Timestamp, follows: bool) -> String {
 /// Returns whether a release before catalog format 5 could compute other keys for the table's rows. Any
 /// floating-point column counts, because it may hold a negative zero.
 fn has_newer_keys(table: &TableInfo) -> bool {
-    let mut types = table.columns.iter().map(|column| column.field_type.tp);
-    types.any(|tp| matches!(tp, TypeCode::Float | TypeCode::Double))
-        || (table.has_row_expressions() && table.literal_collation() != Collation::UTF8MB4_BIN)
+    let mut types = table.columns.iter().map(|column| &column.field_type);
+    types.any(|ty| {
+        matches!(ty.tp, TypeCode::Float | TypeCode::Double) || ty.collation == Collation::LATIN1_BIN
+    }) || (table.has_row_expressions() && table.literal_collation() != Collation::UTF8MB4_BIN)
         || table
             .foreign_keys
             .own

@@ -34,8 +34,8 @@ pub(crate) const UPGRADES: &[Upgrade] = &[
 /// Upgrades to format 4 or 5 without changing any row. The new number only keeps older nodes out:
 ///
 /// - Format 4 adds DDL job steps and dropped columns retained for undo, which they would misread or discard.
-/// - Format 5 adds negative zeros, MySQL's rounding, the collation of table expressions, and foreign keys
-///   between different collations. They would compute other keys for these.
+/// - Format 5 adds negative zeros, MySQL's rounding, the collation of table expressions, foreign keys between
+///   different collations, and the byte order of `latin1_bin`. They would compute other keys for these.
 fn exclude_older_nodes(_: &StoreRef) -> BoxFuture<'_, Result<()>> {
     Box::pin(async { Ok(()) })
 }

@@ -13,7 +13,7 @@ use crate::client::{Client, Outcome, Row};
 
 const ILLEGAL_MIX_OF_COLLATIONS: u16 = 1267;
 const SHOWN_ROWS: usize = 3;
-const BASE_COLUMNS: &str = "SELECT table_name, column_name, data_type, collation_name \
+const BASE_COLUMNS: &str = "SELECT table_name, column_name, data_type \
     FROM information_schema.columns WHERE table_schema = 'shop' AND table_name NOT LIKE 'v%' \
     ORDER BY ordinal_position";
 /// Selects the rows of [`SEARCH`] without the FULLTEXT index.
@@ -164,8 +164,7 @@ async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> 
     let mut queries = Vec::from(DEFINITIONS.map(String::from));
     let mut tables: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for row in old.run(BASE_COLUMNS).await.into_rows()? {
-        let [table, column, data_type, collation] =
-            [0, 1, 2, 3].map(|at| row[at].clone().unwrap_or_default());
+        let [table, column, data_type] = [0, 1, 2].map(|at| row[at].clone().unwrap_or_default());
         if version.contains("MariaDB")
             && column.starts_with("g_")
             && ["float", "double"].contains(&&*data_type)
@@ -179,7 +178,7 @@ async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> 
             continue;
         }
         if data_type.ends_with("char") || data_type.ends_with("text") {
-            rankings.push(ranking(&table, &column, &collation));
+            rankings.push(ranking(&table, &column));
             queries.push(format!(
                 "SELECT HEX({column}) FROM shop.{table} WHERE {column} IN ('A', 'ss', 'y')"
             ));
@@ -212,21 +211,17 @@ async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> 
 }
 
 /// Returns a query that counts the equal and the smaller strings for each string of a column. The first rank
-/// omits the pairs with a control character, and under `latin1_bin` those with a byte from 0x80 to 0x9F.
-fn ranking(table: &str, column: &str, collation: &str) -> Query {
+/// omits the pairs with a control character.
+fn ranking(table: &str, column: &str) -> Query {
     let (a, b) = (format!("a.{column}"), format!("b.{column}"));
-    let (digits, warning) = match collation {
-        "latin1_bin" => ("0189", format!("warning: shop.{table}: latin1_bin")),
-        _ => ("01", "PAD SPACE".to_owned()),
-    };
     let sql = format!(
         "SELECT MD5({a}), MIN(HEX({a})), SUM({a} = {b}), \
-         SUM({a} > {b} AND HEX(CONCAT({a}, {b})) NOT REGEXP '^(..)*[{digits}]'), SUM({a} > {b}) \
+         SUM({a} > {b} AND HEX(CONCAT({a}, {b})) NOT REGEXP '^(..)*[01]'), SUM({a} > {b}) \
          FROM shop.{table} a, shop.{table} b GROUP BY 1"
     );
     Query {
         sql,
-        required_warning: Some(warning),
+        required_warning: Some("PAD SPACE".to_owned()),
     }
 }
 

@@ -123,6 +123,14 @@ pub(super) static KOI8R: CodePage = CodePage {
     tables: OnceLock::new(),
 };
 
+pub(super) static CP1252: CodePage = CodePage {
+    encoding: encoding_rs::WINDOWS_1252,
+    is_pair: |_| false,
+    absent: &[],
+    remapped: &[],
+    tables: OnceLock::new(),
+};
+
 pub(super) static LATIN2: CodePage = CodePage {
     encoding: encoding_rs::ISO_8859_2,
     is_pair: |_| false,

@@ -8,7 +8,7 @@ use super::charset::{
     ASCII, BIG5, BINARY, CP1250, CP1251, Charset, CharsetEncoding, EUCKR, GB18030, GBK, GREEK, HEBREW, KOI8R,
     LATIN1, LATIN2, SJIS, UCS2, UTF8MB3, UTF8MB4, UTF16, UTF16LE, UTF32,
 };
-use super::code_page::CodePage;
+use super::code_page::{CP1252, CodePage};
 use super::tailored::{
     CYRILLIC_9_0_0, ESPERANTO, ESPERANTO_9_0_0, ESTONIAN, ESTONIAN_9_0_0, GERMAN_9_0_0, GERMAN2, HUNGARIAN,
     ICELANDIC, ICELANDIC_9_0_0, LATIN_9_0_0, LATVIAN, LATVIAN_9_0_0, LITHUANIAN_9_0_0, POLISH, POLISH_9_0_0,
@@ -131,7 +131,15 @@ pub(super) static ALL: [CollationInfo; 103] = [
     bytewise(16, "hebrew_general_ci", &HEBREW, true, &HEBREW_GENERAL),
     bytewise(74, "koi8r_bin", &KOI8R, false, &BYTE_ORDER),
     bytewise(7, "koi8r_general_ci", &KOI8R, true, &KOI8R_GENERAL),
-    info(47, "latin1_bin", &LATIN1, true, Bytes, true, 1),
+    info(
+        47,
+        "latin1_bin",
+        &LATIN1,
+        true,
+        WeightedBytes(&CP1252, &BYTE_ORDER),
+        true,
+        1,
+    ),
     info(
         15,
         "latin1_danish_ci",
@@ -329,3 +337,6 @@ pub(super) static FIRST: [CollationInfo; 6] = [
     info(45, "utf8mb4_general_ci", &UTF8MB4, false, FirstGeneral, true, 1),
     info(224, "utf8mb4_unicode_ci", &UTF8MB4, false, FirstUnicode, true, 8),
 ];
+
+/// The variant of `latin1_bin` that sorts by code point, as in TiDB and before data format 5.
+pub(super) static LEGACY_LATIN1_BIN: CollationInfo = info(47, "latin1_bin", &LATIN1, true, Bytes, true, 1);

@@ -211,6 +211,7 @@ hebrew_bin 6fe67ca77d13de0c
 hebrew_general_ci 982e9e9eb75b202c
 koi8r_bin 1296e3a35aa63135
 koi8r_general_ci 29ba7ae8a40109ce
+latin1_bin d29f32eab86e275d
 latin1_danish_ci acc3277f1c2b47c0
 latin1_general_ci 99b57112095bef00
 latin1_general_cs 40086cb9064d45a6

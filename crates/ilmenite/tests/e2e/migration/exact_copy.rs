@@ -137,7 +137,6 @@ async fn what_cannot_be_copied_exactly_is_reported_and_not_copied() {
             "shop.numbers",
             "in 1 of its rows, the column `p` has a value that is not rounded",
         ),
-        ("shop.numbers", "latin1_bin"),
         ("warning", "PAD SPACE"),
     ];
     assert_lines(pair.migrate(&["--check", "shop"], 0).await, &findings);

@@ -91,9 +91,10 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<DerivedCo
         }
         let (ours, theirs) = (current.collation, candidate.collation);
         // Two collations can share a name if one belongs to an existing column that still uses an older
-        // version of the collation's sort weights. The collation with the current weights wins.
+        // version of the collation's sort weights. The collation with the current weights wins, except for
+        // `latin1_bin`: its versions agree on equality, and a variable must not make the column's index unusable.
         let takes_over = if theirs.name() == ours.name() {
-            ours.has_first_weights()
+            ours.has_first_weights() || theirs == Collation::LEGACY_LATIN1_BIN
         } else if theirs.is_binary() {
             true
         } else if theirs.charset() == ours.charset() {

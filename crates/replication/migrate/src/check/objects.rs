@@ -254,11 +254,6 @@ async fn check_collations(job: &JobContext, source: &mut Conn, findings: &mut Fi
             continue;
         };
         has_padding |= supported.is_pad_space();
-        if sorts_as_mysql && collation == "latin1_bin" {
-            let message = "latin1_bin sorts the bytes 0x80 to 0x9F, such as the euro sign and curly quotes, differently \
-                 here; if that order matters, convert the column to utf8mb4_bin on the source";
-            findings.add(Severity::Warning, table, message);
-        }
     }
     if sorts_as_mysql && has_padding {
         let message = "under PAD SPACE collations, a string that continues with control characters, such as a tab, sorts \

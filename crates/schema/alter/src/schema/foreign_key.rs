@@ -246,8 +246,15 @@ pub fn tie(
         let ref_column = public_column(parent, ref_name).ok_or_else(missing)?;
         let is_text =
             |column: &ColumnInfo| column.field_type.is_string() && !column.field_type.is_binary_string();
-        let may_differ =
-            (may_convert || !key.parent_types.is_empty()) && is_text(column) && is_text(ref_column);
+        // The two versions of `latin1_bin` have different keys, but agree on which strings are equal.
+        let is_latin1_bin = |column: &ColumnInfo| {
+            column.field_type.collation.id() == ilmenite_types::Collation::LATIN1_BIN.id()
+        };
+        let may_differ = (may_convert
+            || (is_latin1_bin(column) && is_latin1_bin(ref_column))
+            || !key.parent_types.is_empty())
+            && is_text(column)
+            && is_text(ref_column);
         if !may_differ && !compare_alike(column, ref_column) {
             return Err(DdlError::ForeignKeyIncompatible {
                 column: column.name.original.clone(),
