@@ -13,6 +13,7 @@ use ilmenite_store::{
 };
 
 use crate::error::{Error, Result};
+use crate::meta::program_key;
 use crate::{Catalog, DatabaseProgram, MetaReader, OwnerTerm, ProgramId, keys};
 
 const PREFIX: &str = "i/event_run/";
@@ -43,6 +44,14 @@ pub async fn last_executions_at(store: &StoreRef, ts: Timestamp) -> Result<LastE
     rows.iter().map(parse).collect()
 }
 
+/// Deletes and returns the last execution of an event that `txn` drops. The result is final if `txn` commits,
+/// because a concurrent claim conflicts with the deletion, and a later claim finds no event.
+pub async fn take_last_execution(txn: &mut Transaction, event: ProgramId) -> Result<Option<i64>> {
+    let last = txn.get(&key(event)).await?;
+    txn.delete(key(event), Check::None)?;
+    Ok(last.as_deref().and_then(number))
+}
+
 /// Turns `event_scheduler` off in a store that was restored from another cluster's log, and returns whether
 /// the store has events. The copy must not repeat work that the original is doing, or purge the rows that it
 /// was made to recover.
@@ -67,8 +76,8 @@ impl Catalog {
     }
 
     /// Changes an event's last execution from `last` to `now_seconds`, and returns whether the caller may run
-    /// the event. Returns `false` if the row has another value or `term` has ended. After an error the claim
-    /// may have been stored, so the caller must read the row again.
+    /// the event. Returns `false` if the row has another value, the event was dropped or `term` has ended.
+    /// After an error the claim may have been stored, so the caller must read the row again.
     pub async fn claim_event(
         &self,
         term: &OwnerTerm,
@@ -76,7 +85,19 @@ impl Catalog {
         last: Option<i64>,
         now_seconds: i64,
     ) -> Result<bool> {
+        let definition = Bytes::from(program_key(event));
+        let Some(stored) = self
+            .store()
+            .get(&definition, self.store().timestamp().await?)
+            .await?
+        else {
+            return Ok(false);
+        };
         let mut write = ConditionalWrite::guarded(term.guard());
+        write.require(Precondition {
+            key: definition,
+            value: Some(stored),
+        });
         write.require(Precondition {
             key: key(event),
             value: last.map(value),

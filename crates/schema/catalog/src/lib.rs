@@ -69,7 +69,7 @@ pub use bootstrap::{InitialSettings, bootstrap_with};
 pub use catalog::{Catalog, CatalogConfig};
 pub use clock::{Clock, SystemClock};
 pub use error::{Error, Result};
-pub use event_runs::{LastExecutions, last_executions_at, pause_events_after_restore};
+pub use event_runs::{LastExecutions, last_executions_at, pause_events_after_restore, take_last_execution};
 pub use locks::{ALL_TABLES, LockHolder, LockMode, ReadOnly, SessionId, TableLock, TemporaryTableRecord};
 pub use mdl::{PinOutcome, TransactionPins};
 pub use meta::{AffectedTable, Meta, MetaReader, SchemaDiff, schema_version_key};

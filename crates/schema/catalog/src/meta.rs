@@ -192,7 +192,7 @@ pub(crate) fn table_key(schema: SchemaId, table: TableId) -> Vec<u8> {
     hash_key(&schema_field(schema), &table_field(table))
 }
 
-fn program_key(id: ProgramId) -> Vec<u8> {
+pub(crate) fn program_key(id: ProgramId) -> Vec<u8> {
     hash_key(PROGRAMS, id.to_string().as_bytes())
 }
 

@@ -239,7 +239,11 @@ impl Scheduler {
     /// Returns the time before which a recurring event's occurrences count as missed.
     fn skip_before(&self, event: &EventInfo, now: i64) -> i64 {
         let altered = event.context.altered_micros.div_euclid(1_000_000);
-        altered.max(self.resumed_seconds).max(now - MAX_LATE_SECONDS)
+        let recovered = event.recovered_seconds.map_or(0, |seconds| seconds + 1);
+        altered
+            .max(recovered)
+            .max(self.resumed_seconds)
+            .max(now - MAX_LATE_SECONDS)
     }
 
     async fn forget_dropped(&mut self, term: &OwnerTerm, view: &SchemaView) -> Result<()> {

@@ -48,6 +48,7 @@ pub fn altered_event(old: &EventInfo, change: EventChange) -> EventInfo {
         preserve: change.preserve.unwrap_or(old.preserve),
         time_zone,
         originator: old.originator,
+        recovered_seconds: old.recovered_seconds,
         comment: change.comment.unwrap_or_else(|| old.comment.clone()),
         body: change.body.unwrap_or_else(|| old.body.clone()),
         context: ProgramContext {

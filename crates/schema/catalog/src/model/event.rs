@@ -192,6 +192,10 @@ pub struct EventInfo {
     pub comment: String,
     pub body: String,
     pub context: ProgramContext,
+    /// The Unix time at which FLASHBACK or RESTORE brought the event back under a new id. The recurring
+    /// occurrences up to that second may have run under the old id, and are skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovered_seconds: Option<i64>,
 }
 
 impl EventInfo {

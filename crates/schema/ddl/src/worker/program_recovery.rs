@@ -5,10 +5,14 @@
 //! dropped database. Triggers need no rows of their own, because they are part of a retained table's
 //! definition.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ilmenite_alter::{JobId, JobWarning, Result};
 use ilmenite_backfill::job_rows::key_of;
-use ilmenite_catalog::{DatabaseProgram, Name, SchemaInfo, TableInfo};
+use ilmenite_catalog::{
+    DatabaseProgram, EventSchedule, EventStatus, Name, SchemaInfo, TableInfo, take_last_execution,
+};
 use ilmenite_error::Error;
 use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef};
@@ -36,7 +40,15 @@ impl Step<'_> {
             self.names.drop_program(self.txn, program.id())?;
             if !self.job.retained_tables.is_empty() {
                 let key = key_of(&prefix(self.job.id), program.id());
-                self.txn.put(key, encode(program)?, Check::None)?;
+                let mut program = program.clone();
+                // A one-time event that has started must not run again under the id that FLASHBACK gives it.
+                if let DatabaseProgram::Event(event) = &mut program
+                    && let EventSchedule::Once { at_seconds } = event.schedule
+                    && take_last_execution(self.txn, event.id).await? >= Some(at_seconds)
+                {
+                    Arc::make_mut(event).status = EventStatus::Disabled;
+                }
+                self.txn.put(key, encode(&program)?, Check::None)?;
             }
         }
         Ok(())
@@ -61,7 +73,7 @@ impl Step<'_> {
     ) -> Result<()> {
         for program in self.take_retained_programs(job).await? {
             match self.may_move_programs(old_name, schema) {
-                true => self.add_program(schema, program).await?,
+                true => self.add_recovered_program(schema, program).await?,
                 false => self.note_not_recovered(program.kind().as_str(), program.name(), OTHER_DATABASE),
             }
         }

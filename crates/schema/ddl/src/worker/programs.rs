@@ -120,12 +120,24 @@ impl Step<'_> {
     }
 
     /// Adds a routine or event under a new id. The caller must have checked that its name is free.
-    pub(super) async fn add_program(&mut self, schema: &SchemaInfo, program: DatabaseProgram) -> Result<()> {
+    async fn add_program(&mut self, schema: &SchemaInfo, program: DatabaseProgram) -> Result<()> {
         let mut program = program.with_id(self.names.new_id(self.txn).await?);
         if let DatabaseProgram::Event(event) = &mut program {
             self.disable_if_replicated(Arc::make_mut(event));
         }
         self.names.put_program(self.txn, schema.id, program)
+    }
+
+    /// Adds a routine or event that has existed before, under a new id.
+    pub(super) async fn add_recovered_program(
+        &mut self,
+        schema: &SchemaInfo,
+        mut program: DatabaseProgram,
+    ) -> Result<()> {
+        if let DatabaseProgram::Event(event) = &mut program {
+            Arc::make_mut(event).recovered_seconds = Some(self.now_micros() / 1_000_000);
+        }
+        self.add_program(schema, program).await
     }
 
     /// Keeps a replicated event from running here, because the source replicates the rows that it changes.
@@ -264,7 +276,7 @@ impl Step<'_> {
                 None => self.known_schema(&name).await?,
             };
             check_name_is_free(&view, &name, &program)?;
-            self.add_program(&schema, program).await?;
+            self.add_recovered_program(&schema, program).await?;
         }
         Ok(())
     }

@@ -207,3 +207,39 @@ async fn shutdown_interrupts_a_running_event_and_waits_for_its_rollback() {
     assert_eq!(f.sql(COUNT).await, ["0"]);
     f.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovered_events_repeat_no_occurrence() {
+    let mut f = Fixture::open().await;
+    f.sql("CREATE DATABASE d; CREATE TABLE d.t (a INT); GRANT EVENT ON d.* TO nightly")
+        .await;
+    let insert = "INSERT INTO test.log VALUES ('')";
+    f.create("d.daily", "EVERY 1 DAY", insert).await;
+    let starts = f
+        .sql("SELECT UNIX_TIMESTAMP(STARTS) FROM information_schema.EVENTS")
+        .await;
+    let first = starts[0].parse::<i64>().unwrap() - START;
+    assert_eq!(f.pass(first).await, "1");
+    f.sql("DROP DATABASE d; FLASHBACK DATABASE d").await;
+    assert_eq!(
+        [f.pass(first + 1).await, f.pass(first + 86_400).await],
+        ["1", "2"]
+    );
+
+    f.sql("DROP EVENT d.daily").await;
+    f.create("d.started", "AT @start", insert).await;
+    f.create("d.pending", "AT @start + INTERVAL 5 SECOND", insert)
+        .await;
+    assert_eq!(f.pass(0).await, "3");
+    let catalog = f.node.engine.catalog.clone();
+    let dropped = catalog.view().event("d", "pending").unwrap().id;
+    f.sql("DROP DATABASE d; FLASHBACK DATABASE d").await;
+    assert!(
+        !catalog
+            .claim_event(&f.term, dropped, None, START + 5)
+            .await
+            .unwrap()
+    );
+    assert_eq!([f.pass(1).await, f.pass(5).await], ["3", "4"]);
+    f.node.stop().await;
+}

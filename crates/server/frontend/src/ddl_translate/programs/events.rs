@@ -47,6 +47,7 @@ pub(super) async fn create(
         status,
         preserve,
         time_zone,
+        recovered_seconds: None,
         originator: ctx.variable("server_id", Scope::Any)?.parse().unwrap_or(0),
         comment: options.comment.clone().unwrap_or_default(),
         body: create.body.text.clone(),
