@@ -119,6 +119,12 @@ impl FieldType {
         self.subtype == Some(BlobSubtype::Vector)
     }
 
+    /// Returns whether the type has a zero value that can replace NULL or a missing value. The empty string is
+    /// neither a geometry nor a vector.
+    pub fn has_implicit_default(&self) -> bool {
+        self.subtype.is_none()
+    }
+
     /// Returns the maximum dimension of a VECTOR type, and `None` for other types.
     pub fn vector_dimension(&self) -> Option<u32> {
         self.is_vector().then(|| self.flen.unsigned_abs() / 4)

@@ -124,8 +124,7 @@ impl CompiledGeneratedColumn {
         };
         let value = convert_for_column(value, from, to, &self.name, context)?;
         if value == Datum::Null && to.is_not_null() {
-            // A geometry has no implicit default that could replace NULL.
-            if to.is_geometry() {
+            if !to.has_implicit_default() {
                 return Err(ilmenite_error::Error::invalid_use_of_null().into());
             }
             context.lossy(ilmenite_error::Error::column_cannot_be_null(&self.name))?;

@@ -232,7 +232,7 @@ pub(crate) fn column_value(
     let error = Error::column_cannot_be_null(&info.name);
     // NULL is an error in strict mode and in a single-row INSERT. Otherwise it becomes the type's implicit
     // default, which a geometry does not have.
-    if eval.is_strict() || (single_row && !eval.ignores()) || ty.is_geometry() {
+    if eval.is_strict() || (single_row && !eval.ignores()) || !ty.has_implicit_default() {
         return Err(error);
     }
     eval.warn(error);
@@ -266,7 +266,7 @@ pub(crate) fn default_value(
         None if info.field_type.tp == TypeCode::Enum => Ok(Datum::implicit_default(&info.field_type)),
         None => {
             let error = Error::no_default_for_field(&info.name);
-            if eval.is_strict() || info.field_type.is_geometry() {
+            if eval.is_strict() || !info.field_type.has_implicit_default() {
                 return Err(error);
             }
             eval.warn(error);

@@ -68,6 +68,11 @@ fn string(a: &Args<'_>, at: usize) -> Result<Option<Bytes>> {
 /// Evaluates argument `at` as the bytes of a vector. A character string is parsed as text.
 fn stored(a: &Args<'_>, at: usize) -> Result<Option<Bytes>> {
     match string(a, at)? {
+        // An empty value that an earlier release stored must not fail every search of its table.
+        Some(given) if given.is_empty() && a.ty(at).is_vector() => {
+            a.ctx.warn(invalid(&given));
+            Ok(None)
+        }
         Some(given) if !a.is_binary(at) && vector::is_readable(&given) => {
             Ok(Some(vector::parse(&given).ok_or_else(|| invalid(&given))?.into()))
         }

@@ -10,6 +10,14 @@ use crate::value;
 
 impl ColumnConverter<'_> {
     pub(super) fn of_subtype(&self, subtype: BlobSubtype, value: Datum, from: &FieldType) -> Result<Datum> {
+        // Earlier releases and replication sources can leave empty values in NOT NULL columns. Their rows must
+        // still be copied by schema changes and triggers.
+        if from.subtype == Some(subtype)
+            && from.collation.is_binary()
+            && matches!(&value, Datum::Bytes(stored) if stored.is_empty())
+        {
+            return Ok(value);
+        }
         match subtype {
             BlobSubtype::Geometry(kind) => self.geometry(kind, value, from),
             BlobSubtype::Vector => self.vector(value, from),
@@ -50,9 +58,7 @@ impl ColumnConverter<'_> {
                 .into(),
             false => value::in_own_bytes(text, from),
         };
-        // As in MySQL, the implicit default of a NOT NULL column is empty. It must survive copying and export.
-        let is_implicit_default = stored.is_empty() && from.is_vector();
-        if Vector::new(&stored).is_none() && !is_implicit_default {
+        if Vector::new(&stored).is_none() {
             let kind = if vector::is_valid_length(stored.len()) {
                 "NAN or INF"
             } else {

@@ -287,8 +287,8 @@ fn restore_columns(replica: &mut ReplicaTable<'_>, target: &MysqlTable, change: 
     };
     for column in added.columns.iter_mut().filter(|column| is_restored(column)) {
         (column.default, column.default_is_expr) = (None, false);
-        // MySQL cannot add a NOT NULL geometry column to existing rows. A later statement restores NOT NULL.
-        if column.field_type.is_geometry() {
+        // A NOT NULL geometry or vector cannot be added to existing rows. A later statement restores NOT NULL.
+        if !column.field_type.has_implicit_default() {
             column.field_type.flags.set(FieldFlags::NOT_NULL, false);
         }
     }
@@ -304,7 +304,7 @@ fn restore_columns(replica: &mut ReplicaTable<'_>, target: &MysqlTable, change: 
         let ty = &column.field_type;
         column.origin_default = Datum::implicit_default(ty)
             .to_default(ty)
-            .filter(|_| ty.is_not_null() && !ty.is_geometry());
+            .filter(|_| ty.is_not_null() && ty.has_implicit_default());
     }
     replica.change_to(added, None);
     let filled = replica.name.rows(change.commit_ts);

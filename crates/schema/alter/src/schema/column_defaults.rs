@@ -6,7 +6,7 @@
 
 use ilmenite_catalog::{ColumnInfo, GeneratedColumnInfo, GoSetMember, TableInfo};
 use ilmenite_error::Error;
-use ilmenite_table::{ExprOwner, TableExpr};
+use ilmenite_table::{ExprOwner, TableExpr, lacks_default};
 use ilmenite_types::{TypeCode, time_zone};
 use jiff::Timestamp;
 use jiff::tz::Offset;
@@ -78,9 +78,10 @@ pub(super) fn begin_fills(
             continue;
         };
         // MySQL adds a NOT NULL geometry column only to an empty table, even if the column has a DEFAULT.
-        // Filling the column with NULL enforces that, because it fails for the first row.
+        // A VECTOR column without a DEFAULT has no value for existing rows either. Filling the column with NULL
+        // enforces the rule, because it fails for the first row.
         let ty = &new.field_type;
-        let lacks_value = ty.is_geometry() && ty.is_not_null() && !new.is_generated();
+        let lacks_value = lacks_default(new) || (ty.is_geometry() && ty.is_not_null() && !new.is_generated());
         let (expression, reads) = match compile(after, new)?.filter(|made| !made.reads.is_empty()) {
             _ if lacks_value => ("NULL", Vec::new()),
             Some(made) => {

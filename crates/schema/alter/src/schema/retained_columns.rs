@@ -114,7 +114,7 @@ pub fn keep_columns(
         let marker = needs_marker.then(|| new_marker(table));
         // NULL identifies the rows that an undo must number, because 0 can be an old value.
         let is_numbered = ty.flags.has(FieldFlags::AUTO_INCREMENT);
-        let has_zero = ty.is_not_null() && !is_numbered && !ty.is_geometry() && !ty.is_vector();
+        let has_zero = ty.is_not_null() && !is_numbered && ty.has_implicit_default();
         let fill = default
             .unwrap_or_default()
             .or_else(|| implicit_default(ty).filter(|_| has_zero));

@@ -10,10 +10,7 @@ use crate::generated_columns::{ExprOwner, ReferencingObject, TableExpr};
 /// Returns whether a row cannot omit the column, because its type has no zero value that could replace NULL.
 pub fn lacks_default(column: &ColumnInfo) -> bool {
     let ty = &column.field_type;
-    ty.is_not_null()
-        && (ty.is_geometry() || ty.is_vector())
-        && column.default.is_none()
-        && !column.is_generated()
+    ty.is_not_null() && !ty.has_implicit_default() && column.default.is_none() && !column.is_generated()
 }
 
 /// Returns whether the column's default depends on the row, the time or the session.

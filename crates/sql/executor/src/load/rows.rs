@@ -408,7 +408,7 @@ impl<'a> StoredRows<'a> {
 fn missing_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
     let info = &table.info().columns[column];
     let ty = &info.field_type;
-    if ty.is_geometry() {
+    if !ty.has_implicit_default() {
         return Err(Error::column_cannot_be_null(&info.name));
     }
     if ty.tp != TypeCode::Timestamp {
@@ -472,6 +472,9 @@ impl TextRows<'_> {
             Datum::Null if table.defers_nulls => Ok(Datum::Null),
             Datum::Null if info.field_type.is_not_null() && table.auto_increment != Some(column) => {
                 null_field_value(table, column, eval)
+            }
+            Datum::Bytes(field) if field.is_empty() && info.field_type.is_vector() => {
+                Err(Error::invalid_vector_for_column("string", 0))
             }
             // The subtype tells the conversion that the field may hold a vector's bytes as well as its text.
             value if info.field_type.is_vector() => {
