@@ -62,7 +62,10 @@ pub(crate) async fn lock_tables(ctx: &mut SessionContext, tables: &[(ParsedName,
     let mut stored: Vec<_> = stored
         .map(|(database, table, mode)| (TableName::new(database, table), *mode))
         .collect();
-    stored.extend(cascaded(&ctx.engine.catalog.view(), &stored));
+    for (child, mode) in cascaded(&ctx.engine.catalog.view(), &stored) {
+        named.push((child.schema.original.clone(), child.table.original.clone(), mode));
+        stored.push((child, mode));
+    }
     if !stored.is_empty() {
         submit_and_wait(ctx, DdlStatement::LockTables { tables: stored }).await?;
     }

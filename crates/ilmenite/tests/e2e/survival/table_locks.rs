@@ -337,3 +337,28 @@ async fn a_temporary_table_can_be_locked_and_flush_commits() {
     }
     assert_eq!(super::number(&mut conn, "SELECT COUNT(*) FROM t").await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_rename_precedes_the_writes_that_wait_for_the_same_lock() {
+    let server = Server::start().await;
+    let (mut holder, mut observer) = (server.connect().await, server.connect().await);
+    // Without the DROP, the rename fails, and must release the lock that it has inherited.
+    for swaps in [true, false] {
+        new_tables(&mut holder).await;
+        run(&mut holder, "CREATE TABLE gone (a INT)").await;
+        run(&mut holder, "LOCK TABLES t WRITE, gone WRITE").await;
+        let writing = beside(server.connect().await, "INSERT INTO t VALUES (2, 2)");
+        let renaming = beside(server.connect().await, "RENAME TABLE t TO gone, ready TO t");
+        blocked(&mut observer).await;
+        if swaps {
+            run(&mut holder, "DROP TABLE gone").await;
+        }
+        run(&mut holder, "UNLOCK TABLES").await;
+        assert_eq!(renaming.await.unwrap().1.is_ok(), swaps);
+        writing.await.unwrap().1.unwrap();
+        assert_eq!(
+            number(&mut holder, "SELECT SUM(id) FROM t").await,
+            if swaps { 102 } else { 3 }
+        );
+    }
+}

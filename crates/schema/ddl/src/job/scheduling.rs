@@ -165,7 +165,7 @@ impl Job {
     }
 
     /// Returns whether `lock` covers a table that this job involves.
-    fn concerns(&self, lock: &TableLock, view: &SchemaView) -> bool {
+    pub(crate) fn concerns(&self, lock: &TableLock, view: &SchemaView) -> bool {
         if lock.table_id == ALL_TABLES {
             return true;
         }

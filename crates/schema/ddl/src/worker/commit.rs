@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ilmenite_alter::DdlStatement;
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::OwnerTerm;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
@@ -73,6 +74,11 @@ impl Worker {
         let (unchanged, gone) = (job.clone(), job.delete_ranges);
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let mut step = Step::new(&mut txn, StepCatalog::new(&self.catalog, &job), &mut job);
+        if let (StepAction::Begin, DdlStatement::UnlockTables { session, .. }) =
+            (action, &stored.value.statement)
+        {
+            step.hand_over_locks(session, &self.rows.jobs().await?).await?;
+        }
         let table = step.perform(action).await?;
         let needed = step.missing_locks(action);
         if needed.is_empty() {

@@ -11,11 +11,16 @@ use ilmenite_alter::{DdlError, DdlStatement, Result};
 use ilmenite_catalog::{
     ALL_TABLES, LockHolder, LockMode, Meta, ReadOnly, SchemaState, SchemaView, SessionId, TableId, TableLock,
 };
-use ilmenite_store::Transaction;
+use ilmenite_store::rows::{StoredMetadataRow, encode};
+use ilmenite_store::{Check, Transaction};
 
 use super::outcome::StepAction;
 use super::step::Step;
 use crate::job::{Job, JobStage, JobState};
+
+/// The length of the lock attempt of a job that has inherited a session's locks. Ending the attempt would let
+/// the waiting statements overtake the job, so it is normally `lock_wait_timeout` that limits the wait.
+const INHERITED_BLOCK_MS: u64 = 3_600_000;
 
 pub(super) struct StepLocks {
     view: Arc<SchemaView>,
@@ -294,6 +299,50 @@ impl Step<'_> {
             }
         }
         self.done(SchemaState::Public);
+        Ok(())
+    }
+
+    /// Passes the table locks that `session` is releasing to the RENAME TABLE jobs that wait only for them. As in
+    /// MySQL, such a rename precedes the statements that wait for the same tables. Tools that swap in a copy of a
+    /// table rely on this, because a write to the old table would be lost.
+    pub(super) async fn hand_over_locks(
+        &mut self,
+        session: &SessionId,
+        jobs: &[StoredMetadataRow<Job>],
+    ) -> Result<()> {
+        let view = self.names.locks.view.clone();
+        let holder = [LockHolder::Session(session.clone())];
+        for stored in jobs {
+            let job = &stored.value;
+            let awaited: Vec<&TableLock> = view.locks().filter(|lock| job.concerns(lock, &view)).collect();
+            let mut others = jobs
+                .iter()
+                .map(|other| &other.value)
+                .filter(|other| !other.statement.unlocks() && !other.state.is_finished());
+            let is_next = matches!(job.statement, DdlStatement::RenameTables { .. })
+                && (job.state, job.stage) == (JobState::Queueing, JobStage::Begin)
+                && !job.lockers(&view).is_empty()
+                && awaited
+                    .iter()
+                    .all(|lock| lock.holders == holder && lock.table_id != ALL_TABLES)
+                && !others.any(|other| job.waits_for(other, &view));
+            if !is_next {
+                continue;
+            }
+            self.names
+                .locks
+                .change_each(self.txn, |lock| {
+                    if lock.holders == holder && job.concerns(lock, &view) {
+                        lock.holders = vec![LockHolder::Job(job.id)];
+                    }
+                })
+                .await?;
+            self.txn.require(stored.key.clone(), Some(stored.raw.clone()));
+            let mut started = job.clone();
+            (started.state, started.stage) = (JobState::Running, JobStage::Locked);
+            started.max_block_ms = job.max_block_ms.max(INHERITED_BLOCK_MS);
+            self.txn.put(stored.key.clone(), encode(&started)?, Check::None)?;
+        }
         Ok(())
     }
 

@@ -460,7 +460,15 @@ impl PlanContext for PlanView<'_> {
     }
 
     fn table(&self, database: &str, table: &str, in_view: bool) -> Result<&ResolvedTable> {
-        self.tables.find(database, table, in_view || self.of_view)
+        // Under LOCK TABLES, a missing table is reported as not locked, as in MySQL.
+        self.tables
+            .find(database, table, in_view || self.of_view)
+            .or_else(|missing| {
+                self.ctx
+                    .table_locks
+                    .check(database, table, false)
+                    .and(Err(missing))
+            })
     }
 
     fn privileges_in_views(&self) -> &dyn PrivilegeChecker {

@@ -18,7 +18,7 @@ pub struct TableLocks {
 impl TableLocks {
     /// Checks that these locks allow the access. Fails with error 1100 if the table is not locked, 1099 for a
     /// write to a read-locked table, or 1223 for a write under the global read lock.
-    pub(super) fn check(&self, database: &str, table: &str, writes: bool) -> Result<()> {
+    pub fn check(&self, database: &str, table: &str, writes: bool) -> Result<()> {
         if self.all && writes {
             return Err(Error::cant_update_with_read_lock());
         }
@@ -76,7 +76,15 @@ impl TableLocks {
         }
         let (renames, mut then) = (renames_of(statement), self.clone());
         for rename @ (from, _) in &renames {
-            then.check(&from.schema.original, &from.table.original, true)?;
+            let (database, table) = (&from.schema.original, &from.table.original);
+            if let Err(error) = then.check(database, table, true) {
+                let was_renamed = self.check(database, table, true).is_ok();
+                return Err(if was_renamed {
+                    Error::no_such_table(database, table)
+                } else {
+                    error
+                });
+            }
             then.follow(std::slice::from_ref(rename));
         }
         for involved in statement.involving() {
