@@ -32,6 +32,7 @@ use ilmenite_error::{Error, Result};
 use crate::agg::call::AggregateKind;
 use crate::node::{Expr, FuncDef, Op};
 use crate::options::BuildOptions;
+use crate::typing::{cast, collation, parameter};
 use crate::window::WindowFunction;
 
 pub(crate) use json::JSON_CONTAINS;
@@ -91,8 +92,27 @@ pub(crate) fn build(def: &'static FuncDef, mut args: Vec<Expr>, options: &BuildO
     if !(def.min_args..=def.max_args).contains(&args.len()) {
         return Err(Error::wrong_param_count(def.name));
     }
+    prepare_compared(def, &mut args);
     let (ty, coercibility) = (def.ty)(&mut args, options)?;
     Ok(Expr::new(Op::Func(def), args, ty).with_coercibility(coercibility))
+}
+
+/// Converts the parameters of a function that compares its arguments with each other.
+fn prepare_compared(def: &FuncDef, args: &mut [Expr]) {
+    let compared = match def.name {
+        "FIELD" | "INTERVAL" => {
+            parameter::derive_among(&mut *args);
+            args
+        }
+        "FIND_IN_SET" | "INSTR" | "LOCATE" | "STRCMP" => &mut args[..2],
+        name if name.starts_with("REGEXP_") => &mut args[..2],
+        _ => return,
+    };
+    if let Ok(common) = collation::of_operands(&compared.iter().collect::<Vec<_>>(), def.name) {
+        compared
+            .iter_mut()
+            .for_each(|arg| cast::escape_invalid(arg, common));
+    }
 }
 
 /// Returns all registered functions.

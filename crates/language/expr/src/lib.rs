@@ -54,9 +54,10 @@ pub use node::{Coercibility, Expr, Op, SubqueryUse};
 pub use options::BuildOptions;
 pub use scope::{BoundSubquery, ColumnName, NoColumns, Scope};
 pub use sort_order::SortOrder;
-pub use typing::cast::coerced;
+pub use typing::cast::{assigned, coerced};
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
+pub use typing::parameter::TextForm;
 pub use window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
 
 // The kernel items that callers need in order to evaluate expressions and to use their results.

@@ -15,6 +15,7 @@ use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_kernel::{types, value};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
+use crate::TextForm;
 use crate::json_value::JsonValue;
 use crate::options::BuildOptions;
 
@@ -25,6 +26,8 @@ pub struct Expr {
     pub args: Vec<Expr>,
     pub(crate) ty: FieldType,
     pub(crate) coercibility: Coercibility,
+    /// The form of the value, for a string parameter or an invalid string literal.
+    pub(crate) text_form: TextForm,
 }
 
 /// MySQL's collation coercibility. When strings are combined, the collation with the lowest value wins. The
@@ -289,6 +292,7 @@ impl Expr {
             args,
             ty,
             coercibility,
+            text_form: TextForm::Plain,
         }
     }
 

@@ -105,6 +105,7 @@ fn always_converts(from: &Expr, target: &CastTarget, implicit: bool) -> bool {
         | CastTarget::ShownFloat { .. }
         | CastTarget::Decimal { .. }
         | CastTarget::Text { .. }
+        | CastTarget::Escaped
         | CastTarget::FullYear => true,
         // A binary string may be invalid in the target character set, which gives NULL.
         CastTarget::Char { .. } => implicit && !from.may_be_bytes() && from.ty.tp != TypeCode::Bit,

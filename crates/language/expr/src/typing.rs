@@ -6,5 +6,6 @@ pub(crate) mod collation;
 pub(crate) mod compare;
 pub(crate) mod control_flow;
 mod fixed_scale;
+pub(crate) mod parameter;
 pub(crate) mod pattern;
 pub(crate) mod time;

@@ -7,7 +7,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::rounding::{round_fraction, round_scaled};
 use ilmenite_types::{Charset, DateFlags, Datum, Decimal, FieldType, Json, TimeKind, TypeCode};
 
-use crate::context::EvalContext;
+use crate::assign::convert_for_column;
+use crate::context::{EvalContext, StatementFacts};
 use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
@@ -45,6 +46,15 @@ pub enum CastTarget {
     /// The characters that a binary string encodes in `charset`. Invalid bytes are an error (3854).
     Text {
         charset: &'static Charset,
+    },
+    /// The string with each byte of invalid UTF-8 replaced by a sequence of Unicode noncharacters, for comparison.
+    /// Collations would give such a byte the weight of U+FFFD, and so make it equal to real text.
+    Escaped,
+    /// The value that a column with this name and type would store. In strict mode, a value that does not fit
+    /// fails even a query.
+    Column {
+        name: String,
+        ty: Box<FieldType>,
     },
     /// A binary string. `CAST(… AS BINARY(n))` pads it with zero bytes to `length`.
     Binary {
@@ -93,7 +103,8 @@ impl CastTarget {
             CastTarget::Float => "FLOAT".into(),
             CastTarget::Decimal { precision, scale } => format!("DECIMAL({precision},{scale})"),
             CastTarget::Char { length, .. } => with("CHAR", *length),
-            CastTarget::Text { .. } => "CHAR".into(),
+            CastTarget::Text { .. } | CastTarget::Escaped => "CHAR".into(),
+            CastTarget::Column { ty, .. } => CastTarget::for_type(ty).name(),
             CastTarget::Binary { length } => with("BINARY", *length),
             CastTarget::Time {
                 kind: TimeKind::Date, ..
@@ -190,31 +201,9 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
         }
         CastTarget::Char { length, charset } => to_char(x, from, *length, charset, ctx)?,
         CastTarget::Text { charset } => to_valid_text(&value::text_of(x, from), charset)?,
-        CastTarget::Binary { length } => {
-            let text = value::bytes_of(x, from);
-            match length {
-                Some(n) if text.len() > *n => {
-                    ctx.lossy(Error::truncated_wrong_value(
-                        format!("BINARY({n})"),
-                        value::shown(&text),
-                    ))?;
-                    Datum::Bytes(text.slice(..*n))
-                }
-                Some(n) if text.len() < *n => {
-                    if *n as u64 > ctx.max_allowed_packet {
-                        ctx.warn(Error::allowed_packet_overflowed(
-                            "cast_as_binary",
-                            ctx.max_allowed_packet,
-                        ));
-                        return Ok(Datum::Null);
-                    }
-                    let mut padded = text.to_vec();
-                    padded.resize(*n, 0);
-                    Datum::Bytes(padded.into())
-                }
-                _ => Datum::Bytes(text),
-            }
-        }
+        CastTarget::Escaped => ctx.made(Datum::Bytes(escape_invalid(value::text_of(x, from))))?,
+        CastTarget::Column { name, ty } => to_column(x, from, ty, name, ctx)?,
+        CastTarget::Binary { length } => to_binary(value::bytes_of(x, from), *length, ctx)?,
         CastTarget::Time { kind, fsp } => {
             let flags = match x {
                 // A value that is already temporal, such as one read from a column, may be a zero date in any
@@ -266,6 +255,66 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
         CastTarget::JsonValue => Datum::Json(json::of_type(x, from)?),
         CastTarget::JsonTruth => Datum::Json(Json::bool(value::truth(x, ctx)? == Some(true))),
     })
+}
+
+fn to_binary(text: Bytes, length: Option<usize>, ctx: &EvalContext) -> Result<Datum> {
+    Ok(match length {
+        Some(n) if text.len() > n => {
+            ctx.lossy(Error::truncated_wrong_value(
+                format!("BINARY({n})"),
+                value::shown(&text),
+            ))?;
+            Datum::Bytes(text.slice(..n))
+        }
+        Some(n) if text.len() < n => {
+            if n as u64 > ctx.max_allowed_packet {
+                ctx.warn(Error::allowed_packet_overflowed(
+                    "cast_as_binary",
+                    ctx.max_allowed_packet,
+                ));
+                return Ok(Datum::Null);
+            }
+            let mut padded = text.to_vec();
+            padded.resize(n, 0);
+            Datum::Bytes(padded.into())
+        }
+        _ => Datum::Bytes(text),
+    })
+}
+
+fn to_column(x: &Datum, from: &FieldType, ty: &FieldType, name: &str, ctx: &EvalContext) -> Result<Datum> {
+    let before = ctx.warnings.count();
+    let stored = convert_for_column(x.clone(), from, ty, name, ctx)?;
+    if ctx.warnings.count() > before && ctx.sql_mode.is_strict() && !ctx.ignores() {
+        // Repeat the conversion as a write, which turns its warning into an error.
+        let writing = EvalContext::new(StatementFacts {
+            writes: true,
+            sql_mode: ctx.sql_mode,
+            time_zone: ctx.time_zone.clone(),
+            ..StatementFacts::default()
+        });
+        convert_for_column(x.clone(), from, ty, name, &writing)?;
+    }
+    Ok(stored)
+}
+
+/// Replaces each invalid byte by U+FFFF, which sorts late, and two characters from U+FDD0 on for its halves.
+fn escape_invalid(text: Bytes) -> Bytes {
+    if std::str::from_utf8(&text).is_ok() {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        escaped.push_str(chunk.valid());
+        for byte in chunk.invalid().iter().map(|byte| u32::from(*byte)) {
+            escaped.extend(
+                [0xffff, 0xfdd0 + (byte >> 4), 0xfdd0 + (byte & 15)]
+                    .into_iter()
+                    .filter_map(char::from_u32),
+            );
+        }
+    }
+    escaped.into()
 }
 
 fn show(x: &Datum) -> String {

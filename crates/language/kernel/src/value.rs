@@ -5,8 +5,9 @@ mod number;
 mod text;
 mod time;
 
-pub(crate) use number::double_prefix;
-pub use number::{bits_of_bytes, exact_number, to_bits, to_decimal, to_f64, to_i64, to_i128, truth};
+pub use number::{
+    bits_of_bytes, double_prefix, exact_number, to_bits, to_decimal, to_f64, to_i64, to_i128, truth,
+};
 pub use text::{
     by_characters, by_name, bytes_of, in_own_bytes, of_text, round_decimal, shown, text_of, to_text,
 };

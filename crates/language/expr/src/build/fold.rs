@@ -10,6 +10,7 @@ use ilmenite_kernel::value::{TimeConstant, time_of_constant};
 use ilmenite_types::Datum;
 
 use super::ExprBuilder;
+use crate::TextForm;
 use crate::node::{Coercibility, ConstantOrigin, Expr, Op, Purity};
 
 /// The maximum size of an operand or result of constant folding. Larger values are computed at run time,
@@ -48,7 +49,8 @@ impl ExprBuilder<'_> {
     /// warning is left unfolded, so that it does so at run time.
     pub(super) fn fold(&mut self, expr: Expr) -> Expr {
         let constant = |arg: &Expr| match &arg.op {
-            Op::Const { value, .. } => bytes_of(value) <= MAX_BYTES,
+            // A folded result would no longer show that it comes from invalid text.
+            Op::Const { value, .. } => bytes_of(value) <= MAX_BYTES && arg.text_form != TextForm::Invalid,
             _ => false,
         };
         if !expr.args.iter().all(constant) || !is_pure(&expr) || matches!(expr.op, Op::Row | Op::Const { .. })
@@ -76,8 +78,7 @@ impl ExprBuilder<'_> {
             Ok(value) if ctx.warnings.count() == before => Expr {
                 op: Op::Const { value, written },
                 args: Vec::new(),
-                ty: expr.ty,
-                coercibility: expr.coercibility,
+                ..expr
             },
             _ => expr,
         }

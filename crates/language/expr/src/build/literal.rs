@@ -205,6 +205,7 @@ fn hex_literal(bytes: Vec<u8>) -> Expr {
         args: Vec::new(),
         ty,
         coercibility: Coercibility::Coercible,
+        text_form: Default::default(),
     }
 }
 

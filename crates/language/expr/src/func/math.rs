@@ -17,7 +17,7 @@ use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::typing::arith::numeric_operand;
 use crate::typing::time::is_of_variable;
-use crate::typing::{cast, collation, compare};
+use crate::typing::{cast, collation, compare, parameter};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("ABS", 1, 1, t_same_number, abs),
@@ -117,18 +117,7 @@ fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     for arg in args.iter_mut() {
         *arg = compare::without_json(arg.clone(), false);
     }
-    // If the other arguments of GREATEST or LEAST are numbers, `?` parameters are compared as numbers even if
-    // the client sent them as strings.
-    let others = args.iter().filter(|arg| !cast::is_text_parameter(arg));
-    let of_others = types::common(&others.map(|arg| &arg.ty).collect::<Vec<_>>());
-    if types::eval_type(&of_others).is_number() {
-        for arg in args.iter_mut() {
-            *arg = cast::exact_parameter(arg.clone(), &of_others);
-            if cast::is_text_parameter(arg) {
-                *arg = cast::implicit(arg.clone(), types::double());
-            }
-        }
-    }
+    parameter::derive_among(&mut *args);
     let refs: Vec<&Expr> = args.iter().collect();
     let (ty, coercibility) = collation::common_type(&refs, "greatest")?;
     if moments(args, &ty).is_none() {

@@ -6,19 +6,19 @@ use ilmenite_kernel::mode::SqlMode;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Datum, Decimal};
 
-use super::cast;
 use super::time::is_of_variable;
+use super::{cast, parameter};
 use crate::node::{Expr, Op};
 
 /// Builds the node for `l op r`.
 pub(crate) fn arith(op: ArithOp, l: Expr, r: Expr, mode: SqlMode, div_increment: u8) -> Result<Expr> {
-    let (l, r) = (numeric_operand(l)?, numeric_operand(r)?);
+    let (mut l, mut r) = (numeric_operand(l)?, numeric_operand(r)?);
+    parameter::derive_exact(&mut l, &r);
+    parameter::derive_exact(&mut r, &l);
     let (l, r) = match op {
         ArithOp::IntDiv => (l, r),
         _ => (l.into_chosen_number(), r.into_chosen_number()),
     };
-    let l = cast::exact_parameter(l, &r.ty);
-    let r = cast::exact_parameter(r, &l.ty);
     let (lk, rk) = (number_kind(&l.ty), number_kind(&r.ty));
     let kind = match (lk, rk) {
         (NumberKind::Real, _) | (_, NumberKind::Real) => NumberKind::Real,

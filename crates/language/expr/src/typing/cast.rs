@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_kernel::arith::{ArithOp, NumberKind};
 use ilmenite_kernel::cast::{CastTarget, checked_fsp};
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
 use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo};
 
+use super::parameter::{self, TextForm};
 use crate::node::{Coercibility, Expr, Op};
 
 fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
@@ -60,43 +60,6 @@ pub fn coerced(x: Expr, ty: &FieldType) -> Expr {
     implicit(x, ty.clone())
 }
 
-/// Casts a string parameter to DECIMAL if the other operand, of type `beside`, is a DECIMAL. Client drivers
-/// send decimals as strings, and monetary amounts must not lose precision by passing through a double.
-pub(crate) fn exact_parameter(x: Expr, beside: &FieldType) -> Expr {
-    if !(is_text_for_a_parameter(&x) && beside.tp == TypeCode::NewDecimal) {
-        return x;
-    }
-    implicit(
-        x,
-        types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE),
-    )
-}
-
-/// Returns whether `x` is a string parameter, or a COALESCE of string parameters and exact numbers, such as
-/// `COALESCE(?, 0)`.
-pub(crate) fn is_text_for_a_parameter(x: &Expr) -> bool {
-    let is_number = |arg: &Expr| {
-        let of = match (&arg.op, &arg.args[..]) {
-            (Op::Cast { .. }, [of]) => of,
-            // A numeric literal argument of COALESCE appears here as a string constant, because constant
-            // folding has already cast it to the result type.
-            (
-                Op::Const {
-                    value: Datum::Bytes(text),
-                    ..
-                },
-                _,
-            ) => return ilmenite_kernel::value::exact_number(text).is_some(),
-            _ => arg,
-        };
-        of.ty.is_integer() || of.ty.tp == TypeCode::NewDecimal
-    };
-    is_text_parameter(x)
-        || (matches!(x.op, Op::Coalesce)
-            && x.args.iter().any(is_text_parameter)
-            && x.args.iter().all(|arg| is_text_parameter(arg) || is_number(arg)))
-}
-
 /// Returns whether a decimal literal has nonzero fractional digits that a DECIMAL cannot hold.
 pub(crate) fn is_rounded_literal(text: &[u8]) -> bool {
     let Some(point) = text.iter().position(|byte| *byte == b'.') else {
@@ -110,12 +73,6 @@ pub(crate) fn is_rounded_literal(text: &[u8]) -> bool {
 pub(crate) fn long_literal(digits: Vec<u8>, ty: FieldType) -> Expr {
     let text_type = types::ascii(digits.len().min(i32::MAX as usize) as i32);
     implicit(Expr::constant(Datum::Bytes(digits.into()), text_type), ty)
-}
-
-/// Returns whether `x` is a `?` parameter with a string value. A stored program's variable is read like a
-/// parameter, but it has a declared type and the coercibility of a column.
-pub(crate) fn is_text_parameter(x: &Expr) -> bool {
-    matches!(x.op, Op::Param(_)) && x.ty.is_string() && x.coercibility != Coercibility::Implicit
 }
 
 /// Casts an ENUM or SET expression to a string of member names. Other expressions are unchanged.
@@ -132,6 +89,7 @@ pub(crate) fn members_to_text(x: Expr) -> Expr {
 ///
 /// A binary string that is compared as characters must be valid text, because a collation gives every invalid
 /// byte the weight of U+FFFD. A `_bin` collation of UTF-8 compares the bytes themselves, and needs no check.
+/// As in MySQL, an invalid parameter or string literal is not an error.
 pub(crate) fn to_meet(x: Expr, collation: Collation) -> Expr {
     let x = members_to_text(x);
     let (own, other) = (x.ty.collation, collation);
@@ -141,10 +99,32 @@ pub(crate) fn to_meet(x: Expr, collation: Collation) -> Expr {
     }
     let (ty, charset) = (types::string(types::text_length(&x.ty), other), other.charset());
     match x.may_be_bytes() {
+        true if parameter::may_be_invalid_text(&x, charset) => node(x, CastTarget::Escaped, ty, true),
         true => node(x, CastTarget::Text { charset }, ty, true),
         false if has_same_bytes => x,
         false => implicit(x, ty),
     }
+}
+
+/// Keeps the invalid bytes of a binary operand from matching any character in a search under `collation`.
+pub(crate) fn escape_invalid(x: &mut Expr, collation: Collation) {
+    if x.may_be_bytes() && !collation.is_binary() && parameter::may_be_invalid_text(x, collation.charset()) {
+        *x = node(x.clone(), CastTarget::Escaped, x.ty.clone(), true);
+    }
+}
+
+/// Converts `x` as if it were inserted into the column `name` of type `ty`.
+pub fn assigned(x: Expr, ty: &FieldType, name: &str) -> Expr {
+    let is_bigint =
+        ty.tp == TypeCode::LongLong && x.ty.is_integer() && x.ty.is_unsigned() == ty.is_unsigned();
+    if is_bigint {
+        return x;
+    }
+    let target = CastTarget::Column {
+        name: name.to_owned(),
+        ty: Box::new(ty.clone()),
+    };
+    node(x.into_assignment(ty), target, ty.clone(), true)
 }
 
 /// Casts a non-string expression to a string.
@@ -400,30 +380,6 @@ impl Expr {
         }
     }
 
-    /// Returns whether this is a sum, difference or product that is computed as a DOUBLE only because
-    /// parameters were sent as strings.
-    fn is_inexact_for_parameters(&self) -> bool {
-        let is_exact = |arg: &Expr| arg.ty.is_integer() || arg.ty.tp == TypeCode::NewDecimal;
-        let may_be_exact =
-            |arg: &Expr| is_exact(arg) || is_text_parameter(arg) || arg.is_inexact_for_parameters();
-        matches!(
-            self.op,
-            Op::Arith(ArithOp::Add | ArithOp::Sub | ArithOp::Mul, NumberKind::Real)
-        ) && self.args.iter().all(may_be_exact)
-    }
-
-    /// Converts an expression for which `is_inexact_for_parameters` holds to decimal arithmetic.
-    fn with_exact_parameters(self) -> Expr {
-        let ty = types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE);
-        match self.op {
-            Op::Arith(op, NumberKind::Real) => {
-                let args = self.args.into_iter().map(Expr::with_exact_parameters).collect();
-                Expr::new(Op::Arith(op, NumberKind::Decimal), args, ty)
-            }
-            _ => exact_parameter(self, &ty),
-        }
-    }
-
     /// Prepares the expression for assignment to a column of type `target`:
     /// - A hexadecimal literal becomes a number for a numeric column.
     /// - A temporal value becomes a string for a BIT column, unless it is copied from another column.
@@ -434,9 +390,12 @@ impl Expr {
         if self.digits_beyond_decimals().is_some() && (target.is_string() || target.tp == TypeCode::Double) {
             return self.args.swap_remove(0);
         }
-        if matches!(target.tp, TypeCode::LongLong | TypeCode::NewDecimal) && self.is_inexact_for_parameters()
-        {
-            return self.with_exact_parameters();
+        if matches!(target.tp, TypeCode::LongLong | TypeCode::NewDecimal) && !self.ty.is_string() {
+            parameter::derive(&mut self, target);
+        }
+        if self.text_form == TextForm::Invalid && !target.collation.is_binary() {
+            // The column must reject the bytes, and not read them in its own character set.
+            self.ty.collation = types::DEFAULT_COLLATION;
         }
         let is_time = self.ty.is_time() || self.ty.tp == TypeCode::Duration;
         let is_copied = matches!(

@@ -7,7 +7,7 @@ use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{self, TimeConstant};
 use ilmenite_types::{Collation, Datum, TimeKind, TypeCode};
 
-use super::{cast, collation, fixed_scale};
+use super::{cast, collation, fixed_scale, parameter};
 use crate::node::{Expr, Op};
 
 /// Decides how `l` and `r` are compared. Operators, IN, BETWEEN, CASE, joins and index ranges all use this
@@ -91,6 +91,8 @@ fn settle_among(
     }
     // A hexadecimal literal is a string, but acts as a number when it is compared with a number.
     if is_number(l) || is_number(r) {
+        derive_parameter(l, r);
+        derive_parameter(r, l);
         convert_both(l, r, |side| side.into_number().into_chosen_number());
     }
     if (holder != ColumnCoercionSide::Neither || always_holds(l, r))
@@ -103,11 +105,7 @@ fn settle_among(
     {
         return Ok(comparer);
     }
-    let is_exact = |kind| matches!(kind, EvalType::Int | EvalType::Decimal);
-    let is_choice = |side: &Expr| !side.args.is_empty() && cast::is_text_for_a_parameter(side);
     Ok(match (types::eval_type(&l.ty), types::eval_type(&r.ty)) {
-        (kind, _) if is_exact(kind) && is_choice(r) => Comparer::Decimal,
-        (_, kind) if is_exact(kind) && is_choice(l) => Comparer::Decimal,
         (EvalType::String, EvalType::String | EvalType::Duration)
         | (EvalType::Duration, EvalType::String) => {
             let collation = match of_all {
@@ -135,6 +133,14 @@ fn settle_among(
             Comparer::Real
         }
     })
+}
+
+/// Gives the parameters in `side` the type of the number `other`. A lone parameter that is compared with a column
+/// needs no cast, because that comparison is already exact.
+fn derive_parameter(side: &mut Expr, other: &Expr) {
+    if is_number(other) && !(is_column(other) && side.args.is_empty()) {
+        parameter::derive_exact(side, other);
+    }
 }
 
 /// Decides how `x` is compared with one item of an IN list. The items are converted to the type of `x` if
@@ -184,6 +190,9 @@ pub(crate) fn settle_moments(l: &mut Expr, r: &mut Expr) -> Comparer {
 /// column may be compared with each bound separately (see `meets_bounds_singly`). Failing that, all are
 /// compared as numbers if any is a number, and as strings if any is a string.
 pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> Result<(Comparer, Comparer)> {
+    if !is_column(x) || !low.is_constant() || !high.is_constant() {
+        parameter::derive_among([&mut *x, &mut *low, &mut *high]);
+    }
     let has_number = is_number(x) || is_number(low) || is_number(high);
     let has_date = x.ty.is_time() || low.ty.is_time() || high.ty.is_time();
     if has_number || !has_date {
@@ -221,6 +230,10 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
             .into_iter()
             .filter(|bound| bound.ty.tp == TypeCode::Duration)
             .for_each(|bound| convert(bound, cast::to_text));
+    }
+    // MySQL evaluates a range with equal bounds as an equality, which respects the scale of a `FLOAT(M,D)`.
+    if by_itself && x.ty.tp == TypeCode::Float && low == high {
+        return Ok((settle(x, low, "BETWEEN")?, settle(x, high, "BETWEEN")?));
     }
     let of_all = collation_among([&*x, &*low, &*high], "BETWEEN")?;
     let holder = if by_itself {
@@ -446,7 +459,7 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
     let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
     let y = match kinds {
-        (EvalType::String, EvalType::Time | EvalType::Duration) if !cast::is_text_parameter(&x) => {
+        (EvalType::String, EvalType::Time | EvalType::Duration) if !parameter::is_text_parameter(&x) => {
             cast::to_text(y)
         }
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),

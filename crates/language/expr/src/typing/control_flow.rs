@@ -5,14 +5,19 @@ use ilmenite_kernel::types;
 use ilmenite_types::TypeCode;
 
 use super::compare::{self, equality};
-use super::{cast, collation};
+use super::{cast, collation, parameter};
 use crate::node::{Expr, Op};
 
 /// Builds the node for IF or CASE, and casts the results to their common type. `args` has the operand layout
 /// of `Op::Case`.
 pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
-    let last = args.len() - 1;
-    let is_result = |at: usize| at % 2 == 1 || at == last;
+    let count = args.len();
+    let is_result = |at: usize| is_result(at, count);
+    parameter::derive_among(
+        args.iter_mut()
+            .enumerate()
+            .filter_map(|(at, arg)| is_result(at).then_some(arg)),
+    );
     let results: Vec<&Expr> = (0..args.len())
         .filter(|at| is_result(*at))
         .map(|at| &args[at])
@@ -29,8 +34,14 @@ pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
     Ok(Expr::new(Op::Case, args, ty).with_coercibility(coercibility))
 }
 
+/// Returns whether operand `at` of an `Op::Case` with `count` operands is a result and not a condition.
+pub(super) fn is_result(at: usize, count: usize) -> bool {
+    at % 2 == 1 || at + 1 == count
+}
+
 /// Builds the node for IFNULL or COALESCE.
-pub(crate) fn coalesce(args: Vec<Expr>, name: &str) -> Result<Expr> {
+pub(crate) fn coalesce(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
+    parameter::derive_among(&mut args);
     // Unlike IF, these functions return ENUM and SET values as strings, even if all other arguments are NULL
     // literals.
     let args: Vec<Expr> = args.into_iter().map(cast::members_to_text).collect();
@@ -42,6 +53,7 @@ pub(crate) fn coalesce(args: Vec<Expr>, name: &str) -> Result<Expr> {
 
 /// Builds the node for `NULLIF(a, b)`.
 pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
+    parameter::derive_among([&mut a, &mut b]);
     let coercibility = a.coercibility;
     let kept = match a.ty.tp {
         // NULLIF returns YEAR and BIT values as integers, and ENUM and SET values as strings.

@@ -18,8 +18,10 @@ pub(crate) enum Escape {
 }
 
 pub(crate) fn like(x: Expr, pattern: Expr, escape: Escape, negated: bool) -> Result<Expr> {
-    let (x, pattern) = (cast::to_text(x), cast::to_text(pattern));
+    let (mut x, mut pattern) = (cast::to_text(x), cast::to_text(pattern));
     let collation = collation::of_operands(&[&x, &pattern], "like")?;
+    cast::escape_invalid(&mut x, collation);
+    cast::escape_invalid(&mut pattern, collation);
     let compiled = match (&pattern.op, &escape) {
         (
             Op::Const {

@@ -29,7 +29,7 @@ fn truncated(kind: &str, text: &[u8], ctx: &EvalContext) -> Result<()> {
 
 /// Parses the leading number of a string. Returns the number and the count of bytes consumed, which is 0 if
 /// the string does not start with a number.
-pub(crate) fn double_prefix(text: &[u8]) -> (f64, usize) {
+pub fn double_prefix(text: &[u8]) -> (f64, usize) {
     let mut at = text.iter().take_while(|b| b.is_ascii_whitespace()).count();
     let start = at;
     if matches!(text.get(at), Some(b'+' | b'-')) {

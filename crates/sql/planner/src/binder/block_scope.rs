@@ -52,7 +52,7 @@ impl Binder<'_> {
         {
             ty.collation = collation;
         }
-        Ok(Expr::param(index, ty))
+        Ok(Expr::param(index, ty).with_text_form(ilmenite_expr::TextForm::of(value)))
     }
 }
 

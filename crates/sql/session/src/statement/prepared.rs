@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use ilmenite_catalog::PinOutcome;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_expr::EvalContext;
+use ilmenite_expr::{EvalContext, TextForm};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::{OptimizerSwitches, PlanMode};
 use ilmenite_store::{Timestamp, TxnMode};
@@ -52,6 +52,7 @@ pub struct PreparedPlan {
 #[derive(Clone, Copy, PartialEq)]
 struct ParamType {
     kind: Discriminant<Datum>,
+    text_form: TextForm,
     of_time: Option<TimeKind>,
     precision: u8,
     scale: u8,
@@ -67,6 +68,7 @@ impl ParamType {
         };
         ParamType {
             kind: discriminant(value),
+            text_form: TextForm::of(value),
             of_time,
             precision,
             scale,

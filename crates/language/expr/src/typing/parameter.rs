@@ -1,0 +1,186 @@
+//! Derives the types of `?` parameters from their context.
+//!
+//! Many drivers send every value as a string. A string in numeric context is a DOUBLE, which cannot tell large
+//! integers apart. MySQL instead gives a parameter the type of the other operands, and widens that type if the
+//! value does not fit it. [`TextForm`] is the part of the value on which the type depends.
+
+use ilmenite_kernel::arith::{NumberKind, is_unsigned, number_kind};
+use ilmenite_kernel::{types, value};
+use ilmenite_types::{Charset, Collation, Datum, FieldType};
+
+use super::{arith, cast, control_flow};
+use crate::func;
+use crate::node::{Coercibility, Expr, Op};
+use crate::options::BuildOptions;
+
+/// The properties of a string parameter's value that affect compilation. A compiled expression is valid for
+/// all values of the same form.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum TextForm {
+    /// A non-negative BIGINT, or not a number at all.
+    #[default]
+    Plain,
+    /// An integer that only BIGINT UNSIGNED holds.
+    Unsigned,
+    /// Another number that a DECIMAL holds. As in MySQL, this includes negative integers.
+    Decimal,
+    Double,
+    /// A string that is not valid UTF-8.
+    Invalid,
+}
+
+impl TextForm {
+    #[inline]
+    pub fn of(value: &Datum) -> TextForm {
+        match value {
+            Datum::Bytes(text) => TextForm::of_text(text),
+            _ => TextForm::Plain,
+        }
+    }
+
+    fn of_text(text: &[u8]) -> TextForm {
+        if !text.is_ascii() && std::str::from_utf8(text).is_err() {
+            return TextForm::Invalid;
+        }
+        let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        match (digits, text.get(digits)) {
+            (19.., _) | (_, Some(b'.' | b'e' | b'E')) | (0, Some(b'-' | b'+' | ..=b' ')) => {}
+            _ => return TextForm::Plain,
+        }
+        let (number, len) = value::double_prefix(text);
+        match String::from_utf8_lossy(&text[..len]).trim().parse::<u64>() {
+            Ok(integer) if i64::try_from(integer).is_err() => TextForm::Unsigned,
+            Ok(_) => TextForm::Plain,
+            Err(_) if len == 0 => TextForm::Plain,
+            // This is the range of DECIMAL(65,30).
+            Err(_) if number == 0.0 || (1e-30..1e35).contains(&number.abs()) => TextForm::Decimal,
+            Err(_) => TextForm::Double,
+        }
+    }
+}
+
+impl Expr {
+    /// Records the form of a parameter's value. Invalid text becomes a binary string, so that no function or
+    /// collation reads it as characters.
+    pub fn with_text_form(mut self, form: TextForm) -> Expr {
+        match form {
+            TextForm::Invalid if self.ty.collation.is_binary() => return self,
+            TextForm::Invalid => self.ty.collation = Collation::BINARY,
+            _ => {}
+        }
+        self.text_form = form;
+        self
+    }
+}
+
+/// Returns whether `x` is a `?` parameter with a string value. A stored program's variable is read like a
+/// parameter, but it has a declared type and the coercibility of a column.
+pub(crate) fn is_text_parameter(x: &Expr) -> bool {
+    matches!(x.op, Op::Param(_)) && x.ty.is_string() && x.coercibility != Coercibility::Implicit
+}
+
+/// Returns whether the binary string `x` is computed from a client's value that may be invalid in `charset`.
+pub(super) fn may_be_invalid_text(x: &Expr, charset: &Charset) -> bool {
+    x.text_form == TextForm::Invalid
+        || (is_text_parameter(x) && charset.is_kept())
+        || x.args.iter().any(|arg| may_be_invalid_text(arg, charset))
+}
+
+/// Returns whether the type of `x` depends on its operand `at`, if `x` passes its context on to its operands.
+fn passes_context(x: &Expr, at: usize) -> bool {
+    match &x.op {
+        Op::Arith(_, NumberKind::Real) | Op::Negate(NumberKind::Real) | Op::Coalesce => true,
+        Op::Cast { implicit, .. } => *implicit && x.ty.is_string(),
+        Op::Case => control_flow::is_result(at, x.args.len()),
+        Op::Func(def) => match def.name {
+            "ABS" | "CEIL" | "CEILING" | "FLOOR" | "ROUND" | "TRUNCATE" => at == 0,
+            name => matches!(name, "GREATEST" | "LEAST"),
+        },
+        _ => false,
+    }
+}
+
+/// Returns whether `x` has no type of its own, because it consists only of parameters and NULL.
+fn is_untyped(x: &Expr) -> bool {
+    if let Op::Param(_) = x.op {
+        return x.coercibility != Coercibility::Implicit;
+    }
+    let mut operands = (0..x.args.len()).filter(|at| passes_context(x, *at)).peekable();
+    types::is_null_type(&x.ty) || (operands.peek().is_some() && operands.all(|at| is_untyped(&x.args[at])))
+}
+
+fn has_text_parameter(x: &Expr) -> bool {
+    is_text_parameter(x)
+        || x.args
+            .iter()
+            .enumerate()
+            .any(|(at, arg)| passes_context(x, at) && has_text_parameter(arg))
+}
+
+fn needs_type(x: &Expr) -> bool {
+    is_untyped(x) && has_text_parameter(x)
+}
+
+/// Gives the string parameters of `x` the numeric type `context`, unless `x` has a type of its own.
+pub(crate) fn derive(x: &mut Expr, context: &FieldType) {
+    if needs_type(x)
+        && let Some(typed) = retyped(x.clone(), context)
+    {
+        *x = typed;
+    }
+}
+
+/// Gives the parameters among `operands` the common type of the other operands, if that is a number.
+pub(crate) fn derive_among<'e>(operands: impl IntoIterator<Item = &'e mut Expr>) {
+    let (untyped, typed): (Vec<_>, Vec<_>) = operands.into_iter().partition(|x| is_untyped(x));
+    if untyped.is_empty() || typed.is_empty() {
+        return;
+    }
+    let context = types::common(&typed.iter().map(|x| &x.ty).collect::<Vec<_>>());
+    if types::eval_type(&context).is_number() {
+        untyped.into_iter().for_each(|x| derive(x, &context));
+    }
+}
+
+/// Gives the parameters of `x` the type of `other`, if that is exact in numeric context.
+pub(super) fn derive_exact(x: &mut Expr, other: &Expr) {
+    if number_kind(&other.ty) != NumberKind::Real && !types::is_null_type(&other.ty) {
+        derive(x, &other.ty);
+    }
+}
+
+/// Builds the untyped expression `x` again, with its string parameters cast to numbers.
+fn retyped(mut x: Expr, context: &FieldType) -> Option<Expr> {
+    if is_text_parameter(&x) {
+        let ty = match (number_kind(context), x.text_form) {
+            (NumberKind::Real, _) | (_, TextForm::Double | TextForm::Invalid) => types::double(),
+            (NumberKind::Int, TextForm::Plain | TextForm::Unsigned) if is_unsigned(context) => {
+                types::uint(20)
+            }
+            (NumberKind::Int, TextForm::Plain) => types::int(20),
+            _ => types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE),
+        };
+        return Some(cast::implicit(x, ty));
+    }
+    // An intermediate result, as in `? - ?`, may be negative even if the context is unsigned.
+    let signed = types::int(20);
+    let context = if context.is_integer() { &signed } else { context };
+    for at in 0..x.args.len() {
+        if passes_context(&x, at) {
+            x.args[at] = retyped(std::mem::replace(&mut x.args[at], Expr::null()), context)?;
+        }
+    }
+    let options = BuildOptions::default();
+    match x.op {
+        Op::Arith(op, _) => {
+            let [l, r] = x.args.try_into().ok()?;
+            arith::arith(op, l, r, options.sql_mode, options.div_precision_increment).ok()
+        }
+        Op::Negate(_) => arith::negate(x.args.pop()?).ok(),
+        Op::Cast { .. } => x.args.pop(),
+        Op::Coalesce => control_flow::coalesce(x.args, "coalesce").ok(),
+        Op::Case => control_flow::case(x.args, "case").ok(),
+        Op::Func(def) => func::build(def, x.args, &options).ok(),
+        _ => Some(x),
+    }
+}
