@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod calls;
+mod casts;
 mod expansion_limits;
 mod fold;
 mod literal;
@@ -19,13 +20,13 @@ pub use calls::words_of_call;
 use std::cell::OnceCell;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_kernel::compare::CmpOp;
 use ilmenite_kernel::context::EvalContext;
-use sqlparser::ast::Expr as Ast;
+use ilmenite_parser::sql::{Expr as Ast, IsTest, VariableScope};
 
 use crate::node::{Expr, Op, SubqueryUse};
 use crate::options::BuildOptions;
 use crate::scope::Scope;
+use crate::typing::cast;
 
 /// The maximum nesting depth of an expression. Deeper trees could overflow the stack during evaluation.
 const MAX_DEPTH: usize = 500;
@@ -75,10 +76,10 @@ impl<'a> ExprBuilder<'a> {
     }
 
     fn expr(&mut self, ast: &Ast) -> Result<Expr> {
-        if let Ast::Value(value) = ast {
+        if let Ast::Literal(value) = ast {
             // Fast path for literals, which dominate long lists. A literal is a leaf, so it needs no depth
             // check.
-            return self.value(&value.value);
+            return self.value(value);
         }
         if self.depth >= MAX_DEPTH {
             return Err(Error::stack_overrun());
@@ -98,77 +99,91 @@ impl<'a> ExprBuilder<'a> {
         self.build(ast)
     }
 
-    /// Compiles leaves and operators. Other syntax is passed on to `predicate` and then to `form`.
     fn node(&mut self, ast: &Ast) -> Result<Expr> {
         match ast {
-            Ast::Identifier(ident) => self.identifier(ident),
-            Ast::CompoundIdentifier(parts) => self.compound(parts),
-            Ast::Value(value) => self.value(&value.value),
-            Ast::TypedString(typed) => self.typed_string(typed),
-            Ast::Prefixed { prefix, value } => self.introduced(prefix, value),
-            Ast::Nested(inner) => self.expr(inner),
-            Ast::Tuple(items) => self.row(items.iter()),
-            Ast::BinaryOp { left, op, right } => self.binary(ast, left, op, right),
-            Ast::UnaryOp { op, expr } => self.unary(op, expr),
-            Ast::IsNull(x) => self.is_null(x, false),
-            Ast::IsNotNull(x) => self.is_null(x, true),
-            Ast::IsUnknown(x) => self.is_null(x, false),
-            Ast::IsNotUnknown(x) => self.is_null(x, true),
-            Ast::IsTrue(x) => self.is_truth(x, true, false),
-            Ast::IsNotTrue(x) => self.is_truth(x, true, true),
-            Ast::IsFalse(x) => self.is_truth(x, false, false),
-            Ast::IsNotFalse(x) => self.is_truth(x, false, true),
-            Ast::IsNotDistinctFrom(l, r) => self.comparison(CmpOp::NullSafeEq, l, r),
-            Ast::IsDistinctFrom(l, r) => {
-                let same = self.comparison(CmpOp::NullSafeEq, l, r)?;
-                Ok(self.not(same))
+            Ast::Column(column) => self.column(&column.into()),
+            Ast::Literal(value) => self.value(value),
+            Ast::Introduced { charset, literal } => self.introduced(charset, literal),
+            Ast::Temporal { kind, text } => self.temporal(*kind, text.as_bytes()),
+            Ast::Parameter(index) => self.scope.parameter(*index),
+            Ast::UserVariable(name) => Ok(self.user_variable(name)),
+            Ast::SystemVariable { scope, name } => {
+                self.system_variable(name, *scope == Some(VariableScope::Global))
             }
-            Ast::Function(function) => self.function(function),
-            Ast::Exists { subquery, negated } => self.exists(subquery, *negated),
-            Ast::Subquery(query) => self.subquery(None, query, SubqueryUse::Scalar),
-            other => self.predicate(other),
-        }
-    }
-
-    fn predicate(&mut self, ast: &Ast) -> Result<Expr> {
-        match ast {
-            Ast::InList { expr, list, negated } => self.in_list(expr, list, *negated),
-            Ast::InSubquery {
-                expr,
-                subquery,
+            Ast::Assign { variable, value } => self.assignment(variable, value),
+            Ast::DefaultOf(column) => self.scope.default_value(&column.as_ref().into()),
+            Ast::InsertedValue(column) => self.scope.inserted_value(&column.as_ref().into()),
+            Ast::Parenthesized(inner) => self.expr(inner),
+            Ast::Row(items) => self.row(items),
+            Ast::Unary { op, operand } => self.unary(*op, operand),
+            Ast::Binary { op, left, right } => self.binary(left, *op, right),
+            Ast::Logical { op, operands } => self.logical(*op, operands),
+            Ast::Compare { op, left, right } => self.comparison(*op, left, right),
+            Ast::Quantified { op, all, left, query } => self.quantified(left, *op, query, !all),
+            Ast::Is {
+                operand,
                 negated,
-            } => self.in_subquery(expr, subquery, *negated),
-            Ast::AnyOp {
-                left,
-                compare_op,
-                right,
-                ..
-            } => self.quantified(left, compare_op, right, true),
-            Ast::AllOp {
-                left,
-                compare_op,
-                right,
-            } => self.quantified(left, compare_op, right, false),
+                test,
+            } => match test {
+                IsTest::Null => self.is_null(operand, *negated),
+                IsTest::True | IsTest::False => self.is_truth(operand, *test == IsTest::True, *negated),
+            },
+            Ast::InList {
+                operand,
+                negated,
+                list,
+            } => self.in_list(operand, list, *negated),
+            Ast::InQuery {
+                operand,
+                negated,
+                query,
+            } => self.in_subquery(operand, query, *negated),
             Ast::Between {
-                expr,
+                operand,
                 negated,
                 low,
                 high,
-            } => self.between(expr, *negated, low, high),
+            } => self.between(operand, *negated, low, high),
             Ast::Like {
+                operand,
                 negated,
-                any: false,
-                expr,
                 pattern,
-                escape_char,
-            } => self.like(expr, pattern, escape_char.as_deref(), *negated),
-            Ast::RLike {
+                escape,
+            } => self.like(operand, pattern, escape.as_deref(), *negated),
+            Ast::Regexp {
+                operand,
                 negated,
-                expr,
                 pattern,
-                ..
-            } => self.regexp(expr, pattern, *negated),
-            other => self.form(other),
+            } => self.regexp(operand, pattern, *negated),
+            Ast::MemberOf { operand, array } => self.call(crate::func::MEMBER_OF, &[operand, array]),
+            Ast::Exists { negated, query } => {
+                self.subquery(None, query, SubqueryUse::Exists { negated: *negated })
+            }
+            Ast::Subquery(query) => self.subquery(None, query, SubqueryUse::Scalar),
+            Ast::Case {
+                operand,
+                branches,
+                otherwise,
+            } => self.case(operand.as_deref(), branches, otherwise.as_deref()),
+            Ast::Collate { operand, collation } => cast::collate(self.operand(operand)?, collation),
+            Ast::Cast(cast) => self.cast(cast),
+            Ast::ConvertUsing { operand, charset } => self.convert_using(operand, charset),
+            Ast::Extract { unit, operand } => self.extract(*unit, operand),
+            Ast::TimestampDiff { unit, from, to } => self.timestamp_diff(*unit, from, to),
+            Ast::GetFormat { kind, standard } => self.call("GET_FORMAT", &[&Ast::string(*kind), standard]),
+            Ast::Trim {
+                side,
+                removed,
+                operand,
+            } => self.trim(*side, removed.as_deref(), operand),
+            Ast::NextValue(sequence) => {
+                self.sequence_call("NEXTVAL", sequence.database.as_ref(), &sequence.name, &[])
+            }
+            Ast::Match(search) => self.match_against(search),
+            Ast::JsonValue(call) => self.json_value(call),
+            Ast::Function(function) => self.function(function),
+            // These are not values. The constructs that allow them have already handled them.
+            Ast::Default | Ast::Interval { .. } => Err(Error::syntax(format!("near '{ast}'"))),
         }
     }
 }

@@ -76,6 +76,23 @@ pub fn function_names() -> impl Iterator<Item = (&'static str, &'static str)> {
     scalar.chain(aggregate).chain(window)
 }
 
+/// Returns whether `name` is a built-in function that MySQL 8.4 lacks. Applications may have a stored function of
+/// that name, which therefore takes precedence.
+pub(crate) fn is_extension(name: &str) -> bool {
+    let names = vector::FUNCTIONS
+        .iter()
+        .chain(sequence::FUNCTIONS)
+        .map(|def| def.name);
+    names
+        .chain(["TIDB_VERSION"])
+        .any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Returns whether an unqualified call of `name` is built in, even if a stored function has that name.
+pub fn hides_stored_function(name: &str) -> bool {
+    !is_extension(name) && function_names().any(|(_, built_in)| built_in.eq_ignore_ascii_case(name))
+}
+
 /// Looks up a function by its upper-case name.
 pub(crate) fn find(name: &str) -> Option<&'static FuncDef> {
     BY_NAME.get(name).copied()

@@ -8,19 +8,20 @@ use ilmenite_kernel::context::{EvalContext, StatementFacts};
 use ilmenite_kernel::mode::SqlMode;
 use ilmenite_kernel::types;
 use ilmenite_kernel::value::{self, json};
+use ilmenite_parser::sql::{self, JsonColumn, Literal};
+use ilmenite_parser::{DataType, TypeName};
 use ilmenite_types::{Collation, Datum, FieldType, Json, JsonKind, JsonPath, JsonRef, TypeCode};
-use sqlparser::ast::{
-    CharacterLength, DataType, ExactNumberInfo, JsonTableColumn, JsonTableColumnErrorHandling, Value,
-};
+
+use crate::declared_type::{CollationDefaults, field_type};
 
 /// A compiled `JSON_TABLE`: the row path, and the columns to extract from each value that the path selects.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct JsonTable {
     path: JsonPath,
     columns: Vec<JsonTableOutputColumn>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum JsonTableOutputColumn {
     Ordinality,
     Exists {
@@ -40,7 +41,7 @@ enum JsonTableOutputColumn {
 
 /// The action of an ON EMPTY or ON ERROR clause, which applies when a value is missing or cannot be
 /// converted.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum JsonFallback {
     Null,
     Error,
@@ -53,49 +54,47 @@ const NAME: &str = "JSON_TABLE";
 impl JsonTable {
     /// Compiles a `JSON_TABLE` from its path and column definitions. Also returns the names and types of all
     /// output columns, with nested columns flattened in order.
-    pub fn build(path: &Value, columns: &[JsonTableColumn]) -> Result<(JsonTable, Vec<(String, FieldType)>)> {
+    pub fn build(path: &str, columns: &[JsonColumn]) -> Result<(JsonTable, Vec<(String, FieldType)>)> {
         let mut named = Vec::new();
         let table = JsonTable::new(path, columns, &mut named)?;
         Ok((table, named))
     }
 
-    fn new(
-        path: &Value,
-        columns: &[JsonTableColumn],
-        named: &mut Vec<(String, FieldType)>,
-    ) -> Result<JsonTable> {
-        let column = |column: &JsonTableColumn| {
+    fn new(path: &str, columns: &[JsonColumn], named: &mut Vec<(String, FieldType)>) -> Result<JsonTable> {
+        let column = |column: &JsonColumn| {
             Ok(match column {
-                JsonTableColumn::ForOrdinality(name) => {
-                    named.push((name.value.clone(), types::uint(20)));
+                JsonColumn::Ordinality(name) => {
+                    named.push((name.clone(), types::uint(20)));
                     JsonTableOutputColumn::Ordinality
                 }
-                JsonTableColumn::Nested(nested) => {
-                    JsonTableOutputColumn::Nested(JsonTable::new(&nested.path.value, &nested.columns, named)?)
+                JsonColumn::Nested { path, columns } => {
+                    JsonTableOutputColumn::Nested(JsonTable::new(path, columns, named)?)
                 }
-                JsonTableColumn::Named(column) => {
-                    let ty = column_type(&column.r#type)?;
-                    let (name, path) = (column.name.value.clone(), path_of(literal(&column.path.value)?)?);
+                JsonColumn::Path {
+                    name,
+                    data_type,
+                    exists,
+                    path,
+                    on_empty,
+                    on_error,
+                } => {
+                    let (ty, path) = (column_type(name, data_type)?, path_of(path)?);
                     named.push((name.clone(), ty.clone()));
-                    if column.exists {
-                        JsonTableOutputColumn::Exists { path, ty }
-                    } else {
-                        let otherwise = |given: &Option<JsonTableColumnErrorHandling>| {
-                            JsonFallback::new(given.as_ref(), &ty, &name)
-                        };
-                        JsonTableOutputColumn::Value {
-                            on_empty: otherwise(&column.on_empty)?,
-                            on_error: otherwise(&column.on_error)?,
-                            name,
+                    match exists {
+                        true => JsonTableOutputColumn::Exists { path, ty },
+                        false => JsonTableOutputColumn::Value {
+                            on_empty: JsonFallback::new(on_empty, &ty, name)?,
+                            on_error: JsonFallback::new(on_error, &ty, name)?,
+                            name: name.clone(),
                             path,
                             ty,
-                        }
+                        },
                     }
                 }
             })
         };
         Ok(JsonTable {
-            path: path_of(literal(path)?)?,
+            path: path_of(path)?,
             columns: columns.iter().map(column).collect::<Result<_>>()?,
         })
     }
@@ -217,12 +216,19 @@ impl JsonTableOutputColumn {
 }
 
 impl JsonFallback {
-    fn new(given: Option<&JsonTableColumnErrorHandling>, ty: &FieldType, name: &str) -> Result<JsonFallback> {
+    fn new(given: &sql::JsonFallback, ty: &FieldType, name: &str) -> Result<JsonFallback> {
         Ok(match given {
-            None | Some(JsonTableColumnErrorHandling::Null) => JsonFallback::Null,
-            Some(JsonTableColumnErrorHandling::Error) => JsonFallback::Error,
-            Some(JsonTableColumnErrorHandling::Default(value)) => {
-                let text = literal(&value.value)?;
+            sql::JsonFallback::Null => JsonFallback::Null,
+            sql::JsonFallback::Error => JsonFallback::Error,
+            sql::JsonFallback::Default(value) => {
+                let (sql::Expr::Literal(Literal::String(text))
+                | sql::Expr::Introduced {
+                    literal: Literal::String(text),
+                    ..
+                }) = &**value
+                else {
+                    return Err(Error::invalid_default(name));
+                };
                 let document = json::parse(text.as_bytes())
                     .map_err(|f| Error::invalid_json_text_in_param(1, NAME, f.detail, f.position))?;
                 let value = typed(&[document.root()], ty, name, 0, &strict(&EvalContext::default()));
@@ -306,66 +312,24 @@ pub(crate) fn path_of(text: &str) -> Result<JsonPath> {
     JsonPath::parse(text).map_err(|_| Error::invalid_json_path(text.chars().count()))
 }
 
-fn literal(value: &Value) -> Result<&str> {
-    match value {
-        Value::SingleQuotedString(text) => Ok(text),
-        _ => Err(Error::syntax(format!("'{value}'"))),
+fn column_type(name: &str, written: &DataType) -> Result<FieldType> {
+    let defaults = CollationDefaults {
+        inherited: types::DEFAULT_COLLATION,
+        utf8mb4: types::DEFAULT_COLLATION,
+    };
+    match (written.name, written.length) {
+        // The values are not stored, so the length limits of a table's columns do not apply.
+        (TypeName::Char | TypeName::Varchar, length) => {
+            let unlimited = DataType {
+                length: None,
+                ..written.clone()
+            };
+            let chars = i32::try_from(length.unwrap_or(1)).unwrap_or(i32::MAX);
+            Ok(types::string(
+                chars,
+                field_type(name, &unlimited, defaults)?.collation,
+            ))
+        }
+        _ => field_type(name, written, defaults),
     }
-}
-
-fn column_type(written: &DataType) -> Result<FieldType> {
-    use TypeCode::*;
-    let signed = |tp, flen| {
-        let mut ty = types::int(flen);
-        ty.tp = tp;
-        ty
-    };
-    let unsigned = |tp, flen| {
-        let mut ty = types::uint(flen);
-        ty.tp = tp;
-        ty
-    };
-    let characters = |length: &Option<CharacterLength>, otherwise: i32| match length {
-        Some(CharacterLength::IntegerLength { length, .. }) => i32::try_from(*length).unwrap_or(i32::MAX),
-        _ => otherwise,
-    };
-    let text = |flen: i32| types::string(flen, types::DEFAULT_COLLATION);
-    let fsp = |digits: &Option<u64>| digits.map_or(0, |digits| digits.min(6) as i32);
-    Ok(match written {
-        DataType::TinyInt(_) => signed(Tiny, 4),
-        DataType::TinyIntUnsigned(_) => unsigned(Tiny, 3),
-        DataType::SmallInt(_) => signed(Short, 6),
-        DataType::SmallIntUnsigned(_) => unsigned(Short, 5),
-        DataType::MediumInt(_) => signed(Int24, 9),
-        DataType::MediumIntUnsigned(_) => unsigned(Int24, 8),
-        DataType::Int(_) | DataType::Integer(_) => signed(Long, 11),
-        DataType::IntUnsigned(_) | DataType::IntegerUnsigned(_) => unsigned(Long, 10),
-        DataType::BigInt(_) => types::int(20),
-        DataType::BigIntUnsigned(_) => types::uint(20),
-        DataType::Bool | DataType::Boolean => signed(Tiny, 1),
-        DataType::Char(length) | DataType::Character(length) => text(characters(length, 1)),
-        DataType::Varchar(length) => text(characters(length, 1)),
-        DataType::Text | DataType::TinyText | DataType::MediumText | DataType::LongText => {
-            text(types::MAX_TEXT)
-        }
-        DataType::Decimal(info) | DataType::Dec(info) | DataType::Numeric(info) => match info {
-            ExactNumberInfo::None => types::decimal(10, 0),
-            ExactNumberInfo::Precision(precision) => types::decimal(*precision as i32, 0),
-            ExactNumberInfo::PrecisionAndScale(precision, scale) => {
-                types::decimal(*precision as i32, *scale as i32)
-            }
-        },
-        DataType::Double(_) | DataType::DoublePrecision | DataType::Real | DataType::Float(_) => {
-            types::double()
-        }
-        DataType::Date => types::date(),
-        DataType::Datetime(digits) | DataType::Timestamp(digits, _) => types::datetime(fsp(digits)),
-        DataType::Time(digits, _) => types::time(fsp(digits)),
-        DataType::JSON => types::json(),
-        DataType::Blob(_) | DataType::TinyBlob | DataType::MediumBlob | DataType::LongBlob => {
-            types::binary(types::MAX_TEXT)
-        }
-        DataType::Custom(name, _) if name.to_string().eq_ignore_ascii_case("year") => signed(Year, 4),
-        other => return Err(Error::not_supported_yet(format!("{other} in {NAME}"))),
-    })
 }

@@ -25,6 +25,7 @@
 
 mod agg;
 mod build;
+pub mod declared_type;
 mod display;
 mod equal;
 mod eval;
@@ -46,7 +47,7 @@ mod window;
 
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
 pub use build::{ExprBuilder, words_of_call};
-pub use func::function_names;
+pub use func::{function_names, hides_stored_function};
 pub use ilmenite_fulltext::SearchMode;
 pub use json_elements::RequiredElements;
 pub use json_table::JsonTable;

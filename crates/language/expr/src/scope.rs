@@ -7,8 +7,8 @@ use ilmenite_fulltext::SearchMode;
 use ilmenite_kernel::compare::Comparer;
 use ilmenite_kernel::context::SubqueryId;
 use ilmenite_kernel::types;
+use ilmenite_parser::sql::{ColumnRef, Over, Query, Window};
 use ilmenite_types::FieldType;
-use sqlparser::ast::{Query, WindowSpec, WindowType};
 
 use crate::agg::call::AggregateCall;
 use crate::node::{Coercibility, Expr, SubqueryUse};
@@ -20,6 +20,16 @@ pub struct ColumnName<'a> {
     pub schema: Option<&'a str>,
     pub table: Option<&'a str>,
     pub column: &'a str,
+}
+
+impl<'a> From<&'a ColumnRef> for ColumnName<'a> {
+    fn from(column: &'a ColumnRef) -> Self {
+        ColumnName {
+            schema: column.database.as_deref(),
+            table: column.table.as_deref(),
+            column: &column.name,
+        }
+    }
 }
 
 impl fmt::Display for ColumnName<'_> {
@@ -99,7 +109,7 @@ pub trait Scope {
 
     /// Resolves `over` to a complete window specification, expanding named windows. The builder compiles the
     /// specification's expressions next. Fails with error 3593 where window functions are not allowed.
-    fn window_begins(&mut self, function: &str, _over: &WindowType) -> Result<WindowSpec> {
+    fn window_begins(&mut self, function: &str, _over: &Over) -> Result<Window> {
         Err(Error::window_function_misplaced(function))
     }
 
@@ -138,6 +148,12 @@ pub trait Scope {
     /// Checks that this sequence may be read here, or modified if `moves` is set.
     fn check_sequence(&mut self, _database: &str, _name: &str, _moves: bool) -> Result<()> {
         Ok(())
+    }
+
+    /// Returns whether an unqualified call of `name`, a built-in function that MySQL lacks, refers to a stored
+    /// function instead.
+    fn overrides_built_in(&mut self, _name: &str) -> bool {
+        false
     }
 
     /// Binds a call of a function that is not built in. The database and the name are as written. Returns

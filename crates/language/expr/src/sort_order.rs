@@ -1,7 +1,7 @@
 //! The direction and NULL placement of an ORDER BY item.
 
 use ilmenite_kernel::types;
-use sqlparser::ast::{OrderByExpr, OrderBySort};
+use ilmenite_parser::sql::OrderItem;
 
 use crate::node::{Expr, Op};
 
@@ -22,11 +22,11 @@ impl SortOrder {
     }
 
     /// Returns the order that `item` specifies.
-    pub fn of(item: &OrderByExpr) -> SortOrder {
-        let descending = matches!(item.options.sort, Some(OrderBySort::Desc));
+    pub fn of(item: &OrderItem) -> SortOrder {
+        let descending = item.descending;
         SortOrder {
             descending,
-            nulls_first: item.options.nulls_first.unwrap_or(!descending),
+            nulls_first: item.nulls_first.unwrap_or(!descending),
         }
     }
 

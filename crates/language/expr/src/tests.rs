@@ -12,34 +12,23 @@ mod vectorized_eval;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use ilmenite_parser::sql::Expr as Ast;
 use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode};
 use parking_lot::Mutex;
-use sqlparser::ast::{Expr as Ast, SelectItem, SetExpr, Statement as SqlStatement};
 
 use super::*;
 use ilmenite_error::Warning;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{self as parse, LexMode, Statement};
 
-/// Parses `text` as a single select item.
+/// Parses `text` as an expression.
 pub(super) fn parse_expr(text: &str) -> Result<Ast> {
     parse_expr_in(text, LexMode::default())
 }
 
 pub(super) fn parse_expr_in(text: &str, mode: LexMode) -> Result<Ast> {
-    let parsed = parse::parse_single(format!("SELECT {text}").as_bytes(), mode)?;
-    let statement = match parsed.statement {
-        Statement::Query(statement) => statement,
-        other => return Err(Error::bug(format!("not a query: {other:?}"))),
-    };
-    let SqlStatement::Query(query) = *statement else {
-        return Err(Error::bug("not a query"));
-    };
-    let SetExpr::Select(select) = *query.body else {
-        return Err(Error::bug("not a select"));
-    };
-    match select.projection.into_iter().next() {
-        Some(SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) => Ok(expr),
+    match parse::parse_single(format!("DO {text}").as_bytes(), mode)?.statement {
+        Statement::Do(mut values) => Ok(values.swap_remove(0)),
         other => Err(Error::bug(format!("not an expression: {other:?}"))),
     }
 }

@@ -132,6 +132,7 @@ impl UserVariable {
     pub fn new(value: Datum, ty: &FieldType) -> Self {
         let value = match value {
             Datum::Bit(bits) => Datum::UInt(bits),
+            Datum::Float(number) => Datum::Double(number.into()),
             // Copy a small string, because it may be a slice that would keep a large buffer alive. A large
             // string is not copied, because it is already counted against the memory quota.
             Datum::Bytes(bytes) if bytes.len() < LARGE_VALUE_BYTES => Datum::Bytes(bytes.to_vec().into()),

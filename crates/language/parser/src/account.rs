@@ -1,17 +1,16 @@
 //! Parses CREATE, ALTER, DROP and RENAME USER, including account names and authentication options.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::{password, role};
+use crate::token::{Symbol, Token};
 use ilmenite_error::Error;
 
 /// Parses an account name: `user`, `'user'@'host'` or CURRENT_USER.
 pub(crate) fn account_name(c: &mut Cursor) -> Parse<AccountName> {
     if c.word("CURRENT_USER") {
-        if c.token(&Token::LParen) {
-            c.expect_token(&Token::RParen)?;
+        if c.symbol(Symbol::LParen) {
+            c.expect(Symbol::RParen)?;
         }
         return Ok(AccountName {
             user: String::new(),
@@ -21,18 +20,14 @@ pub(crate) fn account_name(c: &mut Cursor) -> Parse<AccountName> {
     }
     let user = c.name_or_string()?;
     let mut host = "%".to_string();
-    // The lexer returns `@host` as one word, whether or not the host is quoted.
-    if let Token::Word(word) = &c.parser.peek_token_ref().token
-        && let Some(name) = word.value.strip_prefix('@')
-    {
-        let name = name.to_string();
-        c.parser.advance_token();
-        host = name;
-        if host.is_empty() && !c.peek_token(&Token::Mod) {
+    if let Token::UserVariable(name) = c.peek() {
+        c.skip(1);
+        host = name.to_string();
+        if host.is_empty() && !c.peek_symbol(Symbol::Percent) {
             host = c.name_or_string()?;
         }
         // In `@10.0.0.%` and `@%`, the `%` is a separate token.
-        while c.token(&Token::Mod) {
+        while c.symbol(Symbol::Percent) {
             host.push('%');
         }
     }
@@ -162,8 +157,8 @@ pub(crate) fn alter_user(c: &mut Cursor) -> Parse<Statement> {
     let if_exists = c.if_exists();
     if c.words(&["USER"]) {
         // Parse the form `ALTER USER USER() IDENTIFIED BY …`, which changes the current user's password.
-        c.expect_token(&Token::LParen)?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::LParen)?;
+        c.expect(Symbol::RParen)?;
         let current = AccountName {
             user: String::new(),
             host: String::new(),

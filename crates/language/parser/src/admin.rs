@@ -1,10 +1,10 @@
 //! Parses ADMIN statements.
 
 use ilmenite_base::ErrorClass;
-use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
+use crate::token::{Symbol, Token};
 use ilmenite_error::Error;
 
 pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
@@ -63,7 +63,7 @@ fn show_ddl(c: &mut Cursor) -> Parse<Admin> {
         });
     }
     if c.word("JOBS") {
-        let limit = if matches!(c.parser.peek_token_ref().token, Token::Number(..)) {
+        let limit = if matches!(c.peek(), Token::Number(..)) {
             Some(c.unsigned()?)
         } else {
             None
@@ -84,7 +84,7 @@ fn job_ids(c: &mut Cursor) -> Parse<Vec<i64>> {
 fn alter_job(c: &mut Cursor) -> Parse<Admin> {
     let id = c.signed()?;
     if c.word("SOURCE_URI") {
-        c.expect_token(&Token::Eq)?;
+        c.expect(Symbol::Eq)?;
         let uri = c.string()?;
         return Ok(Admin::AlterJobSource { id, uri });
     }
@@ -96,7 +96,7 @@ fn alter_job(c: &mut Cursor) -> Parse<Admin> {
             Some(_) => &mut max_write_speed,
             None => return c.stop(),
         };
-        c.expect_token(&Token::Eq)?;
+        c.expect(Symbol::Eq)?;
         if slot.is_some() {
             return Err(ParseFailure::Error(Error::other(
                 ErrorClass::User,

@@ -1,7 +1,5 @@
 //! Parses ALTER statements.
 
-use sqlparser::tokenizer::Token;
-
 use super::account;
 use super::ast::*;
 use super::column::{self, charset_words};
@@ -12,11 +10,12 @@ use super::options::{database_options, table_options};
 use super::partition::{maintenance, partition_action};
 use super::sequence::sequence;
 use super::view;
+use crate::token::Symbol;
 
-pub(crate) fn alter(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
+pub(crate) fn alter(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("ALTER")?;
     if view::is_next(c) {
-        return Ok(view::view(c, text, true)?.into());
+        return Ok(view::view(c, true)?.into());
     }
     if c.any_word(&["DATABASE", "SCHEMA"]).is_some() {
         return database(c);
@@ -113,7 +112,7 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         if !charset_words(c) {
             return c.stop();
         }
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         let charset = if c.word("DEFAULT") {
             None
         } else {
@@ -121,7 +120,7 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         };
         let mut collate = None;
         if c.word("COLLATE") {
-            c.token(&Token::Eq);
+            c.symbol(Symbol::Eq);
             collate = Some(c.name_or_string()?);
         }
         AlterAction::ConvertCharset(CharsetOptions { charset, collate })
@@ -139,13 +138,12 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         c.ignore(clause);
         AlterAction::Nothing
     } else if c.words(&["ORDER", "BY"]) {
-        c.list(|c| {
-            c.identifier()?;
-            c.any_word(&["ASC", "DESC"]);
-            Ok(())
-        })?;
-        c.ignore("ORDER BY");
-        AlterAction::Nothing
+        AlterAction::OrderBy(c.list(|c| {
+            Ok((
+                crate::grammar::column_ref(c)?.name,
+                c.any_word(&["ASC", "DESC"]) == Some("DESC"),
+            ))
+        })?)
     } else if online_option(c, online)? {
         return Ok(());
     } else if c.any_word(&["DISCARD", "IMPORT"]).is_some() {
@@ -202,7 +200,7 @@ fn add(c: &mut Cursor, actions: &mut Vec<AlterAction>) -> Parse<()> {
     }
     c.word("COLUMN");
     let if_not_exists = c.if_not_exists();
-    if c.token(&Token::LParen) {
+    if c.symbol(Symbol::LParen) {
         loop {
             if starts_key(c) {
                 actions.push(AlterAction::AddIndex(key(c)?));
@@ -213,7 +211,7 @@ fn add(c: &mut Cursor, actions: &mut Vec<AlterAction>) -> Parse<()> {
                 break;
             }
         }
-        return c.expect_token(&Token::RParen);
+        return c.expect(Symbol::RParen);
     }
     actions.push(add_column(c, if_not_exists)?);
     Ok(())
@@ -277,7 +275,7 @@ fn rename(c: &mut Cursor) -> Parse<AlterAction> {
         });
     }
     if c.any_word(&["TO", "AS"]).is_none() {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
     }
     Ok(AlterAction::RenameTable(c.table_name()?))
 }

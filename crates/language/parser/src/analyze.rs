@@ -2,10 +2,10 @@
 //! clauses.
 
 use ilmenite_error::Error;
-use sqlparser::tokenizer::Token;
 
 use super::ast::{AnalyzeOptions, AnalyzeSelection, Maintenance};
 use super::cursor::{Cursor, Parse, ParseFailure};
+use crate::token::Token;
 
 /// The default and maximum number of histogram buckets, as in MySQL.
 const BUCKETS: u64 = 100;
@@ -56,14 +56,14 @@ fn index_names(c: &mut Cursor) -> Parse<Vec<String>> {
 /// Parses `n {BUCKETS | TOPN | SAMPLES | SAMPLERATE}`.
 fn option(c: &mut Cursor, options: &mut AnalyzeOptions) -> Parse<()> {
     if c.peek_word_at(1, "SAMPLERATE") {
-        let rate: f64 = match &c.parser.peek_token_ref().token {
-            Token::Number(digits, _) => digits.parse().map_err(|_| ParseFailure::At(c.offset()))?,
+        let rate: f64 = match c.peek() {
+            Token::Number(digits) => digits.parse().map_err(|_| ParseFailure::At(c.offset()))?,
             _ => return c.stop(),
         };
         if rate <= 0.0 || rate > 1.0 {
             return Err(out_of_range("Sample rate"));
         }
-        c.parser.advance_token();
+        c.skip(1);
         options.sample_rate = Some(rate);
         return c.expect_word("SAMPLERATE");
     }

@@ -1,4 +1,4 @@
-//! The syntax trees of parsed statements. Queries and DML use sqlparser's tree. Other statements have their
+//! The syntax trees of parsed statements. Queries and DML use the tree in `sql`. Other statements have their
 //! own types that follow MySQL's grammar. The small ones are defined here, and the larger ones in a submodule
 //! each.
 
@@ -23,8 +23,8 @@ pub(crate) mod view;
 
 use std::sync::Arc;
 
+use crate::sql;
 use ilmenite_error::Error;
-use sqlparser::ast as sql;
 
 pub(crate) use {
     account::*, backup::*, binary_log::*, compound::*, ddl::*, load::*, migration::*, name::*, program::*,
@@ -255,10 +255,21 @@ pub enum ExplainTarget {
     },
 }
 
-/// A statement that manages SQL plan bindings, with the SQL text of the bound statements.
+/// A statement that manages SQL plan bindings.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BindingStatement {
-    Create { original: String, hinted: String },
-    Drop(String),
+    Create {
+        original: BoundStatement,
+        hinted: BoundStatement,
+    },
+    Drop(BoundStatement),
     Show,
+}
+
+/// A statement that a binding names.
+#[derive(Debug, Clone, PartialEq)]
+pub struct BoundStatement {
+    /// The text as written, in which secrets are not masked.
+    pub text: String,
+    pub parsed: Box<ParsedStatement>,
 }

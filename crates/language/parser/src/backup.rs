@@ -1,10 +1,11 @@
 //! Parses BACKUP and RESTORE, which use TiDB's syntax, and EXPORT.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::with_options::{WithOption, format, options};
+use crate::grammar::{QueryOwner, query_text, starts_query};
+use crate::sql::QueryText;
+use crate::token::Symbol;
 use ilmenite_error::Error;
 
 pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
@@ -49,7 +50,7 @@ fn tables(c: &mut Cursor) -> Parse<BackupSelection> {
         c.expect_word("TABLE")?;
         return Ok(BackupSelection::Tables(c.table_names()?));
     }
-    match c.token(&Token::Mul) {
+    match c.symbol(Symbol::Star) {
         true => Ok(BackupSelection::Everything),
         false => Ok(BackupSelection::Databases(c.list(Cursor::identifier)?)),
     }
@@ -76,13 +77,13 @@ fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
     let Some(name) = c.any_word(own).or_else(|| c.any_word(&of_both)) else {
         return c.stop();
     };
-    c.token(&Token::Eq);
+    c.symbol(Symbol::Eq);
     let count = |c: &mut Cursor| c.unsigned().map(|count| u32::try_from(count).unwrap_or(u32::MAX));
     match name {
         "RATE_LIMIT" => {
             backup.bytes_per_second = c.unsigned()?.saturating_mul(1 << 20);
             c.expect_word("MB")?;
-            c.expect_token(&Token::Div)?;
+            c.expect(Symbol::Slash)?;
             c.expect_word("SECOND")?;
         }
         "CONCURRENCY" => backup.concurrency = count(c)?,
@@ -139,7 +140,7 @@ fn moment_of_text(text: String) -> PointInTimeSpec {
 pub(crate) fn export(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("EXPORT")?;
     let of = match c.word("QUERY") {
-        true => ExportSelection::Query(c.string()?),
+        true => ExportSelection::Query(exported_query(c)?),
         false => ExportSelection::Tables(tables(c)?),
     };
     c.expect_word("TO")?;
@@ -155,6 +156,22 @@ pub(crate) fn export(c: &mut Cursor) -> Parse<Statement> {
     };
     options(c, |with| export_option(&mut export, with))?;
     Ok(Statement::Export(Box::new(export)))
+}
+
+/// Parses the query in the string after EXPORT QUERY.
+fn exported_query(c: &mut Cursor) -> Parse<QueryText> {
+    let refused = || Error::export_failed("the exported query must be a SELECT without parameter markers");
+    Ok(crate::parse_with(&c.string()?, c.mode, |c| {
+        if !starts_query(c) {
+            return Err(refused().into());
+        }
+        let query = query_text(c, QueryOwner::Statement)?;
+        while c.semicolon() {}
+        match c.facts.params == 0 && c.facts.into.is_empty() {
+            true => Ok(query),
+            false => Err(refused().into()),
+        }
+    })?)
 }
 
 fn export_option(export: &mut Export, with: &WithOption) -> Result<(), Error> {

@@ -8,8 +8,7 @@ use ahash::RandomState;
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use parking_lot::Mutex;
 
-use super::insert_prefix_cache::InsertPrefixCache;
-use super::{LexMode, ParsedStatement, Statement, parse_within, values};
+use super::{LexMode, ParsedStatement, Statement, parse_within, sql};
 use ilmenite_error::Result;
 
 /// The maximum size of a cached text. Longer texts are mostly bulk data and rarely repeat.
@@ -52,7 +51,6 @@ struct Generations {
 #[derive(Default)]
 pub struct ParseCache {
     generations: Mutex<Generations>,
-    heads: InsertPrefixCache,
 }
 
 impl ParseCache {
@@ -62,7 +60,7 @@ impl ParseCache {
         if text.len() > MAX_CACHED_TEXT_BYTES {
             let mut held = memory.hold(text.len() as u64 * TEXT_COPIES)?;
             return Ok(Arc::new(Statements {
-                all: parse_within(text, mode, &mut held, Some(&self.heads))?,
+                all: parse_within(text, mode, &mut held)?,
                 _held: Some(held),
             }));
         }
@@ -78,12 +76,7 @@ impl ParseCache {
             }
         }
         let parsed = Arc::new(Statements {
-            all: parse_within(
-                text,
-                mode,
-                &mut Arc::<MemoryTracker>::default().holder(),
-                Some(&self.heads),
-            )?,
+            all: parse_within(text, mode, &mut Arc::<MemoryTracker>::default().holder())?,
             _held: None,
         });
         if let [
@@ -92,10 +85,9 @@ impl ParseCache {
                 ..
             },
         ] = &parsed.all[..]
-            && values::are_literal(query)
+            && inserts_literals(query)
         {
-            // Do not cache an INSERT whose rows are all literals. The same rows rarely repeat, and the part
-            // before the rows is already in the INSERT prefix cache.
+            // Do not cache an INSERT whose rows are all literals, because the same rows rarely repeat.
             return Ok(parsed);
         }
         self.generations.lock().insert(key, parsed.clone());
@@ -112,4 +104,15 @@ impl Generations {
         self.young_text_bytes += key.1.len();
         self.young.insert(key, statements);
     }
+}
+
+fn inserts_literals(statement: &sql::Statement) -> bool {
+    let sql::Statement::Insert(insert) = statement else {
+        return false;
+    };
+    let is_literal = |value: &sql::Expr| match value {
+        sql::Expr::Unary { operand, .. } => matches!(**operand, sql::Expr::Literal(_)),
+        other => matches!(other, sql::Expr::Literal(_)),
+    };
+    matches!(&insert.source, sql::InsertSource::Rows { rows, .. } if rows.iter().flatten().all(is_literal))
 }

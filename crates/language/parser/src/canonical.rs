@@ -2,8 +2,9 @@
 //! uses MySQL's spelling, parenthesizes every operator, and does not depend on session settings. Parsing and
 //! printing it again yields the same text.
 
-use sqlparser::ast as sql;
-use sqlparser::ast::{BinaryOperator as Op, Expr, UnaryOperator};
+use crate::sql::{
+    self, BinaryOp, CastType, CompareOp, Expr, IsTest, JsonFallback, Literal, LogicalOp, UnaryOp, display,
+};
 
 /// Returns the canonical text of an expression.
 pub fn expression_text(expr: &Expr) -> String {
@@ -15,6 +16,9 @@ pub fn expression_text(expr: &Expr) -> String {
 struct CanonicalPrinter {
     out: String,
 }
+
+/// The maximum length of a negated chain of AND or OR that is written as nested pairs.
+const MAX_NESTED_OPERANDS: usize = 64;
 
 /// Function aliases, each with its canonical name.
 const NAMES: &[(&str, &str)] = &[
@@ -35,13 +39,6 @@ const NAMES: &[(&str, &str)] = &[
     ("substring", "substr"),
     ("ucase", "upper"),
 ];
-
-pub(crate) fn without_parentheses(mut expr: &Expr) -> &Expr {
-    while let Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
-}
 
 impl CanonicalPrinter {
     fn push(&mut self, text: &str) {
@@ -97,231 +94,188 @@ impl CanonicalPrinter {
     }
 
     fn expr(&mut self, expr: &Expr) {
-        match without_parentheses(expr) {
-            Expr::Identifier(name) if name.quote_style.is_none() && name.value.starts_with('@') => {
-                self.push(&name.value);
+        sql::with_stack(|| self.operation(expr.without_parentheses()));
+    }
+
+    /// Writes an expression between two pieces of text.
+    fn between(&mut self, before: &str, expr: &Expr, after: &str) {
+        self.push(before);
+        self.expr(expr);
+        self.push(after);
+    }
+
+    fn operation(&mut self, expr: &Expr) {
+        match expr {
+            Expr::Column(column) => self.name(&column.name),
+            Expr::Literal(literal) => self.literal(None, literal),
+            Expr::Introduced { charset, literal } => self.literal(Some(charset), literal),
+            Expr::Temporal { kind, text } => self.string(kind.as_str(), text),
+            Expr::Assign { variable, value } => {
+                self.infix(&Expr::UserVariable(variable.clone()), " := ", value)
             }
-            Expr::Identifier(name) => self.name(&name.value),
-            Expr::CompoundIdentifier(parts) if !parts[0].value.starts_with('@') => {
-                self.name(parts.last().map_or("", |name| &name.value));
-            }
-            Expr::Value(value) => self.value(&value.value),
-            Expr::Prefixed { prefix, value } => match without_parentheses(value) {
-                Expr::Value(sql::ValueWithSpan {
-                    value: sql::Value::SingleQuotedString(text) | sql::Value::DoubleQuotedString(text),
-                    ..
-                }) => self.string(&prefix.value.to_lowercase(), text),
-                value => {
-                    self.push(&prefix.value.to_lowercase());
-                    self.push(" ");
-                    self.expr(value);
-                }
+            Expr::Binary { op, left, right } => self.binary(left, *op, right),
+            Expr::Compare { op, left, right } => self.infix(left, &format!(" {op} "), right),
+            Expr::Logical {
+                op: LogicalOp::And,
+                operands,
+            } => self.conditions(" and ", operands),
+            Expr::Logical {
+                op: LogicalOp::Or,
+                operands,
+            } => self.conditions(" or ", operands),
+            Expr::Unary { op, operand } => match op {
+                UnaryOp::Plus => self.expr(operand),
+                UnaryOp::Minus | UnaryOp::BitNot => self.call(op.as_str(), [&**operand]),
+                UnaryOp::Not | UnaryOp::Bang => self.negated(operand),
             },
-            Expr::TypedString(typed) => {
-                self.push(&typed.data_type.to_string());
-                if let sql::Value::SingleQuotedString(text) = &typed.value.value {
-                    self.string("", text);
-                }
-            }
-            Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
-            Expr::UnaryOp { op, expr } => match op {
-                UnaryOperator::Plus => self.expr(expr),
-                UnaryOperator::Minus => self.call("-", [&**expr]),
-                UnaryOperator::BitwiseNot => self.call("~", [&**expr]),
-                _ => self.negated(expr),
-            },
-            Expr::Tuple(items) => self.call("", items),
-            Expr::Collate { expr, collation } => {
-                self.push("(");
-                self.expr(expr);
-                self.push(&format!(" collate {collation})"));
-            }
-            Expr::MemberOf(member) => {
-                self.expr(&member.value);
-                self.call(" member of ", [&*member.array]);
+            Expr::Row(values) => self.call("", values),
+            Expr::Collate { operand, collation } => {
+                self.between("(", operand, &format!(" collate {})", display::name(collation)))
             }
             other => self.predicate(other),
         }
     }
 
-    fn value(&mut self, value: &sql::Value) {
-        use sql::Value as V;
-        match value {
-            V::SingleQuotedString(text) | V::DoubleQuotedString(text) => self.string("_utf8mb4", text),
-            V::NationalStringLiteral(text) => self.string("_utf8mb3", text),
-            V::HexStringLiteral(digits) => self.push(&format!("0x{digits}")),
-            V::SingleQuotedByteStringLiteral(bits) => {
-                // Group the bits into bytes from the right, so the first byte may have fewer than eight.
-                let bytes = bits.as_bytes().rchunks(8).rev();
-                let byte = |bits: &[u8]| bits.iter().fold(0u8, |byte, bit| byte << 1 | (bit & 1));
-                self.push(&format!("0x{}", hex::encode(bytes.map(byte).collect::<Vec<_>>())));
-            }
-            V::Number(digits, _) if digits.starts_with('.') => self.push(&format!("0{digits}")),
-            V::Null => self.push("NULL"),
-            other => self.push(&other.to_string()),
+    fn literal(&mut self, charset: Option<&str>, literal: &Literal) {
+        let digits = match literal {
+            Literal::String(text) => return self.string(&format!("_{}", charset.unwrap_or("utf8mb4")), text),
+            Literal::Number(digits) if digits.starts_with('.') => return self.push(&format!("0{digits}")),
+            Literal::Null | Literal::Bool(_) | Literal::Number(_) => return self.push(&literal.to_string()),
+            Literal::Hex(digits) => digits.clone(),
+            Literal::Bytes(_) | Literal::Bits(_) => hex::encode(literal.bytes().unwrap_or_default()),
+        };
+        if let Some(charset) = charset.or(matches!(literal, Literal::Bytes(_)).then_some("binary")) {
+            self.push(&format!("_{charset} "));
         }
+        // `0x` without digits would be a name.
+        self.push(if digits.is_empty() { "X''" } else { "0x" });
+        self.push(&digits);
     }
 
-    fn binary(&mut self, left: &Expr, op: &Op, right: &Expr) {
-        let logic = match op {
-            Op::And | Op::PGOverlap => Some(" and "),
-            Op::Or => Some(" or "),
-            Op::Xor => Some(" xor "),
-            _ => None,
-        };
-        if let Some(logic) = logic {
-            self.push("(");
-            self.logic(left, op, logic);
-            self.push(logic);
-            self.truth(right);
-            return self.push(")");
-        }
+    fn binary(&mut self, left: &Expr, op: BinaryOp, right: &Expr) {
         match op {
-            Op::StringConcat => self.call("concat", [left, right]),
-            Op::Arrow => self.call("json_extract", [left, right]),
-            Op::LongArrow => {
-                self.push("json_unquote(");
-                self.call("json_extract", [left, right]);
+            BinaryOp::Xor => self.conditions(" xor ", [left, right]),
+            BinaryOp::JsonExtract => self.call("json_extract", [left, right]),
+            BinaryOp::JsonExtractText => {
+                self.call("json_unquote(json_extract", [left, right]);
                 self.push(")");
             }
-            Op::Regexp => self.call("regexp_like", [left, right]),
-            Op::Plus | Op::Minus => {
-                let sign = if *op == Op::Plus { " + " } else { " - " };
-                match without_parentheses(left) {
-                    // Write the date operand before the interval.
-                    Expr::Interval(_) => self.infix(right, sign, left),
-                    _ => self.infix(left, sign, right),
-                }
-            }
-            Op::MyIntegerDivide => self.infix(left, " DIV ", right),
-            Op::PGBitwiseShiftLeft => self.infix(left, " << ", right),
-            Op::PGBitwiseShiftRight => self.infix(left, " >> ", right),
-            Op::BitwiseXor => self.infix(left, " ^ ", right),
-            other => self.infix(left, &format!(" {other} "), right),
+            // Write the date operand before the interval.
+            BinaryOp::Add if matches!(left, Expr::Interval { .. }) => self.infix(right, " + ", left),
+            _ => self.infix(left, &format!(" {op} "), right),
         }
     }
 
-    /// Writes the left operand of a chain of one logical operator without nested parentheses, as in
-    /// `(a and b and c)`.
-    fn logic(&mut self, expr: &Expr, chain: &Op, between: &str) {
-        match expr {
-            Expr::BinaryOp { left, op, right } if op == chain && *op != Op::Xor => {
-                self.logic(left, chain, between);
-                self.push(between);
-                self.truth(right);
-            }
-            other => self.truth(other),
+    fn conditions<'e>(&mut self, operator: &str, operands: impl IntoIterator<Item = &'e Expr>) {
+        for (at, operand) in operands.into_iter().enumerate() {
+            self.push(if at == 0 { "(" } else { operator });
+            self.truth(operand);
         }
+        self.push(")");
     }
 
     /// Writes an expression as a condition. A non-boolean value `a` becomes `(0 <> a)`.
     fn truth(&mut self, expr: &Expr) {
-        if is_condition(expr) {
-            return self.expr(expr);
+        match is_condition(expr) {
+            true => self.expr(expr),
+            false => self.between("(0 <> ", expr, ")"),
         }
-        self.push("(0 <> ");
-        self.expr(expr);
-        self.push(")");
     }
 
     /// Writes the negation of an expression. A comparison is replaced by its opposite.
     fn negated(&mut self, expr: &Expr) {
-        let inner = without_parentheses(expr);
-        if !is_condition(inner) {
-            self.push("(0 = ");
-            self.expr(inner);
-            return self.push(")");
-        }
-        if let Expr::BinaryOp { left, op, right } = inner
-            && let Some(Some(opposite)) = comparison(op)
+        let expr = expr.without_parentheses();
+        if let Expr::Compare { op, left, right } = expr
+            && let Some(opposite) = opposite(*op)
         {
             return self.infix(left, &format!(" {opposite} "), right);
         }
-        if let Expr::BinaryOp { left, op, right } = inner
-            && let Some(between) = match op {
-                Op::And | Op::PGOverlap => Some(" or "),
-                Op::Or => Some(" and "),
-                _ => None,
-            }
-        {
-            self.push("(");
-            self.negated(left);
-            self.push(between);
-            self.negated(right);
-            return self.push(")");
-        }
-        self.push("(not(");
-        self.expr(inner);
-        self.push("))");
-    }
-
-    fn is(&mut self, expr: &Expr, what: &str) {
-        self.push("(");
-        if what.ends_with("null") {
-            self.expr(expr);
+        let Expr::Logical { op, operands } = expr else {
+            return match is_condition(expr) {
+                true => self.between("(not(", expr, "))"),
+                false => self.between("(0 = ", expr, ")"),
+            };
+        };
+        // The operands nest to the left, unless the text would then be too deep to parse.
+        let pairs = if operands.len() <= MAX_NESTED_OPERANDS {
+            operands.len() - 1
         } else {
-            self.truth(expr);
+            1
+        };
+        self.push(&"(".repeat(pairs));
+        for (at, operand) in operands.iter().enumerate() {
+            if at > 0 {
+                self.push(if *op == LogicalOp::And { " or " } else { " and " });
+            }
+            sql::with_stack(|| self.negated(operand));
+            if at + pairs >= operands.len() {
+                self.push(")");
+            }
         }
-        self.push(&format!(" is {what})"));
     }
 
     fn predicate(&mut self, expr: &Expr) {
+        let not = |negated: &bool| if *negated { "not " } else { "" };
         match expr {
-            Expr::IsNull(x) | Expr::IsUnknown(x) => self.is(x, "null"),
-            Expr::IsNotNull(x) | Expr::IsNotUnknown(x) => self.is(x, "not null"),
-            Expr::IsTrue(x) => self.is(x, "true"),
-            Expr::IsNotTrue(x) => self.is(x, "not true"),
-            Expr::IsFalse(x) => self.is(x, "false"),
-            Expr::IsNotFalse(x) => self.is(x, "not false"),
+            Expr::Is {
+                operand,
+                negated,
+                test,
+            } => {
+                self.push("(");
+                match test {
+                    IsTest::Null => self.expr(operand),
+                    _ => self.truth(operand),
+                }
+                self.push(&format!(" is {}{})", not(negated), lowercase(test)));
+            }
             Expr::Between {
-                expr,
+                operand,
                 negated,
                 low,
                 high,
             } => {
-                self.push("(");
-                self.expr(expr);
-                self.push(if *negated { " not between " } else { " between " });
+                self.between("(", operand, &format!(" {}between ", not(negated)));
                 self.expr(low);
-                self.push(" and ");
-                self.expr(high);
-                self.push(")");
+                self.between(" and ", high, ")");
             }
-            Expr::InList { expr, list, negated } => match &list[..] {
-                [only] => self.infix(expr, if *negated { " <> " } else { " = " }, only),
+            Expr::InList {
+                operand,
+                negated,
+                list,
+            } => match &list[..] {
+                [only] => self.infix(operand, if *negated { " <> " } else { " = " }, only),
                 _ => {
-                    self.push("(");
-                    self.expr(expr);
-                    self.call(if *negated { " not in " } else { " in " }, list);
-                    self.push(")");
+                    self.between("(", operand, &format!(" {}in (", not(negated)));
+                    self.list(list);
+                    self.push("))");
                 }
             },
             Expr::Like {
+                operand,
                 negated,
-                expr,
                 pattern,
-                escape_char,
-                ..
+                escape,
             } => {
-                self.push(if *negated { "(not((" } else { "(" });
-                self.expr(expr);
-                self.push(" like ");
+                self.between(if *negated { "(not((" } else { "(" }, operand, " like ");
                 self.expr(pattern);
-                if let Some(escape) = escape_char {
-                    self.push(" escape ");
-                    self.expr(escape);
+                if let Some(escape) = escape {
+                    self.between(" escape ", escape, "");
                 }
                 self.push(if *negated { ")))" } else { ")" });
             }
-            Expr::RLike {
+            Expr::Regexp {
+                operand,
                 negated,
-                expr,
                 pattern,
-                ..
             } => {
                 self.push(if *negated { "(not(" } else { "" });
-                self.call("regexp_like", [&**expr, &**pattern]);
+                self.call("regexp_like", [&**operand, &**pattern]);
                 self.push(if *negated { "))" } else { "" });
+            }
+            Expr::MemberOf { operand, array } => {
+                self.expr(operand);
+                self.between(" member of (", array, ")");
             }
             other => self.form(other),
         }
@@ -331,267 +285,191 @@ impl CanonicalPrinter {
         match expr {
             Expr::Case {
                 operand,
-                conditions,
-                else_result,
-                ..
+                branches,
+                otherwise,
             } => {
                 self.push("(case");
                 if let Some(operand) = operand {
-                    self.push(" ");
-                    self.expr(operand);
+                    self.between(" ", operand, "");
                 }
-                for when in conditions {
-                    self.push(" when ");
-                    self.expr(&when.condition);
-                    self.push(" then ");
-                    self.expr(&when.result);
+                for (test, result) in branches {
+                    self.between(" when ", test, " then ");
+                    self.expr(result);
                 }
-                if let Some(otherwise) = else_result {
-                    self.push(" else ");
-                    self.expr(otherwise);
+                if let Some(otherwise) = otherwise {
+                    self.between(" else ", otherwise, "");
                 }
                 self.push(" end)");
             }
-            Expr::Cast { expr, data_type, .. } => self.cast(expr, data_type, None),
-            Expr::Convert {
-                expr,
-                data_type: Some(data_type),
-                charset,
-                ..
-            } => self.cast(expr, data_type, charset.as_ref()),
-            Expr::Convert {
-                expr,
-                charset: Some(charset),
-                ..
-            } => {
-                self.push("convert(");
-                self.expr(expr);
-                self.push(&format!(" using {})", charset.to_string().to_lowercase()));
+            Expr::Cast(cast) => {
+                self.between("cast(", &cast.operand, "");
+                if let Some(zone) = &cast.time_zone {
+                    self.string(" at time zone ", zone);
+                }
+                self.push(&match cast.array {
+                    true => format!(" as {} array)", array_type(&cast.target)),
+                    false => format!(" as {})", cast_type(&cast.target)),
+                });
             }
-            Expr::Extract { field, expr, .. } => {
-                self.push(&format!("extract({} from ", field.to_string().to_lowercase()));
-                self.expr(expr);
-                self.push(")");
-            }
-            Expr::Ceil { expr, .. } => self.call("ceiling", [&**expr]),
-            Expr::Floor { expr, .. } => self.call("floor", [&**expr]),
-            Expr::Position { expr, r#in } => self.call("locate", [&**expr, &**r#in]),
-            Expr::Substring {
-                expr,
-                substring_from,
-                substring_for,
-                ..
-            } => {
-                let rest = substring_from
-                    .as_deref()
-                    .into_iter()
-                    .chain(substring_for.as_deref());
-                self.call("substr", std::iter::once(&**expr).chain(rest));
+            Expr::ConvertUsing { operand, charset } => self.between(
+                "convert(",
+                operand,
+                &format!(" using {})", lowercase(display::charset(charset))),
+            ),
+            Expr::Extract { unit, operand } => {
+                self.between(&format!("extract({} from ", lowercase(unit)), operand, ")")
             }
             Expr::Trim {
-                expr,
-                trim_where,
-                trim_what,
-                ..
+                side,
+                removed,
+                operand,
             } => {
                 self.push("trim(");
-                if let Some(side) = trim_where {
-                    self.push(&format!("{} ", side.to_string().to_lowercase()));
+                if let Some(side) = side {
+                    self.push(&format!("{} ", lowercase(side)));
                 }
-                if let Some(what) = trim_what {
-                    self.expr(what);
-                    self.push(" from ");
+                if let Some(removed) = removed {
+                    self.between("", removed, " from ");
                 }
-                self.expr(expr);
-                self.push(")");
+                self.between("", operand, ")");
             }
-            Expr::Interval(interval) => {
-                self.push("interval ");
-                self.expr(&interval.value);
-                if let Some(unit) = &interval.leading_field {
-                    self.push(&format!(" {}", unit.to_string().to_lowercase()));
-                }
+            Expr::Interval { amount, unit } => {
+                self.between("interval ", amount, &format!(" {}", lowercase(unit)))
             }
+            Expr::TimestampDiff { unit, from, to } => {
+                self.between(&format!("timestampdiff({unit},"), from, "");
+                self.between(",", to, ")");
+            }
+            Expr::GetFormat { kind, standard } => self.between(&format!("get_format({kind},"), standard, ")"),
+            Expr::DefaultOf(column) => self.push(&format!("default({})", display::quoted(&column.name))),
+            Expr::NextValue(sequence) => self.next_value(sequence.database.as_deref(), &sequence.name),
+            Expr::JsonValue(call) => self.json_value(call),
             Expr::Function(function) => self.function(function),
+            // Variables and subqueries have no canonical form. They only have to parse again.
             other => self.push(&other.to_string()),
         }
     }
 
-    fn cast(&mut self, expr: &Expr, ty: &sql::DataType, charset: Option<&sql::ObjectName>) {
-        self.push("cast(");
-        self.expr(expr);
-        self.push(" as ");
-        self.cast_type(ty, charset);
+    /// Writes NEXTVAL. A sequence is the only name that keeps its qualifier, because it belongs to a database.
+    fn next_value(&mut self, database: Option<&str>, sequence: &str) {
+        self.push("nextval(");
+        if let Some(database) = database {
+            self.name(database);
+            self.push(".");
+        }
+        self.name(sequence);
         self.push(")");
     }
 
-    fn cast_type(&mut self, ty: &sql::DataType, charset: Option<&sql::ObjectName>) {
-        let ty = match ty {
-            sql::DataType::Binary(None) => "char charset binary".to_owned(),
-            sql::DataType::Char(_) => {
-                let charset = charset.map_or("utf8mb4".to_owned(), |name| name.to_string().to_lowercase());
-                format!("{} charset {charset}", ty.to_string().to_lowercase())
-            }
-            sql::DataType::Decimal(sql::ExactNumberInfo::None) => "decimal(10,0)".to_owned(),
-            sql::DataType::Real => "double".to_owned(),
-            sql::DataType::Array(_) => ty.to_string().to_lowercase().replace(',', ", "),
-            ty => ty.to_string().to_lowercase(),
-        };
-        self.push(&ty);
-    }
-
-    fn json_value(&mut self, [document, path, returned, on_empty, on_error]: [&Expr; 5]) {
-        self.push("json_value(");
-        self.expr(document);
-        self.push(", ");
-        self.expr(path);
-        self.push(" returning ");
-        match returned {
+    fn json_value(&mut self, call: &sql::JsonValue) {
+        self.between("json_value(", &call.document, ", ");
+        self.between("", &call.path, " returning ");
+        self.push(&match &call.returning {
             // Without a character set, the result has a binary collation instead of the default one.
-            Expr::Cast {
-                data_type: text @ sql::DataType::Char(_),
-                ..
+            text @ CastType::Char { charset: None, .. } => lowercase(text),
+            other => cast_type(other),
+        });
+        for (fallback, event) in [(&call.on_empty, " on empty"), (&call.on_error, " on error")] {
+            match fallback {
+                JsonFallback::Null => {}
+                JsonFallback::Error => self.push(&format!(" error{event}")),
+                JsonFallback::Default(value) => self.between(" default ", value, event),
             }
-            | Expr::Convert {
-                data_type: Some(text @ sql::DataType::Char(_)),
-                charset: None,
-                ..
-            } => self.push(&text.to_string().to_lowercase()),
-            Expr::Cast { data_type, .. } => self.cast_type(data_type, None),
-            Expr::Convert {
-                data_type: Some(data_type),
-                charset,
-                ..
-            } => self.cast_type(data_type, charset.as_ref()),
-            other => self.expr(other),
-        }
-        for (value, when) in [(on_empty, "empty"), (on_error, "error")] {
-            match value {
-                Expr::Identifier(_) => self.push(" error"),
-                Expr::Value(value) if value.value == sql::Value::Null => continue,
-                value => {
-                    self.push(" default ");
-                    self.expr(value);
-                }
-            }
-            self.push(&format!(" on {when}"));
         }
         self.push(")");
     }
 
     fn function(&mut self, function: &sql::Function) {
-        let written = function.name.to_string().to_lowercase();
+        let mut written = function.name.to_lowercase();
+        // No stored expression can contain these calls. They only have to parse, so that the binder refuses them.
+        if function.database.is_some() || function.over.is_some() || function.distinct || written == "count" {
+            return self.push(&function.to_string());
+        }
+        if function.quoted {
+            written = lowercase(display::quoted(&written));
+        }
         let name = NAMES.iter().find(|(name, _)| *name == written);
-        let name = name.map_or(&written[..], |(_, name)| name);
-        let args = match &function.args {
-            sql::FunctionArguments::None => &[][..],
-            sql::FunctionArguments::List(list) => &list.args,
-            sql::FunctionArguments::Subquery(_) => return self.push(&format!("{function}")),
-        };
-        let args: Option<Vec<&Expr>> = args
-            .iter()
-            .map(|arg| match arg {
-                sql::FunctionArg::Unnamed(sql::FunctionArgExpr::Expr(arg)) => Some(arg),
-                _ => None,
-            })
-            .collect();
-        match (name, args.as_deref()) {
-            (_, None) => self.push(&format!("{function}")),
-            ("date", Some([date])) => {
-                self.push("cast(");
-                self.expr(date);
-                self.push(" as date)");
-            }
+        match (name.map_or(&written[..], |(_, name)| name), &function.args[..]) {
+            ("date", [date]) => self.between("cast(", date, " as date)"),
             // Write the default week mode 0 explicitly, because the result of WEEK could otherwise depend on
             // the session's `default_week_format`.
-            ("week" | "yearweek", Some([date])) => {
-                self.push(&format!("{name}("));
-                self.expr(date);
-                self.push(",0)");
+            (name @ ("week" | "yearweek"), [date]) => self.between(&format!("{name}("), date, ",0)"),
+            ("mod", [left, right]) => self.infix(left, " % ", right),
+            ("isnull", [operand]) => self.between("(", operand, " is null)"),
+            ("instr", [text, part]) => self.call("locate", [part, text]),
+            ("date_add" | "adddate", [date, by @ Expr::Interval { .. }]) => self.infix(date, " + ", by),
+            ("date_sub" | "subdate", [date, by @ Expr::Interval { .. }]) => self.infix(date, " - ", by),
+            ("nextval", [Expr::Column(sequence)]) => {
+                self.next_value(sequence.table.as_deref(), &sequence.name)
             }
-            ("mod", Some([left, right])) => self.infix(left, " % ", right),
-            // No stored expression can contain a search. It only has to parse, so that the binder refuses it.
-            ("match", Some([columns @ .., text, _mode])) => {
-                self.call("match", columns.iter().copied());
-                self.call(" against", [*text]);
-            }
-            ("isnull", Some([x])) => self.is(x, "null"),
-            ("instr", Some([text, part])) => self.call("locate", [*part, *text]),
-            ("date_add" | "adddate", Some([date, by @ Expr::Interval(_)])) => self.infix(date, " + ", by),
-            ("date_sub" | "subdate", Some([date, by @ Expr::Interval(_)])) => self.infix(date, " - ", by),
-            ("timestampadd", Some([Expr::Identifier(unit), amount, date])) => {
-                self.push("(");
-                self.expr(date);
-                self.push(" + interval ");
-                self.expr(amount);
-                self.push(&format!(" {})", unit.value.to_lowercase()));
-            }
-            // A sequence name is the only name that keeps its qualifier, because a sequence belongs to a
-            // database.
-            ("nextval", Some([Expr::CompoundIdentifier(parts)])) => {
-                self.push("nextval(");
-                for (at, part) in parts.iter().enumerate() {
-                    self.push(if at > 0 { "." } else { "" });
-                    self.name(&part.value);
-                }
-                self.push(")");
-            }
-            ("json_value", Some([document, path, returned, on_empty, on_error])) => {
-                self.json_value([document, path, returned, on_empty, on_error]);
-            }
-            ("timestampdiff" | "get_format", Some([Expr::Identifier(word), rest @ ..])) => {
-                self.push(&format!("{name}({},", word.value.to_uppercase()));
-                self.list(rest.iter().copied());
-                self.push(")");
-            }
-            (name, Some(args)) => self.call(name, args.iter().copied()),
+            (name, args) => self.call(name, args),
         }
+    }
+}
+
+fn lowercase(text: impl ToString) -> String {
+    text.to_string().to_lowercase()
+}
+
+fn cast_type(target: &CastType) -> String {
+    match *target {
+        CastType::Binary(None) => "char charset binary".to_owned(),
+        CastType::Char {
+            length,
+            charset: None,
+            binary,
+        } => lowercase(CastType::Char {
+            length,
+            charset: Some("utf8mb4".to_owned()),
+            binary,
+        }),
+        CastType::Decimal { precision: None, .. } => "decimal(10,0)".to_owned(),
+        _ => lowercase(target),
+    }
+}
+
+/// Returns the element type of a multi-valued index, whose strings have no character set of their own.
+fn array_type(target: &CastType) -> String {
+    match *target {
+        CastType::Char { length, .. } => lowercase(CastType::Char {
+            length,
+            charset: None,
+            binary: false,
+        }),
+        _ => lowercase(target).replace(',', ", "),
     }
 }
 
 /// Returns whether the expression is a boolean condition rather than a general value.
 fn is_condition(expr: &Expr) -> bool {
-    match without_parentheses(expr) {
-        Expr::BinaryOp { op, .. } => match op {
-            Op::And | Op::PGOverlap | Op::Or | Op::Xor | Op::Regexp => true,
-            op => comparison(op).is_some(),
-        },
-        Expr::UnaryOp { op, .. } => matches!(op, UnaryOperator::Not | UnaryOperator::BangNot),
-        Expr::Value(value) => matches!(value.value, sql::Value::Boolean(_)),
-        Expr::Function(function) => {
-            let name = function.name.to_string();
-            ["regexp_like", "isnull"]
-                .iter()
-                .any(|known| name.eq_ignore_ascii_case(known))
-        }
-        Expr::IsNull(_)
-        | Expr::IsNotNull(_)
-        | Expr::IsTrue(_)
-        | Expr::IsNotTrue(_)
-        | Expr::IsFalse(_)
-        | Expr::IsNotFalse(_)
-        | Expr::IsUnknown(_)
-        | Expr::IsNotUnknown(_)
+    match expr.without_parentheses() {
+        Expr::Binary { op, .. } => *op == BinaryOp::Xor,
+        Expr::Unary { op, .. } => matches!(op, UnaryOp::Not | UnaryOp::Bang),
+        Expr::Function(function) => ["regexp_like", "isnull"]
+            .iter()
+            .any(|known| function.name.eq_ignore_ascii_case(known)),
+        Expr::Literal(Literal::Bool(_))
+        | Expr::Logical { .. }
+        | Expr::Compare { .. }
+        | Expr::Is { .. }
         | Expr::Between { .. }
         | Expr::InList { .. }
         | Expr::Like { .. }
-        | Expr::RLike { .. }
-        | Expr::MemberOf(_) => true,
+        | Expr::Regexp { .. }
+        | Expr::MemberOf { .. } => true,
         _ => false,
     }
 }
 
-/// Returns `None` if `op` is not a comparison. Otherwise returns its negated operator, if it has one.
-fn comparison(op: &Op) -> Option<Option<Op>> {
+fn opposite(op: CompareOp) -> Option<CompareOp> {
     Some(match op {
-        Op::Eq => Some(Op::NotEq),
-        Op::NotEq => Some(Op::Eq),
-        Op::Lt => Some(Op::GtEq),
-        Op::LtEq => Some(Op::Gt),
-        Op::Gt => Some(Op::LtEq),
-        Op::GtEq => Some(Op::Lt),
-        Op::Spaceship => None,
-        _ => return None,
+        CompareOp::Eq => CompareOp::Ne,
+        CompareOp::Ne => CompareOp::Eq,
+        CompareOp::Lt => CompareOp::Ge,
+        CompareOp::Le => CompareOp::Gt,
+        CompareOp::Gt => CompareOp::Le,
+        CompareOp::Ge => CompareOp::Lt,
+        CompareOp::NullSafeEq => return None,
     })
 }
 

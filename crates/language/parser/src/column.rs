@@ -1,12 +1,13 @@
 //! Parses column definitions and data types.
 
 use ilmenite_types::GeometryType;
-use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::canonical::expression_text;
 use super::cursor::{Cursor, Parse};
 use super::foreign_key::references;
+use crate::sql;
+use crate::token::Symbol;
 
 /// Parses `name type attributes…`.
 pub(crate) fn column_def(c: &mut Cursor) -> Parse<ColumnDef> {
@@ -55,7 +56,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
     } else if c.word("DEFAULT") {
         column.default = Some(default_value(c)?);
     } else if c.words(&["ON", "UPDATE"]) {
-        column.on_update = Some(c.sql(|p| p.parse_prefix())?);
+        column.on_update = Some(c.nested(crate::grammar::operand)?);
     } else if c.word("AUTO_INCREMENT") {
         column.auto_increment = true;
     } else if c.words(&["SERIAL", "DEFAULT", "VALUE"]) {
@@ -76,7 +77,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
         column.data_type.srid = Some(c.unsigned()?);
     } else if c.word("REF_SYSTEM_ID") {
         // MariaDB's attribute does not restrict the values, so it is not an SRID attribute.
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         c.unsigned()?;
         c.ignore("REF_SYSTEM_ID");
     } else if c.word("COLLATE") {
@@ -119,16 +120,16 @@ pub(crate) fn engine_attribute(c: &mut Cursor) -> Parse<bool> {
     let Some(option) = c.any_word(&["ENGINE_ATTRIBUTE", "SECONDARY_ENGINE_ATTRIBUTE"]) else {
         return Ok(false);
     };
-    c.token(&Token::Eq);
+    c.symbol(Symbol::Eq);
     c.string()?;
     c.ignore(option);
     Ok(true)
 }
 
 /// Parses a default value: a literal, CURRENT_TIMESTAMP, or an expression in parentheses.
-pub(crate) fn default_value(c: &mut Cursor) -> Parse<sqlparser::ast::Expr> {
+pub(crate) fn default_value(c: &mut Cursor) -> Parse<sql::Expr> {
     // Parse only a prefix expression, so that NOT in `DEFAULT 1 NOT NULL` is not read as an operator.
-    c.sql(|p| p.parse_prefix())
+    c.nested(crate::grammar::operand)
 }
 
 pub(crate) fn clustered(c: &mut Cursor) -> Option<bool> {
@@ -142,11 +143,8 @@ pub(crate) fn global(c: &mut Cursor) -> bool {
 }
 
 /// Parses a parenthesized expression and returns its canonical text for the catalog.
-pub(crate) fn in_parentheses(c: &mut Cursor) -> Parse<String> {
-    c.expect_token(&Token::LParen)?;
-    let expr = c.expr()?;
-    c.expect_token(&Token::RParen)?;
-    Ok(expression_text(&expr))
+fn in_parentheses(c: &mut Cursor) -> Parse<String> {
+    Ok(expression_text(&c.parenthesized(Cursor::expr)?))
 }
 
 /// Parses `CHECK (condition) [[NOT] ENFORCED]`.
@@ -279,22 +277,24 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
     };
     match found.name {
         TypeName::Enum | TypeName::Set => {
-            c.expect_token(&Token::LParen)?;
+            c.expect(Symbol::LParen)?;
             found.members = c.list(Cursor::string_or_hex)?;
-            c.expect_token(&Token::RParen)?;
+            c.expect(Symbol::RParen)?;
         }
         TypeName::Date | TypeName::Json | TypeName::Serial | TypeName::Bool | TypeName::Geometry(_) => {}
         _ => {
-            if c.token(&Token::LParen) {
+            if c.symbol(Symbol::LParen) {
                 found.length = Some(c.unsigned()?);
                 let may_scale = matches!(found.name, TypeName::Float | TypeName::Double | TypeName::Decimal);
                 if may_scale && c.comma() {
                     found.scale = Some(c.unsigned()?);
                 }
-                c.expect_token(&Token::RParen)?;
+                c.expect(Symbol::RParen)?;
             } else if found.name == TypeName::Varchar || found.name == TypeName::Varbinary {
-                // VARCHAR and VARBINARY require a length, so a missing length is a syntax error.
-                return c.stop();
+                // VARCHAR and VARBINARY require a length, so a missing length is a syntax error. Released
+                // versions accepted that in JSON_TABLE.
+                c.require(c.mode.stored)?;
+                found.length = Some(1);
             }
         }
     }

@@ -1,7 +1,5 @@
 //! Parses CREATE and DROP statements.
 
-use sqlparser::tokenizer::Token;
-
 use super::account;
 use super::ast::*;
 use super::column;
@@ -15,9 +13,11 @@ use super::role;
 use super::sequence::sequence;
 use super::stored_programs;
 use super::view;
+use crate::grammar::{QueryOwner, query_text, starts_query};
+use crate::token::Symbol;
 use ilmenite_error::Error;
 
-pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
+pub(crate) fn create(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("CREATE")?;
     if c.any_word(&["DATABASE", "SCHEMA"]).is_some() {
         let if_not_exists = c.if_not_exists();
@@ -38,7 +38,7 @@ pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     let global = c.words(&["GLOBAL", "TEMPORARY"]);
     let temporary = c.word("TEMPORARY");
     if c.word("TABLE") {
-        let mut table = create_table(c, text, temporary)?;
+        let mut table = create_table(c, temporary)?;
         if global {
             ends_with_transaction(c, &table)?;
             table.global = true;
@@ -52,7 +52,7 @@ pub(crate) fn create(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         return Ok(index.into());
     }
     if view::is_next(c) {
-        return Ok(view::view(c, text, false)?.into());
+        return Ok(view::view(c, false)?.into());
     }
     if c.word("SEQUENCE") {
         return Ok(sequence(c, false)?.into());
@@ -77,7 +77,7 @@ fn ends_with_transaction(c: &mut Cursor, table: &CreateTable) -> Parse<()> {
     Err(ParseFailure::Error(Error::not_supported_yet(refused)))
 }
 
-fn create_table(c: &mut Cursor, text: &[u8], temporary: bool) -> Parse<CreateTable> {
+fn create_table(c: &mut Cursor, temporary: bool) -> Parse<CreateTable> {
     let if_not_exists = c.if_not_exists();
     let mut found = CreateTable {
         table: c.table_name()?,
@@ -98,27 +98,22 @@ fn create_table(c: &mut Cursor, text: &[u8], temporary: bool) -> Parse<CreateTab
         found.like = Some(c.table_name()?);
         return Ok(found);
     }
-    if c.peek_token(&Token::LParen) && c.peek_word_at(1, "LIKE") {
-        c.token(&Token::LParen);
+    if c.peek_symbol(Symbol::LParen) && c.peek_word_at(1, "LIKE") {
+        c.symbol(Symbol::LParen);
         c.word("LIKE");
         found.like = Some(c.table_name()?);
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
         return Ok(found);
     }
-    let select_next = |c: &Cursor, at: usize| {
-        ["SELECT", "WITH", "TABLE", "VALUES"]
-            .iter()
-            .any(|word| c.peek_word_at(at, word))
-    };
-    if c.peek_token(&Token::LParen) && !select_next(c, 1) {
-        c.token(&Token::LParen);
+    if c.peek_symbol(Symbol::LParen) && !starts_query(c) {
+        c.symbol(Symbol::LParen);
         loop {
             element(c, &mut found)?;
             if !c.comma() {
                 break;
             }
         }
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
     }
     table_options(c, &mut found.options)?;
     if c.words(&["PARTITION", "BY"]) {
@@ -130,8 +125,8 @@ fn create_table(c: &mut Cursor, text: &[u8], temporary: bool) -> Parse<CreateTab
         None => None,
     };
     c.word("AS");
-    if select_next(c, 0) || c.peek_token(&Token::LParen) {
-        found.select = Some(c.query_text(text)?);
+    if starts_query(c) || c.peek_symbol(Symbol::LParen) {
+        found.select = Some(query_text(c, QueryOwner::Other)?);
     }
     Ok(found)
 }

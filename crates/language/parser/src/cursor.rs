@@ -1,18 +1,14 @@
-//! The token cursor for one statement, with the parsing primitives that the whole grammar uses.
+//! The token cursor, with the parsing primitives that the whole grammar uses. It only moves forward.
 
-use sqlparser::ast as sql;
-use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::ops::Range;
 
-use super::ast::TableName;
-use super::column_names::{self, SelectList};
-use super::depth;
-use super::dialect::Mysql;
-use super::features;
-use super::lexer::{LexMode, NotText};
-use super::reserved::is_reserved;
-use super::walk::WalkMut;
 use ilmenite_error::Error;
+
+use crate::ast::{TableName, VariableName};
+use crate::lexer::{LexMode, Lexed};
+use crate::sql::{self, Span};
+use crate::token::{Lexeme, Symbol, Token};
+use crate::{features, grammar};
 
 /// The reason why parsing failed. `At` is a syntax error at a byte offset in the text. Like MySQL, the parser
 /// does not report the expected tokens.
@@ -33,72 +29,139 @@ impl From<Error> for ParseFailure {
 
 pub(crate) type Parse<T> = std::result::Result<T, ParseFailure>;
 
-static DIALECT: std::sync::LazyLock<Mysql> = std::sync::LazyLock::new(Mysql::default);
+/// The maximum nesting of expressions, queries and tables in the text.
+const MAX_NESTING: usize = 256;
+/// The maximum height of a tree, in which each operator of `a + b + …` adds a level. Code that traverses a
+/// tree uses 1 to 2 KiB of stack per level, and has a 2 MiB stack.
+pub(crate) const MAX_HEIGHT: usize = 504;
 
-/// The maximum nesting depth of expressions and subqueries. Each level uses a few stack frames.
-const MAX_DEPTH: usize = 256;
-
-pub(crate) struct Cursor {
-    pub parser: Parser<'static>,
-    pub mode: LexMode,
-    /// The byte offset of the end of the statement.
-    end: usize,
-    /// An upper bound on the depth of the statement's syntax trees.
-    pub depth_bound: usize,
-    pub select_lists: Vec<SelectList>,
+/// The properties of a statement that the grammar collects in addition to its tree.
+#[derive(Default)]
+pub(crate) struct StatementFacts {
     /// The warnings for clauses that were parsed but are ignored.
     pub warnings: Vec<Error>,
+    pub params: usize,
+    /// The variables of the query's INTO clause.
+    pub into: Vec<VariableName>,
+    /// Whether the statement reads `@@warning_count` or `@@error_count`.
+    pub reads_counts: bool,
+    /// The indexes of the tokens of an INSERT's rows after the first, if they contain only literals.
+    pub literal_rows: Option<Range<usize>>,
 }
 
-impl Cursor {
-    pub(crate) fn new(tokens: Vec<TokenWithSpan>, end: usize, mode: LexMode) -> Self {
-        let depth_bound = depth::bound(&tokens);
-        let select_lists = column_names::select_lists(&tokens);
-        let parser = Parser::new(&*DIALECT)
-            .with_recursion_limit(MAX_DEPTH)
-            .with_tokens_with_locations(tokens);
-        Cursor {
-            parser,
+pub(crate) struct Cursor<'t> {
+    pub text: &'t [u8],
+    pub mode: LexMode,
+    pub lexed: &'t Lexed<'t>,
+    pub facts: StatementFacts,
+    /// The tokens from the start of the text to the next semicolon.
+    visible: &'t [Lexeme<'t>],
+    at: usize,
+    nesting: usize,
+    /// The height of the tallest subtree that has been parsed at the current level of nesting.
+    height: usize,
+}
+
+impl<'t> Cursor<'t> {
+    pub(crate) fn new(text: &'t [u8], lexed: &'t Lexed<'t>, mode: LexMode) -> Self {
+        let mut cursor = Cursor {
+            text,
             mode,
-            end,
-            depth_bound,
-            select_lists,
-            warnings: Vec::new(),
+            lexed,
+            facts: StatementFacts::default(),
+            visible: &[],
+            at: 0,
+            nesting: 0,
+            height: 0,
+        };
+        cursor.find_semicolon();
+        cursor
+    }
+
+    fn find_semicolon(&mut self) {
+        let tokens = &self.lexed.tokens;
+        let count = tokens[self.at..]
+            .iter()
+            .position(|next| next.token.is(Symbol::Semicolon));
+        self.visible = &tokens[..count.map_or(tokens.len(), |count| self.at + count)];
+    }
+
+    /// Consumes a semicolon, which every other method treats as the end of the text.
+    pub(crate) fn semicolon(&mut self) -> bool {
+        let found = self
+            .lexed
+            .tokens
+            .get(self.at)
+            .is_some_and(|next| next.token.is(Symbol::Semicolon));
+        if found {
+            self.at += 1;
+            self.find_semicolon();
+        }
+        found
+    }
+
+    /// Runs a rule as if the statement ended after `count` more tokens.
+    pub(crate) fn within<T>(&mut self, count: usize, rule: impl FnOnce(&mut Self) -> T) -> T {
+        let visible = self.visible;
+        self.visible = &visible[..self.at + count];
+        let parsed = rule(self);
+        self.visible = visible;
+        parsed
+    }
+
+    /// Runs a rule one level deeper in the tree. Every cycle in the grammar of queries passes through here.
+    pub(crate) fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T> {
+        if self.nesting >= MAX_NESTING {
+            return Err(ParseFailure::TooDeep);
+        }
+        let siblings = std::mem::take(&mut self.height);
+        self.nesting += 1;
+        let parsed = sql::with_stack(|| rule(self));
+        self.nesting -= 1;
+        let fits = self.add_levels(1);
+        self.height = self.height.max(siblings);
+        fits.and(parsed)
+    }
+
+    /// Accounts for nodes that a loop puts above the subtree that it has parsed so far.
+    pub(crate) fn add_levels(&mut self, levels: usize) -> Parse<()> {
+        self.height += levels;
+        match self.height + self.nesting > MAX_HEIGHT {
+            true => Err(ParseFailure::TooDeep),
+            false => Ok(()),
         }
     }
 
     /// Records that a clause has no effect, so that the statement raises a warning when it runs.
     pub(crate) fn ignore(&mut self, clause: &str) {
         debug_assert!(features::is_warned_of(clause), "{clause} is not in FEATURES");
-        self.warnings.push(Error::option_ignored(clause));
+        self.facts.warnings.push(Error::option_ignored(clause));
     }
 
-    fn offset_of(&self, token: &TokenWithSpan) -> usize {
-        match token.token {
-            Token::EOF => self.end,
-            _ => (token.span.start.column as usize).saturating_sub(1),
-        }
+    /// Returns the index of the next token.
+    pub(crate) fn index(&self) -> usize {
+        self.at
     }
 
     /// Returns the byte offset of the next token.
     pub(crate) fn offset(&self) -> usize {
-        self.offset_of(self.parser.peek_token_ref())
-    }
-
-    /// Consumes a query and returns its source text, to be parsed again later.
-    pub(crate) fn query_text(&mut self, text: &[u8]) -> Parse<String> {
-        let start = self.offset();
-        self.sql(|p| p.parse_query())?;
-        let what = "non-UTF-8 string literals in the query of this statement; write them as x'..' instead";
-        String::from_utf8(text[start..self.taken_to()].to_vec())
-            .map_err(|_| ParseFailure::Error(Error::not_supported_yet(what)))
+        self.lexed
+            .tokens
+            .get(self.at)
+            .map_or(self.text.len(), |next| next.span.start)
     }
 
     /// Returns the byte offset of the end of the last consumed token.
     pub(crate) fn taken_to(&self) -> usize {
-        let taken = (0..self.parser.index()).rev().map(|at| self.parser.token_at(at));
-        let last = taken.into_iter().find(|token| token.token != Token::EOF);
-        last.map_or(0, |token| token.span.end.column as usize - 1)
+        self.visible[..self.at].last().map_or(0, |last| last.span.end)
+    }
+
+    /// Returns the span from the byte offset `start` to the end of the last consumed token.
+    pub(crate) fn span_from(&self, start: usize) -> Span {
+        Span {
+            start,
+            end: self.taken_to().max(start),
+        }
     }
 
     /// Fails with a syntax error at the next token.
@@ -106,68 +169,69 @@ impl Cursor {
         Err(ParseFailure::At(self.offset()))
     }
 
-    /// Converts a sqlparser error into a `ParseFailure`, extracting the position from its message.
-    fn stopped_at(&self, error: ParserError) -> ParseFailure {
-        match error {
-            ParserError::RecursionLimitExceeded => ParseFailure::TooDeep,
-            ParserError::ParserError(message) | ParserError::TokenizerError(message) => {
-                let place = message
-                    .rfind("Column: ")
-                    .and_then(|at| message[at + 8..].trim().parse::<usize>().ok());
-                match place {
-                    Some(column) if column > 0 => ParseFailure::At(column - 1),
-                    _ => ParseFailure::At(self.offset()),
-                }
-            }
-        }
-    }
-
-    /// Runs a rule of sqlparser's grammar, and then limits the depth of the resulting tree.
-    pub(crate) fn sql<T: WalkMut>(
-        &mut self,
-        parse: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
-    ) -> Parse<T> {
-        let mut tree = parse(&mut self.parser).map_err(|error| self.stopped_at(error))?;
-        depth::settle(self.depth_bound, &mut tree)?;
-        Ok(tree)
+    /// Fails with a syntax error at the next token unless `is_valid`.
+    pub(crate) fn require(&self, is_valid: bool) -> Parse<()> {
+        if is_valid { Ok(()) } else { self.stop() }
     }
 
     pub(crate) fn expr(&mut self) -> Parse<sql::Expr> {
-        self.sql(|p| p.parse_expr())
+        grammar::expr(self)
+    }
+
+    #[inline]
+    pub(crate) fn peek(&self) -> &'t Token<'t> {
+        self.peek_at(0)
+    }
+
+    /// Returns the token `ahead` positions after the next one.
+    #[inline]
+    pub(crate) fn peek_at(&self, ahead: usize) -> &'t Token<'t> {
+        self.visible
+            .get(self.at + ahead)
+            .map_or(&Token::End, |next| &next.token)
+    }
+
+    /// Consumes `count` tokens.
+    #[inline]
+    pub(crate) fn skip(&mut self, count: usize) {
+        self.at = self.visible.len().min(self.at + count);
+    }
+
+    /// Consumes the next token if `read` accepts it, and fails otherwise.
+    pub(crate) fn take<T>(&mut self, read: impl FnOnce(&'t Token<'t>) -> Option<T>) -> Parse<T> {
+        let Some(value) = read(self.peek()) else {
+            return self.stop();
+        };
+        self.skip(1);
+        Ok(value)
     }
 
     pub(crate) fn at_end(&self) -> bool {
-        self.parser.peek_token_ref().token == Token::EOF
+        self.at == self.visible.len()
     }
 
     pub(crate) fn expect_end(&self) -> Parse<()> {
-        if self.at_end() { Ok(()) } else { self.stop() }
+        self.require(self.at_end())
     }
 
-    /// Returns the tokens that have not been consumed, including optimizer hints.
-    pub(crate) fn remaining(&self) -> impl Iterator<Item = &TokenWithSpan> {
-        let tokens = (self.parser.index()..).map(|at| self.parser.token_at(at));
-        tokens.take_while(|token| token.token != Token::EOF)
+    /// Returns the tokens of the statement that have not been consumed.
+    pub(crate) fn remaining(&self) -> &'t [Lexeme<'t>] {
+        &self.visible[self.at..]
     }
 
     /// Consumes all remaining tokens without parsing them.
     pub(crate) fn skip_rest(&mut self) {
-        while !self.at_end() {
-            self.parser.advance_token();
-        }
+        self.at = self.visible.len();
     }
 
-    fn is_word(token: &Token, expected: &str) -> bool {
-        matches!(token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected))
-    }
-
-    /// Returns whether the token `ahead` positions after the next one is the unquoted word `expected`.
+    #[inline]
     pub(crate) fn peek_word_at(&self, ahead: usize, expected: &str) -> bool {
-        Self::is_word(&self.parser.peek_nth_token_ref(ahead).token, expected)
+        self.peek_at(ahead).is_word(expected)
     }
 
+    #[inline]
     pub(crate) fn peek_word(&self, expected: &str) -> bool {
-        self.peek_word_at(0, expected)
+        self.peek().is_word(expected)
     }
 
     /// Consumes the words if they all come next, in order. Returns whether they did.
@@ -177,15 +241,16 @@ impl Cursor {
             .enumerate()
             .all(|(ahead, word)| self.peek_word_at(ahead, word));
         if found {
-            for _ in expected {
-                self.parser.advance_token();
-            }
+            self.at += expected.len();
         }
         found
     }
 
+    #[inline]
     pub(crate) fn word(&mut self, expected: &str) -> bool {
-        self.words(&[expected])
+        let found = self.peek_word(expected);
+        self.at += usize::from(found);
+        found
     }
 
     /// Consumes and returns the next word if it is one of `expected`.
@@ -193,84 +258,69 @@ impl Cursor {
         expected.iter().copied().find(|word| self.word(word))
     }
 
+    pub(crate) fn expect_any_word(&mut self, expected: &[&'static str]) -> Parse<&'static str> {
+        self.any_word(expected).map_or_else(|| self.stop(), Ok)
+    }
+
     pub(crate) fn expect_word(&mut self, expected: &str) -> Parse<()> {
         if self.word(expected) { Ok(()) } else { self.stop() }
     }
 
     pub(crate) fn expect_words(&mut self, expected: &[&str]) -> Parse<()> {
-        for word in expected {
-            self.expect_word(word)?;
-        }
-        Ok(())
+        expected.iter().try_for_each(|word| self.expect_word(word))
     }
 
-    pub(crate) fn peek_token(&self, token: &Token) -> bool {
-        self.parser.peek_token_ref().token == *token
+    /// Runs `rule` if the word comes next.
+    pub(crate) fn after<T>(
+        &mut self,
+        word: &str,
+        rule: impl FnOnce(&mut Self) -> Parse<T>,
+    ) -> Parse<Option<T>> {
+        if self.word(word) {
+            rule(self).map(Some)
+        } else {
+            Ok(None)
+        }
     }
 
-    pub(crate) fn token(&mut self, token: &Token) -> bool {
-        let found = self.peek_token(token);
-        if found {
-            self.parser.advance_token();
-        }
+    #[inline]
+    pub(crate) fn peek_symbol(&self, symbol: Symbol) -> bool {
+        self.peek().is(symbol)
+    }
+
+    #[inline]
+    pub(crate) fn symbol(&mut self, symbol: Symbol) -> bool {
+        let found = self.peek_symbol(symbol);
+        self.at += usize::from(found);
         found
     }
 
-    pub(crate) fn expect_token(&mut self, token: &Token) -> Parse<()> {
-        if self.token(token) { Ok(()) } else { self.stop() }
+    pub(crate) fn expect(&mut self, symbol: Symbol) -> Parse<()> {
+        if self.symbol(symbol) { Ok(()) } else { self.stop() }
     }
 
     pub(crate) fn comma(&mut self) -> bool {
-        self.token(&Token::Comma)
+        self.symbol(Symbol::Comma)
     }
 
-    /// Parses an identifier. A reserved word must be quoted.
-    pub(crate) fn identifier(&mut self) -> Parse<String> {
-        let offset = self.offset();
-        match &self.parser.peek_token_ref().token {
-            Token::Word(word)
-                if !word.value.starts_with('@')
-                    && (word.quote_style.is_some() || !is_reserved(word.keyword, &word.value)) =>
-            {
-                let name = word.value.clone();
-                if name.is_empty() {
-                    return Err(ParseFailure::At(offset));
-                }
-                self.parser.advance_token();
-                Ok(name)
-            }
-            _ => Err(ParseFailure::At(offset)),
+    /// Returns whether `=` or `:=` is `ahead` positions after the next token.
+    pub(crate) fn peek_assignment_at(&self, ahead: usize) -> bool {
+        matches!(self.peek_at(ahead), Token::Symbol(Symbol::Eq | Symbol::Assign))
+    }
+
+    pub(crate) fn expect_assignment(&mut self) -> Parse<()> {
+        if self.symbol(Symbol::Assign) {
+            Ok(())
+        } else {
+            self.expect(Symbol::Eq)
         }
     }
 
-    /// Parses an identifier in a position where reserved words are allowed, such as after a dot.
-    fn any_identifier(&mut self) -> Parse<String> {
-        match &self.parser.peek_token_ref().token {
-            Token::Word(word) if !word.value.starts_with('@') && !word.value.is_empty() => {
-                let name = word.value.clone();
-                self.parser.advance_token();
-                Ok(name)
-            }
-            _ => self.stop(),
-        }
-    }
-
-    pub(crate) fn table_name(&mut self) -> Parse<TableName> {
-        let first = self.identifier()?;
-        if self.token(&Token::Period) {
-            return Ok(TableName {
-                database: Some(first),
-                name: self.any_identifier()?,
-            });
-        }
-        Ok(TableName {
-            database: None,
-            name: first,
-        })
-    }
-
-    pub(crate) fn table_names(&mut self) -> Parse<Vec<TableName>> {
-        self.list(Self::table_name)
+    pub(crate) fn parenthesized<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T> {
+        self.expect(Symbol::LParen)?;
+        let inner = rule(self)?;
+        self.expect(Symbol::RParen)?;
+        Ok(inner)
     }
 
     pub(crate) fn list<T>(&mut self, mut one: impl FnMut(&mut Self) -> Parse<T>) -> Parse<Vec<T>> {
@@ -281,30 +331,69 @@ impl Cursor {
         Ok(found)
     }
 
+    /// Parses `(one, …)`.
+    pub(crate) fn parenthesized_list<T>(
+        &mut self,
+        may_be_empty: bool,
+        one: impl FnMut(&mut Self) -> Parse<T>,
+    ) -> Parse<Vec<T>> {
+        self.parenthesized(|c| match may_be_empty && c.peek_symbol(Symbol::RParen) {
+            true => Ok(Vec::new()),
+            false => c.list(one),
+        })
+    }
+
+    /// Parses an identifier. A reserved word must be quoted.
+    pub(crate) fn identifier(&mut self) -> Parse<String> {
+        self.take(|token| {
+            token
+                .identifier()
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned)
+        })
+    }
+
+    /// Parses an identifier in a position where reserved words are allowed, such as after a dot.
+    fn any_identifier(&mut self) -> Parse<String> {
+        self.take(|token| token.name().filter(|name| !name.is_empty()).map(str::to_owned))
+    }
+
+    pub(crate) fn table_name(&mut self) -> Parse<TableName> {
+        let first = self.identifier()?;
+        Ok(match self.symbol(Symbol::Dot) {
+            true => TableName {
+                database: Some(first),
+                name: self.any_identifier()?,
+            },
+            false => TableName {
+                database: None,
+                name: first,
+            },
+        })
+    }
+
+    pub(crate) fn table_names(&mut self) -> Parse<Vec<TableName>> {
+        self.list(Self::table_name)
+    }
+
     pub(crate) fn peek_string(&self) -> bool {
-        matches!(self.parser.peek_token_ref().token, Token::SingleQuotedString(_))
+        matches!(self.peek(), Token::String(_))
     }
 
     pub(crate) fn string(&mut self) -> Parse<String> {
-        match &self.parser.peek_token_ref().token {
-            Token::SingleQuotedString(text) => {
-                let text = text.clone();
-                self.parser.advance_token();
-                Ok(text)
-            }
-            _ => self.stop(),
-        }
+        self.take(|token| match token {
+            Token::String(text) => Some(text.as_ref().to_owned()),
+            _ => None,
+        })
     }
 
     /// Parses a string, which may also be written as a hexadecimal literal. Its bytes must be valid UTF-8.
     pub(crate) fn string_or_hex(&mut self) -> Parse<String> {
-        if let Token::HexStringLiteral(digits) | NotText(digits) = &self.parser.peek_token_ref().token {
-            let bytes = hex::decode(digits).map_err(|_| ParseFailure::At(self.offset()))?;
-            let text = String::from_utf8(bytes).map_err(|_| ParseFailure::At(self.offset()))?;
-            self.parser.advance_token();
-            return Ok(text);
+        match self.peek() {
+            Token::Hex(digits) => self.take(|_| String::from_utf8(hex::decode(&**digits).ok()?).ok()),
+            Token::Bytes(bytes) => self.take(|_| String::from_utf8(bytes.clone()).ok()),
+            _ => self.string(),
         }
-        self.string()
     }
 
     /// Parses an identifier or a string. Character sets, engines and user names can be written either way.
@@ -318,33 +407,22 @@ impl Cursor {
 
     /// Parses a user variable `@x` and returns its name in lowercase, without the `@`.
     pub(crate) fn user_variable(&mut self) -> Parse<String> {
-        match &self.parser.peek_token_ref().token {
-            Token::Word(word) if word.quote_style.is_none() && word.value.starts_with('@') => {
-                let name = word.value[1..].to_lowercase();
-                if name.starts_with('@') {
-                    return self.stop();
-                }
-                self.parser.advance_token();
-                Ok(name)
-            }
-            _ => self.stop(),
-        }
+        self.take(|token| match token {
+            Token::UserVariable(name) => Some(name.to_lowercase()),
+            _ => None,
+        })
     }
 
     pub(crate) fn unsigned(&mut self) -> Parse<u64> {
-        match &self.parser.peek_token_ref().token {
-            Token::Number(digits, _) => {
-                let number = digits.parse().map_err(|_| ParseFailure::At(self.offset()))?;
-                self.parser.advance_token();
-                Ok(number)
-            }
-            _ => self.stop(),
-        }
+        self.take(|token| match token {
+            Token::Number(digits) => digits.parse().ok(),
+            _ => None,
+        })
     }
 
     pub(crate) fn signed(&mut self) -> Parse<i64> {
         let offset = self.offset();
-        let negative = self.token(&Token::Minus);
+        let negative = self.symbol(Symbol::Minus);
         let number = i64::try_from(self.unsigned()?).map_err(|_| ParseFailure::At(offset))?;
         Ok(if negative { -number } else { number })
     }

@@ -1,12 +1,12 @@
 //! Parses SIGNAL, RESIGNAL and GET DIAGNOSTICS.
 
 use ilmenite_error::Error;
-use sqlparser::ast as sql;
-use sqlparser::tokenizer::Token;
 
 use crate::ast::*;
 use crate::cursor::{Cursor, Parse, ParseFailure};
-use crate::into_clause::variable_name;
+use crate::grammar::variable_name;
+use crate::sql;
+use crate::token::Symbol;
 
 pub(crate) fn signal(c: &mut Cursor) -> Parse<Statement> {
     let resignal = c.any_word(&["SIGNAL", "RESIGNAL"]) == Some("RESIGNAL");
@@ -22,7 +22,7 @@ pub(crate) fn signal(c: &mut Cursor) -> Parse<Statement> {
             return c.stop();
         }
         let item = condition_item(c)?;
-        c.expect_token(&Token::Eq)?;
+        c.expect(Symbol::Eq)?;
         let value = simple_value(c)?;
         if items.iter().any(|(known, _)| *known == item) {
             return Err(Error::duplicate_condition_item(item.as_str()).into());
@@ -58,15 +58,18 @@ fn condition_item(c: &mut Cursor) -> Parse<ConditionItem> {
 
 /// Parses a literal or the name of a variable, because MySQL allows no other expression in these statements.
 fn simple_value(c: &mut Cursor) -> Parse<sql::Expr> {
-    use sql::Expr::{CompoundIdentifier, Identifier, Prefixed, TypedString, Value};
+    use sql::Expr::{Column, Introduced, Literal, SystemVariable, Temporal, UserVariable};
     let offset = c.offset();
     let value = c.expr()?;
-    let is_simple = match &value {
-        Value(value) => !matches!(value.value, sql::Value::Placeholder(_)),
-        Prefixed { value, .. } => matches!(**value, Value(_)),
-        Identifier(_) | CompoundIdentifier(_) | TypedString(_) => true,
-        _ => false,
-    };
+    let is_simple = matches!(
+        value,
+        Literal(_)
+            | Introduced { .. }
+            | Temporal { .. }
+            | Column(_)
+            | UserVariable(_)
+            | SystemVariable { .. }
+    );
     match is_simple {
         true => Ok(value),
         false => Err(ParseFailure::At(offset)),
@@ -79,11 +82,8 @@ pub(crate) fn get_diagnostics(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("DIAGNOSTICS")?;
     let condition = c.word("CONDITION").then(|| simple_value(c)).transpose()?;
     let items = c.list(|c| {
-        let Some(target) = variable_name(&c.parser.peek_token_ref().token) else {
-            return c.stop();
-        };
-        c.parser.advance_token();
-        c.expect_token(&Token::Eq)?;
+        let target = variable_name(c)?;
+        c.expect(Symbol::Eq)?;
         let item = if condition.is_some() {
             DiagnosticsItem::Condition(condition_item(c)?)
         } else if c.word("NUMBER") {

@@ -6,11 +6,10 @@
 
 use std::borrow::Cow;
 
-use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::lexer::{NotText, lossy};
+use crate::lexer::lossy;
+use crate::token::{Lexeme, Symbol, Token};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Digest {
@@ -21,15 +20,16 @@ pub struct Digest {
 
 /// Returns the index of the token at which the explained statement begins, or `None` if the tokens are not an
 /// EXPLAIN of a query or DML statement.
-pub(crate) fn start_of_explained(tokens: &[TokenWithSpan]) -> Option<usize> {
-    use Keyword::{DELETE, DESC, DESCRIBE, EXPLAIN, INSERT, REPLACE, SELECT, UPDATE, WITH};
-    let is_any = |token: &TokenWithSpan, words: &[Keyword]| matches!(&token.token, Token::Word(word) if words.contains(&word.keyword));
+pub(crate) fn start_of_explained(tokens: &[Lexeme]) -> Option<usize> {
     tokens
         .first()
-        .filter(|first| is_any(first, &[EXPLAIN, DESC, DESCRIBE]))?;
-    tokens
-        .iter()
-        .position(|token| is_any(token, &[SELECT, WITH, INSERT, REPLACE, UPDATE, DELETE]))
+        .filter(|first| matches!(first.token.reserved(), "EXPLAIN" | "DESC" | "DESCRIBE"))?;
+    tokens.iter().position(|next| {
+        matches!(
+            next.token.reserved(),
+            "SELECT" | "WITH" | "INSERT" | "REPLACE" | "UPDATE" | "DELETE"
+        )
+    })
 }
 
 impl Digest {
@@ -42,36 +42,12 @@ impl Digest {
         lossy(&self.text)
     }
 
-    /// Returns the digest hash of the statement that an EXPLAIN refers to.
-    pub(crate) fn of_explained(source: &[u8], tokens: &[TokenWithSpan]) -> Option<u64> {
-        let start = start_of_explained(tokens)?;
-        Some(Digest::of(source, &tokens[start..]).hash)
-    }
-
-    pub(crate) fn of(source: &[u8], tokens: &[TokenWithSpan]) -> Digest {
-        let mut text = Vec::with_capacity((tokens.len() * 8).min(Digest::TEXT_BYTES));
-        let mut at = 0;
-        while let Some(token) = tokens.get(at) {
-            at += 1;
-            match &token.token {
-                Token::Word(word) => {
-                    text.extend_from_slice(word.value.as_bytes());
-                    if matches!(word.keyword, Keyword::IN | Keyword::VALUES | Keyword::VALUE)
-                        && let Some(end) = behind_lists(tokens, at, word.keyword != Keyword::IN)
-                    {
-                        text.extend_from_slice(b" ( ... )");
-                        at = end;
-                    }
-                }
-                Token::Whitespace(_) => continue,
-                Token::Minus if is_sign(tokens, at - 1) => continue,
-                value if is_value(value) => text.push(b'?'),
-                _ => {
-                    let place = token.span.start.column as usize - 1..token.span.end.column as usize - 1;
-                    text.extend_from_slice(&source[place]);
-                }
-            }
-            text.push(b' ');
+    /// Computes the digest of the concatenation of `parts`. It must never change, because bindings store it.
+    pub(crate) fn of(source: &[u8], parts: &[&[Lexeme]]) -> Digest {
+        let count: usize = parts.iter().map(|tokens| tokens.len()).sum();
+        let mut text = Vec::with_capacity((count * 8).min(Digest::TEXT_BYTES));
+        for tokens in parts {
+            normalize(source, tokens, &mut text);
         }
         text.pop();
         text.make_ascii_lowercase();
@@ -83,38 +59,68 @@ impl Digest {
     }
 }
 
-pub(crate) fn is_value(token: &Token) -> bool {
+/// Appends the normalized form of each token and a space to `text`.
+fn normalize(source: &[u8], tokens: &[Lexeme], text: &mut Vec<u8>) {
+    let mut at = 0;
+    while let Some(Lexeme { token, span }) = tokens.get(at) {
+        at += 1;
+        match token {
+            Token::Word(word, _) | Token::NamePart(word) => {
+                text.extend_from_slice(word.as_bytes());
+                let has_rows = word.eq_ignore_ascii_case("VALUES") || word.eq_ignore_ascii_case("VALUE");
+                if (has_rows || word.eq_ignore_ascii_case("IN"))
+                    && let Some(end) = behind_lists(tokens, at, has_rows)
+                {
+                    text.extend_from_slice(b" ( ... )");
+                    at = end;
+                }
+            }
+            Token::QuotedName(name) => text.extend_from_slice(name.as_bytes()),
+            Token::UserVariable(name) => text.extend(b"@".iter().chain(name.as_bytes())),
+            Token::SystemVariable(name) => text.extend(b"@@".iter().chain(name.as_bytes())),
+            Token::Symbol(Symbol::Semicolon) => continue,
+            Token::Symbol(Symbol::Minus) if is_sign(tokens, at - 1) => continue,
+            value if is_value(value) => text.push(b'?'),
+            _ => text.extend_from_slice(&source[span.range()]),
+        }
+        text.push(b' ');
+    }
+}
+
+fn is_value(token: &Token) -> bool {
     matches!(
         token,
         Token::Number(..)
-            | Token::SingleQuotedString(_)
-            | NotText(_)
-            | Token::HexStringLiteral(_)
-            | Token::SingleQuotedByteStringLiteral(_)
-            | Token::Placeholder(_)
+            | Token::String(_)
+            | Token::Bytes(_)
+            | Token::Hex(_)
+            | Token::Bits(_)
+            | Token::Symbol(Symbol::Question)
     )
 }
 
 /// Returns whether the minus at index `at` is the sign of a number rather than a subtraction.
-fn is_sign(tokens: &[TokenWithSpan], at: usize) -> bool {
-    use Keyword::{AND, BETWEEN, ELSE, OR, SELECT, THEN, WHEN};
+fn is_sign(tokens: &[Lexeme], at: usize) -> bool {
+    const BEFORE_SIGN: [&str; 7] = ["SELECT", "AND", "OR", "BETWEEN", "WHEN", "THEN", "ELSE"];
     let Some([before, _, after]) = tokens.get(at.saturating_sub(1)..at + 2) else {
         return false;
     };
     let follows_operand = match &before.token {
-        Token::Word(word) => !matches!(word.keyword, SELECT | AND | OR | BETWEEN | WHEN | THEN | ELSE),
-        Token::RParen => true,
-        other => is_value(other),
+        Token::Word(word, _) | Token::NamePart(word) => {
+            !BEFORE_SIGN.iter().any(|one| one.eq_ignore_ascii_case(word))
+        }
+        Token::Symbol(symbol) => matches!(symbol, Symbol::RParen | Symbol::Question),
+        _ => true,
     };
     !follows_operand && matches!(after.token, Token::Number(..))
 }
 
 /// Returns the index after the parenthesized list of literals that starts at `at`. With `rows`, also skips
 /// further comma-separated lists.
-fn behind_lists(tokens: &[TokenWithSpan], at: usize, rows: bool) -> Option<usize> {
+fn behind_lists(tokens: &[Lexeme], at: usize, rows: bool) -> Option<usize> {
     let mut end = behind_list(tokens, at)?;
     while rows
-        && tokens.get(end).is_some_and(|next| next.token == Token::Comma)
+        && tokens.get(end).is_some_and(|next| next.token.is(Symbol::Comma))
         && let Some(further) = behind_list(tokens, end + 1)
     {
         end = further;
@@ -122,17 +128,16 @@ fn behind_lists(tokens: &[TokenWithSpan], at: usize, rows: bool) -> Option<usize
     Some(end)
 }
 
-fn behind_list(tokens: &[TokenWithSpan], start: usize) -> Option<usize> {
-    use Keyword::{DEFAULT, FALSE, NULL, TRUE};
+fn behind_list(tokens: &[Lexeme], start: usize) -> Option<usize> {
     let mut depth = 0_usize;
     for (at, token) in (start..).zip(&tokens[start..]) {
         match &token.token {
-            Token::LParen => depth += 1,
+            Token::Symbol(Symbol::LParen) => depth += 1,
             _ if depth == 0 => return None,
-            Token::RParen if depth == 1 => return Some(at + 1),
-            Token::RParen => depth -= 1,
-            Token::Comma | Token::Minus => {}
-            Token::Word(word) if matches!(word.keyword, NULL | TRUE | FALSE | DEFAULT) => {}
+            Token::Symbol(Symbol::RParen) if depth == 1 => return Some(at + 1),
+            Token::Symbol(Symbol::RParen) => depth -= 1,
+            Token::Symbol(Symbol::Comma | Symbol::Minus) => {}
+            word if matches!(word.reserved(), "NULL" | "TRUE" | "FALSE" | "DEFAULT") => {}
             value if is_value(value) => {}
             _ => return None,
         }

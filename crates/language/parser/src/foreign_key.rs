@@ -1,21 +1,20 @@
 //! Parses foreign key definitions.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::cursor::{Cursor, Parse};
+use crate::token::Symbol;
 
 /// Parses `FOREIGN KEY [name] (columns) REFERENCES …`.
 pub(crate) fn foreign_key(c: &mut Cursor, name: Option<String>, keys_before: usize) -> Parse<ForeignKeyDef> {
     c.expect_words(&["FOREIGN", "KEY"])?;
     c.if_not_exists();
-    let index_name = match c.peek_token(&Token::LParen) {
+    let index_name = match c.peek_symbol(Symbol::LParen) {
         true => None,
         false => Some(c.identifier()?),
     };
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let columns = c.list(Cursor::identifier)?;
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     c.expect_word("REFERENCES")?;
     Ok(ForeignKeyDef {
         name,
@@ -38,9 +37,9 @@ pub(crate) fn references(c: &mut Cursor) -> Parse<ForeignKeyDef> {
         on_delete: None,
         on_update: None,
     };
-    if c.token(&Token::LParen) {
+    if c.symbol(Symbol::LParen) {
         key.ref_columns = c.list(Cursor::identifier)?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
     }
     if c.word("MATCH") {
         if c.any_word(&["FULL", "PARTIAL", "SIMPLE"]).is_none() {

@@ -1,12 +1,11 @@
 //! Parses GRANT and REVOKE for privileges and roles.
 
-use sqlparser::tokenizer::Token;
-
 use super::account::account_name;
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::role::{begins_role, role_name};
 use super::stored_programs::routine_kind;
+use crate::token::{Symbol, Token};
 use ilmenite_error::Error;
 
 /// An entry in the list after GRANT or REVOKE. A single unquoted word may be a privilege or a role, and only
@@ -26,25 +25,22 @@ fn entry(c: &mut Cursor) -> Parse<Entry> {
         return role_name(c).map(Entry::Role);
     }
     let mut words = String::new();
-    while let Token::Word(word) = &c.parser.peek_token_ref().token
-        && word.quote_style.is_none()
-        && !["ON", "TO", "FROM"]
-            .iter()
-            .any(|end| word.value.eq_ignore_ascii_case(end))
+    while let Token::Word(word, _) = c.peek()
+        && !c.peek().is_any_word(&["ON", "TO", "FROM"])
     {
         if !words.is_empty() {
             words.push(' ');
         }
-        words.push_str(&word.value);
-        c.parser.advance_token();
+        words.push_str(word);
+        c.skip(1);
     }
     if words.is_empty() {
         return c.stop();
     }
     let mut columns = Vec::new();
-    if c.token(&Token::LParen) {
+    if c.symbol(Symbol::LParen) {
         columns = c.list(Cursor::identifier)?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
     }
     Ok(Entry::Words { words, columns })
 }
@@ -80,16 +76,16 @@ impl Entry {
 
 pub(crate) fn level(c: &mut Cursor) -> Parse<GrantLevel> {
     c.word("TABLE");
-    if c.token(&Token::Mul) {
-        if c.token(&Token::Period) {
-            c.expect_token(&Token::Mul)?;
+    if c.symbol(Symbol::Star) {
+        if c.symbol(Symbol::Dot) {
+            c.expect(Symbol::Star)?;
             return Ok(GrantLevel::Global);
         }
         return Ok(GrantLevel::Database(None));
     }
     let first = c.identifier()?;
-    if c.token(&Token::Period) {
-        if c.token(&Token::Mul) {
+    if c.symbol(Symbol::Dot) {
+        if c.symbol(Symbol::Star) {
             return Ok(GrantLevel::Database(Some(first)));
         }
         return Ok(GrantLevel::Table(TableName {

@@ -1,14 +1,14 @@
 //! Parses IMPORT INTO, which takes TiDB's options.
 
 use ilmenite_error::Error;
-use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::load_data::targets;
 use super::with_options::{WithOption, format, options};
+use crate::grammar::{QueryOwner, query_text, starts_query};
 
-pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
+pub(crate) fn import_into(c: &mut Cursor) -> Parse<Statement> {
     c.expect_words(&["IMPORT", "INTO"])?;
     let mut load = LoadData {
         fields_terminated_by: ",".into(),
@@ -18,8 +18,8 @@ pub(crate) fn import_into(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     };
     targets(c, &mut load)?;
     c.expect_word("FROM")?;
-    let source = if c.peek_word("SELECT") || c.peek_word("WITH") || c.peek_token(&Token::LParen) {
-        ImportSource::Query(c.query_text(text)?)
+    let source = if starts_query(c) {
+        ImportSource::Query(Some(query_text(c, QueryOwner::Other)?))
     } else {
         let is_local = c.word("LOCAL");
         load.file = c.string()?;

@@ -1,12 +1,11 @@
 //! Parses index definitions in CREATE TABLE, ALTER TABLE and CREATE INDEX, and the online DDL options
 //! ALGORITHM and LOCK.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::canonical::expression_text;
 use super::column;
 use super::cursor::{Cursor, Parse, ParseFailure};
+use crate::token::Symbol;
 use ilmenite_error::Error;
 
 pub(crate) fn starts_key(c: &Cursor) -> bool {
@@ -52,7 +51,7 @@ pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
         return c.stop();
     };
     let if_not_exists = c.if_not_exists();
-    let named = !c.peek_token(&Token::LParen) && !c.peek_word("USING") && !c.peek_word("TYPE");
+    let named = !c.peek_symbol(Symbol::LParen) && !c.peek_word("USING") && !c.peek_word("TYPE");
     let name = if named { Some(c.identifier()?) } else { None };
     let mut index = IndexDef {
         kind,
@@ -84,20 +83,22 @@ fn index_type(c: &mut Cursor) -> Parse<()> {
 }
 
 fn index_parts(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let is_fulltext = index.kind == IndexKind::Fulltext;
     index.parts = c.list(|c| {
-        if c.peek_token(&Token::LParen) {
+        if c.peek_symbol(Symbol::LParen) {
+            let expr = c.parenthesized(Cursor::expr)?;
             return Ok(IndexPartDef::Expression {
-                text: column::in_parentheses(c)?,
+                text: expression_text(&expr),
+                expr,
                 descending: c.any_word(&["ASC", "DESC"]) == Some("DESC"),
             });
         }
         let name = c.identifier()?;
         let mut length = None;
-        if c.token(&Token::LParen) {
+        if c.symbol(Symbol::LParen) {
             length = Some(c.unsigned()?);
-            c.expect_token(&Token::RParen)?;
+            c.expect(Symbol::RParen)?;
         }
         if is_fulltext && (c.peek_word("ASC") || c.peek_word("DESC")) {
             let error = Error::wrong_usage("spatial/fulltext/hash index", "explicit index order");
@@ -109,7 +110,7 @@ fn index_parts(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
             descending: c.any_word(&["ASC", "DESC"]) == Some("DESC"),
         })
     })?;
-    c.expect_token(&Token::RParen)
+    c.expect(Symbol::RParen)
 }
 
 fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
@@ -121,7 +122,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
         } else if c.word("INVISIBLE") {
             index.invisible = true;
         } else if c.word("KEY_BLOCK_SIZE") {
-            c.token(&Token::Eq);
+            c.symbol(Symbol::Eq);
             c.unsigned()?;
             c.ignore("KEY_BLOCK_SIZE");
         } else if c.peek_word("USING") || c.peek_word("TYPE") {
@@ -209,7 +210,7 @@ pub(crate) fn online_option(c: &mut Cursor, options: &mut OnlineOptions) -> Pars
     } else {
         return Ok(false);
     };
-    c.token(&Token::Eq);
+    c.symbol(Symbol::Eq);
     let value = c.name_or_string()?.to_ascii_uppercase();
     let known: &[&str] = if algorithm {
         &["DEFAULT", "INSTANT", "INPLACE", "COPY"]

@@ -1,22 +1,17 @@
-//! A lexer that follows MySQL's rules and produces sqlparser's tokens.
-//!
-//! sqlparser's own lexer is not sufficient. MySQL's rules depend on `sql_mode`, execute versioned comments,
-//! and allow string literals with bytes that are not UTF-8 (drivers send these in `_binary'…'`).
-//!
-//! A token's position is exact: `line` is the line number and `column` is the byte offset in the whole text
-//! plus one. This lets error messages and column names quote the statement as written.
+//! Splits SQL text into tokens by MySQL's rules. They depend on `sql_mode`, execute version comments, and allow
+//! string literals with bytes that are not UTF-8, which drivers send in `_binary'…'`.
+
+mod output;
 
 use std::borrow::Cow;
-use std::ops::Range;
 
 use ilmenite_types::Charset;
-use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Whitespace, Word};
 
-use crate::keywords::keyword_of;
-
-/// The token for a string literal that is not valid UTF-8, holding its bytes as hexadecimal digits. Unlike
-/// `x'…'`, it is never treated as a number. It reuses a sqlparser token that MySQL's syntax does not need.
-pub(crate) use sqlparser::tokenizer::Token::TripleSingleQuotedByteStringLiteral as NotText;
+use crate::reserved::Reserved;
+use crate::sql::Span;
+use crate::token::{Lexeme, Symbol, Token};
+use output::HintComment;
+pub(crate) use output::Lexed;
 
 /// The `sql_mode` flags and the client character set that affect parsing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -25,6 +20,9 @@ pub struct LexMode {
     pub no_backslash_escapes: bool,
     pub pipes_as_concat: bool,
     pub real_as_float: bool,
+    pub high_not_precedence: bool,
+    /// Whether the text comes from the catalog. It may then contain syntax that released versions accepted.
+    pub stored: bool,
     /// The client's character set, if statements in it need conversion to UTF-8. The text has already been
     /// converted ([`Charset::decode_statement`]). A literal that is not valid text, or that has an introducer
     /// as in `_binary'…'`, is converted back to the bytes that the client sent.
@@ -58,12 +56,10 @@ pub fn lossy(text: &[u8]) -> Cow<'_, str> {
 struct Lexer<'a> {
     text: &'a [u8],
     at: usize,
-    line: u64,
     mode: LexMode,
     /// Whether the lexer is inside an executable comment `/*! … */`.
     in_comment: bool,
-    tokens: Vec<TokenWithSpan>,
-    markers: Vec<Range<usize>>,
+    out: Lexed<'a>,
     /// The number of tokens for which memory has been reserved.
     room: usize,
 }
@@ -72,43 +68,40 @@ struct Lexer<'a> {
 /// reservation.
 pub(crate) const TOKENS_PER_RESERVATION: usize = 4096;
 
-/// Splits `text` into tokens, dropping white space and comments. Optimizer hints `/*+ … */` remain as comment
-/// tokens. `more` is called to reserve memory for [`TOKENS_PER_RESERVATION`] more tokens, and returns whether
-/// it succeeded.
-pub(crate) fn tokenize(
-    text: &[u8],
+/// Splits `text` into tokens, dropping white space and comments. `more` is called to reserve memory for
+/// [`TOKENS_PER_RESERVATION`] more tokens, and returns whether it succeeded.
+pub(crate) fn tokenize<'t>(
+    text: &'t [u8],
     mode: LexMode,
     more: &mut dyn FnMut() -> bool,
-) -> Result<Vec<TokenWithSpan>, LexError> {
-    tokenize_with_markers(text, mode, more).map(|lexed| lexed.tokens)
-}
-
-pub(crate) struct Lexed {
-    pub tokens: Vec<TokenWithSpan>,
-    /// The sorted byte ranges that the text of a stored program omits: the start and the end of each executed
-    /// version comment, and the whole of each version comment that is not executed.
-    pub markers: Vec<Range<usize>>,
-}
-
-/// Works like [`tokenize`], and also locates the version comments.
-pub(crate) fn tokenize_with_markers(
-    text: &[u8],
-    mode: LexMode,
-    more: &mut dyn FnMut() -> bool,
-) -> Result<Lexed, LexError> {
+) -> Result<Lexed<'t>, LexError> {
+    let out = Lexed {
+        tokens: Vec::with_capacity(text.len() / 4 + 4),
+        hints: Vec::new(),
+        markers: Vec::new(),
+    };
     let mut lexer = Lexer {
         text,
         at: 0,
-        line: 1,
         mode,
         in_comment: false,
-        tokens: Vec::with_capacity(text.len() / 4 + 4),
-        markers: Vec::new(),
+        out,
         room: TOKENS_PER_RESERVATION,
     };
     lexer.run(more)?;
-    let Lexer { tokens, markers, .. } = lexer;
-    Ok(Lexed { tokens, markers })
+    Ok(lexer.out)
+}
+
+/// Converts bytes to a string without copying them, or returns them if they are not valid UTF-8.
+fn into_text(bytes: Cow<'_, [u8]>) -> Result<Cow<'_, str>, Vec<u8>> {
+    match bytes {
+        Cow::Borrowed(bytes) => std::str::from_utf8(bytes)
+            .map(Cow::Borrowed)
+            .map_err(|_| bytes.to_vec()),
+        Cow::Owned(bytes) => String::from_utf8(bytes)
+            .map(Cow::Owned)
+            .map_err(|error| error.into_bytes()),
+    }
 }
 
 fn is_word_byte(b: u8) -> bool {
@@ -116,10 +109,10 @@ fn is_word_byte(b: u8) -> bool {
 }
 
 fn is_string(token: &Token) -> bool {
-    matches!(token, Token::SingleQuotedString(_) | NotText(_))
+    matches!(token, Token::String(_) | Token::Bytes(_))
 }
 
-impl Lexer<'_> {
+impl<'a> Lexer<'a> {
     fn peek(&self, ahead: usize) -> u8 {
         self.text.get(self.at + ahead).copied().unwrap_or(0)
     }
@@ -128,45 +121,33 @@ impl Lexer<'_> {
         self.text[self.at..].starts_with(prefix)
     }
 
-    fn location(&self, offset: usize) -> Location {
-        Location {
-            line: self.line,
-            column: offset as u64 + 1,
-        }
+    fn push(&mut self, token: Token<'a>, start: usize) {
+        let span = Span { start, end: self.at };
+        self.out.tokens.push(Lexeme { token, span });
     }
 
-    fn push(&mut self, token: Token, start: usize, start_line: u64) {
-        let span = Span {
-            start: Location {
-                line: start_line,
-                column: start as u64 + 1,
-            },
-            end: self.location(self.at),
-        };
-        self.tokens.push(TokenWithSpan { token, span });
+    /// Consumes a two-byte symbol that is another spelling of a keyword.
+    fn synonym(&mut self, keyword: &'static str) {
+        self.at += 2;
+        self.push(Token::Word(keyword, Reserved::find(keyword)), self.at - 2);
     }
 
-    fn symbol(&mut self, token: Token, bytes: usize) {
-        let start = self.at;
-        self.at += bytes;
-        self.push(token, start, self.line);
+    /// Returns the text from `start` to the cursor.
+    fn text_from(&self, start: usize) -> Result<&'a str, LexError> {
+        std::str::from_utf8(&self.text[start..self.at]).map_err(|_| LexError { offset: start })
     }
 
     fn run(&mut self, more: &mut dyn FnMut() -> bool) -> Result<(), LexError> {
         while self.at < self.text.len() {
             let before = self.at;
-            if self.tokens.len() >= self.room {
+            if self.out.tokens.len() + self.out.hints.len() >= self.room {
                 if !more() {
                     return Err(LexError { offset: before });
                 }
                 self.room += TOKENS_PER_RESERVATION;
             }
             match self.text[before] {
-                b'\n' => {
-                    self.line += 1;
-                    self.at += 1;
-                }
-                b' ' | b'\t' | b'\r' | 0x0b | 0x0c => self.at += 1,
+                b'\n' | b' ' | b'\t' | b'\r' | 0x0b | 0x0c => self.at += 1,
                 b'#' => self.skip_line(),
                 // Two dashes start a comment only before white space, a control character or the end of the
                 // text.
@@ -177,20 +158,21 @@ impl Lexer<'_> {
                 b'*' if self.in_comment && self.peek(1) == b'/' => {
                     self.in_comment = false;
                     self.at += 2;
-                    self.markers.push(before..self.at);
+                    self.out.markers.push(before..self.at);
                 }
                 b'\'' => self.string()?,
                 b'"' if !self.mode.ansi_quotes => self.string()?,
                 b'"' | b'`' => {
-                    let (start, line) = (self.at, self.line);
-                    let word = self.quoted_identifier()?;
-                    self.push(Token::make_word(&word, Some('`')), start, line);
+                    let name = self.quoted_identifier()?;
+                    self.push(Token::QuotedName(name), before);
                 }
                 b'@' => self.variable()?,
                 b'0'..=b'9' => self.number()?,
                 b'.' if self.peek(1).is_ascii_digit() && !self.after_name() => self.number()?,
                 // `\N` is a legacy spelling of NULL that old client tools emit.
-                b'\\' if self.peek(1) == b'N' => self.symbol(Token::make_word("NULL", None), 2),
+                b'\\' if self.peek(1) == b'N' => self.synonym("NULL"),
+                b'&' if self.peek(1) == b'&' => self.synonym("AND"),
+                b'|' if self.peek(1) == b'|' && !self.mode.pipes_as_concat => self.synonym("OR"),
                 b if is_word_byte(b) => self.word()?,
                 _ => self.operator()?,
             }
@@ -220,7 +202,7 @@ impl Lexer<'_> {
     }
 
     fn comment(&mut self) -> Result<(), LexError> {
-        let (start, start_line) = (self.at, self.line);
+        let start = self.at;
         if !self.in_comment {
             if self.starts_with(b"/*!") {
                 let digits = self.text[self.at + 3..]
@@ -236,7 +218,7 @@ impl Lexer<'_> {
                     .fold(0u32, |n, b| n * 10 + u32::from(b - b'0'));
                 if version <= VERSION_NUMBER {
                     self.at += 3 + digits;
-                    self.markers.push(start..self.at);
+                    self.out.markers.push(start..self.at);
                     self.in_comment = true;
                     return Ok(());
                 }
@@ -252,7 +234,7 @@ impl Lexer<'_> {
                 };
                 if let Some(skip) = known {
                     self.at += 4 + skip;
-                    self.markers.push(start..self.at);
+                    self.out.markers.push(start..self.at);
                     self.in_comment = true;
                     return Ok(());
                 }
@@ -264,37 +246,33 @@ impl Lexer<'_> {
             .position(|pair| pair == b"*/")
             .map(|n| body + n)
             .ok_or(LexError { offset: start })?;
-        self.line += self.text[start..end].iter().filter(|b| **b == b'\n').count() as u64;
         self.at = end + 2;
         if self.text[body] == b'!' {
-            self.markers.push(start..self.at);
+            self.out.markers.push(start..self.at);
         } else if self.text[body] == b'+' {
-            let hint = lossy(&self.text[body..end]).into_owned();
-            self.push(
-                Token::Whitespace(Whitespace::MultiLineComment(hint)),
-                start,
-                start_line,
-            );
+            self.out.hints.push(HintComment {
+                text: lossy(&self.text[body + 1..end]),
+                next_token: self.out.tokens.len(),
+            });
         }
         Ok(())
     }
 
     /// Consumes the string literal at the cursor and returns its unescaped bytes.
-    fn string_bytes(&mut self) -> Result<Vec<u8>, LexError> {
+    fn string_bytes(&mut self) -> Result<Cow<'a, [u8]>, LexError> {
         let start = self.at;
         let quote = self.text[self.at];
         self.at += 1;
         let mut out = Vec::new();
         loop {
             let rest = &self.text[self.at..];
-            let stop = memchr::memchr3(quote, b'\\', b'\n', rest).ok_or(LexError { offset: start })?;
-            out.extend_from_slice(&rest[..stop]);
+            let stop = memchr::memchr2(quote, b'\\', rest).ok_or(LexError { offset: start })?;
             self.at += stop + 1;
+            if out.is_empty() && rest[stop] == quote && self.peek(0) != quote {
+                return Ok(rest[..stop].into());
+            }
+            out.extend_from_slice(&rest[..stop]);
             match rest[stop] {
-                b'\n' => {
-                    self.line += 1;
-                    out.push(b'\n');
-                }
                 b'\\' if self.mode.no_backslash_escapes => out.push(b'\\'),
                 b'\\' => {
                     let escaped = *self.text.get(self.at).ok_or(LexError { offset: start })?;
@@ -309,10 +287,6 @@ impl Lexer<'_> {
                         // `\%` and `\_` keep their backslash, because LIKE patterns need it to match a
                         // literal `%` or `_`.
                         b'%' | b'_' => out.extend_from_slice(&[b'\\', escaped]),
-                        b'\n' => {
-                            self.line += 1;
-                            out.push(b'\n');
-                        }
                         other => out.push(other),
                     }
                 }
@@ -320,76 +294,74 @@ impl Lexer<'_> {
                     self.at += 1;
                     out.push(quote);
                 }
-                _ => return Ok(out),
+                _ => return Ok(out.into()),
             }
         }
     }
 
     fn string(&mut self) -> Result<(), LexError> {
-        let (start, line) = (self.at, self.line);
+        let start = self.at;
         let mut bytes = self.string_bytes()?;
         if let Some(charset) = self.mode.charset {
             if self.is_introduced() {
-                bytes = charset.sent_bytes(&bytes);
+                bytes = charset.sent_bytes(&bytes).into();
             } else if std::str::from_utf8(&bytes).is_err() {
                 let sent = charset.sent_bytes(&bytes);
                 // Although the unescaped literal is not valid UTF-8, the bytes that the client sent may be
                 // valid in its character set. This happens if a backslash preceded a multi-byte character.
                 let Some(text) = charset.exact_text(&sent) else {
-                    self.push_string(NotText(hex::encode(&sent)), start, line);
+                    self.push_string(Token::Bytes(sent), start);
                     return Ok(());
                 };
-                bytes = text.into_owned();
+                bytes = text.into_owned().into();
             }
         }
-        let token = match String::from_utf8(bytes) {
-            Ok(text) => Token::SingleQuotedString(text),
-            Err(not_text) => NotText(hex::encode(not_text.as_bytes())),
-        };
-        self.push_string(token, start, line);
+        let token = into_text(bytes).map_or_else(Token::Bytes, Token::String);
+        self.push_string(token, start);
         Ok(())
     }
 
     /// Appends a string token, concatenating it with a directly preceding string literal.
-    fn push_string(&mut self, token: Token, start: usize, line: u64) {
-        let Some(TokenWithSpan { token: before, span }) = self.tokens.pop_if(|last| is_string(&last.token))
+    fn push_string(&mut self, token: Token<'a>, start: usize) {
+        let Some(Lexeme { token: before, span }) = self.out.tokens.pop_if(|last| is_string(&last.token))
         else {
-            return self.push(token, start, line);
+            return self.push(token, start);
         };
         let joined = match (before, token) {
-            (Token::SingleQuotedString(text), Token::SingleQuotedString(more)) => {
-                Token::SingleQuotedString(text + more.as_str())
+            (Token::String(text), Token::String(more)) => Token::String(text + more),
+            (before, more) => {
+                let mut bytes = self.sent_bytes(before);
+                bytes.extend(self.sent_bytes(more));
+                Token::Bytes(bytes)
             }
-            (before, more) => NotText(self.sent_digits(before) + self.sent_digits(more).as_str()),
         };
-        self.push(joined, span.start.column as usize - 1, span.start.line);
+        self.push(joined, span.start);
     }
 
-    /// Returns the bytes that the client sent for a string literal, as hexadecimal digits.
-    fn sent_digits(&self, literal: Token) -> String {
+    /// Returns the bytes that the client sent for a string literal.
+    fn sent_bytes(&self, literal: Token) -> Vec<u8> {
         match (literal, self.mode.charset) {
-            (Token::SingleQuotedString(text), Some(charset)) if !self.is_introduced() => {
-                hex::encode(charset.sent_bytes(text.as_bytes()))
+            (Token::String(text), Some(charset)) if !self.is_introduced() => {
+                charset.sent_bytes(text.as_bytes())
             }
-            (Token::SingleQuotedString(text), _) => hex::encode(text),
-            (NotText(digits), _) => digits,
-            _ => String::new(),
+            (Token::String(text), _) => text.into_owned().into_bytes(),
+            (Token::Bytes(bytes), _) => bytes,
+            _ => Vec::new(),
         }
     }
 
     /// Returns whether the current string literal follows a character set introducer (`_charset`).
     fn is_introduced(&self) -> bool {
-        let mut before = self.tokens.iter().rev().map(|token| &token.token);
+        let mut before = self.out.tokens.iter().rev().map(|token| &token.token);
         match before.find(|token| !is_string(token)) {
-            Some(Token::Word(word)) if word.quote_style.is_none() => word
-                .value
+            Some(Token::Word(word, _)) => word
                 .strip_prefix('_')
                 .is_some_and(|name| Charset::by_name(name).is_some()),
             _ => false,
         }
     }
 
-    fn quoted_identifier(&mut self) -> Result<String, LexError> {
+    fn quoted_identifier(&mut self) -> Result<Cow<'a, str>, LexError> {
         let start = self.at;
         let quote = self.text[self.at];
         self.at += 1;
@@ -401,7 +373,6 @@ impl Lexer<'_> {
                 .position(|b| *b == quote)
                 .ok_or(LexError { offset: start })?;
             out.extend_from_slice(&rest[..stop]);
-            self.line += rest[..stop].iter().filter(|b| **b == b'\n').count() as u64;
             self.at += stop + 1;
             if self.peek(0) != quote {
                 break;
@@ -409,18 +380,18 @@ impl Lexer<'_> {
             self.at += 1;
             out.push(quote);
         }
-        String::from_utf8(out).map_err(|_| LexError { offset: start })
+        into_text(out.into()).map_err(|_| LexError { offset: start })
     }
 
-    /// Lexes a variable such as `@x`, `@'x y'`, `@@x` or `@@global` as one word that includes the `@` signs.
+    /// Lexes a variable such as `@x`, `@'x y'`, `@@x` or `@@global`.
     fn variable(&mut self) -> Result<(), LexError> {
-        let (start, line) = (self.at, self.line);
+        let start = self.at;
         let signs = if self.peek(1) == b'@' { 2 } else { 1 };
         self.at += signs;
         let name = match self.peek(0) {
             b'`' => self.quoted_identifier()?,
             b'\'' | b'"' if signs == 1 => {
-                String::from_utf8(self.string_bytes()?).map_err(|_| LexError { offset: start })?
+                into_text(self.string_bytes()?).map_err(|_| LexError { offset: start })?
             }
             _ => {
                 let from = self.at;
@@ -428,20 +399,27 @@ impl Lexer<'_> {
                 while is_word_byte(self.peek(0)) || (signs == 1 && self.peek(0) == b'.') {
                     self.at += 1;
                 }
-                String::from_utf8(self.text[from..self.at].to_vec())
+                self.text_from(from)
                     .map_err(|_| LexError { offset: start })?
+                    .into()
             }
         };
         if name.is_empty() && signs == 2 {
             return Err(LexError { offset: start });
         }
-        let word = format!("{}{name}", &"@@"[..signs]);
-        self.push(Token::make_word(&word, None), start, line);
+        self.push(
+            if signs == 1 {
+                Token::UserVariable(name)
+            } else {
+                Token::SystemVariable(name)
+            },
+            start,
+        );
         Ok(())
     }
 
     fn number(&mut self) -> Result<(), LexError> {
-        let (start, line) = (self.at, self.line);
+        let start = self.at;
         if self.peek(0) == b'0' && matches!(self.peek(1), b'x' | b'b') {
             let is_hex = self.peek(1) == b'x';
             let digits = self.text[self.at + 2..]
@@ -456,19 +434,19 @@ impl Lexer<'_> {
                 .count();
             let end = self.at + 2 + digits;
             if digits > 0 && !self.text.get(end).copied().is_some_and(is_word_byte) {
-                let digits = lossy(&self.text[self.at + 2..end]).into_owned();
                 self.at = end;
+                let digits = self.text_from(start + 2)?;
                 let token = if is_hex {
                     // Pad an odd number of digits with a leading zero.
-                    Token::HexStringLiteral(if digits.len() % 2 == 1 {
-                        format!("0{digits}")
+                    Token::Hex(if digits.len() % 2 == 1 {
+                        format!("0{digits}").into()
                     } else {
-                        digits
+                        digits.into()
                     })
                 } else {
-                    Token::SingleQuotedByteStringLiteral(digits)
+                    Token::Bits(digits)
                 };
-                self.push(token, start, line);
+                self.push(token, start);
                 return Ok(());
             }
         }
@@ -496,7 +474,8 @@ impl Lexer<'_> {
                 while self.peek(0).is_ascii_digit() {
                     self.at += 1;
                 }
-                is_number = !is_word_byte(self.peek(0)) || sign == 1;
+                // MySQL reads `1e1a` as a number and an alias, but released versions read it as a name.
+                is_number = !is_word_byte(self.peek(0)) || sign == 1 || self.text[whole_part_end] == b'.';
             } else if self.at == whole_part_end {
                 is_number = false;
             }
@@ -504,106 +483,105 @@ impl Lexer<'_> {
             is_number = false;
         }
         if dotted || (is_number && !after_dot) {
-            let digits = lossy(&self.text[start..self.at]).into_owned();
-            self.push(Token::Number(digits, false), start, line);
+            self.push(Token::Number(self.text_from(start)?), start);
             return Ok(());
         }
         // The token is an identifier that begins with a digit.
         self.at = start;
-        self.plain_word(start, line)
+        self.plain_word(start)
     }
 
-    fn plain_word(&mut self, start: usize, line: u64) -> Result<(), LexError> {
+    fn plain_word(&mut self, start: usize) -> Result<(), LexError> {
         while is_word_byte(self.peek(0)) {
             self.at += 1;
         }
-        let word = std::str::from_utf8(&self.text[start..self.at]).map_err(|_| LexError { offset: start })?;
-        let token = Token::Word(Word {
-            value: word.to_owned(),
-            quote_style: None,
-            keyword: keyword_of(word),
-        });
-        self.push(token, start, line);
+        let word = self.text_from(start)?;
+        let is_after_dot = self
+            .out
+            .tokens
+            .last()
+            .is_some_and(|last| last.span.end == start && last.token.is(Symbol::Dot));
+        let token = match is_after_dot || self.peek(0) == b'.' && is_word_byte(self.peek(1)) {
+            true => Token::NamePart(word),
+            false => Token::Word(word, Reserved::find(word)),
+        };
+        self.push(token, start);
         Ok(())
     }
 
     fn word(&mut self) -> Result<(), LexError> {
-        let (start, line) = (self.at, self.line);
+        let start = self.at;
         let quoted = self.peek(1) == b'\'';
         match self.peek(0) {
-            b'x' | b'X' if quoted => {
-                self.at += 1;
-                let digits = self.string_bytes()?;
-                if digits.len() % 2 == 1 || !digits.iter().all(u8::is_ascii_hexdigit) {
+            letter @ (b'x' | b'X' | b'b' | b'B') if quoted => {
+                self.at += 2;
+                while self.peek(0).is_ascii_hexdigit() {
+                    self.at += 1;
+                }
+                let digits = self.text_from(start + 2)?;
+                let (token, is_valid) = match letter {
+                    b'x' | b'X' => (Token::Hex(digits.into()), digits.len() % 2 == 0),
+                    _ => (Token::Bits(digits), digits.bytes().all(|digit| digit <= b'1')),
+                };
+                if !is_valid || self.peek(0) != b'\'' {
                     return Err(LexError { offset: start });
                 }
-                let digits = lossy(&digits).into_owned();
-                self.push(Token::HexStringLiteral(digits), start, line);
-                Ok(())
-            }
-            b'b' | b'B' if quoted => {
                 self.at += 1;
-                let digits = self.string_bytes()?;
-                if !digits.iter().all(|b| matches!(b, b'0' | b'1')) {
-                    return Err(LexError { offset: start });
-                }
-                let digits = lossy(&digits).into_owned();
-                self.push(Token::SingleQuotedByteStringLiteral(digits), start, line);
+                self.push(token, start);
                 Ok(())
             }
             b'n' | b'N' if quoted => {
                 self.at += 1;
                 let bytes = self.string_bytes()?;
-                let text = String::from_utf8(bytes).map_err(|_| LexError { offset: start })?;
-                self.push(Token::SingleQuotedString(text), start, line);
+                let text = into_text(bytes).map_err(|_| LexError { offset: start })?;
+                self.push(Token::String(text), start);
                 Ok(())
             }
             // Clients probe for dollar quoting with `SELECT $$`. MySQL does not support it outside stored
             // routines.
             b'$' if self.peek(1) == b'$' => Err(LexError { offset: start }),
-            _ => self.plain_word(start, line),
+            _ => self.plain_word(start),
         }
     }
 
     fn operator(&mut self) -> Result<(), LexError> {
-        let (token, bytes) = match (self.peek(0), self.peek(1), self.peek(2)) {
-            (b'<', b'=', b'>') => (Token::Spaceship, 3),
-            (b'-', b'>', b'>') => (Token::LongArrow, 3),
-            (b'<', b'=', _) => (Token::LtEq, 2),
-            (b'>', b'=', _) => (Token::GtEq, 2),
-            (b'<', b'>', _) | (b'!', b'=', _) => (Token::Neq, 2),
-            (b'<', b'<', _) => (Token::ShiftLeft, 2),
-            (b'>', b'>', _) => (Token::ShiftRight, 2),
-            (b'-', b'>', _) => (Token::Arrow, 2),
-            (b':', b'=', _) => (Token::Assignment, 2),
-            (b'&', b'&', _) => (Token::make_word("AND", None), 2),
-            (b'|', b'|', _) if self.mode.pipes_as_concat => (Token::StringConcat, 2),
-            (b'|', b'|', _) => (Token::make_word("OR", None), 2),
-            (b'<', ..) => (Token::Lt, 1),
-            (b'>', ..) => (Token::Gt, 1),
-            (b'=', ..) => (Token::Eq, 1),
-            (b'!', ..) => (Token::ExclamationMark, 1),
-            (b'&', ..) => (Token::Ampersand, 1),
-            (b'|', ..) => (Token::Pipe, 1),
-            (b'^', ..) => (Token::Caret, 1),
-            (b'~', ..) => (Token::Tilde, 1),
-            (b'+', ..) => (Token::Plus, 1),
-            (b'-', ..) => (Token::Minus, 1),
-            (b'*', ..) => (Token::Mul, 1),
-            (b'/', ..) => (Token::Div, 1),
-            (b'%', ..) => (Token::Mod, 1),
-            (b'(', ..) => (Token::LParen, 1),
-            (b')', ..) => (Token::RParen, 1),
-            (b'{', ..) => (Token::LBrace, 1),
-            (b'}', ..) => (Token::RBrace, 1),
-            (b',', ..) => (Token::Comma, 1),
-            (b';', ..) => (Token::SemiColon, 1),
-            (b'.', ..) => (Token::Period, 1),
-            (b':', ..) => (Token::Colon, 1),
-            (b'?', ..) => (Token::Placeholder("?".into()), 1),
+        let (symbol, bytes) = match (self.peek(0), self.peek(1), self.peek(2)) {
+            (b'<', b'=', b'>') => (Symbol::NullSafeEq, 3),
+            (b'-', b'>', b'>') => (Symbol::DoubleArrow, 3),
+            (b'<', b'=', _) => (Symbol::Le, 2),
+            (b'>', b'=', _) => (Symbol::Ge, 2),
+            (b'<', b'>', _) | (b'!', b'=', _) => (Symbol::Ne, 2),
+            (b'<', b'<', _) => (Symbol::ShiftLeft, 2),
+            (b'>', b'>', _) => (Symbol::ShiftRight, 2),
+            (b'-', b'>', _) => (Symbol::Arrow, 2),
+            (b':', b'=', _) => (Symbol::Assign, 2),
+            (b'|', b'|', _) => (Symbol::Concat, 2),
+            (b'<', ..) => (Symbol::Lt, 1),
+            (b'>', ..) => (Symbol::Gt, 1),
+            (b'=', ..) => (Symbol::Eq, 1),
+            (b'!', ..) => (Symbol::Bang, 1),
+            (b'&', ..) => (Symbol::Ampersand, 1),
+            (b'|', ..) => (Symbol::Pipe, 1),
+            (b'^', ..) => (Symbol::Caret, 1),
+            (b'~', ..) => (Symbol::Tilde, 1),
+            (b'+', ..) => (Symbol::Plus, 1),
+            (b'-', ..) => (Symbol::Minus, 1),
+            (b'*', ..) => (Symbol::Star, 1),
+            (b'/', ..) => (Symbol::Slash, 1),
+            (b'%', ..) => (Symbol::Percent, 1),
+            (b'(', ..) => (Symbol::LParen, 1),
+            (b')', ..) => (Symbol::RParen, 1),
+            (b'{', ..) => (Symbol::LBrace, 1),
+            (b'}', ..) => (Symbol::RBrace, 1),
+            (b',', ..) => (Symbol::Comma, 1),
+            (b';', ..) => (Symbol::Semicolon, 1),
+            (b'.', ..) => (Symbol::Dot, 1),
+            (b':', ..) => (Symbol::Colon, 1),
+            (b'?', ..) => (Symbol::Question, 1),
             _ => return Err(LexError { offset: self.at }),
         };
-        self.symbol(token, bytes);
+        self.at += bytes;
+        self.push(Token::Symbol(symbol), self.at - bytes);
         Ok(())
     }
 }

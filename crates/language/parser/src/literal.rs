@@ -1,17 +1,17 @@
 //! Extracts the values of literal expressions.
 
+use crate::sql;
 use ilmenite_types::{Datum, Decimal};
-use sqlparser::ast as sql;
 
 /// Returns the value of a literal, or `None` for any other expression.
 pub fn literal_value(expr: &sql::Expr) -> Option<Datum> {
     let value = match expr {
-        sql::Expr::Value(value) => value,
-        sql::Expr::UnaryOp {
-            op: sql::UnaryOperator::Minus,
-            expr,
+        sql::Expr::Literal(value) => value,
+        sql::Expr::Unary {
+            op: sql::UnaryOp::Minus,
+            operand,
         } => {
-            return match literal_value(expr)? {
+            return match literal_value(operand)? {
                 Datum::Int(number) => Some(Datum::Int(-number)),
                 Datum::Double(number) => Some(Datum::Double(-number)),
                 Datum::Decimal(number) => Some(Datum::Decimal(number.negated())),
@@ -20,11 +20,11 @@ pub fn literal_value(expr: &sql::Expr) -> Option<Datum> {
         }
         _ => return None,
     };
-    match &value.value {
-        sql::Value::Null => Some(Datum::Null),
-        sql::Value::Boolean(on) => Some(Datum::Int(i64::from(*on))),
-        sql::Value::SingleQuotedString(text) => Some(Datum::text(text.as_str())),
-        sql::Value::Number(digits, _) => match (digits.parse::<i64>(), digits.parse::<u64>()) {
+    match value {
+        sql::Literal::Null => Some(Datum::Null),
+        sql::Literal::Bool(on) => Some(Datum::Int(i64::from(*on))),
+        sql::Literal::String(text) => Some(Datum::text(text.as_str())),
+        sql::Literal::Number(digits) => match (digits.parse::<i64>(), digits.parse::<u64>()) {
             (Ok(number), _) => Some(Datum::Int(number)),
             (_, Ok(number)) => Some(Datum::UInt(number)),
             _ if digits.contains(['e', 'E']) => digits.parse().ok().map(Datum::Double),

@@ -1,10 +1,10 @@
 //! Parses LOAD DATA.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::column::charset_words;
 use super::cursor::{Cursor, Parse};
+use crate::grammar::{column_ref, value};
+use crate::token::{Symbol, Token};
 
 pub(crate) fn load_data(c: &mut Cursor) -> Parse<Statement> {
     c.expect_words(&["LOAD", "DATA"])?;
@@ -27,9 +27,9 @@ pub(crate) fn load_data(c: &mut Cursor) -> Parse<Statement> {
         ..LoadData::with_defaults(c.table_name()?)
     };
     if c.word("PARTITION") {
-        c.expect_token(&Token::LParen)?;
+        c.expect(Symbol::LParen)?;
         load.partitions = c.list(Cursor::identifier)?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
     }
     if charset_words(c) {
         load.charset = Some(c.name_or_string()?);
@@ -85,23 +85,18 @@ impl LoadData {
 
 /// Parses `[(column | @variable, …)] [SET column = expression, …]`.
 pub(crate) fn targets(c: &mut Cursor, load: &mut LoadData) -> Parse<()> {
-    if c.token(&Token::LParen) && !c.token(&Token::RParen) {
-        load.columns = c.list(|c| match &c.parser.peek_token_ref().token {
-            Token::Word(word) if word.quote_style.is_none() && word.value.starts_with('@') => {
-                Ok(LoadTarget::Variable(c.user_variable()?))
-            }
+    if c.symbol(Symbol::LParen) && !c.symbol(Symbol::RParen) {
+        load.columns = c.list(|c| match c.peek() {
+            Token::UserVariable(_) => Ok(LoadTarget::Variable(c.user_variable()?)),
             _ => Ok(LoadTarget::Column(c.identifier()?)),
         })?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
     }
     if c.word("SET") {
         load.assignments = c.list(|c| {
-            let mut column = c.identifier()?;
-            if c.token(&Token::Period) {
-                column = c.identifier()?;
-            }
-            c.expect_token(&Token::Eq)?;
-            Ok((column, c.expr()?))
+            let column = column_ref(c)?.name;
+            c.expect_assignment()?;
+            Ok((column, value(c)?))
         })?;
     }
     Ok(())

@@ -2,11 +2,11 @@
 
 use ilmenite_base::ErrorClass;
 use ilmenite_error::Error;
-use sqlparser::tokenizer::Token;
 
 use super::ast::{CreateMigration, MigrationStatement, RelayStatement, SwitchOptions};
 use super::cursor::{Cursor, Parse};
 use super::with_options::{WithOption, options};
+use crate::token::Token;
 
 /// Parses the words after ADMIN. Returns `None`, without consuming any, if they are not about migrations.
 pub(crate) fn migration(c: &mut Cursor) -> Parse<Option<MigrationStatement>> {
@@ -54,18 +54,18 @@ fn relay(c: &mut Cursor) -> Parse<RelayStatement> {
         return Ok(RelayStatement::Receive(token));
     }
     let number = c.unsigned()?;
-    let Token::HexStringLiteral(digits) = &c.parser.peek_token_ref().token else {
+    let Token::Hex(digits) = c.peek() else {
         return c.stop();
     };
-    let Ok(bytes) = hex::decode(digits) else {
+    let Ok(bytes) = hex::decode(&**digits) else {
         return c.stop();
     };
-    c.parser.advance_token();
+    c.skip(1);
     Ok(RelayStatement::Send(token, number, bytes))
 }
 
 fn job_id(c: &mut Cursor) -> Parse<Option<u64>> {
-    match c.parser.peek_token_ref().token {
+    match c.peek() {
         Token::Number(..) => c.unsigned().map(Some),
         _ => Ok(None),
     }

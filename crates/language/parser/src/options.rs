@@ -1,11 +1,10 @@
 //! Parses table options and database options.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::column::charset_words;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::features::ignored_table_options;
+use crate::token::{Symbol, Token};
 use ilmenite_error::Error;
 
 /// The ignored table options that SHOW CREATE TABLE still displays, in MySQL's order.
@@ -29,10 +28,10 @@ pub(crate) fn database_options(c: &mut Cursor) -> Parse<CharsetOptions> {
     loop {
         c.word("DEFAULT");
         if charset_words(c) {
-            c.token(&Token::Eq);
+            c.symbol(Symbol::Eq);
             options.charset = Some(c.name_or_string()?);
         } else if c.word("COLLATE") {
-            c.token(&Token::Eq);
+            c.symbol(Symbol::Eq);
             options.collate = Some(c.name_or_string()?);
         } else if c.word("ENCRYPTION") {
             encryption(c)?;
@@ -48,7 +47,7 @@ pub(crate) fn table_options(c: &mut Cursor, options: &mut TableOptions) -> Parse
     while table_option(c, options)? {
         any = true;
         // Consume a comma between options, but not a comma before the next ALTER TABLE action.
-        if c.peek_token(&Token::Comma) && starts_option(c, 1) {
+        if c.peek_symbol(Symbol::Comma) && starts_option(c, 1) {
             c.comma();
         }
     }
@@ -57,10 +56,10 @@ pub(crate) fn table_options(c: &mut Cursor, options: &mut TableOptions) -> Parse
 
 /// Consumes the name of a table option if it comes next. MariaDB shows the options of its engines in backticks.
 fn option_name(c: &mut Cursor, name: &str) -> bool {
-    let next = c.parser.peek_token_ref().token.clone();
-    match &next {
-        Token::Word(word) if word.quote_style == Some('`') => {
-            word.value.eq_ignore_ascii_case(name) && c.token(&next)
+    match c.peek() {
+        Token::QuotedName(quoted) if quoted.eq_ignore_ascii_case(name) => {
+            c.skip(1);
+            true
         }
         _ => c.words(&name.split(' ').collect::<Vec<_>>()),
     }
@@ -69,7 +68,7 @@ fn option_name(c: &mut Cursor, name: &str) -> bool {
 /// Parses the ENCRYPTION option and accepts only 'N'. Ignoring 'Y' would mislead users into believing that
 /// their data is encrypted.
 fn encryption(c: &mut Cursor) -> Parse<()> {
-    c.token(&Token::Eq);
+    c.symbol(Symbol::Eq);
     if c.string()?.eq_ignore_ascii_case("N") {
         return Ok(());
     }
@@ -104,30 +103,30 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
         c.word("DEFAULT");
     }
     if charset_words(c) {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         options.charset.charset = Some(c.name_or_string()?);
     } else if c.word("COLLATE") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         options.charset.collate = Some(c.name_or_string()?);
     } else if c.word("COMMENT") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         options.comment = Some(c.string()?);
     } else if c.word("AUTO_INCREMENT") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         options.auto_increment = Some(c.unsigned()?);
     } else if c.word("AUTO_ID_CACHE") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         options.auto_id_cache = Some(c.unsigned()?);
     } else if c.word("ENGINE") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         options.engine = Some(c.name_or_string()?);
     } else if c.word("ENCRYPTION") {
         encryption(c)?;
     } else if c.word("UNION") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         return Err(ParseFailure::Error(Error::not_supported_yet("MERGE tables")));
     } else if let Some(option) = ignored_table_options().find(|option| option_name(c, option)) {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         // DEFAULT describes the actual behaviour, so it needs no warning.
         let value = match c.word("DEFAULT") {
             true => None,

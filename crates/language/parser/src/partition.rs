@@ -1,11 +1,10 @@
 //! Parses the partitioning clauses of CREATE TABLE and ALTER TABLE.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::canonical::expression_text;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::statement::how_thoroughly;
+use crate::token::Symbol;
 use ilmenite_error::Error;
 
 /// Parses the clause after `PARTITION BY`.
@@ -19,7 +18,7 @@ pub(crate) fn partition_by(c: &mut Cursor) -> Parse<PartitionBy> {
     let (method, of) = match c.any_word(&["RANGE", "LIST", "HASH", "KEY"]) {
         Some("KEY") => {
             if c.word("ALGORITHM") {
-                c.expect_token(&Token::Eq)?;
+                c.expect(Symbol::Eq)?;
                 c.unsigned()?;
                 c.ignore("KEY ALGORITHM");
             }
@@ -56,7 +55,7 @@ pub(crate) fn partition_by(c: &mut Cursor) -> Parse<PartitionBy> {
     if c.peek_word("SUBPARTITION") {
         return Err(ParseFailure::Error(Error::not_supported_yet("SUBPARTITION BY")));
     }
-    if c.peek_token(&Token::LParen) && c.peek_word_at(1, "PARTITION") {
+    if c.peek_symbol(Symbol::LParen) && c.peek_word_at(1, "PARTITION") {
         found.partitions = definitions(c)?;
     }
     Ok(found)
@@ -68,10 +67,10 @@ const UNITS: [&str; 8] = [
 
 /// Parses the clause after `INTERVAL`.
 fn interval(c: &mut Cursor) -> Parse<PartitionInterval> {
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let width = expression_text(&c.expr()?);
     let unit = c.any_word(&UNITS);
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     c.expect_words(&["FIRST", "PARTITION"])?;
     let first = less_than(c)?;
     c.expect_words(&["LAST", "PARTITION"])?;
@@ -88,9 +87,9 @@ fn interval(c: &mut Cursor) -> Parse<PartitionInterval> {
 /// Parses `LESS THAN (…)`.
 fn less_than(c: &mut Cursor) -> Parse<String> {
     c.expect_words(&["LESS", "THAN"])?;
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let end = expression_text(&c.expr()?);
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     Ok(end)
 }
 
@@ -99,7 +98,7 @@ fn update_indexes(c: &mut Cursor) -> Parse<Vec<(String, bool)>> {
     if !c.words(&["UPDATE", "INDEXES"]) {
         return Ok(Vec::new());
     }
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let found = c.list(|c| {
         let name = c.identifier()?;
         match c.any_word(&["GLOBAL", "LOCAL"]) {
@@ -107,32 +106,32 @@ fn update_indexes(c: &mut Cursor) -> Parse<Vec<(String, bool)>> {
             None => c.stop(),
         }
     })?;
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     Ok(found)
 }
 
 fn expression(c: &mut Cursor) -> Parse<PartitionKeyDef> {
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let expr = c.expr()?;
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     Ok(PartitionKeyDef::Expression(expression_text(&expr)))
 }
 
 fn columns(c: &mut Cursor) -> Parse<PartitionKeyDef> {
-    c.expect_token(&Token::LParen)?;
-    if c.token(&Token::RParen) {
+    c.expect(Symbol::LParen)?;
+    if c.symbol(Symbol::RParen) {
         return Ok(PartitionKeyDef::Columns(Vec::new()));
     }
     let columns = c.list(Cursor::identifier)?;
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     Ok(PartitionKeyDef::Columns(columns))
 }
 
 /// Parses `(PARTITION p VALUES …, …)`.
 pub(crate) fn definitions(c: &mut Cursor) -> Parse<Vec<PartitionDef>> {
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let found = c.list(definition)?;
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     Ok(found)
 }
 
@@ -145,13 +144,13 @@ fn definition(c: &mut Cursor) -> Parse<PartitionDef> {
             false => values(c)?,
         })
     } else if c.words(&["VALUES", "IN"]) {
-        c.expect_token(&Token::LParen)?;
-        let several = c.peek_token(&Token::LParen);
+        c.expect(Symbol::LParen)?;
+        let several = c.peek_symbol(Symbol::LParen);
         let found = c.list(|c| match several {
             true => values(c),
             false => Ok(vec![value(c)?]),
         })?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
         PartitionValues::In(found)
     } else if c.word("DEFAULT") {
         PartitionValues::In(vec![vec![PartitionValue::Default]])
@@ -164,16 +163,16 @@ fn definition(c: &mut Cursor) -> Parse<PartitionDef> {
         comment: String::new(),
     };
     while option(c, &mut found)? {}
-    if c.peek_token(&Token::LParen) {
+    if c.peek_symbol(Symbol::LParen) {
         return Err(ParseFailure::Error(Error::not_supported_yet("SUBPARTITION BY")));
     }
     Ok(found)
 }
 
 fn values(c: &mut Cursor) -> Parse<Vec<PartitionValue>> {
-    c.expect_token(&Token::LParen)?;
+    c.expect(Symbol::LParen)?;
     let found = c.list(value)?;
-    c.expect_token(&Token::RParen)?;
+    c.expect(Symbol::RParen)?;
     Ok(found)
 }
 
@@ -191,12 +190,12 @@ fn value(c: &mut Cursor) -> Parse<PartitionValue> {
 fn option(c: &mut Cursor, partition: &mut PartitionDef) -> Parse<bool> {
     c.word("STORAGE");
     if c.word("ENGINE") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         c.name_or_string()?;
         return Ok(true);
     }
     if c.word("COMMENT") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         partition.comment = c.string()?;
         return Ok(true);
     }
@@ -214,7 +213,7 @@ fn option(c: &mut Cursor, partition: &mut PartitionDef) -> Parse<bool> {
     {
         return Ok(false);
     }
-    c.token(&Token::Eq);
+    c.symbol(Symbol::Eq);
     if c.unsigned().is_err() {
         c.name_or_string()?;
     }

@@ -1,10 +1,10 @@
 //! Parses the statements that control the replica. MASTER and SLAVE are older names for SOURCE and REPLICA.
 
 use ilmenite_error::Error;
-use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
+use crate::token::{Symbol, Token};
 
 const REPLICA: &[&str] = &["REPLICA", "SLAVE"];
 
@@ -80,7 +80,7 @@ fn source_option(c: &mut Cursor) -> Parse<SourceOption> {
     if REFUSED_OPTIONS.contains(&short.unwrap_or(&name)) {
         return refuse(format!("the replication option {name}"));
     }
-    c.expect_token(&Token::Eq)?;
+    c.expect(Symbol::Eq)?;
     Ok(match short {
         Some("HOST") => Host(c.string()?),
         Some("PORT") => {
@@ -113,14 +113,14 @@ fn source_option(c: &mut Cursor) -> Parse<SourceOption> {
 
 /// Parses a number of seconds, which may have a fraction.
 fn heartbeat_millis(c: &mut Cursor) -> Parse<u64> {
-    let seconds = match &c.parser.peek_token_ref().token {
-        Token::Number(digits, _) => digits.parse::<f64>().ok(),
+    let seconds = match c.peek() {
+        Token::Number(digits) => digits.parse::<f64>().ok(),
         _ => None,
     };
     let Some(seconds) = seconds.filter(|seconds| *seconds <= MAX_HEARTBEAT_SECONDS) else {
         return c.stop();
     };
-    c.parser.advance_token();
+    c.skip(1);
     Ok((seconds * 1000.0).round() as u64)
 }
 
@@ -145,15 +145,9 @@ fn filter_rule(c: &mut Cursor) -> Parse<FilterRule> {
 }
 
 /// Parses `= (value, …)`. The list may be empty.
-fn values<T>(c: &mut Cursor, one: fn(&mut Cursor) -> Parse<T>) -> Parse<Vec<T>> {
-    c.expect_token(&Token::Eq)?;
-    c.expect_token(&Token::LParen)?;
-    if c.token(&Token::RParen) {
-        return Ok(Vec::new());
-    }
-    let values = c.list(one)?;
-    c.expect_token(&Token::RParen)?;
-    Ok(values)
+fn values<'t, T>(c: &mut Cursor<'t>, one: fn(&mut Cursor<'t>) -> Parse<T>) -> Parse<Vec<T>> {
+    c.expect(Symbol::Eq)?;
+    c.parenthesized_list(true, one)
 }
 
 fn qualified_table(c: &mut Cursor) -> Parse<(String, String)> {
@@ -210,7 +204,7 @@ fn threads(c: &mut Cursor) -> Parse<ReplicaThreads> {
 
 fn until(c: &mut Cursor) -> Parse<UntilClause> {
     if let Some(word) = c.any_word(&["SQL_BEFORE_GTIDS", "SQL_AFTER_GTIDS", "MASTER_GTID_POS"]) {
-        c.expect_token(&Token::Eq)?;
+        c.expect(Symbol::Eq)?;
         return Ok(match word {
             "SQL_BEFORE_GTIDS" => UntilClause::BeforeGtids(c.string()?),
             _ => UntilClause::AfterGtids(c.string()?),

@@ -1,16 +1,80 @@
 //! MySQL's reserved words, which must be quoted when used as identifiers.
 
-use sqlparser::keywords::Keyword;
+use std::collections::HashMap;
+use std::sync::LazyLock;
 
-pub(crate) fn is_reserved(keyword: Keyword, word: &str) -> bool {
-    if keyword == Keyword::NoKeyword {
-        return false;
-    }
-    let upper = word.to_ascii_uppercase();
-    RESERVED.binary_search(&upper.as_str()).is_ok()
+use ahash::RandomState;
+
+/// The reserved words that released versions accepted as identifiers in every position.
+const TOLERATED: &str = "\
+    ACCESSIBLE DAY_HOUR DAY_MICROSECOND DAY_MINUTE DAY_SECOND DUAL ENCLOSED EXIT HOUR_MICROSECOND \
+    HOUR_MINUTE HOUR_SECOND INFILE INT1 INT3 IO_AFTER_GTIDS IO_BEFORE_GTIDS ITERATE LEAVE LINEAR LOOP \
+    MASTER_BIND MASTER_SSL_VERIFY_SERVER_CERT MIDDLEINT MINUTE_MICROSECOND MINUTE_SECOND OPTIONALLY \
+    OUTFILE READ_WRITE REPEAT RESIGNAL SECOND_MICROSECOND SIGNAL SSL STARTING UNDO UTC_DATE UTC_TIME \
+    UTC_TIMESTAMP VARCHARACTER YEAR_MONTH ZEROFILL";
+
+/// An upper bound on the length of a keyword.
+const MAX_KEYWORD_BYTES: usize = 32;
+
+static BY_NAME: LazyLock<HashMap<&[u8], Reserved, RandomState>> = LazyLock::new(|| {
+    let entries = (0..).zip(RESERVED).map(|(index, word)| {
+        let is_tolerated = TOLERATED.split(' ').any(|tolerated| tolerated == *word);
+        (word.as_bytes(), Reserved { index, is_tolerated })
+    });
+    entries.collect()
+});
+
+/// One of the reserved words. The lexer looks each word up once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Reserved {
+    index: u16,
+    is_tolerated: bool,
 }
 
-/// The reserved words, sorted for binary search.
+impl Reserved {
+    pub(crate) fn find(word: &str) -> Option<Reserved> {
+        BY_NAME.get(Uppercase::of(word).as_bytes()).copied()
+    }
+
+    pub(crate) fn as_str(self) -> &'static str {
+        RESERVED[usize::from(self.index)]
+    }
+
+    /// Returns whether the word may be an identifier without quotes, unlike in MySQL.
+    pub(crate) fn is_tolerated(self) -> bool {
+        self.is_tolerated
+    }
+}
+
+/// A word in uppercase, on the stack. It is empty if the word is too long for a keyword.
+pub(crate) struct Uppercase {
+    bytes: [u8; MAX_KEYWORD_BYTES],
+    len: usize,
+}
+
+impl Uppercase {
+    pub(crate) fn of(word: &str) -> Uppercase {
+        let len = if word.len() > MAX_KEYWORD_BYTES {
+            0
+        } else {
+            word.len()
+        };
+        let mut bytes = [0; MAX_KEYWORD_BYTES];
+        bytes[..len].copy_from_slice(&word.as_bytes()[..len]);
+        bytes.make_ascii_uppercase();
+        Uppercase { bytes, len }
+    }
+
+    fn as_bytes(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        std::str::from_utf8(self.as_bytes()).unwrap_or_default()
+    }
+}
+
+/// The reserved words, in alphabetical order.
 pub(crate) const RESERVED: &[&str] = &[
     "ACCESSIBLE",
     "ADD",

@@ -1,10 +1,9 @@
 //! Parses role statements. A role is an account that is granted to other accounts.
 
-use sqlparser::tokenizer::Token;
-
 use super::account::account_name;
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
+use crate::token::Token;
 
 /// Parses `role` or `'role'@'host'`. CURRENT_USER is not allowed.
 pub(crate) fn role_name(c: &mut Cursor) -> Parse<AccountName> {
@@ -75,11 +74,9 @@ pub(crate) fn default_roles(c: &mut Cursor) -> Parse<Option<RoleChoice>> {
 
 /// Returns whether the next token can only start a role name, and not a privilege name.
 pub(crate) fn begins_role(c: &Cursor) -> bool {
-    let host_follows =
-        || matches!(&c.parser.peek_nth_token_ref(1).token, Token::Word(word) if word.value.starts_with('@'));
-    match &c.parser.peek_token_ref().token {
-        Token::SingleQuotedString(_) => true,
-        Token::Word(word) => word.quote_style.is_some() || host_follows(),
+    match c.peek() {
+        Token::String(_) | Token::QuotedName(_) => true,
+        Token::Word(..) => matches!(c.peek_at(1), Token::UserVariable(_)),
         _ => false,
     }
 }

@@ -4,6 +4,7 @@ use ilmenite_base::redact::{has_storage_scheme, names_secret, redact_uri};
 
 use crate::ast::{Account, Admin, ExplainTarget, ReplicaStatement, SetItem, Statement};
 use crate::lexer::lossy;
+use crate::token::{Lexeme, Token};
 
 /// Returns whether a string in this kind of statement may be a password or a storage URI.
 fn may_set_secrets(statement: &Statement) -> bool {
@@ -16,7 +17,7 @@ fn may_set_secrets(statement: &Statement) -> bool {
             }
             _ => false,
         }),
-        Statement::Prepare { .. } | Statement::QueryInto { .. } => true,
+        Statement::Prepare { .. } => true,
         Statement::Explain(explain) => matches!(explain.target, ExplainTarget::Script { .. }),
         Statement::Backup(_) | Statement::BackupLogs(_) => true,
         Statement::Admin(Admin::AlterJobSource { .. } | Admin::Migration(_)) => true,
@@ -38,14 +39,19 @@ fn names_files(statement: &Statement) -> bool {
 /// credentials. Hand-written statements are shorter than this, and logs do not show more of a statement.
 const LOOKED_AT: usize = 4 << 10;
 
-/// Returns whether the statement's string literals must be masked. `strings` holds their byte ranges in
-/// `text`.
-pub(crate) fn has_secrets(statement: &Statement, text: &[u8], strings: &[(usize, usize)]) -> bool {
-    let begin = strings.first().map_or(0, |(start, _)| *start);
-    let near = strings.iter().take_while(|(start, _)| start - begin < LOOKED_AT);
+/// Returns whether the statement's string literals must be masked.
+pub(crate) fn has_secrets(statement: &Statement, text: &[u8], tokens: &[Lexeme]) -> bool {
+    let mut strings = string_ranges(tokens).peekable();
+    let begin = strings.peek().map_or(0, |(start, _)| *start);
+    let mut near = strings.take_while(|(start, _)| start - begin < LOOKED_AT);
     may_set_secrets(statement)
-        || near.into_iter().any(|(start, end)| {
-            let literal = lossy(&text[*start..(*end).min(start + LOOKED_AT)]);
+        || near.any(|(start, end)| {
+            let literal = &text[start..end.min(start + LOOKED_AT)];
+            // Most strings have neither a URI scheme nor a parameter.
+            if !names_files(statement) && memchr::memchr2(b':', b'=', literal).is_none() {
+                return false;
+            }
+            let literal = lossy(literal);
             let inner = literal.trim_matches(['\'', '"', ' ']);
             let may_be_uri = has_storage_scheme(inner.as_bytes()) || names_files(statement);
             names_secret(inner) || (may_be_uri && redact_uri(inner) != inner)
@@ -118,18 +124,15 @@ pub(crate) fn quote_without_source_password(text: &[u8], offset: usize) -> Optio
     )
 }
 
-/// Returns the text with its string literals masked. A storage URI loses only its secret parts, an account
-/// name stays visible, and any other string is replaced entirely.
-pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usize, usize)]) -> String {
+/// Returns the text with the strings among `tokens` masked. A storage URI loses only its secret parts, an
+/// account name stays visible, and any other string is replaced entirely.
+pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, tokens: &[Lexeme]) -> String {
     let mut out = String::new();
     let mut at = range.start;
-    let inside = strings
-        .iter()
-        .filter(|(start, end)| *start >= range.start && *end <= range.end);
-    for (start, end) in inside {
-        out.push_str(&lossy(&text[at..*start]));
-        at = *end;
-        let literal = lossy(&text[*start..*end]);
+    for (start, end) in string_ranges(tokens) {
+        out.push_str(&lossy(&text[at..start]));
+        at = end;
+        let literal = lossy(&text[start..end]);
         let inner = literal.trim_matches(['\'', '"']);
         // An HTTP URL is masked entirely, because it may be a webhook URL, any part of which may be secret.
         // So is the URL of a migration's source, whose password may contain any character.
@@ -138,14 +141,14 @@ pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usi
             start.is_some_and(|start| start.eq_ignore_ascii_case(scheme))
         });
         let is_uri = inner.contains("://") && !is_opaque && !inner.contains(char::is_whitespace);
-        let option = option_before(text, *start);
+        let option = option_before(text, start);
         let is_source_option = option.starts_with(b"SOURCE_") || option.starts_with(b"MASTER_");
         if is_source_option {
             let is_public = matches!(&option[b"SOURCE_".len()..], b"HOST" | b"USER" | b"LOG_FILE");
             out.push_str(if is_public { &literal } else { "'***'" });
-        } else if is_uri && (is_whole(text, *start, *end) || follows(text, *start, &[" TO", " FROM"])) {
+        } else if is_uri && (is_whole(text, start, end) || follows(text, start, &[" TO", " FROM"])) {
             out.push_str(&format!("'{}'", redact_uri(inner)));
-        } else if is_account(text, *start, *end) {
+        } else if is_account(text, start, end) {
             out.push_str(&literal);
         } else {
             out.push_str("'***'");
@@ -153,4 +156,12 @@ pub(crate) fn masked(text: &[u8], range: std::ops::Range<usize>, strings: &[(usi
     }
     out.push_str(&lossy(&text[at..range.end]));
     out
+}
+
+/// Returns the byte range of each string literal.
+fn string_ranges(tokens: &[Lexeme]) -> impl Iterator<Item = (usize, usize)> {
+    let strings = tokens
+        .iter()
+        .filter(|next| matches!(next.token, Token::String(_) | Token::Bytes(_) | Token::Hex(_)));
+    strings.map(|string| (string.span.start, string.span.end))
 }

@@ -1,10 +1,10 @@
 //! Parses CREATE SEQUENCE and ALTER SEQUENCE, after those keywords.
 
 use ilmenite_error::Error;
-use sqlparser::tokenizer::Token;
 
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
+use crate::token::{Symbol, Token};
 
 pub(crate) fn sequence(c: &mut Cursor, alter: bool) -> Parse<Ddl> {
     let if_there = match alter {
@@ -46,10 +46,10 @@ fn option(c: &mut Cursor, sequence: &str, options: &mut SequenceOptions, alter: 
     } else if c.word("NOCYCLE") || c.words(&["NO", "CYCLE"]) {
         options.cycle = Some(false);
     } else if c.word("COMMENT") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         options.comment = Some(c.string()?);
     } else if c.word("ENGINE") {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         c.name_or_string()?;
     } else if alter && c.word("RESTART") {
         options.restart = true;
@@ -63,16 +63,16 @@ fn option(c: &mut Cursor, sequence: &str, options: &mut SequenceOptions, alter: 
 }
 
 fn next_is_word(c: &Cursor) -> bool {
-    matches!(c.parser.peek_token_ref().token, Token::Word(_))
+    matches!(c.peek(), Token::Word(..))
 }
 
 /// Parses `[word | =] n`. Fails with error 4136 if the magnitude of `n` exceeds `i64::MAX`. This excludes
 /// `i64::MIN`, which represents NO MINVALUE.
 fn number(c: &mut Cursor, sequence: &str, word: &str) -> Parse<i64> {
     if !c.word(word) {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
     }
-    let negative = c.token(&Token::Minus);
+    let negative = c.symbol(Symbol::Minus);
     let out_of_range = |_| ParseFailure::Error(Error::sequence_options_conflict(sequence));
     let magnitude = i64::try_from(c.unsigned()?).map_err(out_of_range)?;
     Ok(if negative { -magnitude } else { magnitude })

@@ -1,13 +1,12 @@
 //! Parses all forms of SET.
 
-use sqlparser::ast as sql;
-use sqlparser::tokenizer::Token;
-
 use super::account;
 use super::ast::*;
 use super::column::charset_words;
 use super::cursor::{Cursor, Parse};
 use super::role;
+use crate::sql;
+use crate::token::{Symbol, Token};
 
 pub(crate) fn set(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("SET")?;
@@ -32,11 +31,11 @@ fn alone(c: &mut Cursor) -> Parse<Option<SetItem>> {
         } else {
             None
         };
-        c.expect_token(&Token::Eq)?;
+        c.expect(Symbol::Eq)?;
         let password = if c.word("PASSWORD") {
-            c.expect_token(&Token::LParen)?;
+            c.expect(Symbol::LParen)?;
             let text = c.string()?;
-            c.expect_token(&Token::RParen)?;
+            c.expect(Symbol::RParen)?;
             text
         } else {
             c.string()?
@@ -58,9 +57,7 @@ fn alone(c: &mut Cursor) -> Parse<Option<SetItem>> {
         (SetScope::Unsaid, 0)
     };
     if c.peek_word_at(ahead, "TRANSACTION") {
-        for _ in 0..=ahead {
-            c.parser.advance_token();
-        }
+        c.skip(ahead + 1);
         return transaction(c, scope).map(Some);
     }
     Ok(None)
@@ -99,7 +96,7 @@ fn transaction(c: &mut Cursor, scope: SetScope) -> Parse<SetItem> {
     }
 }
 
-fn item(c: &mut Cursor, scope: &mut SetScope) -> Parse<SetItem> {
+pub(crate) fn item(c: &mut Cursor, scope: &mut SetScope) -> Parse<SetItem> {
     if c.word("NAMES") {
         if c.word("DEFAULT") {
             return Ok(SetItem::Names {
@@ -116,43 +113,40 @@ fn item(c: &mut Cursor, scope: &mut SetScope) -> Parse<SetItem> {
         return Ok(SetItem::Names { charset, collate });
     }
     if charset_words(c) {
-        c.token(&Token::Eq);
+        c.symbol(Symbol::Eq);
         if c.word("DEFAULT") {
             return Ok(SetItem::CharacterSet(None));
         }
         return Ok(SetItem::CharacterSet(Some(c.name_or_string()?)));
     }
-    if let Token::Word(word) = &c.parser.peek_token_ref().token
-        && word.quote_style.is_none()
-        && word.value.starts_with('@')
-    {
-        let value = word.value.clone();
-        c.parser.advance_token();
-        if let Some(name) = value.strip_prefix("@@") {
-            return system_variable(c, name);
-        }
-        assignment_sign(c)?;
+    if let Token::SystemVariable(name) = c.peek() {
+        c.skip(1);
+        return system_variable(c, name);
+    }
+    if let Ok(name) = c.user_variable() {
+        c.expect_assignment()?;
         return Ok(SetItem::UserVariable {
-            name: value[1..].to_lowercase(),
+            name,
             value: c.expr()?,
         });
     }
     // SESSION, LOCAL or GLOBAL is a variable name and not a scope if `=` or `:=` directly follows it.
-    let names_scope = !matches!(
-        c.parser.peek_nth_token_ref(1).token,
-        Token::Eq | Token::Assignment
-    );
-    if names_scope {
+    if !c.peek_assignment_at(1) {
         if c.any_word(&["SESSION", "LOCAL"]).is_some() {
             *scope = SetScope::Session;
         } else if c.any_word(&["GLOBAL", "PERSIST"]).is_some() {
             *scope = SetScope::Global;
         }
     }
+    variable(c, *scope)
+}
+
+/// Parses `name = value`.
+pub(crate) fn variable(c: &mut Cursor, scope: SetScope) -> Parse<SetItem> {
     let name = variable_name(c)?;
-    assignment_sign(c)?;
+    c.expect_assignment()?;
     Ok(SetItem::Variable {
-        scope: *scope,
+        scope,
         name,
         value: value(c)?,
     })
@@ -161,7 +155,7 @@ fn item(c: &mut Cursor, scope: &mut SetScope) -> Parse<SetItem> {
 /// Parses `name` or `name.part`, such as `validate_password.policy`.
 fn variable_name(c: &mut Cursor) -> Parse<String> {
     let mut name = c.name_or_string()?;
-    if c.token(&Token::Period) {
+    if c.symbol(Symbol::Dot) {
         name = format!("{name}.{}", c.name_or_string()?);
     }
     Ok(name.to_lowercase())
@@ -175,14 +169,14 @@ fn system_variable(c: &mut Cursor, first: &str) -> Parse<SetItem> {
         _ => SetScope::Unsaid,
     };
     let name = if scope != SetScope::Unsaid {
-        c.expect_token(&Token::Period)?;
+        c.expect(Symbol::Dot)?;
         variable_name(c)?
-    } else if c.token(&Token::Period) {
+    } else if c.symbol(Symbol::Dot) {
         format!("{first}.{}", c.name_or_string()?).to_lowercase()
     } else {
         first.to_lowercase()
     };
-    assignment_sign(c)?;
+    c.expect_assignment()?;
     let is_characteristic = matches!(
         &*name,
         "transaction_isolation" | "transaction_read_only" | "tx_isolation" | "tx_read_only"
@@ -199,37 +193,26 @@ fn system_variable(c: &mut Cursor, first: &str) -> Parse<SetItem> {
     })
 }
 
-fn assignment_sign(c: &mut Cursor) -> Parse<()> {
-    if c.token(&Token::Eq) || c.token(&Token::Assignment) {
-        Ok(())
-    } else {
-        c.stop()
-    }
-}
-
 fn value(c: &mut Cursor) -> Parse<SetExpr> {
-    let ends = |token: &Token| matches!(token, Token::EOF | Token::Comma);
-    if let Token::Word(word) = &c.parser.peek_token_ref().token
-        && !word.value.starts_with('@')
-        && ends(&c.parser.peek_nth_token_ref(1).token)
+    if let Some(text) = c.peek().name()
+        && matches!(c.peek_at(1), Token::End | Token::Symbol(Symbol::Comma))
     {
-        let text = word.value.clone();
-        let quoted = word.quote_style.is_some();
+        let quoted = matches!(c.peek(), Token::QuotedName(_));
         let upper = text.to_ascii_uppercase();
         if !quoted && upper == "DEFAULT" {
-            c.parser.advance_token();
+            c.skip(1);
             return Ok(SetExpr::Default);
         }
         let literal = matches!(upper.as_str(), "NULL" | "TRUE" | "FALSE");
         let function =
             upper.starts_with("CURRENT_") || upper.starts_with("UTC_") || upper.starts_with("LOCALTIME");
         if quoted || !(literal || function) {
-            c.parser.advance_token();
-            return Ok(SetExpr::Word(text));
+            c.skip(1);
+            return Ok(SetExpr::Word(text.to_owned()));
         }
     }
     Ok(match c.expr()? {
-        sql::Expr::Identifier(ident) if !ident.value.starts_with('@') => SetExpr::Word(ident.value),
+        sql::Expr::Column(column) if column.table.is_none() => SetExpr::Word(column.name),
         expr => SetExpr::Expr(expr),
     })
 }

@@ -1,11 +1,10 @@
 //! Parses SHOW statements.
 
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::column::charset_words;
 use super::cursor::{Cursor, Parse};
 use super::{account, binary_log, stored_programs};
+use crate::token::Symbol;
 
 pub(crate) fn show(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("SHOW")?;
@@ -290,9 +289,9 @@ fn diagnostics(c: &mut Cursor) -> Parse<Option<ShowTarget>> {
         }));
     }
     if c.word("COUNT") {
-        c.expect_token(&Token::LParen)?;
-        c.expect_token(&Token::Mul)?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::LParen)?;
+        c.expect(Symbol::Star)?;
+        c.expect(Symbol::RParen)?;
         return match c.any_word(&["WARNINGS", "ERRORS"]) {
             Some(word) => Ok(Some(ShowTarget::WarningCount {
                 errors_only: word == "ERRORS",

@@ -3,9 +3,8 @@
 
 use std::ops::Range;
 
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
 use crate::lexer::{LexMode, lossy, tokenize};
+use crate::token::{Lexeme, Token};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SourceTokenKind {
@@ -45,32 +44,32 @@ impl SourceToken {
 /// Splits `text` into tokens, without comments. If a part cannot be tokenized, such as the body of a routine
 /// in another language, the result has the tokens before that part.
 pub fn source_tokens(text: &[u8], mode: LexMode) -> Vec<SourceToken> {
-    let lex = |text: &[u8]| tokenize(text, mode, &mut || true);
+    let convert = |Lexeme { token, span }: Lexeme| {
+        let (kind, text) = match token {
+            Token::Word(word, _) | Token::NamePart(word) => (SourceTokenKind::Word, word.to_owned()),
+            Token::UserVariable(name) => (SourceTokenKind::Word, format!("@{name}")),
+            Token::SystemVariable(name) => (SourceTokenKind::Word, format!("@@{name}")),
+            Token::QuotedName(name) => (SourceTokenKind::QuotedIdentifier, name.into_owned()),
+            Token::String(value) => (SourceTokenKind::String, value.into_owned()),
+            _ => (
+                SourceTokenKind::Other,
+                lossy(text.get(span.range())?).into_owned(),
+            ),
+        };
+        Some(SourceToken {
+            kind,
+            text,
+            range: span.range(),
+        })
+    };
+    let lex = |text: &[u8]| {
+        tokenize(text, mode, &mut || true).map(|lexed| lexed.tokens.into_iter().filter_map(convert).collect())
+    };
     let tokens = lex(text).or_else(|error| {
         let start = &text[..error.offset];
         lex(start).or_else(|_| lex(&[start, b" */"].concat()))
     });
-    let convert = |TokenWithSpan { token, span }| {
-        let range = span.start.column as usize - 1..span.end.column as usize - 1;
-        let (kind, text) = match token {
-            Token::Whitespace(_) => return None,
-            Token::Word(word) if word.quote_style.is_some() => {
-                (SourceTokenKind::QuotedIdentifier, word.value)
-            }
-            Token::Word(word) => (SourceTokenKind::Word, word.value),
-            Token::SingleQuotedString(value) => (SourceTokenKind::String, value),
-            _ => (
-                SourceTokenKind::Other,
-                lossy(text.get(range.clone())?).into_owned(),
-            ),
-        };
-        Some(SourceToken { kind, text, range })
-    };
-    tokens
-        .unwrap_or_default()
-        .into_iter()
-        .filter_map(convert)
-        .collect()
+    tokens.unwrap_or_default()
 }
 
 /// Returns the first function in an expression or query that MySQL does not have.

@@ -1,36 +1,32 @@
 //! Dispatches on a statement's first keyword, and parses the statements that have a short grammar.
 
-use sqlparser::ast as sql;
-use sqlparser::tokenizer::Token;
-
 use super::ast::*;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::{
-    account, admin, alter, analyze, backup, column_names, create, diagnostics, features, grant, import,
-    load_data, set, show, stored_programs, update_delete,
+    account, admin, alter, analyze, backup, create, diagnostics, features, grammar, grant, import, load_data,
+    set, show, stored_programs,
 };
+use crate::reserved::Uppercase;
+use crate::token::{Symbol, Token};
 use ilmenite_error::Error;
 
 /// Parses one statement, which must consume all tokens.
-pub(crate) fn parse(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
-    let statement = one(c, text)?;
+pub(crate) fn parse(c: &mut Cursor) -> Parse<Statement> {
+    let statement = one(c)?;
     c.expect_end()?;
     Ok(statement)
 }
 
-fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
-    let keyword = match &c.parser.peek_token_ref().token {
-        Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_uppercase(),
-        Token::LParen => String::new(),
-        _ => return c.stop(),
-    };
-    if let "" | "SELECT" | "WITH" | "VALUES" | "TABLE" | "INSERT" | "REPLACE" | "UPDATE" | "DELETE" =
-        keyword.as_str()
-    {
-        return Ok(Statement::Query(query(c, text)?));
+fn one(c: &mut Cursor) -> Parse<Statement> {
+    if grammar::starts_statement(c) {
+        return grammar::statement(c).map(Statement::Query);
     }
+    let Token::Word(keyword, _) = c.peek() else {
+        return c.stop();
+    };
+    let keyword = Uppercase::of(keyword);
     if matches!(keyword.as_str(), "CREATE" | "DROP" | "SHOW")
-        && let Some(statement) = crate::binding::binding(c, text)?
+        && let Some(statement) = crate::binding::binding(c)?
     {
         return Ok(statement);
     }
@@ -38,9 +34,9 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         return Err(ParseFailure::Error(Error::not_supported_yet(name)));
     }
     match keyword.as_str() {
-        "EXPLAIN" | "DESCRIBE" | "DESC" => explain(c, text),
-        "CREATE" => create::create(c, text),
-        "ALTER" => alter::alter(c, text),
+        "EXPLAIN" | "DESCRIBE" | "DESC" => explain(c),
+        "CREATE" => create::create(c),
+        "ALTER" => alter::alter(c),
         "DROP" if c.words(&["DROP", "STATS"]) => statistics(c, StatisticsChange::Drop),
         "DROP" => create::drop(c),
         "TRUNCATE" => {
@@ -59,7 +55,7 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         "ADMIN" => admin::admin(c),
         "SET" => set::set(c),
         "LOAD" => load_data::load_data(c),
-        "IMPORT" => import::import_into(c, text),
+        "IMPORT" => import::import_into(c),
         "EXPORT" => backup::export(c),
         "CANCEL" => {
             c.expect_words(&["CANCEL", "IMPORT", "JOB"])?;
@@ -76,7 +72,9 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
         "KILL" => kill(c),
         "DO" => {
             c.word("DO");
-            Ok(Statement::Do(c.list(Cursor::expr)?))
+            // As in a select list, each value may have an alias.
+            c.list(|c| c.expr().and_then(|value| grammar::alias(c).map(|_| value)))
+                .map(Statement::Do)
         }
         "GRANT" | "REVOKE" => grant::grant_or_revoke(c),
         "FLUSH" => flush(c),
@@ -102,21 +100,6 @@ fn one(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
     }
 }
 
-/// Parses a query or DML statement with sqlparser, and names its result columns as MySQL does.
-pub(crate) fn query(c: &mut Cursor, text: &[u8]) -> Parse<Box<sql::Statement>> {
-    let statement = c.sql(|p| p.parse_statement())?;
-    let mut statement = update_delete::behind_with(statement).map_err(ParseFailure::Error)?;
-    match &statement {
-        sql::Statement::Query(_)
-        | sql::Statement::Insert(_)
-        | sql::Statement::Update(_)
-        | sql::Statement::Delete(_) => {}
-        _ => return c.stop(),
-    }
-    column_names::name_columns(&mut statement, text, &c.select_lists);
-    Ok(Box::new(statement))
-}
-
 /// Returns whether a DDL statement follows EXPLAIN. TRUNCATE, RECOVER and FLASHBACK are not reserved words.
 /// Without a FORMAT clause or a following object type, they name a table to describe.
 fn begins_schema_change(c: &Cursor, has_format: bool) -> bool {
@@ -134,14 +117,13 @@ fn begins_load(c: &Cursor) -> bool {
     c.peek_word("LOAD") || (c.peek_word("IMPORT") && c.peek_word_at(1, "INTO"))
 }
 
-fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
-    c.parser.advance_token();
+fn explain(c: &mut Cursor) -> Parse<Statement> {
+    c.skip(1);
     let mut format = ExplainFormat::Row;
     let mut analyze = c.word("ANALYZE");
-    let has_format = c.peek_word("FORMAT") && c.parser.peek_nth_token_ref(1).token == Token::Eq;
+    let has_format = c.peek_word("FORMAT") && c.peek_at(1).is(Symbol::Eq);
     if has_format {
-        c.parser.advance_token();
-        c.parser.advance_token();
+        c.skip(2);
         let offset = c.offset();
         format = match c.name_or_string()?.to_ascii_lowercase().as_str() {
             "traditional" | "row" => ExplainFormat::Row,
@@ -166,21 +148,18 @@ fn explain(c: &mut Cursor, text: &[u8]) -> Parse<Statement> {
             target: ExplainTarget::Connection(id),
         }));
     }
-    let is_query = c.peek_token(&Token::LParen)
-        || [
-            "SELECT", "WITH", "VALUES", "TABLE", "INSERT", "REPLACE", "UPDATE", "DELETE",
-        ]
-        .iter()
-        .any(|word| c.peek_word(word));
     let target = if c.words(&["FOR", "SCRIPT"]) {
         ExplainTarget::Script {
             texts: c.list(Cursor::expr)?,
             validates: c.words(&["WITH", "VALIDATION"]),
         }
-    } else if is_query {
-        ExplainTarget::Query(query(c, text)?)
+    } else if grammar::starts_statement(c) {
+        let explained = grammar::statement(c)?;
+        // EXPLAIN assigns no variables.
+        c.facts.into.clear();
+        ExplainTarget::Query(explained)
     } else if begins_schema_change(c, has_format) || begins_load(c) {
-        match one(c, text)? {
+        match one(c)? {
             Statement::Ddl(ddl) => ExplainTarget::Ddl(ddl),
             Statement::LoadData(load) => ExplainTarget::LoadData(load),
             Statement::ImportInto(import) => ExplainTarget::ImportInto(import),

@@ -3,9 +3,8 @@
 //! CALL, DROP and SHOW CREATE are ordinary statements, and are parsed here. A definition differs, because its
 //! body may contain semicolons:
 //!
-//! 1. [`starts_definition`] recognizes CREATE and ALTER in the first segment of a statement.
-//! 2. `body` has the parser's state. It reads further segments whenever the grammar expects a semicolon, and
-//!    passes each embedded SQL statement and expression to the ordinary parser.
+//! 1. [`starts_definition`] recognizes CREATE and ALTER at the start of a statement.
+//! 2. `body` has the parser's state. It moves the cursor past each semicolon that the grammar expects.
 //! 3. `definition` and `event` parse the clauses before the body.
 //! 4. `compound`, `declaration` and `set_statement` parse the statements of the body.
 //!
@@ -21,14 +20,12 @@ mod set_statement;
 use std::sync::Arc;
 
 use ilmenite_error::Error;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::ast::{Call, Ddl, ProgramDdl, ProgramKind, ShowTarget, Statement};
 use crate::cursor::{Cursor, Parse};
-use crate::reserved::RESERVED;
-use crate::segments::is_any_word;
+use crate::token::{Lexeme, Symbol, Token};
 
-pub(crate) use body::ProgramText;
+pub(crate) use body::parse_definition;
 
 const KINDS: [ProgramKind; 4] = [
     ProgramKind::Procedure,
@@ -47,20 +44,20 @@ pub(crate) fn skipped_system_procedure(text: &[u8]) -> Option<Error> {
 }
 
 /// Returns whether the tokens start with CREATE or ALTER of a stored program.
-pub(crate) fn starts_definition(tokens: &[TokenWithSpan]) -> bool {
-    let [verb, second, rest @ ..] = tokens else {
+pub(crate) fn starts_definition(c: &Cursor) -> bool {
+    let [verb, second, rest @ ..] = c.remaining() else {
         return false;
     };
-    if !is_any_word(verb, &["CREATE", "ALTER"]) {
+    if !verb.token.is_any_word(&["CREATE", "ALTER"]) {
         return false;
     }
-    let is_keyword = |token: &&TokenWithSpan| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && !word.value.starts_with('@'));
-    let object = match is_any_word(second, &["DEFINER"]) {
+    let is_keyword = |token: &&Lexeme| matches!(token.token, Token::Word(..));
+    let object = match second.token.is_any_word(&["DEFINER"]) {
         // The `=` and the user name are skipped, because a user may be named like an object type.
         true => rest.iter().skip(2).find(is_keyword),
         false => Some(second),
     };
-    object.is_some_and(|object| is_any_word(object, &KINDS.map(ProgramKind::as_str)))
+    object.is_some_and(|object| object.token.is_any_word(&KINDS.map(ProgramKind::as_str)))
 }
 
 fn program_kind(c: &mut Cursor) -> Option<ProgramKind> {
@@ -76,14 +73,7 @@ pub(crate) fn routine_kind(c: &mut Cursor) -> Option<ProgramKind> {
 /// Parses the name of a parameter, variable, condition, cursor or label. `Cursor::identifier` tolerates some
 /// reserved words, but a dump of a program with such a name could not be loaded into MySQL.
 fn declared_name(c: &mut Cursor) -> Parse<String> {
-    if let Token::Word(word) = &c.parser.peek_token_ref().token
-        && word.quote_style.is_none()
-        && RESERVED
-            .binary_search(&word.value.to_ascii_uppercase().as_str())
-            .is_ok()
-    {
-        return c.stop();
-    }
+    c.require(c.peek().reserved().is_empty())?;
     c.identifier()
 }
 
@@ -91,9 +81,9 @@ pub(crate) fn call(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("CALL")?;
     let name = c.table_name()?;
     let mut args = Vec::new();
-    if c.token(&Token::LParen) && !c.token(&Token::RParen) {
+    if c.symbol(Symbol::LParen) && !c.symbol(Symbol::RParen) {
         args = c.list(Cursor::expr)?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
     }
     Ok(Statement::Call(Arc::new(Call { name, args })))
 }

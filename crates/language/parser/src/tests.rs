@@ -1,8 +1,6 @@
 //! Tests of behaviour that spans several modules, such as operator precedence, column naming and secret
 //! masking. The expected tree or error for each statement is in `tests/golden`.
 
-use sqlparser::ast as sql;
-
 use super::*;
 
 fn one(text: &str) -> Statement {
@@ -36,30 +34,25 @@ fn multi_statement_text_is_split_at_semicolons() {
     assert_eq!(found[1].params, 1);
 }
 
-fn tree(text: &str) -> String {
-    let Statement::Query(query) = one(&format!("SELECT {text} AS x")) else {
-        panic!("no query")
-    };
-    let sql::Statement::Query(query) = *query else {
-        panic!("no query")
-    };
-    let sql::SetExpr::Select(select) = *query.body else {
-        panic!("no select")
-    };
-    let sql::SelectItem::ExprWithAlias { expr, .. } = &select.projection[0] else {
-        panic!("no alias")
-    };
-    parens(expr)
+fn items(text: &str) -> Vec<sql::SelectItem> {
+    if let Statement::Query(statement) = one(text)
+        && let sql::Statement::Query(query) = *statement
+        && let sql::QueryBody::Select(select) = query.body
+    {
+        return select.items;
+    }
+    panic!("{text} is not a SELECT")
 }
 
-fn parens(expr: &sql::Expr) -> String {
-    match expr {
-        sql::Expr::BinaryOp { left, op, right } => format!("({} {op} {})", parens(left), parens(right)),
-        sql::Expr::UnaryOp { op, expr } => format!("({op} {})", parens(expr)),
-        sql::Expr::Nested(inner) => parens(inner),
-        sql::Expr::IsNull(inner) => format!("({} IS NULL)", parens(inner)),
-        other => other.to_string(),
-    }
+/// Prints an expression with parentheses around each operator.
+fn tree(text: &str) -> String {
+    let mut root = parse_expression(text).unwrap();
+    sql::walk_expressions_mut(&mut root, &mut |expr| {
+        if !matches!(expr, sql::Expr::Column(_) | sql::Expr::Literal(_)) {
+            *expr = expr.clone().parenthesized();
+        }
+    });
+    root.to_string()
 }
 
 #[test]
@@ -80,42 +73,22 @@ fn operators_bind_as_in_mysql() {
         ("7 DIV 2 * 3", "((7 DIV 2) * 3)"),
         ("8 - 7 MOD 4", "(8 - (7 % 4))"),
         ("a = b = c", "((a = b) = c)"),
-        ("- 2 ^ 2", "((- 2) ^ 2)"),
+        ("- 2 ^ 2", "((-2) ^ 2)"),
+        (
+            "0 BETWEEN 0 AND 9 BETWEEN 20 AND 30",
+            "(0 BETWEEN 0 AND (9 BETWEEN 20 AND 30))",
+        ),
+        (
+            "a BETWEEN 1 AND 2 IN (1) = b",
+            "((a BETWEEN 1 AND (2 IN (1))) = b)",
+        ),
+        ("a = b LIKE c", "(a = (b LIKE c))"),
+        ("-a COLLATE x", "(-(a COLLATE x))"),
+        ("a + INTERVAL 1 DAY * 2", "((a + (INTERVAL 1 DAY)) * 2)"),
+        ("1 + @x := 1 OR 0", "(1 + (@x := (1 OR 0)))"),
     ] {
         assert_eq!(tree(text), expected, "{text}");
     }
-}
-
-#[test]
-fn literal_rows_parse_consistently_with_and_without_the_fast_path() {
-    let rows = |text: &str| -> Vec<String> {
-        let Statement::Query(query) = one(text) else {
-            panic!("no query")
-        };
-        let sql::Statement::Insert(insert) = *query else {
-            panic!("no INSERT")
-        };
-        let Some(sql::SetExpr::Values(values)) = insert.source.map(|query| *query.body) else {
-            panic!("no VALUES")
-        };
-        values
-            .rows
-            .iter()
-            .map(|row| format!("{:?}", row.content))
-            .map(without_places)
-            .collect()
-    };
-    let row = "(1, -2.5, 'a''b', NULL, TRUE, 18446744073709551615)";
-    for end in ["", " ON DUPLICATE KEY UPDATE a = 1", " AS new"] {
-        // Identical rows must parse identically. If a later row has a value that is not a literal, sqlparser
-        // parses all rows instead of the fast path for literals, and must give the same result.
-        let read = rows(&format!("INSERT INTO t VALUES {row}, {row}, {row}{end}"));
-        assert_eq!(read, vec![read[0].clone(); 3]);
-        let mixed = rows(&format!("REPLACE INTO t (a) VALUES {row}, {row}, (1 + 1){end}"));
-        assert_eq!(mixed[..2], read[..2]);
-    }
-    assert!(parse_single(b"INSERT INTO t VALUES (1), (2), (3", LexMode::default()).is_err());
-    assert!(parse_single(b"INSERT INTO t VALUES (1), (2) (3)", LexMode::default()).is_err());
 }
 
 #[test]
@@ -128,10 +101,13 @@ fn many_rows_of_literals_are_packed() {
         let sql::Statement::Insert(insert) = *query else {
             panic!("no INSERT")
         };
-        let Some(sql::SetExpr::Values(values)) = insert.source.map(|query| *query.body) else {
-            panic!("no VALUES")
+        let sql::InsertSource::Rows {
+            packed: Some(packed), ..
+        } = insert.source
+        else {
+            return None;
         };
-        let packed = Vec::from_iter(crate::packed_rows(&values.rows[1])?);
+        let packed = Vec::from_iter(packed.values());
         Some(format!("{} {:?}", packed.len(), &packed[packed.len() - 5..]))
     };
     let last = r#"160 [Null, Integer(-3), Decimal { digits: "4.", negative: true }, Text("1T"), Text("")]"#;
@@ -146,33 +122,16 @@ fn many_rows_of_literals_are_packed() {
     }
 }
 
-/// Removes the source locations from a tree's debug output.
-fn without_places(tree: String) -> String {
-    let mut parts = tree.split("Location(");
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, part| {
-        text + part.split_once(')').map_or(part, |(_, rest)| rest)
-    })
-}
-
 #[test]
 fn columns_are_named_as_written() {
     let names = |text: &str| -> Vec<String> {
-        let Statement::Query(query) = one(text) else {
-            panic!("no query")
-        };
-        let sql::Statement::Query(query) = *query else {
-            panic!("no query")
-        };
-        let sql::SetExpr::Select(select) = *query.body else {
-            panic!("no select")
-        };
-        select
-            .projection
+        items(text)
             .iter()
             .map(|item| match item {
-                sql::SelectItem::ExprWithAlias { alias, .. } => alias.value.clone(),
-                sql::SelectItem::UnnamedExpr(expr) => format!("={expr}"),
+                sql::SelectItem::Expr {
+                    alias: Some(alias), ..
+                } => alias.clone(),
+                sql::SelectItem::Expr { expr, .. } => format!("={expr}"),
                 other => other.to_string(),
             })
             .collect()
@@ -284,30 +243,31 @@ fn secrets_in_mistyped_uris_and_statements_are_masked() {
     }
 }
 
+/// Bindings store digests, so these texts must stay as released versions computed them.
 #[test]
-fn insert_prefix_cache_does_not_change_parse_results() {
-    let (cache, memory) = (ParseCache::default(), Arc::default());
-    for text in [
-        "INSERT INTO t (a, b) VALUES (1, 'x')",
-        "INSERT INTO t (a, b) VALUES (-2, NULL), (3, 'a long text; with (all) ''kinds''')",
-        "INSERT INTO t (a, b) VALUES (2, 'y') ON DUPLICATE KEY UPDATE a = 1",
-        "INSERT INTO t (a, b) VALUES (2, NOW())",
-        "INSERT INTO t (a, b) VALUES ()",
-        "INSERT INTO t (a, b) VALUES (1, 'x'); SELECT 1",
-        "INSERT LOW_PRIORITY INTO t VALUES (1)",
-        "INSERT LOW_PRIORITY INTO t VALUES (2)",
-        " /* c */ REPLACE t VALUE (1), (TRUE)  ",
-        " /* c */ REPLACE t VALUE (4) -- all",
-        "INSERT INTO t VALUES (1), (2",
+fn digests_are_stable() {
+    for (text, digest) in [
+        (
+            "SELECT /*+ HASH_JOIN(t) */ -1, `A` - 2, @`x y`, @@GLOBAL.port FROM t",
+            "select ? , a - ? , @x y , @@global . port from t",
+        ),
+        (
+            "SELECT 'a' 'b' && t.in != \\N || a IN (1, -2)",
+            "select ? and t . in != null or a in ( ... )",
+        ),
+        ("INSERT t VALUES (1), (2) AS n", "insert t values ( ... ) as n"),
+        ("INSERT t VALUES (f()), (2), (3)", "insert t values ( f ( ) )"),
+        (
+            "INSERT t VALUES (1), (2), (f())",
+            "insert t values ( ... ) , ( f ( ) )",
+        ),
     ] {
-        let mode = LexMode::default();
-        let expected = parse(text.as_bytes(), mode);
-        for _ in 0..2 {
-            let got = cache.parse(text.as_bytes(), mode, &memory);
-            match (&expected, got) {
-                (Ok(expected), Ok(got)) => assert_eq!(format!("{expected:?}"), format!("{:?}", &got[..])),
-                (expected, got) => assert_eq!(expected.as_ref().err(), got.err().as_ref(), "{text}"),
-            }
-        }
+        assert_eq!(
+            parse_single(text.as_bytes(), LexMode::default())
+                .unwrap()
+                .digest
+                .text(),
+            digest
+        );
     }
 }

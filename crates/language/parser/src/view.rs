@@ -1,10 +1,10 @@
 //! Parses CREATE VIEW and ALTER VIEW.
 
-use sqlparser::tokenizer::Token;
-
 use super::account;
 use super::ast::*;
 use super::cursor::{Cursor, Parse};
+use crate::grammar::{QueryOwner, query_text};
+use crate::token::Symbol;
 
 /// The object types that can follow ALGORITHM, DEFINER or SQL SECURITY in CREATE or ALTER.
 const OBJECTS: &[&str] = &[
@@ -27,13 +27,12 @@ pub(crate) fn is_next(c: &Cursor) -> bool {
     prefix.iter().any(|word| c.peek_word(word)) && object == Some(&"VIEW")
 }
 
-/// Parses a view definition after CREATE or ALTER. The view's query is copied verbatim from `text`, the
-/// complete SQL text.
-pub(crate) fn view(c: &mut Cursor, text: &[u8], alter: bool) -> Parse<Ddl> {
+/// Parses a view definition after CREATE or ALTER.  
+pub(crate) fn view(c: &mut Cursor, alter: bool) -> Parse<Ddl> {
     let replace = !alter && c.words(&["OR", "REPLACE"]);
     let mut algorithm = ViewAlgorithm::Undefined;
     if c.word("ALGORITHM") {
-        c.expect_token(&Token::Eq)?;
+        c.expect(Symbol::Eq)?;
         algorithm = match c.any_word(&["UNDEFINED", "MERGE", "TEMPTABLE"]) {
             Some("MERGE") => ViewAlgorithm::Merge,
             Some("TEMPTABLE") => ViewAlgorithm::TempTable,
@@ -43,7 +42,7 @@ pub(crate) fn view(c: &mut Cursor, text: &[u8], alter: bool) -> Parse<Ddl> {
     }
     let mut definer = None;
     if c.word("DEFINER") {
-        c.expect_token(&Token::Eq)?;
+        c.expect(Symbol::Eq)?;
         definer = Some(account::account_name(c)?);
     }
     let mut invoker = false;
@@ -56,12 +55,12 @@ pub(crate) fn view(c: &mut Cursor, text: &[u8], alter: bool) -> Parse<Ddl> {
     c.expect_word("VIEW")?;
     let view = c.table_name()?;
     let mut columns = Vec::new();
-    if c.token(&Token::LParen) {
+    if c.symbol(Symbol::LParen) {
         columns = c.list(Cursor::identifier)?;
-        c.expect_token(&Token::RParen)?;
+        c.expect(Symbol::RParen)?;
     }
     c.expect_word("AS")?;
-    let query = c.query_text(text)?;
+    let query = query_text(c, QueryOwner::View)?;
     let mut check = ViewCheck::None;
     if c.word("WITH") {
         check = match c.any_word(&["LOCAL", "CASCADED"]) {

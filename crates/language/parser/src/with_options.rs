@@ -2,12 +2,12 @@
 
 use ilmenite_error::Error;
 use ilmenite_types::Datum;
-use sqlparser::ast as sql;
-use sqlparser::tokenizer::Token;
 
 use super::ast::DataFormat;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::literal::literal_value;
+use crate::sql;
+use crate::token::Symbol;
 
 pub(crate) fn format(c: &mut Cursor) -> Parse<Option<DataFormat>> {
     if !c.word("FORMAT") {
@@ -24,7 +24,7 @@ pub(crate) fn options(c: &mut Cursor, mut take: impl FnMut(&WithOption) -> Resul
     let mut goes_on = c.word("WITH");
     while goes_on {
         let name = c.name_or_string()?.to_lowercase();
-        let value = match c.token(&Token::Eq) {
+        let value = match c.symbol(Symbol::Eq) {
             true => Some(c.expr()?),
             false => None,
         };

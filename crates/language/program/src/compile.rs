@@ -24,6 +24,7 @@ use ilmenite_parser::{
 };
 
 use crate::instruction::{Instruction, Op, Program, Scope, VariableKind};
+use crate::references::References;
 use control_flow::Label;
 use names::{BlockNames, TriggerRow};
 
@@ -35,7 +36,7 @@ pub fn compile(ddl: &ProgramDdl) -> Result<Option<Program>> {
     let Some(body) = ddl.body() else {
         return Ok(None);
     };
-    let mut compiler = Compiler::new(ProgramKind::Event, body.mode);
+    let mut compiler = Compiler::new(ProgramKind::Event);
     match ddl {
         ProgramDdl::CreateRoutine(routine) => {
             compiler.kind = routine.kind();
@@ -76,20 +77,34 @@ pub fn compile(ddl: &ProgramDdl) -> Result<Option<Program>> {
 /// Parses and compiles the CREATE statement of a stored program.
 pub fn compile_definition(create_statement: &str, mode: LexMode) -> Result<Program> {
     let parsed = parse_single(create_statement.as_bytes(), mode)?;
+    program_of(&parsed)?
+        .ok_or_else(|| Error::bug("the definition of a stored program is not a CREATE statement"))
+}
+
+/// Returns the names that a definition uses. It is the CREATE statement of a stored program or a view, or a view's
+/// query.
+pub fn references_of(definition: &str, mode: LexMode) -> Result<References> {
+    let parsed = parse_single(definition.as_bytes(), mode)?;
+    if let Some(program) = program_of(&parsed)? {
+        return Ok(program.references());
+    }
+    let mut compiler = Compiler::new(ProgramKind::Procedure);
+    compiler.visit_statement(&parsed.statement)?;
+    Ok(compiler.program.references())
+}
+
+fn program_of(parsed: &ParsedStatement) -> Result<Option<Program>> {
     if let Statement::Ddl(ddl) = &parsed.statement
         && let Ddl::Program(definition) = &**ddl
-        && let Some(program) = compile(definition)?
     {
-        return Ok(program);
+        return compile(definition);
     }
-    Err(Error::bug(
-        "the definition of a stored program is not a CREATE statement",
-    ))
+    Ok(None)
 }
 
 /// Compiles SIGNAL, RESIGNAL or GET DIAGNOSTICS outside a stored program.
 pub fn compile_statement(statement: &ParsedStatement) -> Result<Program> {
-    let mut compiler = Compiler::new(ProgramKind::Procedure, LexMode::default());
+    let mut compiler = Compiler::new(ProgramKind::Procedure);
     let op = compiler.own_instruction(&statement.statement)?;
     compiler.emit(op.ok_or_else(|| Error::bug("the statement has no instruction of its own"))?);
     Ok(compiler.program)
@@ -99,7 +114,6 @@ struct Compiler {
     program: Program,
     kind: ProgramKind,
     trigger: Option<(TriggerTiming, TriggerEvent)>,
-    mode: LexMode,
     /// The scope of the next instruction.
     scope: usize,
     /// The declarations of each enclosing block, innermost last. The first entry has the parameters.
@@ -113,7 +127,7 @@ struct Compiler {
 }
 
 impl Compiler {
-    fn new(kind: ProgramKind, mode: LexMode) -> Self {
+    fn new(kind: ProgramKind) -> Self {
         Compiler {
             program: Program {
                 scopes: vec![Scope::default()],
@@ -121,7 +135,6 @@ impl Compiler {
             },
             kind,
             trigger: None,
-            mode,
             scope: 0,
             blocks: vec![BlockNames::default()],
             labels: Vec::new(),

@@ -3,9 +3,8 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{
-    BindingStatement, ProgramKind, ReplicaStatement, SetItem, Statement, TransactionStatement,
+    BindingStatement, ProgramKind, ReplicaStatement, SetItem, Statement, TransactionStatement, sql,
 };
-use sqlparser::ast as sql;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Effects {

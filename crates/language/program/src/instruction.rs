@@ -8,9 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ilmenite_parser::{
-    Call, ConditionItem, ConditionValue, DataType, DiagnosticsItem, ParameterMode, ParsedStatement,
+    Call, ConditionItem, ConditionValue, DataType, DiagnosticsItem, ParameterMode, ParsedStatement, sql,
 };
-use sqlparser::ast as sql;
 
 use crate::effects::Effects;
 use crate::references::NameSets;

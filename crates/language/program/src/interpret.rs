@@ -17,8 +17,7 @@ mod signal;
 
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result, Warning, WarningLevel, code};
-use ilmenite_parser::{Call, ParsedStatement};
-use sqlparser::ast as sql;
+use ilmenite_parser::{Call, ParsedStatement, sql};
 
 use crate::instruction::{Handler, Instruction, Op, Program, Target, VariableKind};
 use handlers::{RunningHandler, find_handler};
@@ -197,23 +196,14 @@ impl<'a> Interpreter<'a> {
     }
 
     async fn select_into(&mut self, query: &ParsedStatement, targets: &[Target]) -> Result<()> {
-        let mut result = self.host.query(query, 1).await?;
-        if result.types.len() != targets.len() {
-            return Err(Error::different_column_counts());
-        }
-        self.host.set_row_count(result.rows.len() as i64);
-        let Some(row) = result.next_row() else {
+        let result = self.host.query(query, targets).await?;
+        let has_row = result
+            .assign_only_row(|at, value| self.assign(&targets[at], self.host.in_session_zone(value)))?;
+        self.host.set_row_count(has_row.into());
+        if !has_row {
             self.host.diagnostics().warn(&Error::no_data());
-            return Ok(());
-        };
-        for (target, value) in targets.iter().zip(row) {
-            self.assign(target, value)?;
         }
-        // As in MySQL, the variables keep the values of the first row.
-        match result.is_truncated {
-            true => Err(Error::too_many_rows()),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
     async fn open(&mut self, cursor: usize) -> Result<()> {
@@ -221,7 +211,7 @@ impl<'a> Interpreter<'a> {
             return Err(Error::cursor_already_open());
         }
         let query = &self.program.cursors[cursor].query;
-        self.cursors[cursor] = Some(self.host.query(query, usize::MAX).await?);
+        self.cursors[cursor] = Some(self.host.query(query, &[]).await?);
         Ok(())
     }
 
@@ -232,7 +222,7 @@ impl<'a> Interpreter<'a> {
         }
         let row: Vec<_> = result.next_row().ok_or_else(Error::no_data)?.collect();
         for (slot, value) in slots.iter().zip(row) {
-            self.assign(&Target::Slot(*slot), value)?;
+            self.assign(&Target::Slot(*slot), self.host.in_session_zone(value))?;
         }
         Ok(())
     }

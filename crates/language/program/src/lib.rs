@@ -16,7 +16,7 @@ mod instruction;
 mod interpret;
 mod references;
 
-pub use compile::{compile, compile_definition, compile_statement};
+pub use compile::{compile, compile_definition, compile_statement, references_of};
 pub use effects::Effects;
 pub use instruction::{Cursor, Handler, Instruction, Op, Program, Scope, Target, Variable, VariableKind};
 pub use interpret::{Ending, Host, RowBuffer, TypedValue, interpret};

@@ -3,9 +3,8 @@
 
 use ilmenite_binlog::Query;
 use ilmenite_error::Result;
-use ilmenite_parser::{LexMode, Statement as Parsed, parse_single, walk_relations};
+use ilmenite_parser::{LexMode, Statement as Parsed, parse_single, sql};
 use ilmenite_store::Precondition;
-use sqlparser::ast as sql;
 
 use crate::errors::{STATEMENT_FORMAT, permanent};
 use crate::filter::{Filter, same_name};
@@ -151,29 +150,19 @@ struct DmlTables {
 
 /// Returns the tables of a statement, or `None` if they cannot be determined.
 fn dml_tables(query: &Query) -> Option<DmlTables> {
-    let qualified = |name: &sql::ObjectName| {
-        let mut parts = name.0.iter().rev().filter_map(|part| part.as_ident());
-        let table = parts.next().map(|part| part.value.clone());
-        let database = parts.next().map_or(&query.database, |part| &part.value);
-        (database.clone(), table.unwrap_or_default())
+    let qualified = |table: &sql::TableName| {
+        let database = table.database.as_ref().unwrap_or(&query.database);
+        (database.clone(), table.name.clone())
     };
     let mut named = Vec::new();
     let written = match parse_single(&query.text, LexMode::default()).ok()?.statement {
-        Parsed::LoadData(load) => {
-            let database = load.table.database.as_ref().unwrap_or(&query.database);
-            vec![(database.clone(), load.table.name.clone())]
-        }
+        Parsed::LoadData(load) => vec![qualified(&load.table)],
         Parsed::Query(statement) => {
-            walk_relations(&*statement, &mut |name: &sql::ObjectName| {
-                named.push(qualified(name))
-            });
+            sql::walk_relations(&*statement, &mut |table| named.push(qualified(&table.name)));
             match &*statement {
-                sql::Statement::Insert(insert) => match &insert.table {
-                    sql::TableObject::TableName(name) => vec![qualified(name)],
-                    _ => return None,
-                },
+                sql::Statement::Insert(insert) => vec![qualified(&insert.table.name)],
                 sql::Statement::Update(_) | sql::Statement::Delete(_) => named.clone(),
-                _ => return None,
+                sql::Statement::Query(_) => return None,
             }
         }
         _ => return None,

@@ -178,7 +178,7 @@ pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<(Stri
 
 /// Validates one option of ADMIN ALTER DDL JOBS by the rules of the system variable that supplies its
 /// default. An out-of-range value is an error and is not clamped.
-pub(crate) fn setting(variable: &str, value: &Option<sqlparser::ast::Expr>) -> Result<Option<u64>> {
+pub(crate) fn setting(variable: &str, value: &Option<ilmenite_parser::sql::Expr>) -> Result<Option<u64>> {
     let Some(expr) = value else {
         return Ok(None);
     };

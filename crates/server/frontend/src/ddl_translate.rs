@@ -2,14 +2,12 @@
 //! depend on the table's state.
 
 mod alter;
-mod blob_subtype;
 mod collation_note;
 mod column;
 mod create;
 mod definer;
 mod definitions;
 mod dependents;
-pub(crate) mod field_type;
 mod foreign_key;
 mod fulltext;
 mod generated_key;
@@ -31,6 +29,7 @@ mod view;
 use ilmenite_alter::{AlterAction as Action, DdlStatement, IndexSpec, TableName as Target};
 use ilmenite_catalog::{Name, SchemaView, TableRef};
 use ilmenite_error::{Error, Result};
+use ilmenite_expr::declared_type::{CollationDefaults, collation_said};
 use ilmenite_parser::{CharsetOptions, Ddl, IndexDef, OnlineOptions, Recover, TableName, TableOptions};
 use ilmenite_session::Warnings;
 use ilmenite_session::temporary_tables::TemporaryTables;
@@ -40,7 +39,6 @@ use jiff::tz::TimeZone;
 use alter::{alter_table, drop_index};
 use column::ColumnContext;
 use create::create_table;
-use field_type::{CollationDefaults, collation_said};
 use index::index_spec;
 
 pub(crate) use column::with_sequences_of;

@@ -48,7 +48,7 @@ static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
 pub(crate) enum StatementWork<'a> {
     Parsed(&'a ParsedStatement, &'a [Datum]),
     Prepared(
-        &'a sqlparser::ast::Statement,
+        &'a ilmenite_parser::sql::Statement,
         &'a mut Option<PreparedPlan>,
         &'a [Datum],
     ),
@@ -56,14 +56,13 @@ pub(crate) enum StatementWork<'a> {
 
 /// Returns the statement's `type` label for metrics.
 fn type_of(statement: &Statement) -> &'static str {
-    use sqlparser::ast::Statement as S;
+    use ilmenite_parser::sql::Statement as S;
     match statement {
         Statement::Query(query) | Statement::QueryInto { query, .. } => match **query {
             S::Query(_) => "select",
             S::Insert(_) => "insert",
             S::Update { .. } => "update",
             S::Delete(_) => "delete",
-            _ => "other",
         },
         Statement::LoadData(_) | Statement::ImportInto(_) => "load",
         Statement::Ddl(_) => "ddl",
@@ -96,7 +95,7 @@ fn changes_own_password(ctx: &SessionContext, statement: &Statement) -> bool {
 /// Runs KILL, or KILL QUERY if `query_only` is set.
 async fn kill(
     ctx: &mut SessionContext,
-    connection_id: &sqlparser::ast::Expr,
+    connection_id: &ilmenite_parser::sql::Expr,
     query_only: bool,
     params: &[Datum],
 ) -> Result<StatementOutcome> {

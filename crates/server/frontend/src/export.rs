@@ -20,9 +20,7 @@ use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};
 use ilmenite_infoschema::show::{create_database_text, create_text};
 use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
-use ilmenite_parser::{
-    BackupSelection, DataFormat, Export, ExportSelection, Statement, Transfer, parse_single,
-};
+use ilmenite_parser::{BackupSelection, DataFormat, Export, ExportSelection, Transfer, sql::QueryText};
 use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
@@ -78,8 +76,8 @@ pub(crate) async fn run(
             let spec = spec?;
             (Some(spec.snapshot), tables(ctx, export, spec).await?)
         }
-        ExportSelection::Query(text) => {
-            let exported = query(ctx, text, &layout, &storage).await;
+        ExportSelection::Query(select) => {
+            let exported = query(ctx, select, &layout, &storage).await;
             release(&storage).await;
             (None, exported?)
         }
@@ -372,11 +370,11 @@ async fn delete_partial_export(storage: &ObjectStorage, stems: &[String]) {
 
 async fn query(
     ctx: &mut SessionContext,
-    text: &str,
+    select: &QueryText,
     layout: &ExportLayout,
     storage: &ObjectStorage,
 ) -> Result<ExportTotals> {
-    let written = match write_query(ctx, text, layout, storage).await {
+    let written = match write_query(ctx, select, layout, storage).await {
         Ok(files) => {
             let summed = write_sums(storage, &files, &ctx.statement.cancel).await;
             summed
@@ -391,28 +389,15 @@ async fn query(
     written
 }
 
-/// Runs the SELECT in `text` and sends all its rows to `sink`, ignoring `sql_select_limit`.
+/// Runs a query and sends all its rows to `sink`, ignoring `sql_select_limit`.
 pub(crate) async fn run_whole_query(
     ctx: &mut SessionContext,
-    text: &str,
+    select: &QueryText,
     sink: &mut dyn ResultSink,
 ) -> Result<()> {
-    let parsed = parse_single(text.as_bytes(), ctx.lex_mode())?;
-    let query = match &parsed.statement {
-        Statement::Query(query)
-            if matches!(**query, sqlparser::ast::Statement::Query(_)) && parsed.params == 0 =>
-        {
-            query
-        }
-        _ => {
-            return Err(Error::export_failed(
-                "the exported query must be a SELECT without parameter markers",
-            ));
-        }
-    };
     let limit = ctx.vars.sql_select_limit.to_string();
     ctx.vars.set_by_name("sql_select_limit", &u64::MAX.to_string());
-    let ran = run_query_or_dml(ctx, query, &[], sink).await;
+    let ran = run_query_or_dml(ctx, &select.statement, &[], sink).await;
     ctx.vars.set_by_name("sql_select_limit", &limit);
     ctx.statement.check()?;
     ran.map(drop)
@@ -421,7 +406,7 @@ pub(crate) async fn run_whole_query(
 /// Writes a query's rows to one or more files. An empty result still produces one file.
 async fn write_query(
     ctx: &mut SessionContext,
-    text: &str,
+    select: &QueryText,
     layout: &ExportLayout,
     storage: &ObjectStorage,
 ) -> Result<Vec<ExportedFile>> {
@@ -433,7 +418,7 @@ async fn write_query(
         zone: (ctx.vars.time_zone.clone(), job_settings(ctx)?.time_zone),
         files: None,
     };
-    run_whole_query(ctx, text, &mut sink).await?;
+    run_whole_query(ctx, select, &mut sink).await?;
     let files = sink
         .files
         .ok_or_else(|| Error::bug("the exported query returned no column definitions"))?;

@@ -25,12 +25,12 @@ use ilmenite_import::{
     ImportFilePreview, ImportReadSettings, find_files, infer_columns, local_path, split_files,
 };
 use ilmenite_infoschema::show::import_jobs;
-use ilmenite_parser::{ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate, walk_expressions};
+use ilmenite_parser::sql::{Expr, walk_expressions};
+use ilmenite_parser::{ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_vars::Scope;
-use sqlparser::ast::Expr;
 
 use crate::admin::setting;
 use crate::ddl_translate::{PreviewRow, in_the_way, job_settings, wait_for_end};
@@ -387,6 +387,7 @@ fn check_target(ctx: &SessionContext, load: &mut LoadData, must_exist: bool) -> 
         return Err(Error::no_such_table(database, &load.table.name));
     }
     check_variables(load)?;
+    check_functions(ctx, load)?;
     load.table.database = Some(database.clone());
     Ok(TableName::new(database, &load.table.name))
 }
@@ -421,6 +422,29 @@ fn part_bytes(import: &ImportInto, all_bytes: u64) -> Option<u64> {
     Some(wanted.max(all_bytes / MAX_PARTS))
 }
 
+/// Checks that the SET clause calls no stored function. The job would call a built-in function of the same name.
+fn check_functions(ctx: &SessionContext, load: &LoadData) -> Result<()> {
+    let (view, mut stored) = (ctx.schema(), None);
+    for (_, value) in &load.assignments {
+        walk_expressions(value, &mut |expr| {
+            if let Expr::Function(call) = expr
+                && let Some(database) = call.database.as_ref().or(ctx.database.as_ref())
+                && !ilmenite_expr::hides_stored_function(&call.name)
+            {
+                stored =
+                    stored.or(view.routine(database, ilmenite_catalog::RoutineKind::Function, &call.name));
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    stored.map_or(Ok(()), |function| {
+        Err(Error::not_supported_yet(format!(
+            "{}() in an import, which can call only built-in functions",
+            function.name
+        )))
+    })
+}
+
 /// Checks that the SET clause reads only user variables that are assigned from the input fields. Other
 /// variables belong to the session, which the job may outlive.
 fn check_variables(load: &LoadData) -> Result<()> {
@@ -431,15 +455,14 @@ fn check_variables(load: &LoadData) -> Result<()> {
     for (_, value) in &load.assignments {
         let mut other = None;
         walk_expressions(value, &mut |expr| {
-            if let Expr::Identifier(name) = expr
-                && name.quote_style.is_none()
-                && name.value.starts_with('@')
-                && !is_field(&name.value[1..])
-            {
-                other = Some(name.value.clone());
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
+            other = Some(match expr {
+                Expr::UserVariable(name) | Expr::Assign { variable: name, .. } if !is_field(name) => {
+                    format!("@{name}")
+                }
+                Expr::SystemVariable { .. } => expr.to_string(),
+                _ => return ControlFlow::Continue(()),
+            });
+            ControlFlow::Break(())
         });
         if let Some(name) = other {
             return Err(Error::unsupported_ddl(format!(

@@ -8,7 +8,7 @@
 //! 3. `activation` switches the session to the program's database, settings, definer and variables, and
 //!    restores the session when it is dropped.
 //! 4. `host` evaluates the program's expressions, assigns its variables and runs its statements, through a
-//!    `connection`. `row_sink` collects the rows of cursors and SELECT … INTO.
+//!    `connection`.
 
 mod activation;
 mod cache;
@@ -16,6 +16,5 @@ mod call;
 mod connection;
 mod entry_points;
 mod host;
-mod row_sink;
 
 pub(crate) use entry_points::ProgramRunner;

@@ -215,7 +215,7 @@ async fn variable(
     let value = match value {
         SetExpr::Default => SetValue::Default,
         SetExpr::Word(word) if ctx.program_state.frame.find(None, word).is_some() => {
-            let variable = sqlparser::ast::Expr::Identifier(word.as_str().into());
+            let variable = ilmenite_parser::sql::Expr::column(word);
             SetValue::from_datum(&evaluate(ctx, &variable, params).await?)
         }
         SetExpr::Word(word) => SetValue::Text(word.clone()),

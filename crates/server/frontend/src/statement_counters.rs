@@ -3,10 +3,9 @@
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{
     Account, Ddl, Maintenance, ProgramDdl, ProgramKind, ReplicaStatement, ShowTarget, Statement,
-    TransactionStatement,
+    TransactionStatement, sql,
 };
 use ilmenite_session::{Counter, StatusCounters};
-use sqlparser::ast as sql;
 
 /// Counts a statement, whose `outcome` is `None` if it failed.
 pub(crate) fn count(counters: &StatusCounters, statement: &Statement, outcome: Option<&StatementOutcome>) {
@@ -79,9 +78,8 @@ fn command_of(statement: &Statement) -> Counter {
 fn command_of_query(query: &sql::Statement) -> Counter {
     match query {
         sql::Statement::Insert(insert) => {
-            let source = insert.source.as_ref();
-            let selects = source.is_some_and(|source| !matches!(*source.body, sql::SetExpr::Values(_)));
-            match (insert.replace_into, selects) {
+            let selects = matches!(insert.source, sql::InsertSource::Query(_));
+            match (insert.replace, selects) {
                 (false, false) => Counter::Com_insert,
                 (false, true) => Counter::Com_insert_select,
                 (true, false) => Counter::Com_replace,
@@ -90,7 +88,7 @@ fn command_of_query(query: &sql::Statement) -> Counter {
         }
         sql::Statement::Update(_) => Counter::Com_update,
         sql::Statement::Delete(_) => Counter::Com_delete,
-        _ => Counter::Com_select,
+        sql::Statement::Query(_) => Counter::Com_select,
     }
 }
 

@@ -5,10 +5,9 @@
 //! skipped, whatever its name, because versions, plugins and cloud providers each add their own.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{AlterAction, Ddl, ProgramDdl, Statement, TableName};
+use ilmenite_parser::{AlterAction, Ddl, ProgramDdl, Statement, TableName, sql};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
-use sqlparser::ast as sql;
 
 const SYSTEM_DATABASE: &str = "mysql";
 
@@ -72,12 +71,9 @@ fn dumped_table(statement: &Statement) -> Option<(&str, Privilege)> {
             let sql::Statement::Insert(insert) = &**query else {
                 return None;
             };
-            let sql::TableObject::TableName(name) = &insert.table else {
-                return None;
-            };
-            let [table] = &name.0[..] else { return None };
-            let table = table.as_ident().filter(|table| table.quote_style.is_some())?;
-            Some((&table.value, Privilege::Insert))
+            let table = unqualified(&insert.table.name)?;
+            let is_quoted = insert.table.span.range().len() > table.len();
+            is_quoted.then_some((table, Privilege::Insert))
         }
         _ => None,
     }

@@ -76,6 +76,9 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
             build(input)?,
             *width,
         )),
+        NodeKind::IntoVariables { input, items } => {
+            Box::new(crate::select_into::IntoVariables::new(build(input)?, items))
+        }
         NodeKind::SetOp(node) => Box::new(set_operations::SetOpExecutor::new(node)?),
         NodeKind::Union(node) | NodeKind::IndexMerge(node) => {
             Box::new(set_operations::UnionExecutor::new(node))

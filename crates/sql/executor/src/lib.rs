@@ -52,6 +52,7 @@ mod row_by_row;
 mod row_queue;
 mod runtime;
 mod scan;
+mod select_into;
 mod set_operations;
 mod shared_transaction;
 mod sort;

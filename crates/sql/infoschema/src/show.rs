@@ -15,13 +15,12 @@ mod statistics;
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome, VirtualFilter};
-use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowTarget, TableName};
+use ilmenite_parser::{EmptyShow, Show, ShowFilter, ShowTarget, TableName, sql};
 use ilmenite_plan::{Privilege, ResultColumn, VirtualTable, virtual_schema};
 use ilmenite_session::rowset::RowSet;
 use ilmenite_session::{SessionContext, is_gtid_variable};
 use ilmenite_types::Datum;
 use ilmenite_vars::Scope;
-use sqlparser::ast as sql;
 
 use crate::define::columns;
 use crate::objects::{TableLike, find_table, table_entries};
@@ -222,13 +221,11 @@ fn like(ctx: &SessionContext, found: &mut RowSet, at: usize, pattern: &str) -> R
     let Some(column) = found.columns.get(at) else {
         return Ok(());
     };
-    let pattern = sql::Value::SingleQuotedString(pattern.into());
     let condition = sql::Expr::Like {
+        operand: Box::new(sql::Expr::column(&column.name)),
         negated: false,
-        any: false,
-        expr: Box::new(sql::Expr::Identifier(sql::Ident::new(&column.name))),
-        pattern: Box::new(sql::Expr::Value(pattern.into())),
-        escape_char: None,
+        pattern: Box::new(sql::Expr::string(pattern)),
+        escape: None,
     };
     found.filter(ctx, &condition)
 }

@@ -294,7 +294,7 @@ impl ExplainWriter<'_> {
                     place,
                 );
             }
-            NodeKind::Cut { input, .. } => self.node(input, place),
+            NodeKind::IntoVariables { input, .. } | NodeKind::Cut { input, .. } => self.node(input, place),
             NodeKind::SetOp(set) => self.set_operation(set, rows, place),
             NodeKind::Union(union) => self.union(union, rows, place),
             NodeKind::IndexMerge(merge) => self.over_all(

@@ -148,6 +148,7 @@ impl Node {
             NodeKind::Table(scan) => scan.exprs(),
             NodeKind::Filter { conditions, .. } => conditions.iter().collect(),
             NodeKind::Project { exprs, .. } => exprs.iter().collect(),
+            NodeKind::IntoVariables { items, .. } => items.iter().map(|(value, _)| value).collect(),
             NodeKind::Derived(derived) => derived.filter.iter().collect(),
             NodeKind::SemiJoin(join) => join.left.iter().collect(),
             NodeKind::Join(join) => {
@@ -173,9 +174,10 @@ impl Node {
     pub fn is_without_tables(&self) -> bool {
         match &self.kind {
             NodeKind::Dual { .. } => true,
-            NodeKind::Project { input, .. } | NodeKind::Limit { input, .. } | NodeKind::Cut { input, .. } => {
-                input.is_without_tables()
-            }
+            NodeKind::Project { input, .. }
+            | NodeKind::Limit { input, .. }
+            | NodeKind::IntoVariables { input, .. }
+            | NodeKind::Cut { input, .. } => input.is_without_tables(),
             _ => false,
         }
     }
@@ -188,6 +190,7 @@ impl Node {
             | NodeKind::Project { input, .. }
             | NodeKind::Sort { input, .. }
             | NodeKind::Limit { input, .. }
+            | NodeKind::IntoVariables { input, .. }
             | NodeKind::Cut { input, .. } => input.only_key(),
             _ => None,
         }
@@ -279,10 +282,24 @@ pub enum NodeKind {
         input: Box<Node>,
         width: usize,
     },
+    /// The select list of SELECT … INTO, which is evaluated only for the first row. Each item sees the variables of
+    /// the items before it.
+    IntoVariables {
+        input: Box<Node>,
+        items: Vec<(Expr, IntoTarget)>,
+    },
     SetOp(Box<SetOp>),
     Union(Box<Union>),
     /// An index merge, which scans one table once for each branch of an OR. The scans return disjoint rows.
     IndexMerge(Box<Union>),
+}
+
+/// A variable that SELECT … INTO assigns.
+#[derive(Debug, Clone)]
+pub enum IntoTarget {
+    /// A stored program's variable: its position among the statement's parameters, and its type.
+    Parameter(usize, ilmenite_types::FieldType),
+    UserVariable(String),
 }
 
 #[derive(Debug, Clone)]

@@ -108,6 +108,7 @@ impl PlannedStatement {
                 NodeKind::Project { .. }
                 | NodeKind::Sort { .. }
                 | NodeKind::Limit { .. }
+                | NodeKind::IntoVariables { .. }
                 | NodeKind::Cut { .. } => true,
                 _ => false,
             }
@@ -152,6 +153,8 @@ pub struct UsedVariables {
     pub system: Vec<(String, bool)>,
     /// Every call of a stored function, including those in views and subqueries.
     pub functions: Vec<Arc<StoredFunctionCall>>,
+    /// The database and name of each stored function that would replace a built-in of the plan, if it existed.
+    pub absent_functions: Vec<(String, String)>,
 }
 
 impl UsedVariables {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use ilmenite_catalog::TableRef;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::Statements;
+use ilmenite_parser::sql::{Query, Statement};
 use ilmenite_stats::TableStatistics;
 use ilmenite_types::FieldType;
-use sqlparser::ast::{Query, Statement};
 
 use crate::privilege::PrivilegeChecker;
 

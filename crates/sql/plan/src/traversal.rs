@@ -40,6 +40,7 @@ fn each_input<'n>(node: &'n Node, each: &mut dyn FnMut(&'n Node)) {
         | NodeKind::Sort { input, .. }
         | NodeKind::Limit { input, .. }
         | NodeKind::Leading { input, .. }
+        | NodeKind::IntoVariables { input, .. }
         | NodeKind::Cut { input, .. } => each(input),
         NodeKind::Join(join) => {
             each(&join.left);

@@ -25,12 +25,12 @@ use crate::rewrite::generated_column_substitution::is_utc;
 use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Coercibility, ColumnName, Expr, SubqueryId, WindowCall};
+use ilmenite_parser::sql::{Query, Window};
 use ilmenite_plan::{
     CorrelationKey, LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, QueryPlan, ResolvedTable,
     ResultColumn, Slot, SubqueryPlan, VirtualTable,
 };
 use ilmenite_types::FieldType;
-use sqlparser::ast::NamedWindowDefinition;
 
 use crate::context::PlanEnv;
 use crate::hints::JoinHints;
@@ -43,7 +43,7 @@ use search::{BoundSearch, SearchRequest};
 pub(crate) struct CteDef {
     pub name: String,
     pub columns: Vec<String>,
-    pub query: Arc<sqlparser::ast::Query>,
+    pub query: Arc<Query>,
     /// The number of CTEs that were in scope where this CTE was defined. Its query can reference only those
     /// CTEs.
     pub visible: usize,
@@ -311,7 +311,7 @@ pub(crate) struct QueryBlock {
     /// Whether the query has GROUP BY … WITH ROLLUP.
     pub rollup: bool,
     /// The named windows defined in the WINDOW clause.
-    pub named_windows: Vec<NamedWindowDefinition>,
+    pub named_windows: Vec<(String, Window)>,
     pub windows: Vec<WindowCall>,
     /// The block's outer references: for each `Outer` slot, the corresponding expression in the parent block.
     pub outer: Vec<Expr>,
@@ -396,7 +396,7 @@ pub(crate) enum SourceKind {
 /// The syntax tree of a derived table or subquery, together with the scope in which it appeared. It allows
 /// the query to be replanned when the outer query's predicates are known.
 pub(crate) struct ReplannableQuery {
-    pub query: sqlparser::ast::Query,
+    pub query: Query,
     pub around: Option<usize>,
     pub ctes: Vec<CteDef>,
     pub views: Vec<OpenView>,

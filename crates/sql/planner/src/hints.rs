@@ -2,9 +2,9 @@
 //! SELECT, UPDATE or DELETE.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_parser::sql::{IndexHint, IndexHintKind, IndexHintScope, Query, QueryBody};
 use ilmenite_parser::{Hint, hints};
 use ilmenite_plan::ResolvedTable;
-use sqlparser::ast::{self, OptimizerHint, TableIndexHintType};
 
 use crate::binder::{Binder, IndexHints, same_name};
 use crate::optimizer_switch::Optimization;
@@ -47,7 +47,7 @@ impl JoinHints {
 impl Binder<'_> {
     /// Applies the optimizer hints of a block whose tables have been bound. Returns whether the tables must
     /// be joined in the order written.
-    pub(crate) fn take_hints(&mut self, level: usize, comments: &[OptimizerHint]) -> bool {
+    pub(crate) fn take_hints(&mut self, level: usize, comments: &[String]) -> bool {
         let all_unless = |optimization| if self.env.may(optimization) { 0 } else { u64::MAX };
         let (by_index, by_hash) = (
             all_unless(Optimization::HashJoin),
@@ -61,7 +61,7 @@ impl Binder<'_> {
         };
         let mut as_written = false;
         for comment in comments {
-            for hint in hints(&comment.text).flatten().filter(Hint::is_planned) {
+            for hint in hints(comment).flatten().filter(Hint::is_planned) {
                 as_written |= self.take_hint(level, hint);
             }
         }
@@ -145,32 +145,28 @@ impl Binder<'_> {
     }
 
     /// Resolves the USE INDEX, FORCE INDEX and IGNORE INDEX clauses that follow a table name.
-    pub(crate) fn index_hints(
-        &self,
-        table: &ResolvedTable,
-        hints: &[ast::TableIndexHints],
-    ) -> Result<IndexHints> {
+    pub(crate) fn index_hints(&self, table: &ResolvedTable, hints: &[IndexHint]) -> Result<IndexHints> {
         let mut result = IndexHints::default();
         for hint in hints {
-            let mut names = Vec::with_capacity(hint.index_names.len());
-            for name in &hint.index_names {
-                let lower = name.value.to_lowercase();
+            let mut names = Vec::with_capacity(hint.indexes.len());
+            for name in &hint.indexes {
+                let lower = name.to_lowercase();
                 if !self.has_visible_index(table, &lower) {
-                    return Err(Error::key_does_not_exist(&name.value, &table.info.name));
+                    return Err(Error::key_does_not_exist(name, &table.info.name));
                 }
                 names.push(lower);
             }
             // Ignore a FOR ORDER BY or FOR GROUP BY hint, because it does not restrict the indexes used to find
             // rows.
             if matches!(
-                hint.for_clause,
-                Some(ast::TableIndexHintForClause::OrderBy | ast::TableIndexHintForClause::GroupBy)
+                hint.scope,
+                Some(IndexHintScope::OrderBy | IndexHintScope::GroupBy)
             ) {
                 continue;
             }
-            match hint.hint_type {
-                TableIndexHintType::Ignore => result.ignore.extend(names),
-                TableIndexHintType::Use | TableIndexHintType::Force => {
+            match hint.kind {
+                IndexHintKind::Ignore => result.ignore.extend(names),
+                IndexHintKind::Use | IndexHintKind::Force => {
                     result.only.get_or_insert_default().extend(names);
                 }
             }
@@ -198,12 +194,12 @@ impl Binder<'_> {
 }
 
 /// Returns whether the subquery has a `NO_SEMIJOIN()` hint.
-pub(crate) fn forbids_semi_join(query: &ast::Query) -> bool {
-    let comments = match &*query.body {
-        ast::SetExpr::Select(select) => &select.optimizer_hints,
-        ast::SetExpr::Query(inner) => return forbids_semi_join(inner),
+pub(crate) fn forbids_semi_join(query: &Query) -> bool {
+    let comments = match &query.body {
+        QueryBody::Select(select) => &select.hints,
+        QueryBody::Parenthesized(inner) => return forbids_semi_join(inner),
         _ => return false,
     };
-    let mut all = comments.iter().flat_map(|comment| hints(&comment.text).flatten());
+    let mut all = comments.iter().flat_map(|comment| hints(comment).flatten());
     all.any(|hint| hint.name.eq_ignore_ascii_case("NO_SEMIJOIN") && hint.names().next().is_none())
 }

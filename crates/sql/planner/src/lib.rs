@@ -45,7 +45,6 @@ mod select;
 mod set_operations;
 mod statement;
 
-pub use binder::from::split_name;
 pub use binder::same_name;
 pub use binder::view::{is_updatable, view_options};
 pub use context::{PlanContext, PlanEnv, PlanMode};

@@ -2,27 +2,25 @@
 //! a stored program. The scans of those tables take the locks, so no other operator is affected.
 
 use ilmenite_error::{Error, Result};
+use ilmenite_parser::sql::{self, Lock};
 use ilmenite_plan::{LockMode, LockWait};
-use sqlparser::ast::{LockClause, LockType, NonBlock};
 
 use crate::binder::Binder;
-use crate::binder::from::split_name;
 
 impl Binder<'_> {
     /// Sets the lock of each table of a query block. Returns whether any table is locked.
-    pub(crate) fn lock_tables(&mut self, level: usize, clauses: &[LockClause]) -> Result<bool> {
+    pub(crate) fn lock_tables(&mut self, level: usize, clauses: &[Lock]) -> Result<bool> {
         let block = &mut self.blocks[level];
         for clause in clauses {
-            let mut sources: Vec<usize> = (0..block.sources.len()).collect();
-            if let Some(name) = &clause.of {
-                let (database, table) = split_name(name)?;
-                let at = block
-                    .sources
-                    .iter()
-                    .position(|source| source.is_named(database, table));
-                let at = at.ok_or_else(|| Error::unresolved_table_lock(table))?;
-                sources.retain(|source| block.belongs_to(*source, at));
-            }
+            let find = |name: &sql::TableName| {
+                let mut sources = block.sources.iter();
+                let at = sources.position(|source| source.is_named(name.database.as_deref(), &name.name));
+                at.ok_or_else(|| Error::unresolved_table_lock(&name.name))
+            };
+            let named = clause.tables.iter().map(find).collect::<Result<Vec<_>>>()?;
+            let is_locked =
+                |source: &usize| named.is_empty() || named.iter().any(|at| block.belongs_to(*source, *at));
+            let sources = Vec::from_iter((0..block.sources.len()).filter(is_locked));
             let mode = mode_of(clause);
             for source in sources {
                 let source = &mut block.sources[source];
@@ -48,14 +46,14 @@ impl Binder<'_> {
     }
 }
 
-fn mode_of(clause: &LockClause) -> LockMode {
+fn mode_of(clause: &Lock) -> LockMode {
     LockMode {
-        wait: match clause.nonblock {
-            Some(NonBlock::Nowait) => LockWait::Nowait,
-            Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
-            None => LockWait::Wait,
+        wait: match clause.wait {
+            sql::LockWait::Nowait => LockWait::Nowait,
+            sql::LockWait::SkipLocked => LockWait::SkipLocked,
+            sql::LockWait::Wait => LockWait::Wait,
         },
-        is_for_update: clause.lock_type == LockType::Update,
+        is_for_update: clause.for_update,
         is_implicit: false,
     }
 }

@@ -1,13 +1,12 @@
 //! Binds complete queries: the WITH clause, the body (a SELECT, a set operation or VALUES), and the trailing
 //! ORDER BY, LIMIT and locking clauses.
 
+use ilmenite_parser::sql::{Expr as Ast, Literal, Lock, Query, QueryBody, deep_clone};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::traversal::levels;
 use ilmenite_plan::{Limit, QueryPlan, ResultColumn, SortKey, limit_number};
-use sqlparser::ast::{Expr as Ast, LimitClause, LockClause, OrderByKind, Query, SetExpr, Value};
 
 use super::binder::{Binder, Clause, NamedSelectItem};
-use crate::binder::ast_clone::copied;
 use crate::physical::node_builders::{cut, limited, project, sort, sort_key};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SortOrder};
@@ -32,7 +31,7 @@ pub(crate) struct PushdownRequest<'q> {
 pub(crate) struct TrailingClauses<'q> {
     pub order_by: Vec<(&'q Ast, SortOrder)>,
     pub limit: Option<Limit>,
-    pub locks: &'q [LockClause],
+    pub locks: &'q [Lock],
     pub asked: PushdownRequest<'q>,
 }
 
@@ -66,9 +65,6 @@ impl Binder<'_> {
         parent: Option<usize>,
         asked: PushdownRequest<'_>,
     ) -> Result<QueryPlan> {
-        if query.fetch.is_some() || query.for_clause.is_some() || query.format_clause.is_some() {
-            return Err(Error::not_supported_yet("FETCH and FOR XML"));
-        }
         let first_within = self.subqueries.len();
         let ctes = match &query.with {
             Some(with) => Some(self.with(query, with, parent)?),
@@ -76,7 +72,7 @@ impl Binder<'_> {
         };
         // Grow the stack on demand, so that queries can nest as deeply as `enter` allows, regardless of the
         // thread's stack size.
-        let plan = stacker::maybe_grow(STACK_LEFT_BYTES, STACK_BYTES, || {
+        let plan = with_stack(|| {
             let mut tail = self.tail_of(query)?;
             // Do not push predicates into a query with a LIMIT, because filtering first would change which
             // rows the LIMIT selects.
@@ -117,29 +113,15 @@ impl Binder<'_> {
     }
 
     pub(crate) fn tail_of<'q>(&mut self, query: &'q Query) -> Result<TrailingClauses<'q>> {
-        let order_by = match &query.order_by {
-            None => Vec::new(),
-            Some(order_by) => match &order_by.kind {
-                OrderByKind::Expressions(items) => items
-                    .iter()
-                    .map(|item| (&item.expr, SortOrder::of(item)))
-                    .collect(),
-                OrderByKind::All(_) => return Err(Error::syntax("'ALL'")),
-            },
-        };
-        let limit = match &query.limit_clause {
+        let order_by = Vec::from_iter(
+            query
+                .order_by
+                .iter()
+                .map(|item| (&item.expr, SortOrder::of(item))),
+        );
+        let limit = match &query.limit {
+            Some(limit) => self.limit(Some(&limit.count), limit.offset.as_ref())?,
             None => None,
-            Some(LimitClause::LimitOffset {
-                limit,
-                offset,
-                limit_by,
-            }) => {
-                if !limit_by.is_empty() {
-                    return Err(Error::syntax("'BY'"));
-                }
-                self.limit(limit.as_ref(), offset.as_ref().map(|offset| &offset.value))?
-            }
-            Some(LimitClause::OffsetCommaLimit { offset, limit }) => self.limit(Some(limit), Some(offset))?,
         };
         Ok(TrailingClauses {
             order_by,
@@ -156,16 +138,9 @@ impl Binder<'_> {
             return Ok(None);
         }
         let mut one = |ast: &Ast| -> Result<Expr> {
-            let allowed = match ast {
-                Ast::Value(value) => match &value.value {
-                    Value::Number(digits, _) => digits.to_string().parse::<u64>().is_ok(),
-                    Value::Placeholder(_) => true,
-                    _ => false,
-                },
-                Ast::Identifier(name) => self.env.context.program_variable(None, &name.value)?.is_some(),
-                _ => false,
-            };
-            if !allowed {
+            if let Ast::Column(column) = ast
+                && self.env.context.program_variable(None, &column.name)?.is_none()
+            {
                 return Err(Error::syntax(format!("'{ast}'")));
             }
             let level = self.open_block(None);
@@ -202,23 +177,25 @@ impl Binder<'_> {
 
     pub(crate) fn body(
         &mut self,
-        body: &SetExpr,
+        body: &QueryBody,
         parent: Option<usize>,
         tail: TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
         match body {
-            SetExpr::Select(select) => self.select(select, parent, tail),
+            QueryBody::Select(select) => self.select(select, parent, tail),
             // In `(SELECT …) ORDER BY t.a`, the parentheses have no effect.
-            SetExpr::Query(query) if is_bare(query) && matches!(*query.body, SetExpr::Select(_)) => {
+            QueryBody::Parenthesized(query)
+                if query.is_bare() && matches!(query.body, QueryBody::Select(_)) =>
+            {
                 self.body(&query.body, parent, tail)
             }
-            SetExpr::Query(query) => {
+            QueryBody::Parenthesized(query) => {
                 // In `(SELECT … LIMIT 1) ORDER BY …`, the inner clauses apply before the outer clauses.
                 self.enter()?;
                 // A locking clause after the parentheses applies to the query inside them.
                 let with_locks = (!tail.locks.is_empty()).then(|| Query {
                     locks: [&query.locks[..], tail.locks].concat(),
-                    ..copied(&**query)
+                    ..deep_clone(&**query)
                 });
                 let mut inner = self.whole_query(
                     with_locks.as_ref().unwrap_or(query),
@@ -235,15 +212,14 @@ impl Binder<'_> {
                 self.leave();
                 self.finish_rows(inner, tail)
             }
-            SetExpr::SetOperation { .. } => {
-                let plan = self.set_operation(body, parent, &tail)?;
+            QueryBody::Compound { first, rest } => {
+                let plan = self.set_operation(first, rest, parent, &tail)?;
                 self.finish_rows(plan, tail)
             }
-            SetExpr::Values(values) => {
+            QueryBody::Values(values) => {
                 let plan = self.values(values, parent)?;
                 self.finish_rows(plan, tail)
             }
-            _ => Err(Error::not_supported_yet("this statement as a query")),
         }
     }
 
@@ -327,27 +303,13 @@ impl Binder<'_> {
     }
 }
 
-/// Returns whether the query has no WITH, ORDER BY, LIMIT, FETCH or locking clause around its body.
-pub(crate) fn is_bare(query: &Query) -> bool {
-    let has_tail = query.order_by.is_some()
-        || query.limit_clause.is_some()
-        || query.fetch.is_some()
-        || !query.locks.is_empty();
-    query.with.is_none() && !has_tail
-}
-
 /// Returns the zero-based column position for a positional reference such as `ORDER BY 2`, or `None` for any
 /// other expression.
 pub(crate) fn ordinal(ast: &Ast, columns: usize) -> Result<Option<usize>> {
-    let value = match ast {
-        Ast::Value(value) => value,
-        Ast::Nested(inner) => return ordinal(inner, columns),
-        _ => return Ok(None),
-    };
-    let sqlparser::ast::Value::Number(number, _) = &value.value else {
+    let Ast::Literal(Literal::Number(number)) = ast.without_parentheses() else {
         return Ok(None);
     };
-    match number.to_string().parse::<usize>() {
+    match number.parse::<usize>() {
         Ok(at) if (1..=columns).contains(&at) => Ok(Some(at - 1)),
         Ok(at) => Err(Error::unknown_column(at, Clause::OrderBy.as_str())),
         Err(_) => Ok(None),
@@ -362,4 +324,9 @@ pub(crate) fn settled(mut plan: QueryPlan) -> QueryPlan {
     }
     plan.calc_found_rows = false;
     plan
+}
+
+/// Runs one level of a recursion, on a new stack segment if the current one is nearly full.
+pub(crate) fn with_stack<T>(level: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(STACK_LEFT_BYTES, STACK_BYTES, level)
 }

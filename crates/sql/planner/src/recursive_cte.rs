@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use ilmenite_parser::sql::{
+    JoinKind, NamedTable, Query, QueryBody, SetOp, SetOperation, TableRef, Walk, walk_relations,
+};
 use ilmenite_plan::{
     Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SubqueryPlan, SubqueryResultMode, Union,
-};
-use sqlparser::ast::{
-    JoinOperator, ObjectName, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins,
 };
 
 use super::binder::{Binder, CteDef, same_name};
@@ -16,13 +16,12 @@ use super::set_operations::converted;
 use crate::physical::node_builders::limited;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, SubqueryId, common_type};
-use ilmenite_parser::{Walk, walk_relations};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 /// The anchor query (`seeds`) and the recursive members (`steps`) of a recursive CTE.
 struct RecursiveCteParts<'q> {
-    seeds: &'q SetExpr,
-    steps: Vec<&'q SetExpr>,
+    seeds: (&'q QueryBody, &'q [SetOperation]),
+    steps: &'q [SetOperation],
     distinct: bool,
 }
 
@@ -64,7 +63,10 @@ impl Binder<'_> {
             steps,
             distinct,
         } = parts(&query.body, &cte.name)?;
-        let seeds = self.body(seeds, None, TrailingClauses::default())?;
+        let seeds = match seeds {
+            (only, []) => self.body(only, None, TrailingClauses::default())?,
+            (first, rest) => self.set_operation(first, rest, None, &TrailingClauses::default())?,
+        };
         let mut columns: Vec<ResultColumn> = seeds.columns.to_vec();
         for (at, column) in columns.iter_mut().enumerate() {
             if matches!(column.field_type.tp, TypeCode::Enum | TypeCode::Set) {
@@ -92,7 +94,7 @@ impl Binder<'_> {
         });
         let mut inputs = Vec::with_capacity(steps.len());
         for step in steps {
-            let plan = self.body(step, None, TrailingClauses::default())?;
+            let plan = self.body(&step.operand, None, TrailingClauses::default())?;
             if groups(&plan.root) {
                 return Err(Error::cte_aggregates(&cte.name));
             }
@@ -160,59 +162,44 @@ fn type_before_range_check(column: &FieldType, given: &FieldType) -> Option<Fiel
     })
 }
 
-fn parts<'q>(query: &'q SetExpr, cte: &str) -> Result<RecursiveCteParts<'q>> {
-    if let SetExpr::Query(inner) = query
-        && crate::query::is_bare(inner)
-    {
-        return parts(&inner.body, cte);
-    }
-    let mut body = query;
-    let mut steps = Vec::new();
-    let mut distinct = false;
-    while let SetExpr::SetOperation {
-        left,
-        op: SetOperator::Union,
-        set_quantifier,
-        right,
-    } = body
-        && refers_to(&**right, cte)
-    {
-        check_step(right, cte)?;
-        distinct |= !matches!(set_quantifier, SetQuantifier::All);
-        steps.push(&**right);
-        body = left;
-    }
-    if !matches!(query, SetExpr::SetOperation { .. }) {
-        return Err(Error::cte_without_union(cte));
-    }
-    if steps.is_empty() || refers_to(body, cte) {
+fn parts<'q>(body: &'q QueryBody, cte: &str) -> Result<RecursiveCteParts<'q>> {
+    let (first, rest) = match body {
+        QueryBody::Parenthesized(inner) if inner.is_bare() => return parts(&inner.body, cte),
+        QueryBody::Compound { first, rest } => (&**first, rest),
+        _ => return Err(Error::cte_without_union(cte)),
+    };
+    let is_step = |part: &&SetOperation| part.op == SetOp::Union && refers_to(&part.operand, cte);
+    let (seeds, steps) = rest.split_at(rest.len() - rest.iter().rev().take_while(is_step).count());
+    steps
+        .iter()
+        .rev()
+        .try_for_each(|step| check_step(&step.operand, cte))?;
+    if steps.is_empty() || refers_to(first, cte) || seeds.iter().any(|seed| refers_to(&seed.operand, cte)) {
         return Err(Error::cte_without_seed(cte));
     }
-    steps.reverse();
     Ok(RecursiveCteParts {
-        seeds: body,
+        seeds: (first, seeds),
         steps,
-        distinct,
+        distinct: steps.iter().any(|step| !step.all),
     })
 }
 
 /// Checks that a recursive member references the CTE exactly once, directly in its FROM clause, and not on
 /// the nullable side of an outer join. Its output then depends on each row of the CTE independently.
-fn check_step(step: &SetExpr, cte: &str) -> Result<()> {
+fn check_step(step: &QueryBody, cte: &str) -> Result<()> {
     let mut count = 0;
     walk_relations(step, &mut |relation| {
         count += usize::from(is_named(relation, cte));
     });
     let mut body = step;
-    while let SetExpr::Query(query) = body {
+    while let QueryBody::Parenthesized(query) = body {
         body = &query.body;
     }
     let tables = match body {
-        SetExpr::Select(select) => tables_of(select),
+        QueryBody::Select(select) => tables_of(&select.from),
         _ => Vec::new(),
     };
-    let is_cte =
-        |factor: &TableFactor| matches!(factor, TableFactor::Table { name, .. } if is_named(name, cte));
+    let is_cte = |factor: &TableRef| matches!(factor, TableRef::Named(name) if is_named(name, cte));
     if count != 1 || !tables.iter().any(|(factor, _)| is_cte(factor)) {
         return Err(Error::cte_read_twice(cte));
     }
@@ -227,26 +214,16 @@ fn check_step(step: &SetExpr, cte: &str) -> Result<()> {
 
 /// Returns the tables in FROM, each with a flag that is true if the table is on the nullable side of an outer
 /// join.
-fn tables_of(select: &Select) -> Vec<(&TableFactor, bool)> {
+fn tables_of(from: &[TableRef]) -> Vec<(&TableRef, bool)> {
     let mut tables = Vec::new();
-    let mut open: Vec<(&TableWithJoins, bool)> = select.from.iter().map(|item| (item, false)).collect();
-    while let Some((item, optional)) = open.pop() {
-        let is_right =
-            |join: &JoinOperator| matches!(join, JoinOperator::Right(_) | JoinOperator::RightOuter(_));
-        let is_left =
-            |join: &JoinOperator| matches!(join, JoinOperator::Left(_) | JoinOperator::LeftOuter(_));
-        let before_right = |at: usize| item.joins[at..].iter().any(|join| is_right(&join.join_operator));
-        let first = (&item.relation, optional || before_right(0));
-        let joined = item.joins.iter().enumerate();
-        let joined = joined.map(|(at, join)| {
-            let missing = is_left(&join.join_operator) || before_right(at + 1);
-            (&join.relation, optional || missing)
-        });
-        for (factor, optional) in [first].into_iter().chain(joined) {
-            match factor {
-                TableFactor::NestedJoin { table_with_joins, .. } => open.push((table_with_joins, optional)),
-                _ => tables.push((factor, optional)),
-            }
+    let mut open = Vec::from_iter(from.iter().map(|table| (table, false)));
+    while let Some((table, optional)) = open.pop() {
+        match table {
+            TableRef::Join(join) => open.extend([
+                (&join.left, optional || join.kind == JoinKind::Right),
+                (&join.right, optional || join.kind == JoinKind::Left),
+            ]),
+            _ => tables.push((table, optional)),
         }
     }
     tables
@@ -276,6 +253,6 @@ pub(crate) fn refers_to(query: &dyn Walk, name: &str) -> bool {
 }
 
 /// Returns whether `relation` is `name` without a database qualifier.
-fn is_named(relation: &ObjectName, name: &str) -> bool {
-    matches!(&relation.0[..], [one] if one.as_ident().is_some_and(|ident| same_name(&ident.value, name)))
+fn is_named(relation: &NamedTable, name: &str) -> bool {
+    relation.name.database.is_none() && same_name(&relation.name.name, name)
 }

@@ -23,8 +23,8 @@ mod windows;
 
 pub(crate) use crate::rewrite::decorrelation::is_one_select;
 
+use ilmenite_parser::sql::Select;
 use ilmenite_plan::QueryPlan;
-use sqlparser::ast::Select;
 
 use crate::binder::join_tree::FromTree;
 use crate::binder::{Binder, FlattenableQuery};
@@ -34,7 +34,7 @@ use crate::query::TrailingClauses;
 
 use clauses::BoundSelect;
 use functional_dependency::DependencySet;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 
 use nullability::mark_never_null;
 
@@ -45,7 +45,6 @@ impl Binder<'_> {
         parent: Option<usize>,
         tail: TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
-        refuse_unknown(select)?;
         let level = self.open_block(parent);
         self.blocks[level].groups = true;
         let plan = self.select_in(level, select, tail);
@@ -62,7 +61,7 @@ impl Binder<'_> {
         self.take_keys(level, &mut clauses)?;
         let mut joinable = self
             .joinable(level, &clauses, &tail)
-            .filter(|_| select.optimizer_hints.is_empty());
+            .filter(|_| select.hints.is_empty());
         self.check_columns_read(level)?;
         if self.lock_tables(level, tail.locks)? {
             // Flattening would copy the tables without their locks.
@@ -125,24 +124,4 @@ impl Binder<'_> {
     fn mode(&self, mode: u64) -> bool {
         self.env.options.sql_mode.has(mode)
     }
-}
-
-fn refuse_unknown(select: &Select) -> Result<()> {
-    let unknown = if select.into.is_some() {
-        "SELECT … INTO"
-    } else if select.qualify.is_some() {
-        "QUALIFY"
-    } else if select.top.is_some()
-        || !select.lateral_views.is_empty()
-        || select.prewhere.is_some()
-        || !select.connect_by.is_empty()
-        || !select.cluster_by.is_empty()
-        || !select.distribute_by.is_empty()
-        || !select.sort_by.is_empty()
-    {
-        "this clause"
-    } else {
-        return Ok(());
-    };
-    Err(Error::not_supported_yet(unknown))
 }

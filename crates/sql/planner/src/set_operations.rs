@@ -1,8 +1,8 @@
 //! Plans UNION, EXCEPT, INTERSECT and VALUES. Each result column gets a common type that can hold the values
 //! of all branches.
 
+use ilmenite_parser::sql::{self, Expr as Ast, QueryBody, SetOperation};
 use ilmenite_plan::{Node, NodeKind, QueryPlan, ResultColumn, SetKind, SetOp, Union};
-use sqlparser::ast::{SetExpr, SetOperator, SetQuantifier, Values};
 
 use super::binder::{Binder, Clause, MAX_QUERY_DEPTH};
 use super::condition::keeps_groups;
@@ -14,7 +14,7 @@ use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 /// One element of a set operation tree in postfix order.
 enum SetOpElement<'q> {
-    Branch(&'q SetExpr),
+    Branch(&'q QueryBody),
     /// The union of the two preceding operands. The flag is true for UNION ALL.
     Union(bool),
     Operation(SetKind, bool),
@@ -22,53 +22,33 @@ enum SetOpElement<'q> {
 
 /// Unwraps parenthesized set operations that have no clauses of their own. Their branches then take part in
 /// determining the column types of the whole result.
-fn without_parentheses(mut body: &SetExpr) -> &SetExpr {
-    while let SetExpr::Query(query) = body
-        && matches!(*query.body, SetExpr::SetOperation { .. } | SetExpr::Query(_))
-        && query.with.is_none()
-        && query.order_by.is_none()
-        && query.limit_clause.is_none()
-        && query.fetch.is_none()
-        && query.locks.is_empty()
-        && query.for_clause.is_none()
-        && query.format_clause.is_none()
+fn without_parentheses(mut body: &QueryBody) -> &QueryBody {
+    while let QueryBody::Parenthesized(query) = body
+        && matches!(
+            query.body,
+            QueryBody::Compound { .. } | QueryBody::Parenthesized(_)
+        )
+        && query.is_bare()
     {
         body = &query.body;
     }
     body
 }
 
-/// Flattens a set operation tree into postfix order. This avoids recursion, because a long chain of
-/// operations forms a very deep tree.
-fn parts(body: &SetExpr) -> Result<Vec<SetOpElement<'_>>> {
-    let mut parts = Vec::new();
-    let mut open = vec![body];
-    while let Some(next) = open.pop() {
-        let next = without_parentheses(next);
-        let SetExpr::SetOperation {
-            left,
-            op,
-            set_quantifier,
-            right,
-        } = next
-        else {
-            parts.push(SetOpElement::Branch(next));
-            continue;
-        };
-        let all = match set_quantifier {
-            SetQuantifier::All => true,
-            SetQuantifier::Distinct | SetQuantifier::None => false,
-            _ => return Err(Error::syntax("'BY'")),
-        };
-        parts.push(match op {
-            SetOperator::Union => SetOpElement::Union(all),
-            SetOperator::Except | SetOperator::Minus => SetOpElement::Operation(SetKind::Except, all),
-            SetOperator::Intersect => SetOpElement::Operation(SetKind::Intersect, all),
-        });
-        open.extend([&**left, &**right]);
+/// Appends a chain of set operations to `parts`, in postfix order.
+fn flatten<'q>(first: &'q QueryBody, rest: &'q [SetOperation], parts: &mut Vec<SetOpElement<'q>>) {
+    match without_parentheses(first) {
+        QueryBody::Compound { first, rest } => flatten(first, rest, parts),
+        branch => parts.push(SetOpElement::Branch(branch)),
     }
-    parts.reverse();
-    Ok(parts)
+    for SetOperation { op, all, operand } in rest {
+        flatten(operand, &[], parts);
+        parts.push(match op {
+            sql::SetOp::Union => SetOpElement::Union(*all),
+            sql::SetOp::Except => SetOpElement::Operation(SetKind::Except, *all),
+            sql::SetOp::Intersect => SetOpElement::Operation(SetKind::Intersect, *all),
+        });
+    }
 }
 
 /// The plan for a subtree of set operations: a concatenation of `inputs`, of which the first `distinct` are
@@ -149,7 +129,8 @@ impl SetOpSubplan {
 impl Binder<'_> {
     pub(crate) fn set_operation(
         &mut self,
-        body: &SetExpr,
+        first: &QueryBody,
+        rest: &[SetOperation],
         parent: Option<usize>,
         tail: &TrailingClauses<'_>,
     ) -> Result<QueryPlan> {
@@ -164,7 +145,8 @@ impl Binder<'_> {
             conditions: &conditions,
             enough: None,
         };
-        let parts = parts(body)?;
+        let mut parts = Vec::new();
+        flatten(first, rest, &mut parts);
         let mut branches = Vec::with_capacity(parts.len() / 2 + 1);
         let (volatile_before, locking_before) = (self.volatile_calls, self.env.locking_blocks.get());
         self.enter()?;
@@ -233,10 +215,15 @@ impl Binder<'_> {
         })
     }
 
-    pub(crate) fn values(&mut self, values: &Values, parent: Option<usize>) -> Result<QueryPlan> {
+    pub(crate) fn values(&mut self, values: &[Vec<Ast>], parent: Option<usize>) -> Result<QueryPlan> {
         let level = self.open_block(parent);
-        let mut rows: Vec<Vec<Expr>> = Vec::with_capacity(values.rows.len());
-        for row in &values.rows {
+        let mut rows: Vec<Vec<Expr>> = Vec::with_capacity(values.len());
+        for row in values {
+            if row.is_empty() || row.contains(&Ast::Default) {
+                return Err(Error::syntax(
+                    "at an empty row or DEFAULT in VALUES outside INSERT",
+                ));
+            }
             let exprs = row.iter().map(|ast| self.expr(level, Clause::Fields, ast));
             rows.push(exprs.collect::<Result<_>>()?);
         }

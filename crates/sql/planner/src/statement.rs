@@ -1,11 +1,11 @@
 //! The crate's entry points, which turn a parsed statement or expression into a plan.
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_parser::LoadData;
+use ilmenite_parser::sql::{self, Statement};
 use ilmenite_plan::{
     LoadPlan, Node, NodeKind, PlannedStatement, PlannedStatementKind, QueryPlan, ResultColumn, UsedVariables,
 };
-use sqlparser::ast::{self, Statement};
 
 use crate::binder::{Binder, Clause};
 use crate::context::PlanEnv;
@@ -51,13 +51,12 @@ fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatementKind
         Statement::Insert(insert) => PlannedStatementKind::Insert(Box::new(bind_insert(env, insert)?)),
         Statement::Update(update) => PlannedStatementKind::Update(Box::new(bind_update(env, update)?)),
         Statement::Delete(delete) => PlannedStatementKind::Delete(Box::new(bind_delete(env, delete)?)),
-        other => return Err(Error::not_supported_yet(other)),
     })
 }
 
 /// Plans a standalone expression, as used in SET, DO and KILL, as a query that returns one row. The
 /// expression may use subqueries, functions and variables, but not columns.
-pub fn plan_expression(env: PlanEnv<'_>, expr: &ast::Expr) -> Result<PlannedStatement> {
+pub fn plan_expression(env: PlanEnv<'_>, expr: &sql::Expr) -> Result<PlannedStatement> {
     let mut binder = Binder::new(&env);
     let level = binder.open_block(None);
     let mut value = binder.expr(level, Clause::Fields, expr)?;

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_catalog::{Catalog, Settings};
 use ilmenite_error::Result;
-use ilmenite_parser::{Hints, LexMode, Statement, parse_single};
+use ilmenite_expr::SqlMode;
+use ilmenite_parser::{Hints, Statement, parse_single};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -16,6 +17,9 @@ pub struct Binding {
     /// The normalized text of the bound statement.
     pub original: String,
     pub hinted: String,
+    /// The `sql_mode` bits with which `hinted` is parsed.
+    #[serde(default)]
+    pub sql_mode: u64,
     /// The optimizer hints parsed from the binding's hinted statement (`hinted`). `None` if this version
     /// cannot parse that text, in which case the statement is planned without the binding.
     #[serde(skip)]
@@ -40,8 +44,9 @@ impl Bindings {
                 tracing::warn!(name, "cannot parse a stored plan binding; the binding is ignored");
                 continue;
             };
+            let mode = crate::stored_lex_mode(SqlMode(binding.sql_mode));
             if let Ok(Statement::Query(mut hinted)) =
-                parse_single(binding.hinted.as_bytes(), LexMode::default()).map(|parsed| parsed.statement)
+                parse_single(binding.hinted.as_bytes(), mode).map(|parsed| parsed.statement)
             {
                 binding.hints = Some(Hints::default().exchange(&mut hinted));
             }

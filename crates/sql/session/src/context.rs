@@ -256,7 +256,8 @@ impl SessionContext {
     pub fn lex_mode(&self) -> LexMode {
         LexMode {
             charset: Some(self.vars.client_charset).filter(|charset| !charset.is_kept()),
-            ..lex_mode(self.vars.sql_mode)
+            stored: false,
+            ..stored_lex_mode(self.vars.sql_mode)
         }
     }
 
@@ -343,19 +344,22 @@ pub trait StoredPrograms: Send + Sync {
     async fn run_trigger(&self, ctx: &mut SessionContext, firing: TriggerFiring<'_>) -> Result<()>;
 
     /// Runs a stored function, and returns a value of the type `call.returns`. If the calling statement has
-    /// IGNORE, an argument that does not fit its parameter is adjusted with a warning.
+    /// IGNORE, an argument that does not fit its parameter is adjusted with a warning. The arguments and the
+    /// result are in that statement's time zone.
     async fn call_function(
         &self,
         ctx: &mut SessionContext,
         call: &StoredFunctionCall,
         arguments: Vec<Datum>,
-        has_ignore: bool,
+        caller: &ilmenite_expr::EvalContext,
     ) -> Result<Datum>;
 }
 
 /// A trigger and the row for which it fires. The rows have the table's public columns, with TIMESTAMP values
-/// in the session's time zone.
+/// in `time_zone`.
 pub struct TriggerFiring<'a> {
+    /// The time zone with which the firing statement began. A program may have changed the session's since.
+    pub time_zone: &'a jiff::tz::TimeZone,
     pub database: &'a str,
     /// The definition that the transaction has pinned.
     pub table: &'a TableRef,
@@ -374,13 +378,15 @@ impl VirtualRows for SessionContext {
     }
 }
 
-/// Returns the lexer settings for an `sql_mode`.
-pub fn lex_mode(mode: SqlMode) -> LexMode {
+/// Returns the settings for parsing a view or stored program that the catalog has with this `sql_mode`.
+pub fn stored_lex_mode(mode: SqlMode) -> LexMode {
     LexMode {
         ansi_quotes: mode.has(SqlMode::ANSI_QUOTES),
         no_backslash_escapes: mode.has(SqlMode::NO_BACKSLASH_ESCAPES),
         pipes_as_concat: mode.has(SqlMode::PIPES_AS_CONCAT),
         real_as_float: mode.has(SqlMode::REAL_AS_FLOAT),
+        high_not_precedence: mode.has(SqlMode::HIGH_NOT_PRECEDENCE),
+        stored: true,
         charset: None,
     }
 }

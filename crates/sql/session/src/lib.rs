@@ -79,7 +79,7 @@ mod user_locks;
 mod version;
 pub mod write_key_sampler;
 
-pub use context::{SessionContext, VirtualTables, lex_mode};
+pub use context::{SessionContext, VirtualTables, stored_lex_mode};
 pub use dump::{ActiveDump, DumpClient, DumpSlot, RegisteredReplica};
 pub use followed::{FollowedState, FollowedTablesLoader, ReplicaDuplicate};
 pub use gtid_variables::is_gtid_variable;

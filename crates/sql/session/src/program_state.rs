@@ -11,7 +11,9 @@ use ilmenite_catalog::ProgramId;
 use ilmenite_error::Error;
 use ilmenite_parser::TableName;
 use ilmenite_planner::same_name;
-use ilmenite_types::{Datum, FieldType};
+use ilmenite_program::Target;
+use ilmenite_types::{Datum, FieldType, TypeCode};
+use jiff::tz::TimeZone;
 
 #[derive(Default)]
 pub struct ProgramState {
@@ -49,7 +51,9 @@ pub struct Frame {
     pub scope: Option<usize>,
     /// Whether a standalone expression is being evaluated, such as that of SET, IF or RETURN.
     pub is_in_expression: bool,
-    /// The values, by slot.
+    /// The variables of the running SELECT … INTO, if there is one.
+    pub into_targets: Vec<Target>,
+    /// The values, by slot. A TIMESTAMP is in UTC, because the program may change the time zone.
     pub values: Vec<Datum>,
 }
 
@@ -74,7 +78,25 @@ pub struct Slot {
     pub write_error: Option<Error>,
 }
 
+/// Converts a TIMESTAMP to the local time of the same instant in the zone `to`. Other types are left unchanged,
+/// and so is a value that denotes no instant, such as the zero timestamp.
+pub fn convert_instant(value: &mut Datum, field_type: &FieldType, from: &TimeZone, to: &TimeZone) {
+    if let (Datum::Time(time), TypeCode::Timestamp) = (value, field_type.tp) {
+        *time = time.convert_zone(from, to).unwrap_or(*time);
+    }
+}
+
 impl Frame {
+    /// Returns the values for a statement that runs in the time zone `zone`.
+    pub(crate) fn values_in(&self, zone: &TimeZone) -> Vec<Datum> {
+        let mut values = self.values.clone();
+        let slots = self.layout.as_ref().map_or(&[][..], |layout| &layout.slots);
+        for (value, slot) in values.iter_mut().zip(slots) {
+            convert_instant(value, &slot.field_type, &TimeZone::UTC, zone);
+        }
+        values
+    }
+
     /// Returns the layout if the current statement can see variables.
     pub(crate) fn visible_layout(&self) -> Option<&Arc<FrameLayout>> {
         self.scope.and(self.layout.as_ref())

@@ -29,7 +29,9 @@ impl SessionContext {
         };
         let is_autocommit = |item: &SetItem| matches!(item, SetItem::Variable { name, .. } if name.eq_ignore_ascii_case("autocommit"));
         match statement {
-            Statement::Query(query) if !matches!(**query, sqlparser::ast::Statement::Query(_)) => Ok(()),
+            Statement::Query(query) if !matches!(**query, ilmenite_parser::sql::Statement::Query(_)) => {
+                Ok(())
+            }
             Statement::Set(items) if items.iter().any(is_autocommit) => {
                 Err(Error::autocommit_in_function_or_trigger())
             }

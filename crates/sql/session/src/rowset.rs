@@ -1,9 +1,9 @@
 //! Small in-memory result sets, which can be filtered with a WHERE condition and sent to the client.
 
+use ilmenite_parser::sql;
 use ilmenite_store::Timestamp;
 use ilmenite_types::{Datum, FieldFlags, FieldType, Time, TimeKind, TypeCode};
 use jiff::tz::TimeZone;
-use sqlparser::ast as sql;
 
 use crate::context::SessionContext;
 use ilmenite_error::{Error, Result};

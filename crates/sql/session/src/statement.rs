@@ -10,7 +10,9 @@
 //! - `evaluate` evaluates standalone expressions, and `expression_plan` those of stored programs.
 //!   `implicit_locks` decides which rows their subqueries lock.
 //! - `views` resolves view definitions, and `result_columns` derives a table's columns from a query.
-//! - `collecting_sink` and `discard` receive results that are not sent to the client.
+//! - `stored_result` runs SELECT … INTO and the queries of cursors, and `select_into` completes the plan of
+//!   the former.
+//! - `collecting_sink` and `discard` receive the other results that are not sent to the client.
 
 mod collecting_sink;
 mod discard;
@@ -24,23 +26,23 @@ mod prepared;
 mod read_only;
 mod result_columns;
 mod run;
+mod select_into;
 mod stored_functions;
+mod stored_result;
 mod tables;
 mod views;
 mod with_programs;
 
 use futures::future::BoxFuture;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_expr::UserVariable;
+use ilmenite_parser::sql::Statement;
 use ilmenite_planner::PlanMode;
 use ilmenite_types::Datum;
-use sqlparser::ast::Statement;
 
 use crate::context::SessionContext;
 use crate::summary::recorder::DigestedPlan;
 
-pub(crate) use collecting_sink::CollectingSink;
 pub use discard::DiscardSink;
 pub use eval_context::{RunVariables, apply_side_effects, begin_run, build_options, eval_context};
 pub use evaluate::{evaluate, evaluate_variable};
@@ -50,6 +52,7 @@ pub use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub use read_only::{check_read_only, check_targets_writable};
 pub use result_columns::column_definitions;
 pub use run::{run_planned, until_stopped};
+pub use stored_result::{StoredResult, run_query_into};
 pub use tables::{PlanView, StatementTables};
 pub use views::{TEXT_MODES, ViewSource, view_columns};
 pub use with_programs::{load_runs_programs, load_with_programs};
@@ -63,7 +66,7 @@ pub fn run_query_or_dml<'a>(
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<StatementOutcome>> {
     Box::pin(async move {
-        let result = run_fresh(ctx, statement, params, PlanMode::default(), sink).await;
+        let result = run_fresh(ctx, statement, params, sink).await;
         ctx.txn.statement_done();
         result
     })
@@ -73,7 +76,6 @@ async fn run_fresh(
     ctx: &mut SessionContext,
     statement: &Statement,
     params: &[Datum],
-    mode: PlanMode,
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.txn.set_statement(ctx.statement.text.clone());
@@ -83,48 +85,10 @@ async fn run_fresh(
     check_read_only(ctx, statement, &tables)?;
     let work = ctx.txn.statement(&ctx.vars, access(statement, &tables)).await?;
     let eval = eval_context(ctx, is_dml(statement), params);
-    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, mode).await?;
+    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);
     let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
     ctx.plan = Some(plan);
     result
-}
-
-/// Runs `SELECT … INTO @a, @b`, which assigns the values of the single result row to user variables.
-pub fn run_query_into<'a>(
-    ctx: &'a mut SessionContext,
-    statement: &'a Statement,
-    params: &'a [Datum],
-    variables: &'a [String],
-) -> BoxFuture<'a, Result<StatementOutcome>> {
-    Box::pin(async move {
-        let mut kept = CollectingSink::default();
-        let mode = PlanMode {
-            all_digits: true,
-            ..PlanMode::default()
-        };
-        let result = run_fresh(ctx, statement, params, mode, &mut kept).await;
-        ctx.txn.statement_done();
-        result?;
-        if kept.columns.len() != variables.len() {
-            return Err(Error::different_column_counts());
-        }
-        let mut rows = kept.rows.into_iter();
-        let Some(row) = rows.next() else {
-            ctx.warnings.warn(&Error::no_data());
-            return Ok(StatementOutcome::default());
-        };
-        if rows.next().is_some() {
-            return Err(Error::too_many_rows());
-        }
-        for ((name, column), value) in variables.iter().zip(&*kept.columns).zip(row) {
-            let variable = UserVariable::new(value, &column.field_type);
-            ctx.user_vars.insert(name.to_lowercase(), variable);
-        }
-        Ok(StatementOutcome {
-            affected: 1,
-            ..StatementOutcome::default()
-        })
-    })
 }

@@ -337,6 +337,8 @@ codes! {
         "Correct the path, or use JSON_EXTRACT to return all the values as JSON.";
     invalid_user_attribute() = 3982 b"HY000" User "The user attribute must be a valid JSON object",
         "Specify a JSON object with double-quoted member names.";
+    invalid_cast(target) = 3998 b"HY000" User "Cannot cast value to {target}.",
+        "Apply AT TIME ZONE to a TIMESTAMP, or use CONVERT_TZ.";
     role_granted_to_itself(user, role) = 4027 b"HY000" User "User account {user} is directly or indirectly granted to the role {role}. The GRANT would create a loop",
         "Revoke the grant in the opposite direction first.";
     no_visible_column() = 4028 b"HY000" User "A table must have at least one visible column.",

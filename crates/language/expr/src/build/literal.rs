@@ -1,46 +1,27 @@
 //! Compiles literals.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::cast::{characters, hex_of};
-use ilmenite_kernel::mode::SqlMode;
 use ilmenite_kernel::{types, value};
+use ilmenite_parser::sql::{Literal, TemporalKind};
 use ilmenite_types::{Collation, Datum, Decimal, Duration, TimeKind};
-use sqlparser::ast::{DataType, Expr as Ast, Ident, TypedString, Value};
 
 use super::ExprBuilder;
 use crate::node::{Coercibility, ConstantOrigin, Expr, Op};
-use crate::scope::ColumnName;
 use crate::typing::cast;
 
 impl ExprBuilder<'_> {
-    pub(super) fn value(&mut self, value: &Value) -> Result<Expr> {
+    pub(super) fn value(&mut self, value: &Literal) -> Result<Expr> {
         match value {
-            Value::Number(text, _) => number(text),
-            Value::SingleQuotedString(text) => Ok(self.string(text)),
-            Value::DoubleQuotedString(text) if self.options.sql_mode.has(SqlMode::ANSI_QUOTES) => self
-                .column(&ColumnName {
-                    schema: None,
-                    table: None,
-                    column: text,
-                }),
-            Value::DoubleQuotedString(text) => Ok(self.string(text)),
-            Value::NationalStringLiteral(text) => Ok(literal(text.as_bytes(), Collation::UTF8MB3_GENERAL_CI)),
-            Value::HexStringLiteral(digits) => hex(digits),
-            Value::SingleQuotedByteStringLiteral(bits) | Value::DoubleQuotedByteStringLiteral(bits) => {
-                bit_string(bits)
-            }
-            Value::Boolean(b) => Ok(Expr::truth(*b)),
-            Value::Null => Ok(Expr::null()),
-            Value::Placeholder(text) => {
-                let index = text
-                    .strip_prefix('?')
-                    .filter(|n| !n.is_empty())
-                    .map_or(Ok(0), str::parse)
-                    .map_err(|_| Error::syntax(format!("'{text}'")))?;
-                self.scope.parameter(index)
-            }
-            other => Err(Error::syntax(format!("'{other}'"))),
+            Literal::Number(text) => number(text),
+            Literal::String(text) => Ok(self.string(text)),
+            Literal::Bytes(bytes) => Ok(literal(bytes, Collation::BINARY)),
+            Literal::Hex(_) | Literal::Bits(_) => Ok(hex_literal(bytes_of(value)?.into_owned())),
+            Literal::Bool(truth) => Ok(Expr::truth(*truth)),
+            Literal::Null => Ok(Expr::null()),
         }
     }
 
@@ -55,25 +36,10 @@ impl ExprBuilder<'_> {
     }
 
     /// Compiles a literal with a character set introducer, such as `_utf8mb4'…'`.
-    pub(super) fn introduced(&mut self, prefix: &Ident, value: &Ast) -> Result<Expr> {
-        let name = prefix.value.trim_start_matches('_');
+    pub(super) fn introduced(&mut self, name: &str, value: &Literal) -> Result<Expr> {
         let collation = self.options.collation_of_charset(name)?;
         let charset = collation.charset();
-        let bytes = match value {
-            Ast::Value(v) => match &v.value {
-                Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => {
-                    Bytes::copy_from_slice(text.as_bytes())
-                }
-                other => match self.value(other)?.op {
-                    Op::Const {
-                        value: Datum::Bytes(b),
-                        ..
-                    } => b,
-                    _ => return Err(Error::syntax(format!("'{prefix}'"))),
-                },
-            },
-            _ => return Err(Error::syntax(format!("'{prefix}'"))),
-        };
+        let bytes = Bytes::from(bytes_of(value)?.into_owned());
         if collation.is_binary() {
             return Ok(literal(&bytes, collation));
         }
@@ -84,16 +50,12 @@ impl ExprBuilder<'_> {
     }
 
     /// Compiles a temporal literal: `DATE '…'`, `TIME '…'` or `TIMESTAMP '…'`.
-    pub(super) fn typed_string(&mut self, typed: &TypedString) -> Result<Expr> {
-        let text = match &typed.value.value {
-            Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => text.as_bytes(),
-            other => return Err(Error::syntax(format!("'{other}'"))),
-        };
+    pub(super) fn temporal(&mut self, kind: TemporalKind, text: &[u8]) -> Result<Expr> {
         let flags = value::date_flags(self.options.sql_mode);
         let fsp = fraction_digits(text);
         let incorrect = |kind: &str| Error::wrong_value(kind, value::shown(text));
-        match &typed.data_type {
-            DataType::Date => {
+        match kind {
+            TemporalKind::Date => {
                 let parsed = ilmenite_types::Time::parse(text, TimeKind::Date, 0, flags);
                 let time = parsed
                     .ok()
@@ -101,7 +63,7 @@ impl ExprBuilder<'_> {
                     .ok_or_else(|| incorrect("DATE"))?;
                 Ok(Expr::constant(Datum::Time(time.time), types::date()))
             }
-            DataType::Timestamp(..) | DataType::Datetime(_) => {
+            TemporalKind::Timestamp => {
                 let parsed = ilmenite_types::Time::parse(text, TimeKind::DateTime, fsp, flags);
                 let parsed = parsed
                     .ok()
@@ -118,7 +80,7 @@ impl ExprBuilder<'_> {
                     types::datetime(fsp.into()),
                 ))
             }
-            DataType::Time(..) => {
+            TemporalKind::Time => {
                 let parsed = Duration::parse(text, fsp);
                 let parsed = parsed
                     .ok()
@@ -129,7 +91,6 @@ impl ExprBuilder<'_> {
                     types::time(fsp.into()),
                 ))
             }
-            other => Err(Error::syntax(format!("'{other}'"))),
         }
     }
 }
@@ -209,27 +170,8 @@ fn hex_literal(bytes: Vec<u8>) -> Expr {
     }
 }
 
-fn hex(digits: &str) -> Result<Expr> {
-    let padded = if digits.len() % 2 == 1 {
-        format!("0{digits}")
-    } else {
-        digits.to_string()
-    };
-    hex::decode(padded)
-        .map(hex_literal)
-        .map_err(|_| Error::syntax(format!("'{digits}'")))
-}
-
-fn bit_string(bits: &str) -> Result<Expr> {
-    if !bits.bytes().all(|b| matches!(b, b'0' | b'1')) {
-        return Err(Error::syntax(format!("'{bits}'")));
-    }
-    let mut bytes = vec![0u8; bits.len().div_ceil(8)];
-    for (at, bit) in bits.bytes().rev().enumerate() {
-        if bit == b'1' {
-            let last = bytes.len() - 1;
-            bytes[last - at / 8] |= 1 << (at % 8);
-        }
-    }
-    Ok(hex_literal(bytes))
+fn bytes_of(literal: &Literal) -> Result<Cow<'_, [u8]>> {
+    literal
+        .bytes()
+        .ok_or_else(|| Error::bug("the parser accepted a malformed string literal"))
 }

@@ -4,29 +4,21 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_fulltext::SearchMode;
 use ilmenite_kernel::types;
-use sqlparser::ast::Expr as Ast;
+use ilmenite_parser::sql::{Match, MatchMode};
 
 use super::ExprBuilder;
-use super::names::column_name;
 use crate::node::{Expr, Op};
+use crate::scope::ColumnName;
 
 impl ExprBuilder<'_> {
-    /// Compiles the call that the parser makes of `MATCH (columns) AGAINST (text mode)`.
-    pub(super) fn match_against(&mut self, columns: &[&Ast], text: &Ast, mode: &Ast) -> Result<Expr> {
-        let malformed = || Error::wrong_arguments("MATCH");
-        let mode = match mode.to_string().trim_matches('\'') {
-            "natural" => SearchMode::Natural,
-            "boolean" => SearchMode::Boolean,
-            "expansion" => SearchMode::Expansion,
-            _ => return Err(malformed()),
+    pub(super) fn match_against(&mut self, search: &Match) -> Result<Expr> {
+        let mode = match search.mode {
+            MatchMode::Natural => SearchMode::Natural,
+            MatchMode::Boolean => SearchMode::Boolean,
+            MatchMode::Expansion => SearchMode::Expansion,
         };
-        let names = columns.iter().map(|column| match column {
-            Ast::Identifier(name) => column_name(std::slice::from_ref(name)),
-            Ast::CompoundIdentifier(parts) => column_name(parts),
-            _ => Err(malformed()),
-        });
-        let names = names.collect::<Result<Vec<_>>>()?;
-        let text = self.operand(text)?;
+        let names: Vec<_> = search.columns.iter().map(ColumnName::from).collect();
+        let text = self.operand(&search.text)?;
         if varies_by_row(&text) {
             return Err(Error::wrong_arguments("AGAINST"));
         }

@@ -1,34 +1,37 @@
 //! Compiles logical, comparison, arithmetic and bitwise operators.
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_kernel::arith::{ArithOp, BitOp};
 use ilmenite_kernel::compare::CmpOp;
 use ilmenite_kernel::types;
-use sqlparser::ast::{BinaryOperator, Expr as Ast, UnaryOperator};
+use ilmenite_parser::sql::{BinaryOp, CompareOp, Expr as Ast, LogicalOp, UnaryOp};
 
 use super::ExprBuilder;
 use crate::node::{Expr, Op};
 use crate::typing::arith;
 
 impl ExprBuilder<'_> {
-    pub(super) fn row<'t>(&mut self, items: impl Iterator<Item = &'t Ast>) -> Result<Expr> {
-        let args = items.map(|item| self.expr(item)).collect::<Result<Vec<_>>>()?;
+    pub(super) fn row(&mut self, items: &[Ast]) -> Result<Expr> {
+        let args = items
+            .iter()
+            .map(|item| self.expr(item))
+            .collect::<Result<Vec<_>>>()?;
         Ok(Expr::new(Op::Row, args, types::null()))
     }
 
-    pub(super) fn unary(&mut self, op: &UnaryOperator, inner: &Ast) -> Result<Expr> {
+    pub(super) fn unary(&mut self, op: UnaryOp, inner: &Ast) -> Result<Expr> {
         match op {
-            UnaryOperator::Plus => self.operand(inner),
-            UnaryOperator::Minus => {
+            UnaryOp::Plus => self.operand(inner),
+            UnaryOp::Minus => {
                 let x = self.operand(inner)?;
                 let negated = arith::negate(x)?;
                 self.finish(negated)
             }
-            UnaryOperator::Not | UnaryOperator::BangNot => {
+            UnaryOp::Not | UnaryOp::Bang => {
                 let x = self.operand(inner)?;
                 Ok(self.not(x))
             }
-            UnaryOperator::BitwiseNot => {
+            UnaryOp::BitNot => {
                 let x = self.operand(inner)?;
                 let (x, ty) = match x.is_bytes() {
                     true => {
@@ -39,7 +42,6 @@ impl ExprBuilder<'_> {
                 };
                 self.finish(Expr::new(Op::BitNot, vec![x], ty))
             }
-            other => Err(Error::syntax(format!("'{other}'"))),
         }
     }
 
@@ -79,7 +81,8 @@ impl ExprBuilder<'_> {
         ))
     }
 
-    pub(super) fn comparison(&mut self, op: CmpOp, left: &Ast, right: &Ast) -> Result<Expr> {
+    pub(super) fn comparison(&mut self, op: CompareOp, left: &Ast, right: &Ast) -> Result<Expr> {
+        let op = comparison_op(op);
         if let Some(compared) = self.row_with_query(op, left, right)? {
             return Ok(compared);
         }
@@ -88,64 +91,53 @@ impl ExprBuilder<'_> {
         self.finish(built)
     }
 
-    pub(super) fn binary(
-        &mut self,
-        whole: &Ast,
-        left: &Ast,
-        op: &BinaryOperator,
-        right: &Ast,
-    ) -> Result<Expr> {
-        if let Some(logic) = logic_op(op) {
-            // Flatten a chain of AND or OR into one node, so that a long chain does not hit the depth limit.
-            let mut parts = Vec::new();
-            flatten(whole, logic, &mut parts);
-            let args = parts
-                .into_iter()
-                .map(|part| self.operand(part))
-                .collect::<Result<Vec<_>>>()?;
-            let op = if logic == LogicalOperator::And {
-                Op::And
-            } else {
-                Op::Or
-            };
-            return self.finish(Expr::new(op, args, types::boolean()));
+    /// Compiles a chain of AND or OR into one node, which includes the parenthesized chains of the same operator.
+    pub(super) fn logical(&mut self, logic: LogicalOp, operands: &[Ast]) -> Result<Expr> {
+        let mut args = Vec::with_capacity(operands.len());
+        let mut pending: Vec<&Ast> = operands.iter().rev().collect();
+        while let Some(ast) = pending.pop() {
+            match ast.without_parentheses() {
+                Ast::Logical { op, operands } if *op == logic => pending.extend(operands.iter().rev()),
+                other => args.push(self.operand(other)?),
+            }
         }
-        if let Some(op) = comparison_op(op) {
-            return self.comparison(op, left, right);
-        }
+        let op = match logic {
+            LogicalOp::And => Op::And,
+            LogicalOp::Or => Op::Or,
+        };
+        self.finish(Expr::new(op, args, types::boolean()))
+    }
+
+    pub(super) fn binary(&mut self, left: &Ast, op: BinaryOp, right: &Ast) -> Result<Expr> {
         let arith_op = match op {
-            BinaryOperator::Plus | BinaryOperator::Minus => {
-                let subtract = *op == BinaryOperator::Minus;
-                if let Ast::Interval(interval) = right {
-                    return self.date_arith(left, interval, subtract);
+            BinaryOp::Add | BinaryOp::Subtract => {
+                let subtract = op == BinaryOp::Subtract;
+                if let Ast::Interval { amount, unit } = right {
+                    return self.date_arith(left, amount, *unit, subtract);
                 }
-                if let (Ast::Interval(interval), false) = (left, subtract) {
-                    return self.date_arith(right, interval, false);
+                if let (Ast::Interval { amount, unit }, false) = (left, subtract) {
+                    return self.date_arith(right, amount, *unit, false);
                 }
                 if subtract { ArithOp::Sub } else { ArithOp::Add }
             }
-            BinaryOperator::Multiply => ArithOp::Mul,
-            BinaryOperator::Divide => ArithOp::Div,
-            BinaryOperator::Modulo => ArithOp::Mod,
-            BinaryOperator::MyIntegerDivide => ArithOp::IntDiv,
-            BinaryOperator::Xor => {
+            BinaryOp::Multiply => ArithOp::Mul,
+            BinaryOp::Divide => ArithOp::Div,
+            BinaryOp::Modulo => ArithOp::Mod,
+            BinaryOp::IntegerDivide => ArithOp::IntDiv,
+            BinaryOp::Xor => {
                 let args = vec![self.operand(left)?, self.operand(right)?];
                 return self.finish(Expr::new(Op::Xor, args, types::boolean()));
             }
-            BinaryOperator::StringConcat => return self.call("CONCAT", &[left, right]),
-            BinaryOperator::BitwiseAnd => return self.bit(BitOp::And, left, right),
-            BinaryOperator::BitwiseOr => return self.bit(BitOp::Or, left, right),
-            BinaryOperator::BitwiseXor => return self.bit(BitOp::Xor, left, right),
-            BinaryOperator::PGBitwiseShiftLeft => return self.bit(BitOp::Left, left, right),
-            BinaryOperator::PGBitwiseShiftRight => return self.bit(BitOp::Right, left, right),
-            BinaryOperator::Arrow => return self.call("JSON_EXTRACT", &[left, right]),
-            BinaryOperator::LongArrow => {
+            BinaryOp::BitAnd => return self.bit(BitOp::And, left, right),
+            BinaryOp::BitOr => return self.bit(BitOp::Or, left, right),
+            BinaryOp::BitXor => return self.bit(BitOp::Xor, left, right),
+            BinaryOp::ShiftLeft => return self.bit(BitOp::Left, left, right),
+            BinaryOp::ShiftRight => return self.bit(BitOp::Right, left, right),
+            BinaryOp::JsonExtract => return self.call("JSON_EXTRACT", &[left, right]),
+            BinaryOp::JsonExtractText => {
                 let extracted = self.call("JSON_EXTRACT", &[left, right])?;
                 return self.call_built("JSON_UNQUOTE", vec![extracted]);
             }
-            BinaryOperator::Regexp => return self.regexp(left, right, false),
-            BinaryOperator::Assignment => return self.assignment(left, right),
-            other => return Err(Error::syntax(format!("'{other}'"))),
         };
         let (l, r) = (self.operand(left)?, self.operand(right)?);
         let built = arith::arith(
@@ -173,49 +165,14 @@ impl ExprBuilder<'_> {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum LogicalOperator {
-    And,
-    Or,
-}
-
-fn logic_op(op: &BinaryOperator) -> Option<LogicalOperator> {
+pub(super) fn comparison_op(op: CompareOp) -> CmpOp {
     match op {
-        BinaryOperator::And => Some(LogicalOperator::And),
-        BinaryOperator::PGOverlap => Some(LogicalOperator::And),
-        BinaryOperator::Or => Some(LogicalOperator::Or),
-        _ => None,
+        CompareOp::Eq => CmpOp::Eq,
+        CompareOp::Ne => CmpOp::Ne,
+        CompareOp::Lt => CmpOp::Lt,
+        CompareOp::Le => CmpOp::Le,
+        CompareOp::Gt => CmpOp::Gt,
+        CompareOp::Ge => CmpOp::Ge,
+        CompareOp::NullSafeEq => CmpOp::NullSafeEq,
     }
-}
-
-/// Appends the operands of a chain of one logical operator to `parts`, in order. Uses a loop because
-/// recursion could overflow the stack.
-fn flatten<'t>(whole: &'t Ast, logic: LogicalOperator, parts: &mut Vec<&'t Ast>) {
-    let mut pending = vec![whole];
-    while let Some(ast) = pending.pop() {
-        match ast {
-            Ast::BinaryOp { left, op, right } if logic_op(op) == Some(logic) => {
-                pending.push(right);
-                pending.push(left);
-            }
-            Ast::Nested(inner) if matches!(&**inner, Ast::BinaryOp { op, .. } if logic_op(op) == Some(logic)) =>
-            {
-                pending.push(inner);
-            }
-            other => parts.push(other),
-        }
-    }
-}
-
-pub(super) fn comparison_op(op: &BinaryOperator) -> Option<CmpOp> {
-    Some(match op {
-        BinaryOperator::Eq => CmpOp::Eq,
-        BinaryOperator::NotEq => CmpOp::Ne,
-        BinaryOperator::Lt => CmpOp::Lt,
-        BinaryOperator::LtEq => CmpOp::Le,
-        BinaryOperator::Gt => CmpOp::Gt,
-        BinaryOperator::GtEq => CmpOp::Ge,
-        BinaryOperator::Spaceship => CmpOp::NullSafeEq,
-        _ => return None,
-    })
 }

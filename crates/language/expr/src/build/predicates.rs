@@ -5,8 +5,8 @@ use ilmenite_kernel::compare::{CmpOp, Comparer, InSet};
 use ilmenite_kernel::like::escape_of;
 use ilmenite_kernel::mode::SqlMode;
 use ilmenite_kernel::types;
+use ilmenite_parser::sql::Expr as Ast;
 use ilmenite_types::Datum;
-use sqlparser::ast::Expr as Ast;
 
 use super::ExprBuilder;
 use super::volatile_bindings::VolatileBindings;

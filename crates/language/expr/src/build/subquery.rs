@@ -3,10 +3,9 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::compare::CmpOp;
 use ilmenite_kernel::types;
-use sqlparser::ast::{BinaryOperator, Expr as Ast, Query, SelectItem, SetExpr, Value};
+use ilmenite_parser::sql::{CompareOp, Expr as Ast, Query};
 
 use super::ExprBuilder;
-use super::names::object_name;
 use super::operators::comparison_op;
 use crate::node::{Coercibility, Expr, Op, SubqueryUse};
 use crate::typing::{cast, compare};
@@ -73,23 +72,8 @@ impl ExprBuilder<'_> {
         ))
     }
 
-    pub(super) fn exists(&mut self, query: &Query, negated: bool) -> Result<Expr> {
-        let usage = SubqueryUse::Exists { negated };
-        match without_columns(query) {
-            Some(query) => self.subquery(None, &query, usage),
-            None => self.subquery(None, query, usage),
-        }
-    }
-
-    pub(super) fn quantified(
-        &mut self,
-        left: &Ast,
-        op: &BinaryOperator,
-        right: &Ast,
-        any: bool,
-    ) -> Result<Expr> {
-        let op = comparison_op(op).ok_or_else(|| Error::syntax(format!("'{op}'")))?;
-        let query = query_of(right).ok_or_else(|| Error::syntax("'ANY'"))?;
+    pub(super) fn quantified(&mut self, left: &Ast, op: CompareOp, query: &Query, any: bool) -> Result<Expr> {
+        let op = comparison_op(op);
         let left = self.expr(left)?;
         let usage = match (any, op) {
             (true, CmpOp::Eq) => SubqueryUse::In { negated: false },
@@ -103,41 +87,15 @@ impl ExprBuilder<'_> {
     }
 }
 
-/// Rewrites `SELECT * …` to `SELECT 1 …` for EXISTS, which does not need to read any column. Returns `None`
-/// if the rewrite does not apply.
-fn without_columns(query: &Query) -> Option<Query> {
-    let SetExpr::Select(select) = &*query.body else {
-        return None;
-    };
-    let all = matches!(select.projection[..], [SelectItem::Wildcard(_)]);
-    if !all || select.from.is_empty() || select.having.is_some() || query.order_by.is_some() {
-        return None;
-    }
-    let one = Ast::value(Value::Number("1".into(), false));
-    let mut select = select.clone();
-    select.projection = vec![SelectItem::UnnamedExpr(one)];
-    let body = Box::new(SetExpr::Select(select));
-    Some(Query {
-        body,
-        ..query.clone()
-    })
-}
-
 /// Returns the query if `ast` is just a subquery, possibly in parentheses.
 fn query_of(ast: &Ast) -> Option<&Query> {
-    match ast {
+    match ast.without_parentheses() {
         Ast::Subquery(query) => Some(query),
-        Ast::Nested(inner) => query_of(inner),
         _ => None,
     }
 }
 
 /// Returns whether `ast` is a row constructor: `(a, b)` or `ROW(a, b)`.
 fn is_row(ast: &Ast) -> bool {
-    match ast {
-        Ast::Tuple(_) => true,
-        Ast::Function(function) => object_name(&function.name).eq_ignore_ascii_case("row"),
-        Ast::Nested(inner) => is_row(inner),
-        _ => false,
-    }
+    matches!(ast.without_parentheses(), Ast::Row(_))
 }

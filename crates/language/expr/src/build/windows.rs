@@ -2,12 +2,10 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::arith::ArithOp;
+use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_parser::sql::{self, Expr as Ast, Function, Literal, Over, Window};
 use ilmenite_types::{Datum, Decimal, FieldFlags, FieldType, TypeCode};
-use sqlparser::ast::{
-    Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, NullTreatment, Value,
-    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
-};
 
 use super::{ExprBuilder, WindowCallPart};
 use crate::agg::call::AggregateKind;
@@ -17,13 +15,7 @@ use crate::typing::{arith, cast, collation, compare, time};
 use crate::window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
 
 impl ExprBuilder<'_> {
-    pub(super) fn window(
-        &mut self,
-        name: &str,
-        function: &Function,
-        over: &WindowType,
-        (args, clauses, distinct): (&[FunctionArg], &[FunctionArgumentClause], bool),
-    ) -> Result<Expr> {
+    pub(super) fn window(&mut self, name: &str, function: &Function, over: &Over) -> Result<Expr> {
         let lower = name.to_ascii_lowercase();
         match &self.in_window {
             WindowCallPart::Specification(window) => return Err(Error::nested_window_function(window)),
@@ -31,30 +23,27 @@ impl ExprBuilder<'_> {
             WindowCallPart::No if self.in_aggregate => return Err(Error::window_function_misplaced(lower)),
             WindowCallPart::No => {}
         }
-        if matches!(function.null_treatment, Some(NullTreatment::IgnoreNulls)) {
-            return Err(Error::not_supported_yet("IGNORE NULLS"));
-        }
         self.in_window = WindowCallPart::Arguments;
         let (mut call, coercibility) = match AggregateKind::from_name(name) {
             Some(AggregateKind::GroupConcat) => {
                 return Err(Error::not_supported_yet("group_concat as window function"));
             }
-            Some(_) if distinct => {
+            Some(_) if function.distinct => {
                 return Err(Error::not_supported_yet("<window function>(DISTINCT ..)"));
             }
             Some(kind) => {
-                let call = self.aggregate_call(kind, args, clauses, false)?;
+                let call = self.aggregate_call(kind, function)?;
                 let (ty, coercibility) = (call.field_type().clone(), call.coercibility);
                 (
                     new_call(WindowFunction::Aggregate(call), Vec::new(), None, ty),
                     coercibility,
                 )
             }
-            None => self.ranking(name, args)?,
+            None => self.ranking(name, &function.args)?,
         };
         let window = match over {
-            WindowType::NamedWindow(name) => name.value.clone(),
-            WindowType::WindowSpec(_) => UNNAMED_WINDOW.to_owned(),
+            Over::Named(name) => name.clone(),
+            Over::Window(_) => UNNAMED_WINDOW.to_owned(),
         };
         let spec = self.scope.window_begins(&lower, over)?;
         self.in_window = WindowCallPart::Specification(window.clone());
@@ -70,18 +59,12 @@ impl ExprBuilder<'_> {
 
     /// Compiles a non-aggregate window function, such as `RANK` or `LAG`. Also returns the collation
     /// coercibility of its result.
-    fn ranking(&mut self, name: &str, args: &[FunctionArg]) -> Result<(WindowCall, Coercibility)> {
+    fn ranking(&mut self, name: &str, args: &[Ast]) -> Result<(WindowCall, Coercibility)> {
         use WindowFunction::*;
         let wrong = || Error::syntax(format!("'{name}'"));
         let function = WindowFunction::from_name(name).ok_or_else(wrong)?;
-        let mut given = Vec::with_capacity(args.len());
-        for arg in args {
-            match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => given.push(self.operand(arg)?),
-                _ => return Err(wrong()),
-            }
-        }
-        let mut given = given.into_iter();
+        let given = args.iter().map(|arg| self.operand(arg));
+        let mut given = given.collect::<Result<Vec<_>>>()?.into_iter();
         let (value, count, default) = match (&function, given.len()) {
             (RowNumber | Rank | DenseRank | PercentRank | CumeDist, 0) => (None, None, None),
             (Ntile, 1) => (None, given.next(), None),
@@ -118,11 +101,9 @@ impl ExprBuilder<'_> {
         Ok((call, coercibility))
     }
 
-    fn specify(&mut self, call: &mut WindowCall, spec: &WindowSpec, window: &str) -> Result<()> {
+    fn specify(&mut self, call: &mut WindowCall, spec: &Window, window: &str) -> Result<()> {
         let mut key = |ast: &Ast| match ast {
-            Ast::Value(value) if matches!(value.value, Value::Number(..)) => {
-                Err(Error::window_order_by_position(window))
-            }
+            Ast::Literal(Literal::Number(_)) => Err(Error::window_order_by_position(window)),
             ast => self.operand(ast),
         };
         call.partition = spec.partition_by.iter().map(&mut key).collect::<Result<_>>()?;
@@ -134,7 +115,7 @@ impl ExprBuilder<'_> {
             written.push((expr.clone(), order.descending));
             call.order.extend(order.keys(expr));
         }
-        call.frame = match &spec.window_frame {
+        call.frame = match &spec.frame {
             Some(frame) => self.frame(frame, &written, window)?,
             None if call.order.is_empty() => Frame::WHOLE,
             None => Frame {
@@ -145,26 +126,21 @@ impl ExprBuilder<'_> {
         Ok(())
     }
 
-    fn frame(&mut self, frame: &WindowFrame, order: &[(Expr, bool)], window: &str) -> Result<Frame> {
-        use WindowFrameBound::{CurrentRow, Following, Preceding};
-        let by_rows = match frame.units {
-            WindowFrameUnits::Rows => true,
-            WindowFrameUnits::Range => false,
-            WindowFrameUnits::Groups => return Err(Error::not_supported_yet("GROUPS")),
-        };
-        let end = frame.end_bound.as_ref().unwrap_or(&CurrentRow);
-        match (&frame.start_bound, end) {
-            (Following(None), _) => return Err(Error::window_frame_start(window)),
-            (_, Preceding(None)) => return Err(Error::window_frame_end(window)),
+    fn frame(&mut self, frame: &sql::Frame, order: &[(Expr, bool)], window: &str) -> Result<Frame> {
+        use sql::FrameBound::{CurrentRow, Following, Preceding, UnboundedFollowing, UnboundedPreceding};
+        let (by_rows, end) = (frame.by_rows, &frame.end);
+        match (&frame.start, end) {
+            (UnboundedFollowing, _) => return Err(Error::window_frame_start(window)),
+            (_, UnboundedPreceding) => return Err(Error::window_frame_end(window)),
             (Following(_), Preceding(_) | CurrentRow) | (CurrentRow, Preceding(_)) => {
                 return Err(Error::window_frame_illegal(window));
             }
             _ => {}
         }
-        let mut bound = |bound: &WindowFrameBound| match bound {
+        let mut bound = |bound: &sql::FrameBound| match bound {
             CurrentRow => Ok(FrameBound::Current),
-            Preceding(None) | Following(None) => Ok(FrameBound::Unbounded),
-            Preceding(Some(distance)) | Following(Some(distance)) => {
+            UnboundedPreceding | UnboundedFollowing => Ok(FrameBound::Unbounded),
+            Preceding(distance) | Following(distance) => {
                 let following = matches!(bound, Following(_));
                 match by_rows {
                     true => self.rows_away(distance, following, window),
@@ -173,14 +149,14 @@ impl ExprBuilder<'_> {
             }
         };
         Ok(Frame {
-            start: bound(&frame.start_bound)?,
+            start: bound(&frame.start)?,
             end: bound(end)?,
             by_rows,
         })
     }
 
     fn rows_away(&mut self, distance: &Ast, following: bool, window: &str) -> Result<FrameBound> {
-        if matches!(distance, Ast::Interval(_)) {
+        if matches!(distance, Ast::Interval { .. }) {
             return Err(Error::window_rows_interval(window));
         }
         let count = self.operand(distance)?;
@@ -210,13 +186,13 @@ impl ExprBuilder<'_> {
         let kind = types::eval_type(&value.ty);
         let mut limit = match (distance, kind) {
             (_, EvalType::String | EvalType::Json) => return Err(Error::window_range_order(window)),
-            (Ast::Interval(interval), EvalType::Time | EvalType::Duration) => {
-                let unit = super::special_forms::unit_of(interval)?;
-                let amount = self.distance(&interval.value, window)?;
+            (Ast::Interval { amount, unit }, EvalType::Time | EvalType::Duration) => {
+                let unit = IntervalUnit::from_name(unit.name())?;
+                let amount = self.distance(amount, window)?;
                 time::date_arith(value.clone(), amount, unit, subtract)
             }
             (_, EvalType::Time | EvalType::Duration) => return Err(Error::window_range_of_time(window)),
-            (Ast::Interval(_), _) => return Err(Error::window_range_of_numbers(window)),
+            (Ast::Interval { .. }, _) => return Err(Error::window_range_of_numbers(window)),
             (_, _) => {
                 // Compute a RANGE frame bound over integers in DECIMAL, because subtracting the offset from
                 // an unsigned integer may give a negative value.

@@ -221,7 +221,7 @@ impl Scope for WithSubquery {
         Err(Error::unknown_column(name, "field list"))
     }
 
-    fn subquery(&mut self, _: &sqlparser::ast::Query, _: crate::SubqueryUse) -> Result<BoundSubquery> {
+    fn subquery(&mut self, _: &ilmenite_parser::sql::Query, _: crate::SubqueryUse) -> Result<BoundSubquery> {
         Ok(BoundSubquery {
             id: SubqueryId(0),
             fixed: false,

@@ -123,7 +123,7 @@ impl Section {
 
     fn items(&self, row: &Ast) -> Vec<Expr> {
         let items = match row {
-            Ast::Tuple(items) => &items[..],
+            Ast::Row(items) => &items[..],
             one => std::slice::from_ref(one),
         };
         let build = |item| ExprBuilder::new(&mut NoColumns, &self.options).build(item);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::cast::{CastTarget, checked_fsp};
 use ilmenite_kernel::types::{self, EvalType};
+use ilmenite_parser::sql::CastType;
 use ilmenite_types::{Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
-use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo};
 
 use super::parameter::{self, TextForm};
 use crate::node::{Coercibility, Expr, Op};
@@ -211,22 +211,12 @@ fn source(x: Expr, target: &CastTarget) -> Expr {
 }
 
 /// Builds the node for `CAST(x AS data_type)`.
-pub(crate) fn cast(x: Expr, data_type: &DataType) -> Result<Expr> {
-    let exact = |info: &ExactNumberInfo| match info {
-        ExactNumberInfo::None => Ok((10, 0)),
-        ExactNumberInfo::Precision(p) => Ok((*p, 0)),
-        ExactNumberInfo::PrecisionAndScale(p, s) => u64::try_from(*s)
-            .map(|s| (*p, s))
-            .map_err(|_| Error::syntax("DECIMAL")),
-    };
+pub(crate) fn cast(x: Expr, data_type: &CastType) -> Result<Expr> {
     let (target, ty) = match data_type {
-        DataType::Signed | DataType::SignedInteger => (CastTarget::Signed, types::int(20)),
-        DataType::Unsigned | DataType::UnsignedInteger => (CastTarget::Unsigned, types::uint(20)),
-        DataType::Char(length) | DataType::Character(length) => {
-            let length = match length {
-                Some(CharacterLength::IntegerLength { length, .. }) => usize::try_from(*length).ok(),
-                _ => None,
-            };
+        CastType::Signed => (CastTarget::Signed, types::int(20)),
+        CastType::Unsigned => (CastTarget::Unsigned, types::uint(20)),
+        CastType::Char { length, .. } => {
+            let length = length.and_then(|n| usize::try_from(n).ok());
             let collation = if x.ty.collation.is_binary() {
                 types::DEFAULT_COLLATION
             } else {
@@ -237,14 +227,14 @@ pub(crate) fn cast(x: Expr, data_type: &DataType) -> Result<Expr> {
             let charset = collation.charset();
             (CastTarget::Char { length, charset }, ty)
         }
-        DataType::Binary(length) => {
+        CastType::Binary(length) => {
             let length = length.and_then(|n| usize::try_from(n).ok());
             let bytes = types::text_length(&x.ty).saturating_mul(x.ty.charset().max_len as i32);
             let flen = length.map_or(bytes, |n| n.min(i32::MAX as usize) as i32);
             (CastTarget::Binary { length }, types::binary(flen))
         }
-        DataType::Decimal(info) | DataType::Dec(info) | DataType::Numeric(info) => {
-            let (precision, scale) = exact(info)?;
+        CastType::Decimal { precision, scale } => {
+            let (precision, scale) = (precision.unwrap_or(0), scale.unwrap_or(0));
             let precision = if precision == 0 { 10 } else { precision };
             if precision > types::MAX_DECIMAL_PRECISION as u64 {
                 return Err(Error::too_big_precision(
@@ -265,38 +255,34 @@ pub(crate) fn cast(x: Expr, data_type: &DataType) -> Result<Expr> {
             };
             (target, types::decimal(precision as i32, scale as i32))
         }
-        DataType::Double(_) | DataType::DoublePrecision | DataType::Real => {
-            (CastTarget::Double, types::double())
-        }
-        DataType::Float(_) => {
+        CastType::Double => (CastTarget::Double, types::double()),
+        CastType::Float => {
             let mut ty = types::double();
             ty.tp = TypeCode::Float;
             ty.flen = 12;
             (CastTarget::Float, ty)
         }
-        DataType::Date => {
+        CastType::Date => {
             let kind = TimeKind::Date;
             (CastTarget::Time { kind, fsp: 0 }, types::date())
         }
-        DataType::Datetime(fsp) | DataType::Timestamp(fsp, _) => {
+        CastType::DateTime(fsp) => {
             let fsp = checked_fsp(fsp.unwrap_or(0), "CAST")?;
             let kind = TimeKind::DateTime;
             (CastTarget::Time { kind, fsp }, types::datetime(fsp.into()))
         }
-        DataType::Time(fsp, _) => {
+        CastType::Time(fsp) => {
             let fsp = checked_fsp(fsp.unwrap_or(0), "CAST")?;
             (CastTarget::Duration { fsp }, types::time(fsp.into()))
         }
-        DataType::JSON if x.is_condition() => (CastTarget::JsonTruth, types::json()),
-        DataType::JSON => (CastTarget::Json, types::json()),
-        DataType::Custom(name, _) if name.to_string().eq_ignore_ascii_case("year") => {
+        CastType::Json if x.is_condition() => (CastTarget::JsonTruth, types::json()),
+        CastType::Json => (CastTarget::Json, types::json()),
+        CastType::Year => {
             let mut ty = FieldType::new(TypeCode::Year);
             ty.flen = 4;
             ty.decimal = 0;
             (CastTarget::Year, ty)
         }
-        DataType::Array(_) => return Err(Error::array_outside_index()),
-        other => return Err(Error::syntax(format!("'{other}'"))),
     };
     Ok(node(source(x, &target), target, ty, false))
 }

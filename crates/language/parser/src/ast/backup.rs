@@ -1,6 +1,7 @@
 //! Syntax trees for BACKUP, RESTORE and EXPORT.
 
 use super::{DataFormat, TableName};
+use crate::sql::QueryText;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backup {
@@ -60,7 +61,7 @@ pub enum Transfer {
     Export,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Export {
     pub of: ExportSelection,
     pub uri: String,
@@ -75,10 +76,10 @@ pub struct Export {
     pub snapshot: Option<PointInTimeSpec>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum ExportSelection {
     Tables(BackupSelection),
-    Query(String),
+    Query(QueryText),
 }
 
 /// The CSV options as specified, without defaults applied.

@@ -1,8 +1,7 @@
 //! Syntax trees for the statements that inspect or purge this server's binary log.
 
-use sqlparser::ast as sql;
-
 use super::show::ShowFilter;
+use crate::sql;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum BinaryLogStatement {

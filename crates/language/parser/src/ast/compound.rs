@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast as sql;
-
 use super::ParsedStatement;
 use super::ddl::DataType;
 use super::program::VariableName;
+use crate::sql;
 
 /// The name by which the tests of a CASE statement refer to its operand.
 pub const CASE_OPERAND: &str = "<CASE operand>";

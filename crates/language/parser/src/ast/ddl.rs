@@ -1,12 +1,11 @@
 //! Syntax trees for DDL statements.
 
-use sqlparser::ast as sql;
-
 use super::load::OnDuplicate;
 use super::name::TableName;
 use super::program::ProgramDdl;
 use super::sequence::SequenceDef;
 use super::view::CreateView;
+use crate::sql;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Ddl {
@@ -126,8 +125,8 @@ pub struct CreateTable {
     pub checks: Vec<CheckDef>,
     pub options: TableOptions,
     pub partition: Option<PartitionBy>,
-    /// The query text of CREATE TABLE … AS SELECT.
-    pub select: Option<String>,
+    /// The query of CREATE TABLE … AS SELECT.
+    pub select: Option<sql::QueryText>,
     /// How to handle duplicate keys in the query's rows.
     pub on_duplicate: Option<OnDuplicate>,
 }
@@ -373,6 +372,7 @@ pub enum IndexPartDef {
     Expression {
         /// The expression in the catalog's canonical text form.
         text: String,
+        expr: sql::Expr,
         descending: bool,
     },
 }
@@ -473,9 +473,10 @@ pub enum AlterAction {
     RenameTable(TableName),
     Options(TableOptions),
     ConvertCharset(CharsetOptions),
-    /// A clause that changes nothing: FORCE, or one that is ignored with a warning, such as DISABLE KEYS or
-    /// ORDER BY.
+    /// A clause that changes nothing: FORCE, or one that is ignored with a warning, such as DISABLE KEYS.
     Nothing,
+    /// ORDER BY, with each column and whether it is descending.
+    OrderBy(Vec<(String, bool)>),
     /// A partition operation, which cannot be combined with other actions.
     Partitions(PartitionChange),
     /// REBUILD PARTITION. An empty list means ALL.

@@ -1,9 +1,9 @@
 //! Syntax trees for LOAD DATA and IMPORT INTO.
 
 use serde::{Deserialize, Serialize};
-use sqlparser::ast as sql;
 
 use super::name::TableName;
+use crate::sql;
 
 /// `LOAD DATA [LOCAL] INFILE`. It is serializable so that an import job can store it and read the file later.
 /// Expressions are serialized as SQL text.
@@ -87,13 +87,13 @@ impl DataFormat {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum ImportSource {
     Uri,
     /// A file that the client sends (LOCAL).
     Client,
-    /// A query, as SQL text.
-    Query(String),
+    /// A query, which is `None` if its rows have been staged already.
+    Query(Option<sql::QueryText>),
 }
 
 /// `IMPORT INTO t FROM …`.
@@ -165,24 +165,17 @@ impl ImportInto {
 
 /// Serializes assignment expressions in the catalog's canonical text form.
 mod texts {
+    use crate::sql;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-    use sqlparser::ast as sql;
 
     pub(super) fn serialize<S: Serializer>(
         assignments: &[(String, sql::Expr)],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let text = |value: &sql::Expr| match value {
-            // Leave a bare word unquoted, because it may be a keyword and not a column name.
-            sql::Expr::Identifier(name) if name.quote_style.is_none() && !name.value.starts_with('@') => {
-                name.value.clone()
-            }
-            value => crate::expression_text(value),
-        };
         let texts = assignments
             .iter()
-            .map(|(column, value)| (column.clone(), text(value)));
+            .map(|(column, value)| (column.clone(), crate::expression_text(value)));
         let texts: Vec<(String, String)> = texts.collect();
         texts.serialize(serializer)
     }

@@ -1,12 +1,11 @@
 //! Syntax trees for the statements that define and call stored programs: procedures, functions, triggers and
 //! events. The statements inside a program's body are in `compound`.
 
-use sqlparser::ast as sql;
-
 use super::compound::BodyStatement;
 use super::ddl::DataType;
 use super::name::{AccountName, TableName};
 use crate::lexer::LexMode;
+use crate::sql;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ProgramKind {

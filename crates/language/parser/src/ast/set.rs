@@ -1,9 +1,8 @@
 //! Syntax trees for SET statements.
 
-use sqlparser::ast as sql;
-
 use super::account::RoleChoice;
 use super::name::AccountName;
+use crate::sql;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum SetItem {

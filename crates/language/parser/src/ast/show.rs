@@ -1,10 +1,9 @@
 //! Syntax trees for SHOW and ADMIN statements.
 
-use sqlparser::ast as sql;
-
 use super::migration::MigrationStatement;
 use super::name::{AccountName, TableName};
 use super::program::ProgramKind;
+use crate::sql;
 
 /// The filter of a SHOW statement: `LIKE 'pattern'` or `WHERE condition`.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,6 +1,7 @@
 //! Syntax trees for CREATE VIEW and ALTER VIEW.
 
 use super::name::{AccountName, TableName};
+use crate::sql::QueryText;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateView {
@@ -16,8 +17,7 @@ pub struct CreateView {
     pub definer: Option<AccountName>,
     /// Whether the view has SQL SECURITY INVOKER, so that its users need privileges on the underlying tables.
     pub invoker: bool,
-    /// The query text as written.
-    pub query: String,
+    pub query: QueryText,
     pub check: ViewCheck,
 }
 

@@ -5,20 +5,24 @@ fn tokens(text: &str) -> Vec<String> {
 }
 
 fn with(text: &[u8], mode: LexMode) -> Vec<String> {
-    let shown = |token: Token| match token {
-        NotText(digits) => format!("<{digits}>"),
-        other => other.to_string(),
+    let shown = |Lexeme { token, span }| match token {
+        Token::Bytes(bytes) => format!("<{}>", hex::encode(bytes)),
+        Token::String(text) => format!("'{text}'"),
+        Token::QuotedName(name) => format!("`{name}`"),
+        Token::UserVariable(name) => format!("@{name}"),
+        Token::Hex(digits) => format!("X'{digits}'"),
+        Token::Bits(digits) => format!("B'{digits}'"),
+        Token::Word(word, _) => word.to_owned(),
+        _ => lossy(&text[span.range()]).into_owned(),
     };
     tokenize(text, mode, &mut || true)
-        .map(|tokens| tokens.into_iter().map(|t| shown(t.token)).collect())
+        .map(|lexed| lexed.tokens.into_iter().map(shown).collect())
         .unwrap_or_else(|e| vec![format!("error at {}", e.offset)])
 }
 
 #[test]
 fn strings_escapes_and_adjacency() {
-    let joined = tokenize(br"'a\nb''c' 'd'", LexMode::default(), &mut || true).unwrap();
-    assert_eq!(joined.len(), 1);
-    assert_eq!(joined[0].token, Token::SingleQuotedString("a\nb'cd".into()));
+    assert_eq!(tokens(r"'a\nb''c' 'd'"), ["'a\nb'cd'"]);
     assert_eq!(tokens(r"'100\%'"), [r"'100\%'"]);
     assert_eq!(
         with(
@@ -79,7 +83,7 @@ fn versioned_comments_execute_up_to_the_server_version() {
     assert_eq!(tokens("select 1--1"), ["select", "1", "-", "-", "1"]);
     assert_eq!(tokens("/* open"), ["error at 0"]);
     assert_eq!(tokens("/*!40101 open"), ["error at 13"]);
-    assert!(tokens("select /*+ hint() */ 1")[1].contains("hint"));
+    assert_eq!(tokens("select /*+ hint() */ 1"), ["select", "1"]);
 }
 
 #[test]
@@ -105,13 +109,10 @@ fn operators_and_variables() {
 }
 
 #[test]
-fn token_columns_are_byte_offsets() {
+fn token_spans_are_byte_offsets() {
     let found = tokenize("a\n 'ü' b".as_bytes(), LexMode::default(), &mut || true).unwrap();
-    let places: Vec<_> = found
-        .iter()
-        .map(|t| (t.span.start.line, t.span.start.column))
-        .collect();
-    assert_eq!(places, [(1, 1), (2, 4), (2, 9)]);
+    let places: Vec<_> = found.tokens.iter().map(|t| t.span.range()).collect();
+    assert_eq!(places, [0..1, 3..7, 8..9]);
 }
 
 #[test]

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use ilmenite_error::Error;
-use sqlparser::ast as sql;
-use sqlparser::tokenizer::Token;
 
 use super::body::ProgramParser;
 use super::declared_name;
 use crate::ast::*;
 use crate::cursor::{Cursor, Parse, ParseFailure};
-use crate::{into_clause, places_of_strings, secrets};
+use crate::parsed::{unreadable, with_metadata};
+use crate::sql;
+use crate::token::Symbol;
 
 /// The maximum nesting depth of compound statements. It bounds the stack for traversing and dropping a body.
 const MAX_DEPTH: usize = 256;
@@ -31,14 +31,14 @@ impl ProgramParser<'_, '_> {
     }
 
     fn is_at_label(&self) -> bool {
-        self.c.parser.peek_nth_token_ref(1).token == Token::Colon
+        self.c.peek_at(1).is(Symbol::Colon)
     }
 
     fn any_statement(&mut self) -> Parse<BodyStatement> {
         let mut label = None;
         if self.is_at_label() {
-            label = Some(declared_name(&mut self.c)?);
-            self.c.expect_token(&Token::Colon)?;
+            label = Some(declared_name(self.c)?);
+            self.c.expect(Symbol::Colon)?;
         }
         match self.c.any_word(&["BEGIN", "LOOP", "WHILE", "REPEAT"]) {
             Some("BEGIN") => return self.block(label),
@@ -54,34 +54,47 @@ impl ProgramParser<'_, '_> {
             Some("CASE") => self.case_statement()?,
             Some("LEAVE") => BodyStatement::Leave(self.c.identifier()?),
             Some("ITERATE") => BodyStatement::Iterate(self.c.identifier()?),
-            Some("RETURN") => BodyStatement::Return(self.shared_expr(&[])?),
+            Some("RETURN") => BodyStatement::Return(self.shared_expr()?),
             Some("OPEN") => BodyStatement::Open(self.c.identifier()?),
             Some("CLOSE") => BodyStatement::Close(self.c.identifier()?),
-            Some(_) => fetch(&mut self.c)?,
-            None if self.is_at_assignments() => BodyStatement::Set(self.assignments()?),
-            None => self.sql_statement()?,
+            Some(_) => fetch(self.c)?,
+            None => self.simple_statement()?,
         })
     }
 
-    /// Parses the rest of the segment as a statement that is also valid outside a program, except that a
-    /// query may assign to local variables.
+    /// Parses a statement that contains no other. Released versions stored programs with some invalid
+    /// statements, which fail only when they run. Such a program must still load.
+    fn simple_statement(&mut self) -> Parse<BodyStatement> {
+        let parsed = match self.is_at_assignments() {
+            true => self.assignments().map(BodyStatement::Set),
+            false => self.sql_statement(),
+        };
+        match parsed {
+            Err(failure) if self.c.mode.stored => {
+                self.c.skip_rest();
+                Ok(BodyStatement::Sql(Arc::new(unreadable(crate::failure_error(
+                    failure,
+                    self.c.text,
+                )))))
+            }
+            parsed => parsed,
+        }
+    }
+
+    /// Parses a statement that is also valid outside a program, except that a query may assign to local
+    /// variables.
     pub(super) fn sql_statement(&mut self) -> Parse<BodyStatement> {
-        let mut segment = self.rest();
-        let (whole, strings) = (
-            segment.place.start..self.c.taken_to(),
-            places_of_strings(&segment.tokens),
-        );
-        let targets = into_clause::take(&mut segment.tokens)?;
-        let mut parsed = self.ordinary(segment)?;
-        if targets.is_empty() {
-            return Ok(BodyStatement::Sql(Arc::new(parsed)));
+        if super::starts_definition(self.c) {
+            return Ok(BodyStatement::Sql(Arc::new(super::parse_definition(
+                self.c, true,
+            )?)));
         }
-        if !is_query(&parsed) {
-            return Err(ParseFailure::At(whole.start));
-        }
-        parsed.text = secrets::masked(self.source.text, whole, &strings).into();
+        let (parsed, targets) = with_metadata(self.c, crate::statement::parse)?;
         let query = Arc::new(parsed);
-        Ok(BodyStatement::SelectInto { query, targets })
+        Ok(match targets.is_empty() {
+            true => BodyStatement::Sql(query),
+            false => BodyStatement::SelectInto { query, targets },
+        })
     }
 
     /// Parses statements, each with its semicolon, up to one of the words in `ends`.
@@ -111,7 +124,7 @@ impl ProgramParser<'_, '_> {
         }
         let statements = self.statements_until(&["END"])?;
         self.c.expect_word("END")?;
-        end_label(&mut self.c, label.as_deref())?;
+        end_label(self.c, label.as_deref())?;
         Ok(BodyStatement::Block {
             label,
             declarations,
@@ -123,16 +136,16 @@ impl ProgramParser<'_, '_> {
     fn repetition(&mut self, keyword: &str, label: Option<String>) -> Parse<BodyStatement> {
         let mut test = LoopTest::None;
         if keyword == "WHILE" {
-            test = LoopTest::While(self.shared_expr(&["DO"])?);
+            test = LoopTest::While(self.shared_expr()?);
             self.c.expect_word("DO")?;
         }
         let statements = self.some_statements_until(&["END", "UNTIL"])?;
         if keyword == "REPEAT" {
             self.c.expect_word("UNTIL")?;
-            test = LoopTest::Until(self.shared_expr(&["END"])?);
+            test = LoopTest::Until(self.shared_expr()?);
         }
         self.c.expect_words(&["END", keyword])?;
-        end_label(&mut self.c, label.as_deref())?;
+        end_label(self.c, label.as_deref())?;
         Ok(BodyStatement::Loop {
             label,
             test,
@@ -151,7 +164,7 @@ impl ProgramParser<'_, '_> {
     fn case_statement(&mut self) -> Parse<BodyStatement> {
         let operand = match self.c.peek_word("WHEN") {
             true => None,
-            false => Some(self.shared_expr(&["WHEN"])?),
+            false => Some(self.shared_expr()?),
         };
         self.c.expect_word("WHEN")?;
         let branches = match operand {
@@ -169,7 +182,7 @@ impl ProgramParser<'_, '_> {
     fn branches(&mut self, separator: &str, test_of: fn(sql::Expr) -> sql::Expr) -> Parse<Vec<Branch>> {
         let mut branches = Vec::new();
         loop {
-            let test = Arc::new(test_of(self.expr(&["THEN"])?));
+            let test = Arc::new(test_of(self.c.expr()?));
             self.c.expect_word("THEN")?;
             let statements = self.some_statements_until(&[separator, "ELSE", "END"])?;
             branches.push(Branch { test, statements });
@@ -195,11 +208,11 @@ pub(super) fn is_query(parsed: &ParsedStatement) -> bool {
 }
 
 fn equals_case_operand(value: sql::Expr) -> sql::Expr {
-    sql::Expr::BinaryOp {
-        left: Box::new(sql::Expr::Identifier(sql::Ident::with_quote('`', CASE_OPERAND))),
-        op: sql::BinaryOperator::Eq,
-        right: Box::new(sql::Expr::Nested(Box::new(value))),
-    }
+    sql::Expr::compare(
+        sql::Expr::column(CASE_OPERAND),
+        sql::CompareOp::Eq,
+        value.parenthesized(),
+    )
 }
 
 /// Parses the optional repetition of a label after END.

@@ -13,7 +13,7 @@ use crate::diagnostics::sql_state;
 impl ProgramParser<'_, '_> {
     /// Parses a declaration after DECLARE.
     pub(super) fn declaration(&mut self) -> Parse<Declaration> {
-        let c = &mut self.c;
+        let c = &mut *self.c;
         if let Some(action) = c.any_word(&["CONTINUE", "EXIT"]) {
             c.expect_words(&["HANDLER", "FOR"])?;
             return Ok(Declaration::Handler {
@@ -40,7 +40,7 @@ impl ProgramParser<'_, '_> {
         }
         let names = c.list(declared_name)?;
         let data_type = variable_type(c)?;
-        let default = c.word("DEFAULT").then(|| self.shared_expr(&[])).transpose()?;
+        let default = c.word("DEFAULT").then(|| self.shared_expr()).transpose()?;
         Ok(Declaration::Variables {
             names,
             data_type,

@@ -1,22 +1,22 @@
 //! Parses the clauses of CREATE and ALTER for routines and triggers.
 
 use ilmenite_error::Error;
-use sqlparser::tokenizer::Token;
 
-use super::body::ProgramParser;
+use super::body::{ProgramParser, stored_text};
 use super::{declared_name, program_kind};
 use crate::account::account_name;
 use crate::ast::*;
 use crate::column::data_type;
 use crate::cursor::{Cursor, Parse, ParseFailure};
+use crate::token::Symbol;
 
 impl ProgramParser<'_, '_> {
     pub(super) fn definition(&mut self) -> Parse<ProgramDdl> {
-        let c = &mut self.c;
+        let c = &mut *self.c;
         let creates = c.any_word(&["CREATE", "ALTER"]) == Some("CREATE");
         let mut definer = None;
         if c.word("DEFINER") {
-            c.expect_token(&Token::Eq)?;
+            c.expect(Symbol::Eq)?;
             definer = Some(account_name(c)?);
         }
         let offset = c.offset();
@@ -35,20 +35,20 @@ impl ProgramParser<'_, '_> {
     }
 
     fn create_routine(&mut self, kind: ProgramKind, definer: Option<AccountName>) -> Parse<ProgramDdl> {
-        let c = &mut self.c;
+        let c = &mut *self.c;
         let if_not_exists = c.if_not_exists();
         let name = c.table_name()?;
         if kind == ProgramKind::Function && c.peek_word("RETURNS") && c.peek_word_at(2, "SONAME") {
             return Err(Error::not_supported_yet("CREATE FUNCTION ... SONAME").into());
         }
-        c.expect_token(&Token::LParen)?;
+        c.expect(Symbol::LParen)?;
         let start = c.taken_to();
-        let parameters = match c.peek_token(&Token::RParen) {
+        let parameters = match c.peek_symbol(Symbol::RParen) {
             true => Vec::new(),
             false => c.list(|c| parameter(c, kind))?,
         };
-        let parameters_text = self.source.stored(start..c.offset())?;
-        c.expect_token(&Token::RParen)?;
+        let parameters_text = stored_text(c, start..c.offset())?;
+        c.expect(Symbol::RParen)?;
         let mut returns = None;
         if kind == ProgramKind::Function {
             c.expect_word("RETURNS")?;
@@ -67,7 +67,7 @@ impl ProgramParser<'_, '_> {
     }
 
     fn create_trigger(&mut self, definer: Option<AccountName>) -> Parse<ProgramDdl> {
-        let c = &mut self.c;
+        let c = &mut *self.c;
         let if_not_exists = c.if_not_exists();
         let name = c.table_name()?;
         let timing = match c.any_word(&["BEFORE", "AFTER"]) {

@@ -5,50 +5,15 @@ use ilmenite_error::Error;
 use super::body::ProgramParser;
 use crate::ast::*;
 use crate::cursor::{Cursor, Parse};
-use crate::depth;
-
-const UNITS: &[&str] = &[
-    "YEAR",
-    "QUARTER",
-    "MONTH",
-    "WEEK",
-    "DAY",
-    "HOUR",
-    "MINUTE",
-    "SECOND",
-    "YEAR_MONTH",
-    "DAY_HOUR",
-    "DAY_MINUTE",
-    "DAY_SECOND",
-    "HOUR_MINUTE",
-    "HOUR_SECOND",
-    "MINUTE_SECOND",
-    "SQL_TSI_YEAR",
-    "SQL_TSI_QUARTER",
-    "SQL_TSI_MONTH",
-    "SQL_TSI_WEEK",
-    "SQL_TSI_DAY",
-    "SQL_TSI_HOUR",
-    "SQL_TSI_MINUTE",
-    "SQL_TSI_SECOND",
-];
-
-/// The interval units that are too fine for a schedule.
-const MICROSECOND_UNITS: &[&str] = &[
-    "MICROSECOND",
-    "SECOND_MICROSECOND",
-    "MINUTE_MICROSECOND",
-    "HOUR_MICROSECOND",
-    "DAY_MICROSECOND",
-];
+use crate::sql::TimeUnit;
 
 impl ProgramParser<'_, '_> {
     pub(super) fn create_event(&mut self, definer: Option<AccountName>) -> Parse<ProgramDdl> {
-        let c = &mut self.c;
+        let c = &mut *self.c;
         let if_not_exists = c.if_not_exists();
         let name = c.table_name()?;
         c.expect_words(&["ON", "SCHEDULE"])?;
-        let schedule = depth::with_stack(c.depth_bound, || schedule(c))?;
+        let schedule = schedule(c)?;
         let preserve = on_completion(c)?;
         let options = options(c, preserve)?;
         c.expect_word("DO")?;
@@ -63,13 +28,13 @@ impl ProgramParser<'_, '_> {
     }
 
     pub(super) fn alter_event(&mut self, definer: Option<AccountName>) -> Parse<ProgramDdl> {
-        let c = &mut self.c;
+        let c = &mut *self.c;
         let name = c.table_name()?;
         if c.at_end() {
             return c.stop();
         }
         let schedule = match c.words(&["ON", "SCHEDULE"]) {
-            true => Some(depth::with_stack(c.depth_bound, || schedule(c))?),
+            true => Some(schedule(c)?),
             false => None,
         };
         let preserve = on_completion(c)?;
@@ -93,15 +58,13 @@ fn schedule(c: &mut Cursor) -> Parse<EventSchedule> {
     }
     c.expect_word("EVERY")?;
     let count = c.expr()?;
-    if c.any_word(MICROSECOND_UNITS).is_some() {
+    let unit = c.take(|token| TimeUnit::by_name(token.name()?))?.name();
+    if unit.ends_with("MICROSECOND") {
         return Err(Error::not_supported_yet("MICROSECOND").into());
     }
-    let Some(unit) = c.any_word(UNITS) else {
-        return c.stop();
-    };
     Ok(EventSchedule::Every {
         count,
-        unit: unit.trim_start_matches("SQL_TSI_"),
+        unit,
         starts: c.word("STARTS").then(|| c.expr()).transpose()?,
         ends: c.word("ENDS").then(|| c.expr()).transpose()?,
     })

@@ -1,19 +1,19 @@
 //! Parser tests: golden files of SQL texts with their parse results, and random mutations of those texts, on
 //! which the parser must always terminate.
 //!
-//! A query is shown as sqlparser prints it, and parsing that output again must yield the same statement. For
+//! A query is shown as SQL, and parsing that output again must yield the same statement. For
 //! other statements, the syntax tree is shown. A `mode` line sets the SQL mode for the rest of the file:
-//! `mode ansi_quotes`, `mode no_backslash_escapes`, `mode pipes_as_concat` or `mode plain`.
+//! `mode plain`, or `mode` and the name of a flag of `LexMode`.
 
 mod mutations;
+mod properties;
 mod tree_printer;
 
 use std::fmt::Write;
 use std::path::PathBuf;
 
 use ilmenite_error::Error;
-use ilmenite_parser::{ExplainTarget, LexMode, ParsedStatement, Statement, parse, parse_single};
-use sqlparser::ast as sql;
+use ilmenite_parser::{ExplainTarget, LexMode, ParsedStatement, Statement, parse, sql};
 
 fn golden() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
@@ -32,7 +32,9 @@ fn take(mode: &mut LexMode, input: &str) -> String {
             no_backslash_escapes: name == "no_backslash_escapes",
             pipes_as_concat: name == "pipes_as_concat",
             real_as_float: name == "real_as_float",
-            charset: None,
+            high_not_precedence: name == "high_not_precedence",
+            stored: name == "stored",
+            ..LexMode::default()
         };
         return String::new();
     }
@@ -64,9 +66,7 @@ fn shown(parsed: &ParsedStatement, input: &str, mode: LexMode) -> String {
     match query_of(&parsed.statement) {
         Some((query, around)) => {
             let _ = writeln!(text, "{around}{query}");
-            if let Some(other) = comes_back_as(query, mode) {
-                let _ = writeln!(text, "comes back as: {other}");
-            }
+            properties::check_round_trip(query, mode);
         }
         None => {
             let _ = writeln!(
@@ -96,35 +96,4 @@ fn query_of(statement: &Statement) -> Option<(&sql::Statement, String)> {
         },
         _ => None,
     }
-}
-
-/// Prints the query and parses it again. Returns the result if it differs from the original query.
-fn comes_back_as(query: &sql::Statement, mode: LexMode) -> Option<String> {
-    // sqlparser prints strings without escaping backslashes, and prints placeholders with their numbers
-    // (`?0`). Disable backslash escapes and remove the numbers before parsing its output.
-    let mode = LexMode {
-        ansi_quotes: false,
-        no_backslash_escapes: true,
-        ..mode
-    };
-    let text = without_numbers(&query.to_string());
-    match parse_single(text.as_bytes(), mode) {
-        Ok(ParsedStatement {
-            statement: Statement::Query(again),
-            ..
-        }) if *again == *query => None,
-        Ok(other) => Some(format!("{:?}", other.statement)),
-        Err(error) => Some(refused(&error)),
-    }
-}
-
-/// Replaces numbered placeholders such as `?0` and `?1` with `?`.
-fn without_numbers(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.find('?') {
-        out.push_str(&rest[..=at]);
-        rest = rest[at + 1..].trim_start_matches(|c: char| c.is_ascii_digit());
-    }
-    out + rest
 }

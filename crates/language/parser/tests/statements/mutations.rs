@@ -5,11 +5,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
-use ilmenite_parser::{LexMode, parse};
+use ilmenite_parser::LexMode;
 use ilmenite_testkit::assert_time_limit;
 use proptest::prelude::*;
 
-use crate::golden;
+use crate::{golden, properties};
 
 /// The parse timeout. Parsing a few hundred tokens takes well under a millisecond, but the machine may be
 /// busy.
@@ -93,7 +93,7 @@ impl Worker {
         let (outgoing, done) = channel();
         std::thread::spawn(move || {
             for (text, mode) in incoming {
-                let read = parse(text.as_bytes(), mode).is_ok();
+                let read = properties::check(text.as_bytes(), mode);
                 if outgoing.send(read).is_err() {
                     return;
                 }
@@ -122,20 +122,14 @@ proptest! {
     fn mutated_statements_parse_or_fail_without_panic_or_hang(
         statement in any::<prop::sample::Index>(),
         changes in prop::collection::vec(change(), 1..12),
-        bits in 0..16u8,
+        bits in 0..64u8,
     ) {
         static WORKER: LazyLock<Mutex<Worker>> = LazyLock::new(|| Mutex::new(Worker::start()));
         let mut tokens = tokens(statement.get::<String>(&CORPUS));
         for (at, change) in changes {
             apply(&mut tokens, at, change);
         }
-        let mode = LexMode {
-            ansi_quotes: bits & 1 != 0,
-            no_backslash_escapes: bits & 2 != 0,
-            pipes_as_concat: bits & 4 != 0,
-            real_as_float: bits & 8 != 0,
-            charset: None,
-        };
+        let mode = properties::mode_of(bits);
         let mut worker = WORKER.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let read = worker.read(&tokens.concat(), mode);
         if read.is_err() {
@@ -169,8 +163,17 @@ fn deeply_nested_input_is_parsed_or_rejected_quickly() {
         ("TRIM(", "1", ")"),
         ("EXTRACT(DAY FROM ", "1", ")"),
         ("ROW(", "1", ", 2)"),
+        ("(", "SELECT 1", ") UNION SELECT 2"),
+        ("(SELECT * FROM ", "t", ") x"),
+        ("(WITH c AS ", "(SELECT 1)", " TABLE c)"),
+        ("t JOIN ", "t", " ON 1"),
+        ("(t, ", "t", ")"),
+        ("{OJ ", "t", "}"),
+        ("SUM(a) OVER (ORDER BY ", "1", ")"),
+        ("(", "1", " + 1 + 1 + 1)"),
+        ("", "1", " IS DISTINCT FROM 1"),
     ] {
-        for depth in [3, 30, 300, 3000] {
+        for depth in [3, 30, 120, 250, 3000] {
             let text = format!("SELECT {}{inner}{}", open.repeat(depth), close.repeat(depth));
             worker.read(&text, LexMode::default()).expect("an end");
             let text = format!(
@@ -180,5 +183,37 @@ fn deeply_nested_input_is_parsed_or_rejected_quickly() {
             );
             worker.read(&text, LexMode::default()).expect("an end");
         }
+    }
+}
+
+#[test]
+fn chains_are_limited_only_if_they_deepen_the_tree() {
+    let worker = Worker::start();
+    let is_valid = |first: &str, link: &str, count| {
+        worker
+            .read(
+                &format!("SELECT {first}{}", link.repeat(count)),
+                LexMode::default(),
+            )
+            .unwrap()
+    };
+    for link in [
+        " OR a = 1",
+        " AND a",
+        " OR a AND b",
+        " UNION ALL SELECT 1",
+        " INTERSECT SELECT 1",
+        ", a + 1",
+    ] {
+        assert!(is_valid("1", link, 3000), "{link}");
+    }
+    for (first, link) in [
+        ("1", " + 1"),
+        ("1", " IS NULL"),
+        ("1", " EXCEPT SELECT 1"),
+        ("1 FROM t", " JOIN t"),
+    ] {
+        assert!(is_valid(first, link, 499), "{link}");
+        assert!(!is_valid(first, link, 600), "{link}");
     }
 }

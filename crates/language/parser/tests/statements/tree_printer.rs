@@ -6,7 +6,7 @@ use std::fmt::Write;
 const WIDTH: usize = 110;
 
 /// The fields that hold source locations.
-const PLACES: &[&str] = &["span", "select_token", "opening_token", "closing_token"];
+const PLACES: &[&str] = &["span"];
 
 /// The structs that are omitted when all their fields are empty. An enum variant is never omitted, because
 /// its name carries information.
@@ -153,9 +153,9 @@ impl Reader<'_> {
             if self.take("..") {
                 self.node();
             }
-            // Print the content of `Some` and `ValueWithSpan` without the wrapper. Keep the wrapper around
+            // Print the content of `Some`  without the wrapper. Keep the wrapper around
             // content that would be omitted as empty, because `Some(false)` must stay distinct from `None`.
-            let wraps = matches!(name.as_str(), "Some" | "ValueWithSpan");
+            let wraps = name == "Some";
             if wraps
                 && !parts
                     .first()

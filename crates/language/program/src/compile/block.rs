@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{
-    BodyStatement, ConditionValue, DataType, Declaration, HandlerCondition, ParsedStatement,
+    BodyStatement, ConditionValue, DataType, Declaration, HandlerCondition, ParsedStatement, sql,
 };
-use sqlparser::ast as sql;
 
 use super::Compiler;
 use super::names::BlockNames;
@@ -128,7 +127,7 @@ impl Compiler {
         }
         // The default value must see neither these variables nor later ones. If it is a literal, they can
         // share a scope with the earlier ones, which keeps the chain of scopes short.
-        let has_names = default.is_some_and(|default| !matches!(**default, sql::Expr::Value(_)));
+        let has_names = default.is_some_and(|default| !matches!(**default, sql::Expr::Literal(_)));
         if has_names || self.scope == block.outer_scope {
             self.open_scope();
         }

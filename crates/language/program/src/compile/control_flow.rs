@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{BodyStatement, Branch, CASE_OPERAND, LoopTest, ProgramKind};
-use sqlparser::ast as sql;
+use ilmenite_parser::{BodyStatement, Branch, CASE_OPERAND, LoopTest, ProgramKind, sql};
 
 use super::Compiler;
 use crate::instruction::{Op, VariableKind};

@@ -4,13 +4,14 @@
 use std::ops::ControlFlow;
 
 use ilmenite_error::{Error, Result};
+use ilmenite_parser::sql::{self, AstVisitor, Walk};
 use ilmenite_parser::{
-    AstVisitor, CASE_OPERAND, CreateTable, Ddl, ExplainTarget, SetExpr, SetItem, ShowFilter, Statement,
-    TypeName, Walk, parse_single,
+    CASE_OPERAND, CreateTable, Ddl, ExplainTarget, SetExpr, SetItem, ShowFilter, Statement, TableName,
+    TypeName,
 };
-use sqlparser::ast as sql;
 
 use super::Compiler;
+use super::names::TriggerRow;
 use crate::instruction::VariableKind;
 use crate::references::QualifiedName;
 
@@ -33,38 +34,29 @@ impl NameVisitor<'_> {
 
 impl AstVisitor for NameVisitor<'_> {
     fn pre_visit_query(&mut self, query: &sql::Query) -> ControlFlow<()> {
-        let limits = match &query.limit_clause {
-            Some(sql::LimitClause::LimitOffset { limit, offset, .. }) => {
-                [limit.as_ref(), offset.as_ref().map(|offset| &offset.value)]
-            }
-            Some(sql::LimitClause::OffsetCommaLimit { offset, limit }) => [Some(offset), Some(limit)],
-            None => [None, None],
-        };
-        let checked = limits
-            .into_iter()
-            .try_for_each(|limit| self.compiler.check_limit(limit));
+        let limits = query.limit.iter();
+        let mut values = limits.flat_map(|limit| [Some(&limit.count), limit.offset.as_ref()]);
+        let checked = values.try_for_each(|value| self.compiler.check_limit(value));
         self.flow(checked)
     }
 
-    fn pre_visit_relation(&mut self, name: &sql::ObjectName) -> ControlFlow<()> {
-        self.compiler.program.names.tables.extend(qualified(name));
+    fn pre_visit_relation(&mut self, table: &sql::NamedTable) -> ControlFlow<()> {
+        self.compiler.program.names.tables.insert(qualified(&table.name));
         ControlFlow::Continue(())
     }
 
     fn pre_visit_expr(&mut self, expr: &sql::Expr) -> ControlFlow<()> {
-        let is_slot = match expr {
-            sql::Expr::Identifier(name) => self.compiler.visit_name(std::slice::from_ref(name)),
-            sql::Expr::CompoundIdentifier(parts) => self.compiler.visit_name(parts),
-            sql::Expr::Function(function) => {
-                self.compiler
-                    .program
-                    .names
-                    .functions
-                    .extend(qualified(&function.name));
-                Ok(false)
-            }
-            _ => Ok(false),
-        };
+        let names = &mut self.compiler.program.names;
+        if let sql::Expr::Function(call) = expr {
+            names.functions.insert((call.database.clone(), call.name.clone()));
+        } else if let sql::Expr::SystemVariable { name, .. } = expr {
+            names.system_variables.insert(name.to_lowercase());
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn visit_column(&mut self, column: &sql::ColumnRef) -> ControlFlow<()> {
+        let is_slot = self.compiler.visit_name(column);
         let visited = is_slot.map(|is_slot| self.reads_slots |= is_slot);
         self.flow(visited)
     }
@@ -87,44 +79,30 @@ impl Compiler {
     }
 
     /// Visits a possibly qualified name in an expression, and returns whether it is a slot.
-    fn visit_name(&mut self, parts: &[sql::Ident]) -> Result<bool> {
-        let (Some(first), Some(last)) = (parts.first(), parts.last()) else {
-            return Ok(false);
-        };
-        if first.quote_style.is_none() && first.value.starts_with('@') {
-            if let Some(name) = first.value.strip_prefix("@@") {
-                let scopes = ["GLOBAL", "SESSION", "LOCAL"];
-                let has_scope =
-                    parts.len() > 1 && scopes.iter().any(|scope| name.eq_ignore_ascii_case(scope));
-                let rest = parts[1..].iter().map(|part| part.value.as_str());
-                let name: Vec<&str> = std::iter::once(name).chain(rest).skip(has_scope.into()).collect();
-                self.program
-                    .names
-                    .system_variables
-                    .insert(name.join(".").to_lowercase());
-            }
-            return Ok(false);
-        }
-        match (parts.len(), self.trigger_row(&first.value)) {
-            (2, Some(row)) => self.row_column(row, &last.value).map(|_| true),
-            (1, _) if last.value == CASE_OPERAND || self.find_variable(&last.value).is_some() => Ok(true),
+    fn visit_name(&mut self, column: &sql::ColumnRef) -> Result<bool> {
+        let name = &column.name;
+        match (&column.table, self.row_of(column)) {
+            (_, Some(row)) => self.row_column(row, name).map(|_| true),
+            (None, _) if name == CASE_OPERAND || self.find_variable(name).is_some() => Ok(true),
             _ => {
-                self.program.names.columns.insert(last.value.to_lowercase());
+                self.program.names.columns.insert(name.to_lowercase());
                 Ok(false)
             }
         }
     }
 
+    /// Returns the trigger's row to which a name such as `NEW.a` refers.
+    pub(super) fn row_of(&self, column: &sql::ColumnRef) -> Option<TriggerRow> {
+        self.trigger_row(column.table.as_ref().filter(|_| column.database.is_none())?)
+    }
+
     /// Checks that a name in LIMIT or OFFSET is a variable of an integer type.
     fn check_limit(&self, limit: Option<&sql::Expr>) -> Result<()> {
         use TypeName::{BigInt, Bool, Int, MediumInt, Serial, SmallInt, TinyInt};
-        let Some(sql::Expr::Identifier(name)) = limit else {
+        let Some(sql::Expr::Column(column)) = limit else {
             return Ok(());
         };
-        let name = &name.value;
-        if name.starts_with('@') {
-            return Err(Error::syntax(format!("near '{name}' at line 1")));
-        }
+        let name = &column.name;
         match &self.program.variables[self.variable(name)?].kind {
             VariableKind::Parameter(_, declared) | VariableKind::Local(declared)
                 if matches!(
@@ -169,18 +147,13 @@ impl Compiler {
         }
     }
 
-    /// Visits the query of a view or of CREATE TABLE … SELECT, which the syntax tree holds as text.
+    /// Visits the query of a view or of CREATE TABLE … SELECT.
     fn visit_ddl(&mut self, ddl: &Ddl) -> Result<()> {
-        let (text, is_view) = match ddl {
+        match ddl {
             Ddl::CreateTable(CreateTable {
-                select: Some(text), ..
-            }) => (text, false),
-            Ddl::CreateView(view) => (&view.query, true),
-            _ => return Ok(()),
-        };
-        match &parse_single(text.as_bytes(), self.mode)?.statement {
-            Statement::QueryInto { .. } if is_view => Err(Error::view_select_clause("INTO")),
-            Statement::Query(query) if self.visit(&**query)? && is_view => Err(Error::view_select_variable()),
+                select: Some(select), ..
+            }) => self.visit(select.query()).map(drop),
+            Ddl::CreateView(view) if self.visit(view.query.query())? => Err(Error::view_select_variable()),
             _ => Ok(()),
         }
     }
@@ -203,69 +176,38 @@ impl Compiler {
         self.visit(statement)?;
         match statement {
             sql::Statement::Insert(insert) => {
-                if let sql::TableObject::TableName(name) = &insert.table {
-                    self.program.names.written_tables.extend(qualified(name));
-                }
-                self.add_columns(&insert.columns);
-                self.add_assigned_columns(&insert.assignments);
-                if let Some(sql::OnInsert::DuplicateKeyUpdate(assignments)) = &insert.on {
-                    self.add_assigned_columns(assignments);
-                }
+                self.program
+                    .names
+                    .written_tables
+                    .insert(qualified(&insert.table.name));
+                self.add_columns(insert.columns.iter());
+                self.add_columns(insert.on_duplicate.iter().map(|set| &set.column));
                 Ok(())
             }
             sql::Statement::Update(update) => {
-                self.add_written_tables(std::slice::from_ref(&update.table));
-                self.add_assigned_columns(&update.assignments);
+                self.add_written_tables(&update.tables);
+                self.add_columns(update.assignments.iter().map(|set| &set.column));
                 self.check_limit(update.limit.as_ref())
             }
             sql::Statement::Delete(delete) => {
-                let (sql::FromTable::WithFromKeyword(from) | sql::FromTable::WithoutKeyword(from)) =
-                    &delete.from;
-                self.add_written_tables(delete.using.as_ref().unwrap_or(from));
+                self.add_written_tables(&delete.tables);
                 self.check_limit(delete.limit.as_ref())
             }
-            _ => Ok(()),
+            sql::Statement::Query(_) => Ok(()),
         }
     }
 
-    fn add_columns(&mut self, columns: &[sql::ObjectName]) {
-        let names = columns.iter().filter_map(|name| name.0.last()?.as_ident());
-        let names = names.map(|name| name.value.to_lowercase());
+    fn add_columns<'c>(&mut self, columns: impl Iterator<Item = &'c sql::ColumnRef>) {
+        let names = columns.map(|column| column.name.to_lowercase());
         self.program.names.columns.extend(names);
     }
 
-    fn add_assigned_columns(&mut self, assignments: &[sql::Assignment]) {
-        for assignment in assignments {
-            match &assignment.target {
-                sql::AssignmentTarget::ColumnName(name) => self.add_columns(std::slice::from_ref(name)),
-                sql::AssignmentTarget::Tuple(names) => self.add_columns(names),
-            }
-        }
-    }
-
-    fn add_written_tables(&mut self, tables: &[sql::TableWithJoins]) {
-        let mut pending: Vec<&sql::TableWithJoins> = tables.iter().collect();
-        while let Some(table) = pending.pop() {
-            for factor in table
-                .joins
-                .iter()
-                .map(|join| &join.relation)
-                .chain([&table.relation])
-            {
-                match factor {
-                    sql::TableFactor::Table { name, .. } => {
-                        self.program.names.written_tables.extend(qualified(name))
-                    }
-                    sql::TableFactor::NestedJoin { table_with_joins, .. } => pending.push(table_with_joins),
-                    _ => {}
-                }
-            }
-        }
+    fn add_written_tables(&mut self, tables: &[sql::TableRef]) {
+        let names = sql::TableRef::named_tables(tables).map(|table| qualified(&table.name));
+        self.program.names.written_tables.extend(names);
     }
 }
 
-fn qualified(name: &sql::ObjectName) -> Option<QualifiedName> {
-    let mut parts = name.0.iter().rev().filter_map(|part| part.as_ident());
-    let name = parts.next()?.value.clone();
-    Some((parts.next().map(|database| database.value.clone()), name))
+fn qualified(name: &TableName) -> QualifiedName {
+    (name.database.clone(), name.name.clone())
 }

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{
     BodyAssignment, ConditionValue, Ddl, Maintenance, ParsedStatement, ProgramDdl, ProgramKind, SetExpr,
-    SetItem, Signal, SignalCondition, Statement, VariableName,
+    SetItem, Signal, SignalCondition, Statement, VariableName, sql,
 };
-use sqlparser::ast as sql;
 
 use super::Compiler;
 use crate::instruction::{Op, Target};
@@ -44,22 +43,15 @@ impl Compiler {
     }
 
     /// Returns the variable that an OUT parameter would assign to, if the argument is such a variable.
-    fn argument_target(&mut self, mut argument: &sql::Expr) -> Option<Target> {
-        while let sql::Expr::Nested(inner) = argument {
-            argument = inner;
-        }
-        match argument {
-            sql::Expr::Identifier(name) => match name.value.strip_prefix('@') {
-                Some(user) if name.quote_style.is_none() => {
-                    (!user.starts_with('@')).then(|| Target::User(user.to_lowercase()))
-                }
-                _ => self.find_variable(&name.value).map(Target::Slot),
-            },
-            sql::Expr::CompoundIdentifier(parts) if parts.len() == 2 => {
-                let row = self.trigger_row(&parts[0].value)?;
-                self.writable_row_column(row, &parts[1].value)
-                    .ok()
-                    .map(Target::Slot)
+    fn argument_target(&mut self, argument: &sql::Expr) -> Option<Target> {
+        match argument.without_parentheses() {
+            sql::Expr::UserVariable(name) => Some(Target::User(name.to_lowercase())),
+            sql::Expr::Column(column) if column.table.is_none() => {
+                self.find_variable(&column.name).map(Target::Slot)
+            }
+            sql::Expr::Column(column) => {
+                let row = self.row_of(column)?;
+                self.writable_row_column(row, &column.name).ok().map(Target::Slot)
             }
             _ => None,
         }
@@ -125,16 +117,12 @@ impl Compiler {
         Ok(Arc::new(match value {
             SetExpr::Default => return Err(Error::syntax("near 'DEFAULT' at line 1")),
             SetExpr::Word(word) if word.eq_ignore_ascii_case("ON") && self.find_variable(word).is_none() => {
-                sql::Expr::value(sql::Value::SingleQuotedString("ON".into()))
+                sql::Expr::string("ON")
             }
-            SetExpr::Word(word) => identifier(word),
-            SetExpr::Expr(expr) => ilmenite_parser::copy_of_expression(expr)?,
+            SetExpr::Word(word) => sql::Expr::column(word),
+            SetExpr::Expr(expr) => sql::deep_clone::<sql::Expr>(expr),
         }))
     }
-}
-
-fn identifier(name: &str) -> sql::Expr {
-    sql::Expr::Identifier(sql::Ident::with_quote('`', name))
 }
 
 /// Fails for a statement that no stored program may contain. The parser has refused nested definitions.

@@ -1,9 +1,8 @@
 //! Executes GET DIAGNOSTICS.
 
 use ilmenite_error::{Error, Result, Warning, WarningLevel, Warnings};
-use ilmenite_parser::{ConditionItem, DiagnosticsItem};
+use ilmenite_parser::{ConditionItem, DiagnosticsItem, sql};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
-use sqlparser::ast as sql;
 
 use super::handlers::RunningHandler;
 use super::host::{Host, TypedValue};

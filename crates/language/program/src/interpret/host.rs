@@ -5,9 +5,8 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result, Warnings};
-use ilmenite_parser::{Call, ParsedStatement};
+use ilmenite_parser::{Call, ParsedStatement, sql};
 use ilmenite_types::{Datum, FieldType, TypeCode};
-use sqlparser::ast as sql;
 
 use crate::instruction::Target;
 
@@ -27,17 +26,30 @@ impl TypedValue {
     }
 }
 
-/// The materialized result of a query.
+/// The materialized result of a query. A TIMESTAMP is in UTC, because the time zone may change before FETCH.
 pub struct RowBuffer {
     pub types: Vec<FieldType>,
     pub rows: VecDeque<Vec<Datum>>,
-    /// Whether the query had more rows than the interpreter asked for.
-    pub is_truncated: bool,
+    /// The error that ended SELECT … INTO after some or all values of its first row had been computed.
+    pub failure: Option<Error>,
     /// The memory of the rows, which counts against the session's quota until the buffer is dropped.
     pub memory: MemoryReservation,
 }
 
 impl RowBuffer {
+    /// Passes the positions and values of the row of SELECT … INTO to `assign`, and returns whether there is a row. As
+    /// in MySQL, the `failure` follows the assignments.
+    pub fn assign_only_row(
+        mut self,
+        mut assign: impl FnMut(usize, TypedValue) -> Result<()>,
+    ) -> Result<bool> {
+        let Some(row) = self.next_row() else {
+            return Ok(false);
+        };
+        row.enumerate().try_for_each(|(at, value)| assign(at, value))?;
+        self.failure.map_or(Ok(true), Err)
+    }
+
     /// Removes and returns the first row.
     pub fn next_row(&mut self) -> Option<impl Iterator<Item = TypedValue> + '_> {
         let values = self.rows.pop_front()?.into_iter().zip(&self.types);
@@ -78,8 +90,11 @@ pub trait Host: Send {
     /// Runs a statement, and sends its result set to the client.
     async fn run(&mut self, statement: &ParsedStatement) -> Result<()>;
 
-    /// Runs a query, and stops it if it has more than `max_rows` rows.
-    async fn query(&mut self, query: &ParsedStatement, max_rows: usize) -> Result<RowBuffer>;
+    /// Runs the query of SELECT … INTO `targets`, or that of a cursor if there are no targets. It assigns nothing.
+    async fn query(&mut self, query: &ParsedStatement, targets: &[Target]) -> Result<RowBuffer>;
+
+    /// Converts a value of a [`RowBuffer`] to the session's current time zone, in which all other values are.
+    fn in_session_zone(&self, value: TypedValue) -> TypedValue;
 
     /// Calls a procedure, and returns the positions and values of its OUT and INOUT parameters. `assignable`
     /// specifies for each argument whether it can receive a value.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ilmenite_error::{Error, Result, Warning, WarningLevel};
 use ilmenite_parser::ConditionItem;
-use sqlparser::ast as sql;
+use ilmenite_parser::sql;
 
 use super::handlers::RunningHandler;
 use super::host::Host;

@@ -42,10 +42,7 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
             let checking = async {
                 let definition = match object.is_program() {
                     true => copier.definition(object).await?,
-                    false => Some((
-                        references::view_as_procedure(&read_view(source, &mut *session, table).await?),
-                        LexMode::default(),
-                    )),
+                    false => Some((read_view(source, &mut *session, table).await?, LexMode::default())),
                 };
                 match definition {
                     Some(definition) => {

@@ -113,6 +113,8 @@ impl SourceSettings {
             no_backslash_escapes: self.has_mode("NO_BACKSLASH_ESCAPES"),
             pipes_as_concat: self.has_mode("PIPES_AS_CONCAT"),
             real_as_float: self.has_mode("REAL_AS_FLOAT"),
+            high_not_precedence: self.has_mode("HIGH_NOT_PRECEDENCE"),
+            stored: false,
             charset: self
                 .client_collation
                 .and_then(Collation::by_id)

@@ -5,8 +5,8 @@
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, BuildOptions, ColumnName, Expr, ExprBuilder, Op, Scope};
+use ilmenite_parser::sql::{Cast, CastType, Expr as Ast, Query};
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
-use sqlparser::ast::{ArrayElemTypeDef, CastKind, DataType, Expr as Ast};
 
 /// The schema object that an expression belongs to, with its name. Each kind of object has its own error
 /// messages.
@@ -127,11 +127,7 @@ impl Scope for TableColumnScope<'_> {
         Ok(Expr::column(column.offset, ty, &column.name.original))
     }
 
-    fn subquery(
-        &mut self,
-        _: &sqlparser::ast::Query,
-        _: ilmenite_expr::SubqueryUse,
-    ) -> Result<BoundSubquery> {
+    fn subquery(&mut self, _: &Query, _: ilmenite_expr::SubqueryUse) -> Result<BoundSubquery> {
         Err(match self.owner {
             ExprOwner::Column(column) => Error::generated_function_not_allowed(column),
             ExprOwner::Index(index) => Error::index_function_not_allowed(index),
@@ -199,16 +195,20 @@ impl TableExpr {
         };
         let mut build = |tree: &Ast| ExprBuilder::new(&mut scope, &options).build(tree);
         let (expr, array) = match &tree {
-            Ast::Cast {
-                expr: document,
-                data_type: DataType::Array(ArrayElemTypeDef::Qualified(element, None)),
-                ..
-            } if !matches!(owner, ExprOwner::Check(_)) => {
+            Ast::Cast(array) if array.array && !matches!(owner, ExprOwner::Check(_)) => {
+                let (document, element) = (&array.operand, &array.target);
+                if let CastType::Char { charset, binary, .. } = element
+                    && (charset.is_some() || *binary)
+                {
+                    return Err(Error::not_supported_yet(
+                        "specifying charset for multi-valued index",
+                    ));
+                }
                 let ty = build(&cast(document, element))?.field_type().clone();
                 let expr = build(document)?;
                 let expr = match expr.field_type().tp {
                     TypeCode::Json => expr,
-                    _ => build(&cast(document, &DataType::JSON))?,
+                    _ => build(&cast(document, &CastType::Json))?,
                 };
                 (expr, Some(array_type(ty)?))
             }
@@ -257,13 +257,13 @@ impl TableExpr {
     }
 }
 
-fn cast(x: &Ast, data_type: &DataType) -> Ast {
-    Ast::Cast {
-        kind: CastKind::Cast,
-        expr: Box::new(x.clone()),
-        data_type: data_type.clone(),
-        format: None,
-    }
+fn cast(x: &Ast, target: &CastType) -> Ast {
+    Ast::Cast(Box::new(Cast {
+        operand: x.clone(),
+        target: target.clone(),
+        array: false,
+        time_zone: None,
+    }))
 }
 
 /// Returns the array type for the given element type. String elements use the binary collation.

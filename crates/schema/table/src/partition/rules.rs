@@ -4,10 +4,8 @@ use std::collections::HashSet;
 
 use ilmenite_catalog::{PartitionInfo, PartitionKind, TableInfo};
 use ilmenite_error::Error as SqlError;
+use ilmenite_parser::sql::{BinaryOp, Expr as Ast, UnaryOp};
 use ilmenite_types::{FieldType, TypeCode};
-use sqlparser::ast::{
-    BinaryOperator, Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
-};
 
 use super::{PartitionMapping, Partitioner};
 use crate::error::{Error, Result};
@@ -16,8 +14,9 @@ use crate::generated_columns::{ExprOwner, TableExpr};
 const MAX_PARTITIONS: usize = 8192;
 
 /// The functions that are allowed in a partitioning expression.
-const FUNCTIONS: [&str; 21] = [
+const FUNCTIONS: [&str; 22] = [
     "ABS",
+    "CEIL",
     "CEILING",
     "DATEDIFF",
     "DAYOFMONTH",
@@ -163,40 +162,24 @@ fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> 
 /// Checks that a partitioning expression contains only columns, literals, and the operators and functions
 /// that MySQL allows.
 fn check_calls(tree: &Ast) -> Result<()> {
-    let refused = || Err(SqlError::partition_function_not_allowed().into());
+    use BinaryOp::{Add, IntegerDivide, Modulo, Multiply, Subtract};
     match tree {
-        Ast::Identifier(_) | Ast::CompoundIdentifier(_) | Ast::Value(_) => Ok(()),
-        Ast::Nested(inner) => check_calls(inner),
-        Ast::UnaryOp {
-            op: UnaryOperator::Minus | UnaryOperator::Plus,
-            expr,
-        } => check_calls(expr),
-        Ast::BinaryOp { left, op, right } => {
-            use BinaryOperator as Op;
-            let known = matches!(
-                op,
-                Op::Plus | Op::Minus | Op::Multiply | Op::Modulo | Op::MyIntegerDivide
-            );
-            match known {
-                true => check_calls(left).and_then(|()| check_calls(right)),
-                false => refused(),
-            }
+        Ast::Column(_) | Ast::Literal(_) | Ast::UserVariable(_) | Ast::SystemVariable { .. } => Ok(()),
+        Ast::Parenthesized(operand)
+        | Ast::Extract { operand, .. }
+        | Ast::Unary {
+            op: UnaryOp::Minus | UnaryOp::Plus,
+            operand,
+        } => check_calls(operand),
+        Ast::Binary {
+            left,
+            op: Add | Subtract | Multiply | Modulo | IntegerDivide,
+            right,
+        } => check_calls(left).and_then(|()| check_calls(right)),
+        Ast::Function(call) if call.database.is_none() && FUNCTIONS.contains(&&*call.name.to_uppercase()) => {
+            call.args.iter().try_for_each(check_calls)
         }
-        Ast::Extract { expr, .. } | Ast::Ceil { expr, .. } | Ast::Floor { expr, .. } => check_calls(expr),
-        Ast::Function(function) => {
-            let name = function.name.to_string().replace('`', "").to_uppercase();
-            if !FUNCTIONS.contains(&&*name) {
-                return refused();
-            }
-            let FunctionArguments::List(list) = &function.args else {
-                return refused();
-            };
-            list.args.iter().try_for_each(|arg| match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => check_calls(arg),
-                _ => refused(),
-            })
-        }
-        _ => refused(),
+        _ => Err(SqlError::partition_function_not_allowed().into()),
     }
 }
 

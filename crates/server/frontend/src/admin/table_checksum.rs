@@ -6,11 +6,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::{OkInfo, ResultSink, Row};
-use ilmenite_parser::{LexMode, Statement, TableName, parse_single};
+use ilmenite_parser::sql::{Expr, Limit, Query, Statement, TableName};
 use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};
@@ -52,23 +51,21 @@ pub(super) async fn checksums(ctx: &mut SessionContext, tables: &[TableName]) ->
 
 /// Reads the table with a query, so that the checksum covers the rows that the transaction sees.
 async fn checksum(ctx: &mut SessionContext, database: &str, table: &TableInfo) -> Result<u32> {
-    let columns: Vec<String> = table
+    let columns = table
         .public_columns()
-        .map(|column| identifier(&column.name.original))
-        .collect();
-    // The LIMIT overrides `sql_select_limit`.
-    let text = format!(
-        "SELECT {} FROM {}.{} LIMIT {}",
-        columns.join(","),
-        identifier(database),
-        identifier(&table.name.original),
-        u64::MAX
-    );
-    let Statement::Query(query) = parse_single(text.as_bytes(), LexMode::default())?.statement else {
-        return Err(Error::bug(
-            "the generated SELECT parsed as an unexpected statement type",
-        ));
+        .map(|column| Expr::column(&column.name.original));
+    let name = TableName {
+        database: Some(database.to_owned()),
+        name: table.name.original.clone(),
     };
+    let query = Statement::Query(Box::new(Query {
+        // The LIMIT overrides `sql_select_limit`.
+        limit: Some(Box::new(Limit {
+            count: Expr::number(u64::MAX),
+            offset: None,
+        })),
+        ..Query::of_values(columns, Some(name))
+    }));
     let mut sink = ChecksumSink::default();
     // TIMESTAMP values must not depend on the session's time zone.
     let vars = ctx.vars.clone();

@@ -7,7 +7,7 @@ use ilmenite_backup::{DatabaseBackup, Manifest};
 use ilmenite_catalog::{DatabaseProgram, EventStatus, Name, ProgramContext};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_expr::SqlMode;
-use ilmenite_session::{SessionContext, lex_mode};
+use ilmenite_session::{SessionContext, stored_lex_mode};
 
 /// The longest part of a trigger's name that leaves room for a numeric suffix.
 const STEM_CHARS: usize = 58;
@@ -51,7 +51,7 @@ impl ProgramDefinition<'_> {
     /// Fails unless CREATE would accept the text. Replicas and the readers of a dump will run that text, so it
     /// must be exactly one definition.
     pub(super) fn check_text(&self, database: &Name) -> Result<()> {
-        let mode = lex_mode(SqlMode(self.context.sql_mode));
+        let mode = stored_lex_mode(SqlMode(self.context.sql_mode));
         let compiled = ilmenite_program::compile_definition(&self.statement, mode);
         compiled.map(drop).map_err(|error| {
             let (kind, name) = (self.kind.to_lowercase(), self.name);

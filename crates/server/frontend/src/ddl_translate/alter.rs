@@ -4,17 +4,16 @@ use ilmenite_alter::schema::{begin_alter, clusters_key};
 use ilmenite_alter::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result};
+use ilmenite_expr::declared_type::{collation_said, max_varchar};
 use ilmenite_parser::{
     AlterAction, CharsetOptions, ColumnDef, ColumnPosition, IndexKind, OnlineOptions, PartitionChange,
-    TableName, TableOptions,
+    TableName, TableOptions, sql,
 };
 use ilmenite_session::Warnings;
 use ilmenite_types::{Collation, FieldFlags, TypeCode};
-use sqlparser::ast as sql;
 
 use super::column::{ColumnContext, ColumnDefault, check_info, declared_column, default_of};
 use super::create::auto_id_cache;
-use super::field_type::{collation_said, max_varchar};
 use super::foreign_key::foreign_key;
 use super::generated_key::loses_key;
 use super::index::{check_primary_parts, column_key};
@@ -252,7 +251,7 @@ impl AlterTableTranslator<'_> {
             AlterAction::DropForeignKey { name } => Action::DropForeignKey {
                 name: Name::new(name),
             },
-            AlterAction::Nothing => return Ok(()),
+            AlterAction::Nothing | AlterAction::OrderBy(_) => return Ok(()),
             AlterAction::Partitions(_) => return Err(beside_others()),
             AlterAction::RebuildPartitions(names) => {
                 // REBUILD PARTITION does nothing, because partitions never need rebuilding. Only validate the

@@ -2,14 +2,12 @@
 
 use ilmenite_catalog::{CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaState};
 use ilmenite_types::{Charset, Collation, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
-use sqlparser::ast as sql;
 
 use ilmenite_error::{Error, Result, code};
+use ilmenite_expr::declared_type::{CollationDefaults, field_type};
 use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
-use ilmenite_parser::{CheckDef, ColumnDef, expression_text, literal_value, walk_expressions_mut};
+use ilmenite_parser::{CheckDef, ColumnDef, expression_text, literal_value, sql};
 use ilmenite_session::Warnings;
-
-use super::field_type::{CollationDefaults, field_type};
 
 /// The session and table settings that a column definition depends on.
 pub(super) struct ColumnContext {
@@ -160,27 +158,13 @@ pub(super) enum ColumnDefault {
 /// Returns the fractional seconds precision if the expression is CURRENT_TIMESTAMP or one of its synonyms.
 fn current_timestamp(expr: &sql::Expr) -> Option<u64> {
     let sql::Expr::Function(function) = expr else {
-        return match expr {
-            sql::Expr::Identifier(ident) if is_now(&ident.value) => Some(0),
-            _ => None,
-        };
-    };
-    if !is_now(&function.name.to_string()) {
         return None;
-    }
-    match &function.args {
-        sql::FunctionArguments::None => Some(0),
-        sql::FunctionArguments::List(list) => match &list.args[..] {
-            [] => Some(0),
-            [sql::FunctionArg::Unnamed(sql::FunctionArgExpr::Expr(sql::Expr::Value(value)))] => {
-                match &value.value {
-                    sql::Value::Number(digits, _) => digits.parse().ok(),
-                    _ => None,
-                }
-            }
-            _ => None,
-        },
-        sql::FunctionArguments::Subquery(_) => None,
+    };
+    match &function.args[..] {
+        _ if function.database.is_some() || !is_now(&function.name) => None,
+        [] => Some(0),
+        [sql::Expr::Literal(sql::Literal::Number(digits))] => digits.parse().ok(),
+        _ => None,
     }
 }
 
@@ -227,16 +211,17 @@ pub(super) fn default_of(
             Err(invalid())
         };
     }
-    if is_next_value(expr) {
-        return Ok(ColumnDefault::Expression(default_text(expr, ctx)));
-    }
-    if let sql::Expr::Nested(inner) = expr {
+    if let sql::Expr::Parenthesized(inner) = expr {
         return Ok(ColumnDefault::Expression(default_text(inner, ctx)));
     }
     let Some(literal) = literal(expr) else {
         return match expr {
             // MariaDB shows a function call without the parentheses that MySQL requires around it.
-            sql::Expr::Function(_) => Ok(ColumnDefault::Expression(default_text(expr, ctx))),
+            sql::Expr::Function(_)
+            | sql::Expr::NextValue(_)
+            | sql::Expr::JsonValue(_)
+            | sql::Expr::TimestampDiff { .. }
+            | sql::Expr::GetFormat { .. } => Ok(ColumnDefault::Expression(default_text(expr, ctx))),
             _ => Err(invalid()),
         };
     };
@@ -302,39 +287,33 @@ pub(super) fn default_of(
     Ok(ColumnDefault::Literal(text))
 }
 
-fn is_next_value(expr: &sql::Expr) -> bool {
-    matches!(expr, sql::Expr::Function(function) if function.name.to_string().eq_ignore_ascii_case("nextval"))
-}
-
-/// Qualifies the sequence name in a NEXTVAL call, because the default may be evaluated while another database
-/// is current.
-fn name_sequence(function: &mut sql::Function, ctx: &ColumnContext) {
-    function.name = sql::ObjectName::from(vec![sql::Ident::new("nextval")]);
-    if let sql::FunctionArguments::List(list) = &mut function.args
-        && let [sql::FunctionArg::Unnamed(sql::FunctionArgExpr::Expr(name))] = &mut list.args[..]
-    {
-        let parts = match name {
-            sql::Expr::Identifier(name) => vec![name.clone()],
-            sql::Expr::CompoundIdentifier(parts) => parts.clone(),
-            _ => return,
-        };
-        let is_alone = parts.len() == 1;
-        let database = ctx.database.iter().filter(|_| is_alone).map(sql::Ident::new);
-        let quoted = database
-            .chain(parts)
-            .map(|part| sql::Ident::with_quote('`', part.value));
-        *name = sql::Expr::CompoundIdentifier(quoted.collect());
-    }
+/// Calls `change` with the database of each sequence whose next value a default expression takes.
+fn for_each_sequence(default: &mut sql::Expr, change: impl Fn(&mut Option<String>)) {
+    sql::walk_expressions_mut(default, &mut |expr| {
+        if let sql::Expr::Function(call) = expr
+            && call.database.is_none()
+            && call.name.eq_ignore_ascii_case("nextval")
+            && let [sql::Expr::Column(sequence)] = &call.args[..]
+            && sequence.database.is_none()
+        {
+            *expr = sql::Expr::NextValue(sql::TableName {
+                database: sequence.table.clone(),
+                name: sequence.name.clone(),
+            });
+        }
+        if let sql::Expr::NextValue(sequence) = expr {
+            change(&mut sequence.database);
+        }
+    });
 }
 
 /// Returns the SQL text of a default expression, with every sequence name qualified by its database.
 fn default_text(expr: &sql::Expr, ctx: &ColumnContext) -> String {
-    let mut expr = expr.clone();
-    walk_expressions_mut(&mut expr, &mut |expr| {
-        if is_next_value(expr)
-            && let sql::Expr::Function(function) = expr
-        {
-            name_sequence(function, ctx);
+    let mut expr = sql::deep_clone(expr);
+    // The default may be evaluated while another database is current.
+    for_each_sequence(&mut expr, |database| {
+        if database.is_none() {
+            database.clone_from(&ctx.database);
         }
     });
     expression_text(&expr)
@@ -346,13 +325,12 @@ pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<
         return Ok(default.to_owned());
     }
     let mut expr = ilmenite_parser::parse_expression(default)?;
-    // The stored text has no qualified column names, so every two-part name is a sequence.
-    walk_expressions_mut(&mut expr, &mut |expr| {
-        if let sql::Expr::CompoundIdentifier(parts) = expr
-            && let [database, _] = &mut parts[..]
-            && database.value.to_lowercase() == from.lower
+    for_each_sequence(&mut expr, |database| {
+        if database
+            .as_ref()
+            .is_some_and(|name| name.to_lowercase() == from.lower)
         {
-            database.value = to.to_owned();
+            *database = Some(to.to_owned());
         }
     });
     Ok(expression_text(&expr))
@@ -369,43 +347,31 @@ enum Literal {
 
 /// Extracts a literal's value. Returns `Some(None)` for NULL and `None` if the expression is not a literal.
 fn literal(expr: &sql::Expr) -> Option<Option<Literal>> {
-    use sql::Value;
     let found = match expr {
-        sql::Expr::Value(value) => match &value.value {
-            Value::Null => return Some(None),
-            Value::Number(digits, _) => Literal::Number(digits.clone()),
-            Value::SingleQuotedString(text) | Value::DoubleQuotedString(text) => {
-                Literal::Text(text.clone().into_bytes())
-            }
-            Value::Boolean(on) => Literal::Number(if *on { "1" } else { "0" }.into()),
-            Value::HexStringLiteral(digits) => Literal::Binary(hex::decode(digits).ok()?),
-            Value::SingleQuotedByteStringLiteral(bits) => {
-                let number = u64::from_str_radix(bits, 2).ok()?;
-                let unwritten = 8usize.saturating_sub(bits.len().div_ceil(8));
-                Literal::Binary(number.to_be_bytes()[unwritten..].to_vec())
-            }
-            _ => return None,
+        sql::Expr::Literal(value) => match value {
+            sql::Literal::Null => return Some(None),
+            sql::Literal::Number(digits) => Literal::Number(digits.clone()),
+            sql::Literal::Bool(on) => Literal::Number(if *on { "1" } else { "0" }.into()),
+            sql::Literal::String(_) | sql::Literal::Bytes(_) => Literal::Text(value.bytes()?.into_owned()),
+            sql::Literal::Hex(_) | sql::Literal::Bits(_) => Literal::Binary(value.bytes()?.into_owned()),
         },
-        sql::Expr::UnaryOp { op, expr } => {
-            let Some(Some(Literal::Number(digits))) = literal(expr) else {
+        sql::Expr::Unary { op, operand } => {
+            let Some(Some(Literal::Number(digits))) = literal(operand) else {
                 return None;
             };
             match op {
-                sql::UnaryOperator::Minus => Literal::Number(format!("-{digits}")),
-                sql::UnaryOperator::Plus => Literal::Number(digits),
+                sql::UnaryOp::Minus => Literal::Number(format!("-{digits}")),
+                sql::UnaryOp::Plus => Literal::Number(digits),
                 _ => return None,
             }
         }
-        sql::Expr::TypedString(typed) => return literal(&sql::Expr::Value(typed.value.clone())),
+        sql::Expr::Temporal { text, .. } => Literal::Text(text.clone().into_bytes()),
         // After a character set introducer such as `_latin1`, a hexadecimal or bit literal is a string. A
         // quoted string that is not valid UTF-8 also arrives here as such a literal.
-        sql::Expr::Prefixed { prefix, value } => match literal(value)? {
-            Some(Literal::Text(bytes) | Literal::Binary(bytes)) => {
-                Literal::Introduced(bytes, Charset::by_name(prefix.value.trim_start_matches('_'))?)
-            }
-            other => return Some(other),
-        },
-        sql::Expr::Collate { expr, .. } => return literal(expr),
+        sql::Expr::Introduced { charset, literal } => {
+            Literal::Introduced(literal.bytes()?.into_owned(), Charset::by_name(charset)?)
+        }
+        sql::Expr::Collate { operand, .. } => return literal(operand),
         _ => return None,
     };
     Some(Some(found))

@@ -3,11 +3,11 @@
 use ilmenite_alter::{CreateTable as NewTable, DdlStatement, IndexPart, IndexSpec};
 use ilmenite_catalog::{Checks, ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result};
+use ilmenite_expr::declared_type::collation_said;
 use ilmenite_parser::{CreateTable, TableOptions};
 use ilmenite_session::Warnings;
 
 use super::column::{check_info, declared_column};
-use super::field_type::collation_said;
 use super::foreign_key::foreign_key;
 use super::generated_key::add_generated_key;
 use super::index::{check_primary_parts, column_key, index_spec};

@@ -12,9 +12,9 @@ use ilmenite_error::Result;
 use ilmenite_expr::SqlMode;
 use ilmenite_plan::Privilege;
 use ilmenite_planner::same_name;
-use ilmenite_program::{References, compile_definition};
+use ilmenite_program::{References, references_of};
 use ilmenite_session::simulation::{changed_tables, dropped_routines, missing_columns};
-use ilmenite_session::{SessionContext, lex_mode};
+use ilmenite_session::{SessionContext, stored_lex_mode};
 
 use super::preview::{BrokenObject, FindingKind, PreviewRow};
 
@@ -33,7 +33,7 @@ struct Dependent<'a> {
     view: Option<&'a TableInfo>,
     /// The table of a trigger.
     table: Option<&'a Name>,
-    /// A CREATE statement that the compiler of stored programs accepts.
+    /// A program's CREATE statement, or a view's query.
     definition: String,
     sql_mode: u64,
     is_visible: bool,
@@ -134,7 +134,7 @@ fn dependents<'a>(ctx: &SessionContext, view: &'a SchemaView, database: &'a Name
             name: &table.name,
             view: Some(table),
             table: None,
-            definition: format!("CREATE PROCEDURE p() {}", definition.select),
+            definition: definition.select.clone(),
             sql_mode: definition.sql_mode,
             is_visible: user.grants.sees_table(&database.lower, &table.name.lower),
         }));
@@ -181,8 +181,7 @@ impl Dependent<'_> {
         if removed.is_empty() {
             return None;
         }
-        let program = compile_definition(&self.definition, lex_mode(SqlMode(self.sql_mode))).ok()?;
-        let references = program.references();
+        let references = references_of(&self.definition, stored_lex_mode(SqlMode(self.sql_mode))).ok()?;
         removed
             .iter()
             .find_map(|name| self.describe_use(&references, name))

@@ -3,9 +3,9 @@
 use ilmenite_alter::{IndexPart, IndexSpec};
 use ilmenite_catalog::Name;
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef, parse_expression};
-use ilmenite_types::Collation;
-use sqlparser::ast::{DataType, Expr as Ast};
+use ilmenite_parser::sql::{CastType, Expr};
+use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef};
+use ilmenite_types::{Charset, Collation};
 
 /// Returns the index implied by PRIMARY KEY or UNIQUE in a column definition, and its CLUSTERED or
 /// NONCLUSTERED setting if one is given.
@@ -54,21 +54,14 @@ pub(super) fn check_primary_parts<'d>(
 
 /// Adds an explicit COLLATE to an index expression of the form `CAST(… AS CHAR)`. The cast takes the
 /// connection's collation, and the index must record it to match the same expression in queries.
-fn with_collation(text: &str, collation: Collation, implied: Collation) -> Result<String> {
-    let is_cast = match parse_expression(text)? {
-        // In the normalized expression text, `CAST(… AS CHAR)` always names a character set, so only that
-        // form needs to be matched.
-        Ast::Convert {
-            data_type: Some(DataType::Char(_) | DataType::Character(_)),
-            charset: Some(charset),
-            ..
-        } => charset.to_string() == collation.charset().name,
-        _ => false,
-    };
-    Ok(match is_cast && collation != implied {
-        true => format!("({text} collate {})", collation.name()),
-        false => text.to_owned(),
-    })
+fn with_collation(text: &str, expr: &Expr, collation: Collation, implied: Collation) -> String {
+    if let Expr::Cast(cast) = expr.without_parentheses() && let CastType::Char { charset, binary: false, .. } = &cast.target && !cast.array
+// The stored text names utf8mb4 if the cast has no character set.
+&& Charset::by_name(charset.as_deref().unwrap_or("utf8mb4")) == Some(collation.charset()) && collation != implied
+    {
+        return format!("({text} collate {})", collation.name());
+    }
+    text.to_owned()
 }
 
 /// Translates an index definition. `collation` is the connection's collation, and `implied` is the one that
@@ -98,11 +91,15 @@ pub(super) fn index_spec(def: &IndexDef, collation: Collation, implied: Collatio
                     descending: *descending,
                 });
             }
-            IndexPartDef::Expression { text, descending } => columns.push(IndexPart {
+            IndexPartDef::Expression {
+                text,
+                expr,
+                descending,
+            } => columns.push(IndexPart {
                 column: Name::new(""),
                 column_id: None,
                 length: None,
-                expression: Some(with_collation(text, collation, implied)?),
+                expression: Some(with_collation(text, expr, collation, implied)),
                 descending: *descending,
             }),
         }

@@ -10,15 +10,13 @@ use ilmenite_alter::{CreateView as NewView, DdlStatement};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result, WarningLevel, code};
-use ilmenite_parser::{
-    self as parser, AstVisitor, CreateView, Statement as Parsed, Walk, parse_single, walk_expressions,
-};
+use ilmenite_expr::hides_stored_function;
+use ilmenite_parser::sql::{AstVisitor, Expr, NamedTable, Query, QueryText, Walk, walk_expressions};
+use ilmenite_parser::{self as parser, CreateView};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::{is_updatable, same_name};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{TEXT_MODES, describe_for_view, view_columns};
-use sqlparser::ast::{ObjectName, Query, Statement};
-use sqlparser::tokenizer::Location;
 
 use super::definer::{accept_definer, named_definer};
 
@@ -30,16 +28,8 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
         None => ctx.current_database()?.to_owned(),
     };
     let name = format!("{database}.{}", create.view.name);
-    let parsed = parse_single(create.query.as_bytes(), ctx.lex_mode())?;
-    let statement = match &parsed.statement {
-        Parsed::QueryInto { .. } => return Err(Error::view_select_clause("INTO")),
-        Parsed::Query(statement) if parsed.params == 0 => statement,
-        _ => return Err(Error::view_select_variable()),
-    };
-    let Statement::Query(query) = &**statement else {
-        return Err(Error::syntax(format!("near '{}' at line 1", create.query)));
-    };
-    let (planned, tables) = describe_for_view(ctx, statement).await?;
+    let query = create.query.query();
+    let (planned, tables) = describe_for_view(ctx, &create.query.statement).await?;
     if let Some(table) = tables.temporary(ctx) {
         return Err(Error::view_select_temporary(table));
     }
@@ -69,7 +59,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
             true => ViewSecurity::Invoker,
             false => ViewSecurity::Definer,
         },
-        select: lasting_text(&create.query, query, &planned, ctx.database.as_deref(), &database)?,
+        select: lasting_text(&create.query, &planned, ctx.database.as_deref(), &database)?,
         check: match create.check {
             parser::ViewCheck::None => ViewCheck::None,
             parser::ViewCheck::Local => ViewCheck::Local,
@@ -110,9 +100,10 @@ fn warn_of_text_modes(ctx: &mut SessionContext, view: &str, query: &str) {
     for (is_set, name, affected) in [
         (mode.ansi_quotes, "ANSI_QUOTES", "\""),
         (mode.pipes_as_concat, "PIPES_AS_CONCAT", "||"),
+        (mode.high_not_precedence, "HIGH_NOT_PRECEDENCE", "NOT"),
         (mode.no_backslash_escapes, "NO_BACKSLASH_ESCAPES", "\\"),
     ] {
-        if is_set && query.contains(affected) {
+        if is_set && query.to_ascii_uppercase().contains(affected) {
             let message = format!(
                 "A dump of view '{view}' must be loaded with {name} in sql_mode, because the view's query \
                  contains {affected}"
@@ -163,12 +154,13 @@ fn definer(ctx: &mut SessionContext, create: &CreateView, database: &str) -> Res
 /// Returns the query text to store. `*` is expanded to a column list, and unqualified names of tables
 /// and stored functions are qualified if the current database is not the view's database.
 fn lasting_text(
-    text: &str,
-    query: &Query,
+    source: &QueryText,
     planned: &PlannedStatement,
     current: Option<&str>,
     database: &str,
 ) -> Result<String> {
+    let (text, query) = (&source.text, source.query());
+    let in_text = |position: usize| position.saturating_sub(source.span.start);
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     for star in &planned.stars {
         let columns = star.columns.iter();
@@ -176,12 +168,13 @@ fn lasting_text(
             .map(|(table, column)| format!("{}.{}", identifier(table), identifier(column)))
             .collect();
         let columns = columns.join(",");
+        let place = in_text(star.place.start)..in_text(star.place.end);
         // `TABLE t` is shorthand for `SELECT * FROM t`.
         let short = text
-            .get(star.place.clone())
+            .get(place.clone())
             .is_some_and(|word| word.eq_ignore_ascii_case("table"));
         edits.push((
-            star.place.clone(),
+            place,
             if short {
                 format!("select {columns} from")
             } else {
@@ -192,17 +185,21 @@ fn lasting_text(
     if let Some(current) = current.filter(|current| !same_name(current, database)) {
         let mut tables = UnqualifiedTableFinder::default();
         let _ = query.walk(&mut tables);
-        let qualified = |start: usize| (start..start, format!("{}.", identifier(current)));
+        let qualified = |start: usize| {
+            (
+                in_text(start)..in_text(start),
+                format!("{}.", identifier(current)),
+            )
+        };
         edits.extend(tables.starts.into_iter().map(qualified));
         walk_expressions(query, &mut |expr| {
-            if let sqlparser::ast::Expr::Function(function) = expr
-                && let [only] = &function.name.0[..]
-                && let Some(name) = only.as_ident()
-                && !ilmenite_expr::function_names().any(|(_, built_in)| same_name(built_in, &name.value))
-                && (planned.variables.functions.iter()).any(|call| same_name(&call.name, &name.value))
-                && let Some(start) = (name.span.start.column as usize).checked_sub(1)
+            if let Expr::Function(function) = expr
+                && function.database.is_none()
+                && !hides_stored_function(&function.name)
+                && (planned.variables.functions.iter())
+                    .any(|call| same_name(&call.database, current) && same_name(&call.name, &function.name))
             {
-                edits.push(qualified(start));
+                edits.push(qualified(function.span.start));
             }
             ControlFlow::Continue(())
         });
@@ -225,16 +222,16 @@ fn lasting_text(
 struct UnqualifiedTableFinder {
     /// For each enclosing query, the names of its CTEs and the text position from which each name is in
     /// scope.
-    ctes: Vec<Vec<(String, Location)>>,
+    ctes: Vec<Vec<(String, usize)>>,
     starts: Vec<usize>,
 }
 
 impl AstVisitor for UnqualifiedTableFinder {
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         let ctes = query.with.iter().flat_map(|with| {
-            with.cte_tables.iter().map(|cte| match with.recursive {
-                true => (cte.alias.name.value.clone(), cte.alias.name.span.start),
-                false => (cte.alias.name.value.clone(), cte.closing_paren_token.0.span.start),
+            with.ctes.iter().map(|cte| match with.recursive {
+                true => (cte.name.clone(), cte.span.start),
+                false => (cte.name.clone(), cte.span.end),
             })
         });
         self.ctes.push(ctes.collect());
@@ -246,15 +243,11 @@ impl AstVisitor for UnqualifiedTableFinder {
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
-        if let [only] = &name.0[..]
-            && let Some(table) = only.as_ident()
-        {
-            let is_it =
-                |(cte, from): &(String, Location)| *from < table.span.start && same_name(cte, &table.value);
-            if !self.ctes.iter().flatten().any(is_it) {
-                self.starts.push(table.span.start.column as usize - 1);
-            }
+    fn pre_visit_relation(&mut self, table: &NamedTable) -> ControlFlow<()> {
+        let is_it =
+            |(cte, from): &(String, usize)| *from < table.span.start && same_name(cte, &table.name.name);
+        if table.name.database.is_none() && !self.ctes.iter().flatten().any(is_it) {
+            self.starts.push(table.span.start);
         }
         ControlFlow::Continue(())
     }

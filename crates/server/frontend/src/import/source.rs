@@ -24,13 +24,13 @@ pub(super) async fn fetch(
     sink: &mut dyn ResultSink,
 ) -> Result<(Option<StatementTempDir>, String)> {
     let scratch = match &import.source {
-        ImportSource::Uri => return Ok((None, load.file.clone())),
+        ImportSource::Uri | ImportSource::Query(None) => return Ok((None, load.file.clone())),
         ImportSource::Client => receive(ctx, &load.file, &ending_of(&load.file), sink).await?,
-        ImportSource::Query(text) => {
+        ImportSource::Query(Some(query)) => {
             let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
             let (spill_dir, zone) = (ctx.engine.spill_dir.clone(), ctx.vars.time_zone.clone());
             let mut staged = StagedRows::new(scratch.path().to_owned(), spill_dir, zone, false);
-            run_whole_query(ctx, text, &mut staged).await?;
+            run_whole_query(ctx, query, &mut staged).await?;
             staged.close()?;
             // With autocommit off, the source query has started a transaction. Commit it, because it would
             // block the import job.

@@ -7,10 +7,11 @@ use ilmenite_error::{Error, Result, Warnings};
 use ilmenite_executor::ResultSink;
 use ilmenite_parser::ConditionValue;
 use ilmenite_program::{Ending, Program, interpret};
-use ilmenite_session::program_state::{Frame, ResultUse};
+use ilmenite_session::program_state::{Frame, ResultUse, convert_instant};
 use ilmenite_session::{SecurityContext, SessionContext};
 use ilmenite_types::Datum;
 use ilmenite_vars::ProgramSettings;
+use jiff::tz::TimeZone;
 
 use super::cache::{self, LoadedProgram};
 use super::connection::Connection;
@@ -91,6 +92,7 @@ impl<'a> Activation<'a> {
                 layout: Some(loaded.layout.clone()),
                 scope: None,
                 is_in_expression: false,
+                into_targets: Vec::new(),
                 values,
             },
         };
@@ -139,10 +141,16 @@ impl<'a> Activation<'a> {
         result.and_then(|ending| ctx.statement.check().map(|()| ending))
     }
 
-    /// Removes and returns the value of a slot.
-    pub(super) fn take_value(&mut self, slot: usize) -> Datum {
-        let values = &mut self.connection.ctx_mut().program_state.frame.values;
-        replace(&mut values[slot], Datum::Null)
+    /// Removes the value of a slot, and returns it in the time zone `zone`, which defaults to the session's.
+    pub(super) fn take_value(&mut self, slot: usize, zone: Option<&TimeZone>) -> Datum {
+        let ctx = self.connection.ctx_mut();
+        let frame = &mut ctx.program_state.frame;
+        let mut value = replace(&mut frame.values[slot], Datum::Null);
+        if let Some(layout) = &frame.layout {
+            let zone = zone.unwrap_or(&ctx.vars.time_zone);
+            convert_instant(&mut value, &layout.slots[slot].field_type, &TimeZone::UTC, zone);
+        }
+        value
     }
 }
 

@@ -8,13 +8,12 @@ use ilmenite_catalog::{ParameterMode, RoutineInfo, RoutineKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ProcedureResult, ResultSink, StatementOutcome};
 use ilmenite_expr::UserVariable;
-use ilmenite_parser::{Call, TableName};
+use ilmenite_parser::{Call, TableName, sql};
 use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_program::{Host, TypedValue};
 use ilmenite_session::SessionContext;
 use ilmenite_types::Datum;
 use ilmenite_vars::Scope;
-use sqlparser::ast as sql;
 
 use super::activation::Activation;
 use super::cache::{self, Definition, Plans};
@@ -73,7 +72,7 @@ impl ProgramHost<'_> {
                 position,
                 name: parameter.name.original.clone(),
                 value: TypedValue {
-                    value: activation.take_value(position),
+                    value: activation.take_value(position, None),
                     field_type: parameter.field_type.clone(),
                 },
             });
@@ -141,23 +140,9 @@ enum ClientTarget {
 }
 
 fn client_target(argument: &sql::Expr) -> Option<ClientTarget> {
-    match argument {
-        sql::Expr::Nested(inner) => client_target(inner),
-        sql::Expr::Identifier(ident) if ident.quote_style.is_none() => {
-            let name = ident
-                .value
-                .strip_prefix('@')
-                .filter(|name| !name.starts_with('@'))?;
-            let name = name.trim_matches(['`', '\'', '"']).to_lowercase();
-            Some(ClientTarget::UserVariable(name))
-        }
-        sql::Expr::Value(value) => match &value.value {
-            sql::Value::Placeholder(text) => {
-                let index = text.strip_prefix('?')?.parse().unwrap_or(0);
-                Some(ClientTarget::Parameter(index))
-            }
-            _ => None,
-        },
+    match argument.without_parentheses() {
+        sql::Expr::UserVariable(name) => Some(ClientTarget::UserVariable(name.to_lowercase())),
+        sql::Expr::Parameter(index) => Some(ClientTarget::Parameter(*index)),
         _ => None,
     }
 }

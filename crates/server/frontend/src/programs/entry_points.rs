@@ -6,13 +6,15 @@ use futures::future::BoxFuture;
 use ilmenite_catalog::{DatabaseProgram, Definer, EventInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{StatementOutcome, StopReason};
-use ilmenite_expr::StoredFunctionCall;
+use ilmenite_expr::{EvalContext, StoredFunctionCall};
 use ilmenite_parser::{ParsedStatement, ProgramKind};
 use ilmenite_program::{Ending, TypedValue, compile_statement, interpret};
 use ilmenite_session::SessionContext;
+use ilmenite_session::program_state::convert_instant;
 use ilmenite_session::programs::{StoredPrograms, TriggerFiring};
 use ilmenite_session::statement::DiscardSink;
 use ilmenite_types::Datum;
+use jiff::tz::TimeZone;
 
 use super::activation::Activation;
 use super::cache::{self, Definition, Plans};
@@ -42,6 +44,8 @@ impl StoredPrograms for ProgramRunner {
                 let value = row.and_then(|row| row.get(*offset));
                 let value = value.ok_or_else(|| Error::bug("a trigger reads a row that its event lacks"))?;
                 values[*slot] = value.clone();
+                let field_type = &loaded.layout.slots[*slot].field_type;
+                convert_instant(&mut values[*slot], field_type, firing.time_zone, &TimeZone::UTC);
             }
         }
         let new_columns = loaded.new_columns.clone();
@@ -51,7 +55,7 @@ impl StoredPrograms for ProgramRunner {
         if let Some(new) = firing.new {
             for (slot, offset) in new_columns {
                 if activation.assigned[slot] {
-                    new[offset] = activation.take_value(slot);
+                    new[offset] = activation.take_value(slot, Some(firing.time_zone));
                     firing.assigned[offset] = true;
                 }
             }
@@ -64,7 +68,7 @@ impl StoredPrograms for ProgramRunner {
         ctx: &mut SessionContext,
         call: &StoredFunctionCall,
         arguments: Vec<Datum>,
-        has_ignore: bool,
+        caller: &EvalContext,
     ) -> Result<Datum> {
         if ctx.program_state.call_stack.contains(&call.id) {
             return Err(Error::recursive_function_or_trigger());
@@ -89,15 +93,21 @@ impl StoredPrograms for ProgramRunner {
         let view_definer = view_definer.transpose()?;
         let slots = &loaded.layout.slots;
         let mut values = Vec::with_capacity(slots.len());
-        for ((value, field_type), slot) in arguments.into_iter().zip(&call.argument_types).zip(slots) {
+        for ((mut value, field_type), slot) in arguments.into_iter().zip(&call.argument_types).zip(slots) {
+            convert_instant(&mut value, field_type, &caller.time_zone, &ctx.vars.time_zone);
             let field_type = field_type.clone();
-            values.push(convert(ctx, TypedValue { value, field_type }, slot, !has_ignore)?);
+            values.push(convert(
+                ctx,
+                TypedValue { value, field_type },
+                slot,
+                !caller.ignores(),
+            )?);
         }
         let result_slot = loaded.program.variables.len();
         let connection = Connection::Nested(ctx, ProgramKind::Function);
         let mut activation = Activation::enter(connection, &call.database, loaded, values, view_definer)?;
         match activation.run(&mut DiscardSink).await? {
-            Ending::Return => Ok(activation.take_value(result_slot)),
+            Ending::Return => Ok(activation.take_value(result_slot, Some(&caller.time_zone))),
             Ending::LastInstruction => Err(Error::function_ended_without_return(&routine.name.original)),
         }
     }

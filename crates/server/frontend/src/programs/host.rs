@@ -1,6 +1,5 @@
 //! Evaluates the expressions and runs the statements of a stored program in a session.
 
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -8,17 +7,16 @@ use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result, Warnings, code};
 use ilmenite_executor::{OkInfo, ResultSink, StatementContext, StatementOutcome};
 use ilmenite_expr::{UserVariable, convert_for_column, value};
-use ilmenite_parser::{Call, Ddl, ParsedStatement, SetItem, Statement, TransactionStatement};
+use ilmenite_parser::{Call, Ddl, ParsedStatement, SetItem, Statement, TransactionStatement, sql};
 use ilmenite_program::{Host, Program, RowBuffer, Target, TypedValue, VariableKind};
 use ilmenite_session::SessionContext;
-use ilmenite_session::program_state::{ResultUse, Slot};
-use ilmenite_session::statement::{ExpressionPlan, run_prepared, with_eval_context};
+use ilmenite_session::program_state::{ResultUse, Slot, convert_instant};
+use ilmenite_session::statement::{ExpressionPlan, StoredResult, run_prepared, with_eval_context};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
-use sqlparser::ast as sql;
+use jiff::tz::TimeZone;
 
 use super::cache::Plans;
 use super::connection::Connection;
-use super::row_sink::RowSink;
 use crate::session::Session;
 use crate::set::set_by_hints;
 
@@ -69,7 +67,7 @@ impl<'a> ProgramHost<'a> {
     async fn statement(
         &mut self,
         parsed: &ParsedStatement,
-        into: Option<&mut RowSink>,
+        into: Option<&mut StoredResult<'_>>,
     ) -> Result<StatementOutcome> {
         if let Connection::Session(session) = &mut self.connection {
             let ctx = &mut session.ctx;
@@ -114,18 +112,15 @@ impl<'a> ProgramHost<'a> {
     async fn dispatch(
         &mut self,
         parsed: &ParsedStatement,
-        into: Option<&mut RowSink>,
+        into: Option<&mut StoredResult<'_>>,
     ) -> Result<StatementOutcome> {
         let ctx = self.connection.ctx_mut();
         if let Statement::Query(query) = &parsed.statement {
             let plan = self.plans.queries.entry(address(parsed)).or_default();
-            let Some(into) = into else {
-                return run_prepared(ctx, query, plan, &[], self.sink).await;
+            return match into {
+                Some(into) => into.fill(ctx, query, plan, &[]).await,
+                None => run_prepared(ctx, query, plan, &[], self.sink).await,
             };
-            ctx.program_state.result_use = use_of_rows(query, into);
-            let result = run_prepared(ctx, query, plan, &[], into).await;
-            ctx.program_state.result_use = ResultUse::Sent;
-            return result;
         }
         match &mut self.connection {
             Connection::Session(session) => Box::pin(session.dispatch(parsed, &[], self.sink)).await,
@@ -172,15 +167,16 @@ impl<'a> ProgramHost<'a> {
         let missing = || Error::bug("a variable was assigned outside its program");
         let layout = ctx.program_state.frame.layout.as_mut().ok_or_else(missing)?;
         let value = if variable.is_some_and(|variable| matches!(variable.kind, VariableKind::CaseValue)) {
-            let mut field_type = typed.field_type;
-            if field_type.is_string() {
-                field_type.flen = CASE_STRING_CHARS;
-            }
+            let TypedValue {
+                mut value,
+                field_type,
+            } = case_operand(typed);
+            convert_instant(&mut value, &field_type, &ctx.vars.time_zone, &TimeZone::UTC);
             if layout.slots[at].field_type != field_type {
                 // The cached plans refer to the old layout, so it is copied and they become invalid.
                 Arc::make_mut(layout).slots[at].field_type = field_type;
             }
-            typed.value
+            value
         } else {
             let layout = layout.clone();
             convert(ctx, typed, &layout.slots[at], strict)?
@@ -200,7 +196,34 @@ impl Drop for ProgramHost<'_> {
     }
 }
 
-/// Converts a value to the type of `slot`, as storing it in a column does.
+/// Returns the value that a CASE statement compares. As in MySQL, an ENUM or SET is only a string there, and a YEAR
+/// is only a number.
+fn case_operand(
+    TypedValue {
+        mut value,
+        mut field_type,
+    }: TypedValue,
+) -> TypedValue {
+    match field_type.tp {
+        TypeCode::Enum | TypeCode::Set => {
+            if value != Datum::Null {
+                value = Datum::Bytes(value::text_of(&value, &field_type));
+            }
+            field_type = FieldType {
+                collation: field_type.collation,
+                ..FieldType::new(TypeCode::VarString)
+            };
+        }
+        TypeCode::Year => field_type.tp = TypeCode::LongLong,
+        _ => {}
+    }
+    if field_type.is_string() {
+        field_type.flen = CASE_STRING_CHARS;
+    }
+    TypedValue { value, field_type }
+}
+
+/// Converts a value to the type of `slot`, as storing it in a column does. A TIMESTAMP is returned in UTC.
 pub(super) fn convert(
     ctx: &mut SessionContext,
     mut typed: TypedValue,
@@ -221,9 +244,10 @@ pub(super) fn convert(
     if fits_unchanged(&typed.value, to) {
         return Ok(typed.value);
     }
-    let converted = with_eval_context(ctx, strict, |eval| {
+    let mut converted = with_eval_context(ctx, strict, |eval| {
         convert_for_column(typed.value, from, to, &slot.name, eval)
     })?;
+    convert_instant(&mut converted, to, &ctx.vars.time_zone, &TimeZone::UTC);
     Ok(match converted {
         // A small string may be a slice that would keep a large buffer alive.
         Datum::Bytes(bytes) if bytes.len() < LARGE_VALUE_BYTES => Datum::Bytes(bytes.to_vec().into()),
@@ -271,32 +295,10 @@ fn can_run_nested(statement: &Statement) -> bool {
 
 /// Returns whether an expression is a hexadecimal or bit literal.
 fn is_binary_literal(expr: &sql::Expr) -> bool {
-    use sql::Value::{HexStringLiteral, SingleQuotedByteStringLiteral};
-    match expr {
-        sql::Expr::Nested(inner) => is_binary_literal(inner),
-        sql::Expr::Value(literal) => matches!(
-            literal.value,
-            HexStringLiteral(_) | SingleQuotedByteStringLiteral(_)
-        ),
-        _ => false,
-    }
-}
-
-/// Returns how the rows of SELECT … INTO or of a cursor are computed. MySQL evaluates the select list strictly
-/// but the other clauses leniently, which can be imitated only for a query without tables.
-fn use_of_rows(query: &sql::Statement, into: &RowSink) -> ResultUse {
-    match query {
-        sql::Statement::Query(query)
-            if into.max_rows == 1
-                && query
-                    .body
-                    .as_select()
-                    .is_some_and(|select| select.from.is_empty()) =>
-        {
-            ResultUse::StoredStrictly
-        }
-        _ => ResultUse::Stored,
-    }
+    matches!(
+        expr.without_parentheses(),
+        sql::Expr::Literal(sql::Literal::Hex(_) | sql::Literal::Bits(_))
+    )
 }
 
 fn address<T>(node: &T) -> usize {
@@ -320,15 +322,18 @@ impl Host for ProgramHost<'_> {
             session.ctx.switch_statement(Arc::new(statement));
         }
         let ctx = self.connection.ctx_mut();
-        let plan = match self.plans.expressions.entry(address(expr)) {
-            Entry::Occupied(cached) => cached.into_mut(),
-            Entry::Vacant(missing) => missing.insert(ExpressionPlan::new(ctx, expr)?),
-        };
+        let plan = self.plans.expressions.entry(address(expr));
+        let plan = plan.or_insert_with(|| ExpressionPlan::new(expr));
         ctx.program_state.result_use = match strict {
             true => ResultUse::StoredStrictly,
             false => ResultUse::Stored,
         };
-        let result = plan.evaluate(ctx, self.params).await;
+        let zone = ctx.vars.time_zone.clone();
+        let mut result = plan.evaluate(ctx, self.params).await;
+        if let Ok((value, field_type)) = &mut result {
+            // A stored function in the expression may have changed the time zone.
+            convert_instant(value, field_type, &zone, &ctx.vars.time_zone);
+        }
         let result = result.map_err(|error| ctx.name_conflict(error));
         ctx.program_state.result_use = ResultUse::Sent;
         self.roll_back_deadlock_victim(result.as_ref().err()).await;
@@ -383,12 +388,16 @@ impl Host for ProgramHost<'_> {
         }
     }
 
-    async fn query(&mut self, query: &ParsedStatement, max_rows: usize) -> Result<RowBuffer> {
-        let mut sink = RowSink::new(&self.connection.ctx().memory, max_rows);
-        match self.statement(query, Some(&mut sink)).await {
-            Err(error) if !sink.buffer.is_truncated => Err(error),
-            _ => Ok(sink.buffer),
-        }
+    async fn query(&mut self, query: &ParsedStatement, targets: &[Target]) -> Result<RowBuffer> {
+        let mut result = StoredResult::new(self.connection.ctx(), targets);
+        let outcome = self.statement(query, Some(&mut result)).await;
+        result.into_rows(outcome)
+    }
+
+    fn in_session_zone(&self, mut typed: TypedValue) -> TypedValue {
+        let zone = &self.connection.ctx().vars.time_zone;
+        convert_instant(&mut typed.value, &typed.field_type, &TimeZone::UTC, zone);
+        typed
     }
 
     async fn call(&mut self, call: &Call, assignable: &[bool]) -> Result<Vec<(usize, TypedValue)>> {

@@ -4,14 +4,14 @@ use ilmenite_base::JsonCodec;
 use ilmenite_catalog::Settings;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_parser::{BindingStatement, Digest, Hints, LexMode, Statement, parse_single};
+use ilmenite_parser::sql::{Statement as Tree, deep_clone};
+use ilmenite_parser::{BindingStatement, BoundStatement, Hints, Statement};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::bindings::{Binding, name};
 use ilmenite_session::rowset::{RowSet, text_column};
-use ilmenite_session::statement::describe;
+use ilmenite_session::statement::{TEXT_MODES, describe};
 use ilmenite_types::Datum;
-use sqlparser::ast::Statement as Tree;
 
 /// The maximum number of bindings. It is limited because every node keeps all bindings in memory.
 const MAX_BINDINGS: usize = 1024;
@@ -30,19 +30,19 @@ pub(crate) async fn binding(
     };
     ctx.check_writable()?;
     let database = ctx.database.clone().unwrap_or_default();
-    let (digest, original) = read(ctx, original)?;
+    let (digest, original) = (&original.parsed.digest, checked_tree(ctx, original)?);
     let name = name(&database, digest.hash);
     let known = ctx.engine.bindings.load_full();
     let is_known = known.0.contains_key(&name);
     let mut row = None;
-    if let Some(text) = hinted {
+    if let Some(bound) = hinted {
         if !is_known && known.0.len() >= MAX_BINDINGS {
             return Err(Error::not_supported_yet(format!(
                 "more than {MAX_BINDINGS} bindings"
             )));
         }
-        let (_, hinted) = read(ctx, text)?;
-        describe(ctx, &hinted).await?;
+        let hinted = checked_tree(ctx, bound)?;
+        describe(ctx, hinted).await?;
         if without_hints(original) != without_hints(hinted) {
             return Err(Error::wrong_arguments(
                 "CREATE BINDING: the two statements must be identical except for their hints",
@@ -52,7 +52,8 @@ pub(crate) async fn binding(
             database,
             digest: digest.hash,
             original: digest.text().into_owned(),
-            hinted: text.clone(),
+            hinted: bound.text.clone(),
+            sql_mode: ctx.vars.sql_mode.0 & TEXT_MODES,
             hints: None,
         };
         row = Some(binding.to_json().map_err(|e| Error::bug(e.to_string()))?.into());
@@ -69,26 +70,27 @@ pub(crate) async fn binding(
     })
 }
 
-fn read(ctx: &mut SessionContext, text: &str) -> Result<(Digest, Box<Tree>)> {
+fn checked_tree<'s>(ctx: &mut SessionContext, bound: &'s BoundStatement) -> Result<&'s Tree> {
+    let BoundStatement { text, parsed } = bound;
     if text.len() > MAX_TEXT_BYTES {
         return Err(Error::not_supported_yet(
             "a binding for a statement of over 16 KiB",
         ));
     }
-    let parsed = parse_single(text.as_bytes(), LexMode::default())?;
     if !parsed.settings.is_empty() || parsed.max_execution_time_ms.is_some() {
         return Err(Error::not_supported_yet(
             "hints in a binding that set variables or limits",
         ));
     }
     ctx.warnings.warn_all(&parsed.warnings);
-    match parsed.statement {
-        Statement::Query(tree) => Ok((parsed.digest, tree)),
+    match &parsed.statement {
+        Statement::Query(tree) => Ok(tree),
         _ => Err(Error::wrong_arguments("BINDING")),
     }
 }
 
-fn without_hints(mut tree: Box<Tree>) -> String {
+fn without_hints(tree: &Tree) -> String {
+    let mut tree = deep_clone(tree);
     Hints::default().exchange(&mut tree);
     tree.to_string().to_lowercase().replace('`', "")
 }

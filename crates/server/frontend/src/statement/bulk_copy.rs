@@ -16,6 +16,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, StatementOutcome, SubqueryRows, send};
 use ilmenite_expr::EvalContext;
 use ilmenite_import::StagedRows;
+use ilmenite_parser::sql::{self, QueryBody, Statement as Ast};
 use ilmenite_parser::{Ddl, ImportSource, LoadData, LoadTarget, TableName};
 use ilmenite_plan::{
     InsertPlan, InsertSource, Node, NodeKind, PlannedStatement, PlannedStatementKind, QueryPlan, ResultColumn,
@@ -30,7 +31,6 @@ use ilmenite_session::statement::{
 use ilmenite_session::summary::DigestedPlan;
 use ilmenite_session::txn::StatementTxn;
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
-use sqlparser::ast::{SetExpr, Statement as Ast};
 
 use super::load::{
     ImportInputFiles, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import,
@@ -48,10 +48,13 @@ pub(crate) fn may_copy(ctx: &SessionContext, statement: &Ast, params: &[Datum]) 
     let Ast::Insert(insert) = statement else {
         return false;
     };
-    let reads = insert.source.as_ref().is_some_and(|query| match &*query.body {
-        SetExpr::Select(select) => !select.from.is_empty(),
-        other => matches!(other, SetExpr::Query(_)),
-    });
+    let sql::InsertSource::Query(query) = &insert.source else {
+        return false;
+    };
+    let reads = match &query.body {
+        QueryBody::Select(select) => !select.from.is_empty(),
+        other => matches!(other, QueryBody::Parenthesized(_)),
+    };
     reads && params.is_empty() && ctx.txn.next_is_plain(&ctx.vars)
 }
 
@@ -320,7 +323,7 @@ impl<'p> BulkCopy<'p> {
         }
         let files = ImportInputFiles {
             uri: format!("{}*", staged.scratch.uri),
-            kind: ImportSource::Query(ctx.statement.text.to_string()),
+            kind: ImportSource::Query(None),
             source: match is_new(&self.table) {
                 true => "CREATE TABLE … SELECT".to_owned(),
                 false => "INSERT … SELECT".to_owned(),

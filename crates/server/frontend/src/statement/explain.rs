@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OperatorStatistics, Profile, ResultSink, Row, StatementOutcome};
+use ilmenite_parser::sql::Statement;
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
 use ilmenite_plan::{ExplainRow, Privilege, ResultColumn};
 use ilmenite_planner::PlanMode;
@@ -15,7 +16,6 @@ use ilmenite_session::statement::{
 };
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use serde::Serialize;
-use sqlparser::ast::Statement;
 
 use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
 use super::script::explain_script;

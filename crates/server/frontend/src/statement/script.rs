@@ -17,6 +17,7 @@ use ilmenite_executor::Row;
 use ilmenite_formats::decode_script;
 use ilmenite_infoschema::show::object_definitions;
 use ilmenite_parser::ExplainFormat;
+use ilmenite_parser::sql::Expr;
 use ilmenite_plan::ResultColumn;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::int_column;
@@ -24,7 +25,6 @@ use ilmenite_session::simulation::changed_tables;
 use ilmenite_session::statement::evaluate;
 use ilmenite_types::Datum;
 use serde_json::{Value, json};
-use sqlparser::ast::Expr;
 
 use super::explain::{changes_shown, text_column};
 use crate::ddl_translate::{FindingKind, PreviewRow};

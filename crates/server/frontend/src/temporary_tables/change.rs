@@ -5,17 +5,17 @@ use ilmenite_alter::schema::{
     begin_alter, build_table, copy_table, finished_table, forget_row_keys, leaves_clustered_key,
 };
 use ilmenite_alter::{AlterAction as Action, DdlStatement, PartitionChange};
-use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::StatementOutcome;
+use ilmenite_parser::sql::{Expr, Query};
 use ilmenite_parser::{CreateTable, Ddl, TableName};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::DiscardSink;
 use ilmenite_types::FieldFlags;
 use ilmenite_vars::Scope;
 
-use super::select::{copy_rows, create_like, create_with_rows};
+use super::select::{create_like, create_with_rows, fill};
 use crate::ddl_translate::{run, translated};
 
 /// The placeholder name of a session-private table while rows are copied into it by CREATE TABLE … SELECT or
@@ -231,7 +231,7 @@ pub(crate) struct TemporaryTableAlteration {
     pub moved: String,
     renamed: String,
     /// The columns to copy, each with the SQL expression that supplies its value.
-    kept: Vec<(String, String)>,
+    kept: Vec<(String, Expr)>,
     /// Descriptions of the data that the change discards.
     pub discarded: Vec<String>,
 }
@@ -288,18 +288,18 @@ pub(crate) fn altered(
     let stored = new.public_columns().filter(|c| c.generated.expression.is_empty());
     let kept = stored.filter_map(|column| {
         let value = match old.column_by_id(id_before(column.id)) {
-            Some(before) => identifier(&before.name.original),
+            Some(before) => Expr::column(&before.name.original),
             None if counts(column) => return None,
             // For a new NOT NULL column without a default, use the implicit value that existing rows of a
             // permanent table would get.
-            None => quoted(
+            None => Expr::string(
                 column
                     .origin_default
                     .as_ref()
                     .filter(|_| column.default.is_none())?,
             ),
         };
-        Some((identifier(&column.name.original), value))
+        Some((column.name.original.clone(), value))
     });
     let kept = kept.collect();
     Ok(TemporaryTableAlteration {
@@ -320,20 +320,19 @@ async fn alter(
     old: TableInfo,
 ) -> Result<StatementOutcome> {
     let table = altered(ctx, ddl, database, name, old)?;
-    let (to, from): (Vec<String>, Vec<String>) = table.kept.into_iter().unzip();
+    let (to, from): (Vec<String>, Vec<Expr>) = table.kept.into_iter().unzip();
     ilmenite_session::temporary_tables::check_no_fulltext(&table.new)?;
     ctx.add_own(database, BEING_FILLED, table.new).await?;
-    let from = format!(
-        "SELECT {} FROM {}.{}",
-        from.join(","),
-        identifier(database),
-        identifier(name)
-    );
+    let source = TableName {
+        database: Some(database.to_owned()),
+        name: name.to_owned(),
+    };
+    let from = Query::of_values(from, Some(source));
     // The copy must preserve AUTO_INCREMENT values, including 0, and must not change LAST_INSERT_ID().
     let (vars, last_insert_id) = (ctx.vars.clone(), ctx.last_insert_id);
     let mode = format!("{},NO_AUTO_VALUE_ON_ZERO", ctx.variable("sql_mode", Scope::Any)?);
     ctx.vars.set_by_name("sql_mode", mode.trim_start_matches(','));
-    let copied = copy_rows(ctx, database, &to, &from).await;
+    let copied = fill(ctx, database, &to, &from, None).await;
     (ctx.vars, ctx.last_insert_id) = (vars, last_insert_id);
     let copied = match copied {
         Ok(_) => ctx.txn.commit().await,

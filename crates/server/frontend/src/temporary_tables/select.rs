@@ -8,25 +8,23 @@ use std::sync::Arc;
 
 use ilmenite_alter::schema::copy_table;
 use ilmenite_alter::{AdoptTable, AdoptTables, DdlStatement};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Name, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::{CreateTable, Ddl, LexMode, OnDuplicate, Statement as Parsed, parse_single};
+use ilmenite_parser::sql::{ColumnRef, Insert, InsertSource, Query, QueryText, Statement, deep_clone};
+use ilmenite_parser::{CreateTable, Ddl, OnDuplicate, TableName};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{DiscardSink, column_definitions, describe_for_view, run_query_or_dml};
 use ilmenite_types::FieldFlags;
-use sqlparser::ast::{Query, Statement};
 
 use super::change::{BEING_FILLED, is_there, own, take_place};
 use crate::ddl_translate::{submit_and_wait, table_with};
 
-/// The table that CREATE TABLE … SELECT will create, and the query that supplies its rows.
+/// The table that CREATE TABLE … SELECT will create, and the columns that the query fills.
 pub(crate) struct CreateSelectPlan {
     database: String,
     pub(crate) info: TableInfo,
     columns: Vec<String>,
-    query: Box<Query>,
 }
 
 /// Plans CREATE TABLE … SELECT without creating anything. Returns `None` if the table exists and IF NOT
@@ -34,7 +32,7 @@ pub(crate) struct CreateSelectPlan {
 pub(crate) async fn to_fill(
     ctx: &mut SessionContext,
     create: &CreateTable,
-    text: &str,
+    select: &QueryText,
 ) -> Result<Option<CreateSelectPlan>> {
     let database = ctx.database_of(&create.table)?.to_owned();
     let name = &create.table.name;
@@ -49,25 +47,13 @@ pub(crate) async fn to_fill(
     if view.schema(&database).is_none() {
         return Err(Error::unknown_database(database));
     }
-    let parsed = parse_single(text.as_bytes(), ctx.lex_mode())?;
-    let no_query = || Error::syntax(format!("near '{text}' at line 1"));
-    let Parsed::Query(statement) = &parsed.statement else {
-        return Err(no_query());
-    };
-    let Statement::Query(query) = &**statement else {
-        return Err(no_query());
-    };
-    if parsed.params > 0 {
-        return Err(Error::unsupported_in_prepare());
-    }
-    let (planned, tables) = describe_for_view(ctx, statement).await?;
+    let (planned, tables) = describe_for_view(ctx, &select.statement).await?;
     let selected = column_definitions(&planned, &tables)?;
-    let columns: Vec<String> = selected.iter().map(|c| identifier(&c.name.original)).collect();
+    let columns: Vec<String> = selected.iter().map(|c| c.name.original.clone()).collect();
     Ok(Some(CreateSelectPlan {
         database,
         info: table_with(ctx, create, selected).await?,
         columns,
-        query: query.clone(),
     }))
 }
 
@@ -76,7 +62,7 @@ pub(crate) struct NewTable {
     pub database: String,
     pub info: TableRef,
     /// The INSERT … SELECT that would fill the table once it exists.
-    pub insert: Box<Statement>,
+    pub insert: Statement,
 }
 
 /// Converts CREATE TABLE … SELECT into a table definition and an INSERT. The only side effect is adding
@@ -86,17 +72,17 @@ pub(crate) async fn as_insert(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Opt
     let Ddl::CreateTable(create) = ddl else {
         return Ok(None);
     };
-    let Some(text) = &create.select else {
+    let Some(select) = &create.select else {
         return Ok(None);
     };
     if create.temporary || own(ctx, &create.table)?.is_some() {
         return Ok(None);
     }
-    let Some(new) = to_fill(ctx, create, text).await? else {
+    let Some(new) = to_fill(ctx, create, select).await? else {
         return Ok(None);
     };
     let table = (new.database.as_str(), new.info.name.original.as_str());
-    let insert = insert_of(table, &new.columns, &new.query, create.on_duplicate)?;
+    let insert = insert_of(table, &new.columns, select.query(), create.on_duplicate);
     Ok(Some(NewTable {
         database: new.database,
         info: Arc::new(new.info),
@@ -107,9 +93,9 @@ pub(crate) async fn as_insert(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Opt
 pub(crate) async fn create_with_rows(
     ctx: &mut SessionContext,
     create: &CreateTable,
-    text: &str,
+    select: &QueryText,
 ) -> Result<StatementOutcome> {
-    let Some(new) = to_fill(ctx, create, text).await? else {
+    let Some(new) = to_fill(ctx, create, select).await? else {
         return Ok(StatementOutcome::default());
     };
     let (database, name) = (new.database, &create.table.name);
@@ -117,7 +103,7 @@ pub(crate) async fn create_with_rows(
         ilmenite_session::temporary_tables::check_no_fulltext(&new.info)?;
     }
     ctx.add_own(&database, BEING_FILLED, new.info).await?;
-    let filled = fill(ctx, &database, &new.columns, &new.query, create.on_duplicate).await;
+    let filled = fill(ctx, &database, &new.columns, select.query(), create.on_duplicate).await;
     let published = match filled {
         Ok(outcome) if create.temporary => {
             take_place(ctx, &database, name, (&database, name)).await;
@@ -204,14 +190,14 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
 }
 
 /// Inserts the query's rows into the table that is being filled.
-async fn fill(
+pub(super) async fn fill(
     ctx: &mut SessionContext,
     database: &str,
     columns: &[String],
     query: &Query,
     on_duplicate: Option<OnDuplicate>,
 ) -> Result<StatementOutcome> {
-    let insert = insert_of((database, BEING_FILLED), columns, query, on_duplicate)?;
+    let insert = insert_of((database, BEING_FILLED), columns, query, on_duplicate);
     run_query_or_dml(ctx, &insert, &[], &mut DiscardSink).await
 }
 
@@ -220,48 +206,15 @@ fn insert_of(
     columns: &[String],
     query: &Query,
     on_duplicate: Option<OnDuplicate>,
-) -> Result<Box<Statement>> {
-    let insert = match on_duplicate {
-        Some(OnDuplicate::Ignore) => "INSERT IGNORE",
-        Some(OnDuplicate::Replace) => "REPLACE",
-        Some(OnDuplicate::Default | OnDuplicate::Capture) | None => "INSERT",
+) -> Statement {
+    let table = TableName {
+        database: Some(database.to_owned()),
+        name: table.to_owned(),
     };
-    let text = format!(
-        "{insert} INTO {}.{} ({}) SELECT 1",
-        identifier(database),
-        identifier(table),
-        columns.join(",")
-    );
-    let parsed = parse_single(text.as_bytes(), LexMode::default())?;
-    let Parsed::Query(mut statement) = parsed.statement else {
-        return Err(Error::bug(
-            "the generated INSERT parsed as an unexpected statement type",
-        ));
-    };
-    if let Statement::Insert(insert) = &mut *statement {
-        insert.source = Some(Box::new(query.clone()));
-    }
-    Ok(statement)
-}
-
-/// Inserts a query's rows into the table that is being filled, like `fill`, but for an internally generated
-/// query given as SQL text.
-pub(crate) async fn copy_rows(
-    ctx: &mut SessionContext,
-    database: &str,
-    columns: &[String],
-    query: &str,
-) -> Result<StatementOutcome> {
-    let parsed = parse_single(query.as_bytes(), LexMode::default())?;
-    let Parsed::Query(statement) = parsed.statement else {
-        return Err(Error::bug(
-            "the generated SELECT parsed as an unexpected statement type",
-        ));
-    };
-    let Statement::Query(query) = &*statement else {
-        return Err(Error::bug(
-            "the generated SELECT parsed as an unexpected statement type",
-        ));
-    };
-    fill(ctx, database, columns, query, None).await
+    let columns = columns.iter().map(ColumnRef::unqualified).collect();
+    Statement::Insert(Box::new(Insert {
+        ignore: on_duplicate == Some(OnDuplicate::Ignore),
+        replace: on_duplicate == Some(OnDuplicate::Replace),
+        ..Insert::new(table, columns, InsertSource::Query(Box::new(deep_clone(query))))
+    }))
 }

@@ -13,7 +13,7 @@ use ilmenite_types::Datum;
 use super::{ok, rows};
 use crate::testing::{Captured, Node};
 
-fn parsed(text: &str) -> Box<sqlparser::ast::Statement> {
+fn parsed(text: &str) -> Box<ilmenite_parser::sql::Statement> {
     let parsed = parse_single(text.as_bytes(), LexMode::default()).unwrap();
     match parsed.statement {
         Statement::Query(statement) => statement,
@@ -23,7 +23,7 @@ fn parsed(text: &str) -> Box<sqlparser::ast::Statement> {
 
 async fn again(
     s: &mut SessionContext,
-    statement: &sqlparser::ast::Statement,
+    statement: &ilmenite_parser::sql::Statement,
     plan: &mut Option<PreparedPlan>,
     params: &[Datum],
 ) -> Vec<String> {

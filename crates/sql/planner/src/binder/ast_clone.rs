@@ -1,19 +1,8 @@
-//! Clones query syntax trees without overflowing the stack. The derived `clone` recurses for each level of
-//! the tree and does not check the remaining stack space.
+//! Measures syntax trees before they are cloned.
 
 use std::ops::ControlFlow;
 
-use ilmenite_parser::{AstVisitor, Walk};
-use sqlparser::ast::{Expr, Query, TableFactor};
-
-/// The maximum depth of a syntax tree. The parser rejects deeper trees.
-const MAX_LEVELS: usize = 2000;
-const LEVEL_BYTES: usize = 16 << 10;
-
-pub(crate) fn copied<Q: Walk + Clone>(query: &Q) -> Q {
-    let bytes = (parts_up_to(MAX_LEVELS, query) + 1) * LEVEL_BYTES;
-    stacker::maybe_grow(bytes, bytes, || query.clone())
-}
+use ilmenite_parser::sql::{AstVisitor, Expr, Query, TableRef, Walk};
 
 /// Counts the expressions, tables and queries in a syntax tree. Counting stops at `most`, which bounds the
 /// running time.
@@ -43,7 +32,7 @@ impl AstVisitor for AstNodeCounter {
         self.one()
     }
 
-    fn pre_visit_table_factor(&mut self, _: &TableFactor) -> ControlFlow<()> {
+    fn pre_visit_table(&mut self, _: &TableRef) -> ControlFlow<()> {
         self.one()
     }
 

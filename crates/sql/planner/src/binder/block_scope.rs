@@ -1,11 +1,10 @@
 //! Implements `Scope` for a query block, so that `ExprBuilder` can resolve the column names, subqueries,
 //! parameters and variables in its expressions.
 
+use ilmenite_parser::sql::{Expr as Ast, Literal, Over, Query, QueryBody, SelectItem, Window, deep_clone};
 use ilmenite_plan::{Node, NodeKind, Privilege, PrivilegeExtent, SubqueryResultMode};
 use ilmenite_types::{Datum, FieldType, TypeCode};
-use sqlparser::ast::{Expr as Ast, LimitClause, Query, Value, WindowSpec, WindowType};
 
-use super::ast_clone::copied;
 use super::defaults::{RowScope, default_expr};
 use super::named_windows::whole_window;
 use super::{Binder, Clause, SourceKind, same_name};
@@ -56,22 +55,26 @@ impl Binder<'_> {
     }
 }
 
-/// Returns the query without its positive constant LIMIT, or `None` if it has no such LIMIT. ORMs add
-/// `LIMIT 1` to EXISTS subqueries, which does not change the result but would prevent conversion to a join.
-fn without_limit(query: &Query) -> Option<Query> {
-    let Some(LimitClause::LimitOffset {
-        limit: Some(Ast::Value(limit)),
-        offset: None,
-        ..
-    }) = &query.limit_clause
-    else {
-        return None;
-    };
-    let is_some = matches!(&limit.value, Value::Number(n, _) if n.parse::<u64>().is_ok_and(|n| n > 0));
-    (is_some && query.locks.is_empty()).then(|| Query {
-        limit_clause: None,
-        ..copied(query)
-    })
+/// Returns the query of an EXISTS without a positive constant LIMIT and with `1` in place of `*`.
+fn for_exists(query: &Query) -> Query {
+    let mut query = deep_clone(query);
+    let is_positive =
+        |count: &Ast| matches!(count, Ast::Literal(Literal::Number(n)) if n.parse() != Ok(0u64));
+    query
+        .limit
+        .take_if(|limit| limit.offset.is_none() && is_positive(&limit.count) && query.locks.is_empty());
+    if let QueryBody::Select(select) = &mut query.body
+        && matches!(select.items[..], [SelectItem::Star { table: None, .. }])
+        && !select.from.is_empty()
+        && select.having.is_none()
+        && query.order_by.is_empty()
+    {
+        select.items = vec![SelectItem::Expr {
+            expr: Ast::number(1),
+            alias: None,
+        }];
+    }
+    query
 }
 
 fn type_of_variable(variable: &UserVariable) -> FieldType {
@@ -186,8 +189,8 @@ impl Scope for BlockScope<'_, '_> {
             SubqueryUse::Scalar | SubqueryUse::Row(_) => SubqueryResultMode::First(2),
             SubqueryUse::In { .. } | SubqueryUse::Any(_) | SubqueryUse::All(_) => SubqueryResultMode::All,
         };
-        let unlimited = matches!(usage, SubqueryUse::Exists { .. }).then(|| without_limit(query));
-        let query = unlimited.as_ref().and_then(Option::as_ref).unwrap_or(query);
+        let unlimited = matches!(usage, SubqueryUse::Exists { .. }).then(|| for_exists(query));
+        let query = unlimited.as_ref().unwrap_or(query);
         self.binder.subquery(self.level, query, wanted)
     }
 
@@ -243,7 +246,7 @@ impl Scope for BlockScope<'_, '_> {
         }
     }
 
-    fn window_begins(&mut self, function: &str, over: &WindowType) -> Result<WindowSpec> {
+    fn window_begins(&mut self, function: &str, over: &Over) -> Result<Window> {
         let block = &mut self.binder.blocks[self.level];
         if !block.groups || !matches!(block.clause, Clause::Fields | Clause::OrderBy) {
             return Err(Error::window_function_misplaced(function));
@@ -306,6 +309,10 @@ impl Scope for BlockScope<'_, '_> {
             true => Ok(()),
             false => self.binder.env.check(privilege, database, name),
         }
+    }
+
+    fn overrides_built_in(&mut self, name: &str) -> bool {
+        self.binder.overrides_built_in(name)
     }
 
     fn stored_function(

@@ -1,6 +1,7 @@
 //! Builds expressions for column default values and for the statement's current timestamp.
 
 use ilmenite_catalog::{ColumnInfo, TableInfo};
+use ilmenite_parser::sql::{self, TemporalKind};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
 
@@ -59,7 +60,8 @@ fn column_default(env: &PlanEnv<'_>, row: &mut RowScope<'_>, column: &ColumnInfo
         TypeCode::Bit => Datum::parse_default(text, ty, DateFlags::ZEROS)?,
         // The catalog stores a TIMESTAMP default in UTC.
         TypeCode::Timestamp if !text.starts_with("0000-") => {
-            return expression(env, &format!("TIMESTAMP'{text}+00:00'")).map(Some);
+            let (kind, text) = (TemporalKind::Timestamp, format!("{text}+00:00"));
+            return expression(env, &sql::Expr::Temporal { kind, text }).map(Some);
         }
         // As in MySQL, the SQL mode of the current session does not apply to a stored date.
         TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => {
@@ -83,13 +85,12 @@ fn text_type() -> FieldType {
 /// Returns a `NOW()` expression with the fractional-second precision of type `ty`.
 pub(crate) fn now(env: &PlanEnv<'_>, ty: &FieldType) -> Result<Expr> {
     let fsp = ty.decimal.clamp(0, 6);
-    expression(env, &format!("now({fsp})"))
+    expression(env, &sql::Expr::call("now", vec![sql::Expr::number(fsp as u64)]))
 }
 
-/// Parses and binds an expression that the planner generated.
-fn expression(env: &PlanEnv<'_>, text: &str) -> Result<Expr> {
-    let ast = ilmenite_parser::parse_expression(text)?;
-    ExprBuilder::new(&mut NoColumns, &env.options).build(&ast)
+/// Binds an expression that the planner generated.
+fn expression(env: &PlanEnv<'_>, ast: &sql::Expr) -> Result<Expr> {
+    ExprBuilder::new(&mut NoColumns, &env.options).build(ast)
 }
 
 /// Parses and binds an expression of the table's definition.

@@ -4,6 +4,7 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, Expr, Op, SubqueryId};
+use ilmenite_parser::sql::{self, Expr as Ast, OrderItem, Query, QueryBody, deep_clone};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::traversal::visit;
 use ilmenite_plan::{
@@ -11,11 +12,8 @@ use ilmenite_plan::{
     SubqueryResultMode,
 };
 use ilmenite_types::{FieldType, TypeCode};
-use sqlparser::ast::{
-    Expr as Ast, Ident, LimitClause, OrderBy, OrderByExpr, OrderByKind, OrderBySort, Query, SetExpr, Value,
-};
 
-use super::ast_clone::{copied, parts_up_to};
+use super::ast_clone::parts_up_to;
 use crate::binder::{Binder, FlattenableQuery, ReplannableQuery, SourceKind, same_name};
 use crate::condition::over_columns;
 use crate::optimizer_switch::Optimization;
@@ -61,7 +59,7 @@ impl Binder<'_> {
         let joinable = self
             .last_joinable
             .take()
-            .filter(|joinable| is_one_select(query) && query.order_by.is_none() && !joinable.is_distinct);
+            .filter(|joinable| is_one_select(query) && query.order_by.is_empty() && !joinable.is_distinct);
         // Do not replan a query that has volatile calls or takes locks. Replanning pushes predicates into the
         // query, but its side effects must apply to all of its rows.
         let is_pure =
@@ -74,7 +72,7 @@ impl Binder<'_> {
             && is_in_subquery
             && query.locks.is_empty()
             && around.is_none_or(|around| self.blocks[around].outer.is_empty())
-            && (query.limit_clause.is_some() || assigns(&plan.root))
+            && (query.limit.is_some() || assigns(&plan.root))
         {
             self.sampled_calls = sampled_before + (self.volatile_calls - volatile_before);
             let id = self.share(plan, first_within)?;
@@ -117,7 +115,7 @@ impl Binder<'_> {
     pub(crate) fn origin(&self, query: &Query, around: Option<usize>) -> Option<ReplannableQuery> {
         let is_kept = !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
         is_kept.then(|| ReplannableQuery {
-            query: copied(query),
+            query: deep_clone(query),
             around,
             ctes: self.ctes.clone(),
             views: self.views.clone(),
@@ -145,18 +143,16 @@ impl Binder<'_> {
     /// derived table is a single SELECT and the sort keys are its columns, ORDER BY and LIMIT are added to
     /// its query for replanning.
     pub(crate) fn ask_for_first(&mut self, level: usize, source: usize, order: &[(Expr, bool)], rows: u64) {
-        let number = |n: u64| Ast::value(Value::Number(n.to_string(), false));
         let source = &mut self.blocks[level].sources[source];
         let key = |(key, descending): &(Expr, bool)| match key.op {
-            Op::Column { slot, .. } => {
-                let mut key = OrderByExpr::from(Ident::new(""));
-                key.expr = number(source.column_at(slot)? as u64 + 1);
-                key.options.sort = descending.then_some(OrderBySort::Desc);
-                Some(key)
-            }
+            Op::Column { slot, .. } => Some(OrderItem {
+                expr: Ast::number(source.column_at(slot)? as u64 + 1),
+                descending: *descending,
+                nulls_first: None,
+            }),
             _ => None,
         };
-        let keys: Option<Vec<OrderByExpr>> = order.iter().map(key).collect();
+        let keys: Option<Vec<OrderItem>> = order.iter().map(key).collect();
         if let (
             Some(keys),
             SourceKind::Derived {
@@ -166,15 +162,11 @@ impl Binder<'_> {
             && !keys.is_empty()
             && is_one_select(&origin.query)
         {
-            origin.query.order_by = Some(OrderBy {
-                kind: OrderByKind::Expressions(keys),
-                interpolate: None,
-            });
-            origin.query.limit_clause = Some(LimitClause::LimitOffset {
-                limit: Some(number(rows)),
+            origin.query.order_by = keys;
+            origin.query.limit = Some(Box::new(sql::Limit {
+                count: Ast::number(rows),
                 offset: None,
-                limit_by: Vec::new(),
-            });
+            }));
             origin.is_changed = true;
         }
     }
@@ -184,7 +176,7 @@ impl Binder<'_> {
     /// sort.
     pub(crate) fn first_of_branch(
         &mut self,
-        (branch, whole): (&SetExpr, &QueryPlan),
+        (branch, whole): (&QueryBody, &QueryPlan),
         columns: &[ResultColumn],
         tail: &TrailingClauses<'_>,
     ) -> Result<Option<QueryPlan>> {
@@ -201,9 +193,9 @@ impl Binder<'_> {
         let mut keys = Vec::with_capacity(tail.order_by.len());
         for (key, order) in &tail.order_by {
             let at = match key {
-                Ast::Identifier(name) if !name.value.starts_with('@') => columns
+                Ast::Column(name) if name.table.is_none() => columns
                     .iter()
-                    .position(|column| same_name(&column.name, &name.value)),
+                    .position(|column| same_name(&column.name, &name.name)),
                 _ => ordinal(key, columns.len())?,
             };
             let Some(at) =
@@ -211,7 +203,7 @@ impl Binder<'_> {
             else {
                 return Ok(None);
             };
-            keys.push((Ast::value(Value::Number((at + 1).to_string(), false)), *order));
+            keys.push((Ast::number(at as u64 + 1), *order));
         }
         let own = TrailingClauses {
             order_by: keys.iter().map(|(key, order)| (key, *order)).collect(),

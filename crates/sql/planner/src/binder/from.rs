@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::query::with_stack;
+use ilmenite_parser::sql::{self, IndexHint, JoinCondition, NamedTable, TableRef, Walk, walk_relations};
 use ilmenite_plan::{
     JoinKind, Node, NodeKind, Privilege, PrivilegeExtent, QueryPlan, ResolvedTable, named_partitions,
-};
-use sqlparser::ast::{
-    self, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
 };
 
 pub(crate) use super::join_tree::FromTree;
@@ -21,16 +20,15 @@ use crate::condition::split_and;
 use crate::recursive_cte::refers_to;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
-use ilmenite_parser::{Walk, walk_relations};
 
 impl Binder<'_> {
     /// Binds a FROM list into block `level` and returns its join tree. Returns `None` if the list is empty.
-    pub(crate) fn bind_from(&mut self, level: usize, list: &[TableWithJoins]) -> Result<Option<FromTree>> {
+    pub(crate) fn bind_from(&mut self, level: usize, list: &[TableRef]) -> Result<Option<FromTree>> {
         self.blocks[level].outer_joins |= has_outer_join(list);
         let mut whole: Option<(FromTree, Vec<VisibleColumn>)> = None;
         let mut merged = false;
         for item in list {
-            let (tree, visible) = self.table_with_joins(level, item, &mut merged)?;
+            let (tree, visible) = self.table_ref(level, item, &mut merged)?;
             whole = Some(match whole {
                 None => (tree, visible),
                 Some((left, mut columns)) => {
@@ -60,77 +58,64 @@ impl Binder<'_> {
         Ok(Some(tree))
     }
 
-    fn table_with_joins(
+    fn join(
         &mut self,
         level: usize,
-        item: &TableWithJoins,
+        join: &sql::Join,
         merged: &mut bool,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
         let first = self.blocks[level].sources.len();
         let before = std::mem::take(&mut self.blocks[level].view_conditions);
-        let (mut tree, mut visible) = self.factor(level, &item.relation, merged)?;
-        for join in &item.joins {
-            let of_left = std::mem::take(&mut self.blocks[level].view_conditions);
-            let between = self.blocks[level].sources.len();
-            let (right, right_visible) = self.factor(level, &join.relation, merged)?;
-            let (constraint, kind, swap, straight) = match &join.join_operator {
-                JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => {
-                    (c, JoinKind::Inner, false, false)
-                }
-                JoinOperator::StraightJoin(c) => (c, JoinKind::Inner, false, true),
-                JoinOperator::Left(JoinConstraint::None)
-                | JoinOperator::LeftOuter(JoinConstraint::None)
-                | JoinOperator::Right(JoinConstraint::None)
-                | JoinOperator::RightOuter(JoinConstraint::None) => {
-                    return Err(Error::syntax("at an outer join without ON or USING"));
-                }
-                JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (c, JoinKind::Left, false, false),
-                JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (c, JoinKind::Left, true, false),
-                _ => return Err(Error::not_supported_yet("this kind of join")),
-            };
-            if swap {
-                self.check_is_first(level, &right)?;
-            }
-            let optional = match (kind, swap) {
-                (JoinKind::Left, false) => between..self.blocks[level].sources.len(),
-                (JoinKind::Left, true) => first..between,
-                _ => 0..0,
-            };
-            self.blocks[level].optional |= optional.fold(0, |set, source| set | 1 << source);
-            let around = std::mem::replace(&mut self.blocks[level].first_operand, first);
-            let (mut on, columns) =
-                self.join_condition(level, constraint, &visible, &right_visible, swap, merged)?;
-            let block = &mut self.blocks[level];
-            block.first_operand = around;
-            // The predicates of a view on the nullable side of an outer join must become part of the join
-            // condition. The predicates of other views are applied later, with WHERE.
-            let of_right = std::mem::take(&mut block.view_conditions);
-            let (optional, kept) = match (kind, swap) {
-                (JoinKind::Left, false) => (of_right, of_left),
-                (JoinKind::Left, true) => (of_left, of_right),
-                _ => (Vec::new(), [of_left, of_right].concat()),
-            };
-            on.extend(optional);
-            block.view_conditions = kept;
-            visible = columns;
-            let (left, right) = if swap { (right, tree) } else { (tree, right) };
-            let straight = straight || self.is_lateral(level, &right);
-            tree = FromTree::Join {
-                kind,
-                left: Box::new(left),
-                right: Box::new(right),
-                on,
-                straight,
-            };
+        let (tree, visible) = self.table_ref(level, &join.left, merged)?;
+        let of_left = std::mem::take(&mut self.blocks[level].view_conditions);
+        let between = self.blocks[level].sources.len();
+        let (right, right_visible) = self.table_ref(level, &join.right, merged)?;
+        let kind = match join.kind {
+            sql::JoinKind::Inner | sql::JoinKind::Straight => JoinKind::Inner,
+            sql::JoinKind::Left | sql::JoinKind::Right => JoinKind::Left,
+        };
+        let (constraint, swap) = (join.condition.as_ref(), join.kind == sql::JoinKind::Right);
+        if swap {
+            self.check_is_first(level, &right)?;
         }
+        let optional = match (kind, swap) {
+            (JoinKind::Left, false) => between..self.blocks[level].sources.len(),
+            (JoinKind::Left, true) => first..between,
+            _ => 0..0,
+        };
+        self.blocks[level].optional |= optional.fold(0, |set, source| set | 1 << source);
+        let around = std::mem::replace(&mut self.blocks[level].first_operand, first);
+        let (mut on, columns) =
+            self.join_condition(level, constraint, &visible, &right_visible, swap, merged)?;
+        let block = &mut self.blocks[level];
+        block.first_operand = around;
+        // The predicates of a view on the nullable side of an outer join must become part of the join
+        // condition. The predicates of other views are applied later, with WHERE.
+        let of_right = std::mem::take(&mut block.view_conditions);
+        let (optional, kept) = match (kind, swap) {
+            (JoinKind::Left, false) => (of_right, of_left),
+            (JoinKind::Left, true) => (of_left, of_right),
+            _ => (Vec::new(), [of_left, of_right].concat()),
+        };
+        on.extend(optional);
+        block.view_conditions = kept;
+        let (left, right) = if swap { (right, tree) } else { (tree, right) };
+        let straight = join.kind == sql::JoinKind::Straight || self.is_lateral(level, &right);
+        let tree = FromTree::Join {
+            kind,
+            left: Box::new(left),
+            right: Box::new(right),
+            on,
+            straight,
+        };
         self.blocks[level].view_conditions.splice(0..0, before);
-        Ok((tree, visible))
+        Ok((tree, columns))
     }
 
     fn join_condition(
         &mut self,
         level: usize,
-        constraint: &JoinConstraint,
+        constraint: Option<&JoinCondition>,
         left: &[VisibleColumn],
         right: &[VisibleColumn],
         swap: bool,
@@ -143,8 +128,8 @@ impl Binder<'_> {
         let block = &self.blocks[level];
         let name = |column: &VisibleColumn| block.sources[column.source].column(column.column).0.to_owned();
         let names: Vec<String> = match constraint {
-            JoinConstraint::None => return Ok((Vec::new(), both())),
-            JoinConstraint::On(condition) => {
+            None => return Ok((Vec::new(), both())),
+            Some(JoinCondition::On(condition)) => {
                 let mut on = Vec::new();
                 self.blocks[level].visible = merged.then(both);
                 let condition = self.expr(level, Clause::On, condition)?;
@@ -152,12 +137,12 @@ impl Binder<'_> {
                 split_and(condition, &mut on);
                 return Ok((on, both()));
             }
-            JoinConstraint::Using(names) => {
-                let mut names: Vec<String> = names.iter().map(last_name).collect::<Result<_>>()?;
+            Some(JoinCondition::Using(names)) => {
+                let mut names = names.clone();
                 names.sort_by_key(|l| first.iter().position(|column| same_name(&name(column), l)));
                 names
             }
-            JoinConstraint::Natural => {
+            Some(JoinCondition::Natural) => {
                 let is_listed = |column: &&VisibleColumn| !column.is_unlisted;
                 let names = first.iter().filter(is_listed).map(name);
                 names
@@ -170,7 +155,7 @@ impl Binder<'_> {
                     .collect()
             }
         };
-        let is_natural = matches!(constraint, JoinConstraint::Natural);
+        let is_natural = matches!(constraint, Some(JoinCondition::Natural));
         let find = |binder: &Self, columns: &[VisibleColumn], name: &str| -> Result<usize> {
             let block = &binder.blocks[level];
             let mut found = columns
@@ -217,28 +202,21 @@ impl Binder<'_> {
         Ok((on, columns))
     }
 
-    fn factor(
+    fn table_ref(
         &mut self,
         level: usize,
-        factor: &TableFactor,
+        table: &TableRef,
         merged: &mut bool,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
-        match factor {
-            TableFactor::Table {
-                name,
-                alias,
-                args: None,
-                partitions,
-                index_hints,
-                ..
-            } => {
-                let (tree, visible) = self.named_source(level, name, alias.as_ref(), index_hints)?;
+        match table {
+            TableRef::Named(named) => {
+                let (tree, visible) = self.named_source(level, named)?;
                 let source = self.blocks[level].sources.last();
                 // A view does not see columns that were added to its table after the view was created. If any
                 // such columns are hidden, the block needs an explicit list of its visible columns.
                 *merged |= source.is_some_and(|source| visible.len() < source.column_count());
-                if !partitions.is_empty() {
-                    let names = partitions.iter().map(|name| name.value.as_str());
+                if !named.partitions.is_empty() {
+                    let names = named.partitions.iter().map(String::as_str);
                     let source = self.blocks[level].sources.last_mut();
                     let source = source.ok_or_else(|| {
                         Error::bug("the table of a PARTITION clause is missing from the query block")
@@ -250,27 +228,23 @@ impl Binder<'_> {
                 }
                 Ok((tree, visible))
             }
-            TableFactor::Derived {
-                lateral,
-                subquery,
-                alias,
-                ..
-            } => {
-                let alias = alias.as_ref().ok_or_else(Error::derived_must_have_alias)?;
-                let names: Vec<String> = alias.columns.iter().map(|c| c.name.value.clone()).collect();
-                if *lateral && let Some(source) = self.lateral(level, subquery, &alias.name.value, &names)? {
+            TableRef::Derived(table) => {
+                let sql::DerivedTable {
+                    lateral,
+                    query,
+                    alias,
+                    columns,
+                } = &**table;
+                if *lateral && let Some(source) = self.lateral(level, query, alias, columns)? {
                     return self.add_source(level, source);
                 }
                 let around = self.around(level);
-                let (plan, origin) = self.query_in_from(subquery, around)?;
-                let source = derived(plan, origin, alias.name.value.clone(), &names)?;
+                let (plan, origin) = self.query_in_from(query, around)?;
+                let source = derived(plan, origin, alias.clone(), columns)?;
                 self.add_source(level, source)
             }
-            TableFactor::NestedJoin {
-                table_with_joins,
-                alias: None,
-            } => self.table_with_joins(level, table_with_joins, merged),
-            other => self.table_function(level, other),
+            TableRef::Join(join) => with_stack(|| self.join(level, join, merged)),
+            TableRef::JsonTable(table) => self.table_function(level, table),
         }
     }
 
@@ -368,18 +342,15 @@ impl Binder<'_> {
     }
 
     /// Binds a name in FROM that refers to a CTE, table, view or virtual table.
-    fn named_source(
-        &mut self,
-        level: usize,
-        name: &ObjectName,
-        alias: Option<&TableAlias>,
-        hints: &[ast::TableIndexHints],
-    ) -> Result<(FromTree, Vec<VisibleColumn>)> {
-        let (database, table) = split_name(name)?;
-        let shown = |own: &str| alias.map_or_else(|| own.to_owned(), |alias| alias.name.value.clone());
+    fn named_source(&mut self, level: usize, named: &NamedTable) -> Result<(FromTree, Vec<VisibleColumn>)> {
+        let (database, table) = (named.name.database.as_deref(), named.name.name.as_str());
+        let shown = |own: &str| named.alias.as_deref().unwrap_or(own).to_owned();
         if database.is_none()
             && let Some(at) = self.ctes.iter().rposition(|cte| same_name(&cte.name, table))
         {
+            if let Some(hint) = named.index_hints.iter().flat_map(|hint| &hint.indexes).next() {
+                self.env.warn(Error::hint_ignored(hint));
+            }
             let (plan, origin) = self.cte(at, level)?;
             let cte = &self.ctes[at];
             let source = derived(plan, origin, shown(&cte.name), &cte.columns)?;
@@ -388,9 +359,6 @@ impl Binder<'_> {
         let env = self.env;
         let database = match database {
             Some(database) => database,
-            None if table.eq_ignore_ascii_case("dual") && env.context.database().is_none() => {
-                return Err(Error::no_tables_used());
-            }
             None => &*self.default_database()?,
         };
         let readable = if self.changing == Some(level) && self.views.is_empty() {
@@ -398,7 +366,13 @@ impl Binder<'_> {
         } else {
             env.extent(Privilege::Select, database, table)?
         };
-        self.named_table(level, (database, table), shown(table), hints, readable)
+        self.named_table(
+            level,
+            (database, table),
+            shown(table),
+            &named.index_hints,
+            readable,
+        )
     }
 
     /// Returns the database for unqualified table names: the view's database inside a view, and the current
@@ -416,7 +390,7 @@ impl Binder<'_> {
         level: usize,
         (database, table): (&str, &str),
         alias: String,
-        hints: &[ast::TableIndexHints],
+        hints: &[IndexHint],
         readable: PrivilegeExtent,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
         if self.env.context.virtual_table(database, table).is_some() {
@@ -426,8 +400,8 @@ impl Binder<'_> {
         } else {
             let found = self.env.context.table(database, table, !self.views.is_empty())?;
             if found.info.view.is_some() {
-                if let Some(key) = hints.iter().flat_map(|hint| &hint.index_names).next() {
-                    return Err(Error::key_does_not_exist(&key.value, alias));
+                if let Some(key) = hints.iter().flat_map(|hint| &hint.indexes).next() {
+                    return Err(Error::key_does_not_exist(key, alias));
                 }
                 let (tree, mut visible) = self.view(level, found.clone(), alias, readable)?;
                 self.hide_later_columns((database, table), &mut visible)?;
@@ -446,7 +420,7 @@ impl Binder<'_> {
         database: &str,
         table: &str,
         alias: String,
-        hints: &[ast::TableIndexHints],
+        hints: &[IndexHint],
     ) -> Result<Source> {
         if let Some(found) = self.env.context.virtual_table(database, table) {
             return Ok(Source {
@@ -490,13 +464,13 @@ impl Binder<'_> {
     pub(crate) fn with(
         &mut self,
         whole: &dyn Walk,
-        with: &ast::With,
+        with: &sql::With,
         parent: Option<usize>,
     ) -> Result<usize> {
         let before = self.ctes.len();
         let named = names_in(whole);
-        for cte in &with.cte_tables {
-            let name = &cte.alias.name.value;
+        for cte in &with.ctes {
+            let name = &cte.name;
             let mut others = self.ctes[before..].iter();
             if others.any(|known| same_name(&known.name, name)) {
                 return Err(Error::not_unique_table(name));
@@ -505,8 +479,8 @@ impl Binder<'_> {
             let times = named.get(&name.to_lowercase());
             self.ctes.push(CteDef {
                 name: name.clone(),
-                columns: cte.alias.columns.iter().map(|c| c.name.value.clone()).collect(),
-                query: Arc::new(super::ast_clone::copied(&*cte.query)),
+                columns: cte.columns.clone(),
+                query: Arc::clone(&cte.query),
                 visible,
                 parent,
                 shared: times.is_some_and(|times| *times > 1),
@@ -563,35 +537,9 @@ pub(crate) fn derived(
 fn names_in(whole: &dyn Walk) -> BTreeMap<String, usize> {
     let mut names = BTreeMap::new();
     walk_relations(whole, &mut |relation| {
-        if let [name] = &relation.0[..]
-            && let Some(name) = name.as_ident()
-        {
-            *names.entry(name.value.to_lowercase()).or_default() += 1;
+        if relation.name.database.is_none() {
+            *names.entry(relation.name.name.to_lowercase()).or_default() += 1;
         }
     });
     names
-}
-
-/// Splits a name of the form `[database.]table` into its parts.
-pub fn split_name(name: &ObjectName) -> Result<(Option<&str>, &str)> {
-    match &name.0[..] {
-        [table] => Ok((None, part(table)?)),
-        [database, table] => Ok((Some(part(database)?), part(table)?)),
-        _ => Err(Error::syntax(format!("'{name}'"))),
-    }
-}
-
-fn part(part: &ast::ObjectNamePart) -> Result<&str> {
-    part.as_ident()
-        .map(|ident| ident.value.as_str())
-        .ok_or_else(|| Error::syntax(format!("'{part}'")))
-}
-
-fn last_name(name: &ObjectName) -> Result<String> {
-    name.0
-        .last()
-        .map(part)
-        .transpose()?
-        .map(str::to_owned)
-        .ok_or_else(|| Error::syntax("'USING'"))
 }

@@ -1,10 +1,10 @@
 //! Binds JSON_TABLE in FROM. It is planned as a derived table, or as a lateral table if its document
 //! references preceding tables.
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_expr::JsonTable;
+use ilmenite_parser::sql;
 use ilmenite_plan::{Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, SubqueryResultMode};
-use sqlparser::ast::TableFactor;
 
 use super::from::{FromTree, derived};
 use crate::binder::{Binder, Clause, SourceKind, VisibleColumn};
@@ -16,22 +16,15 @@ impl Binder<'_> {
     pub(crate) fn table_function(
         &mut self,
         level: usize,
-        factor: &TableFactor,
+        table: &sql::JsonTable,
     ) -> Result<(FromTree, Vec<VisibleColumn>)> {
-        let TableFactor::JsonTable {
-            json_expr,
-            json_path,
+        let sql::JsonTable {
+            document,
+            path,
             columns,
             alias,
-        } = factor
-        else {
-            return Err(Error::not_supported_yet(format!("FROM {factor}")));
-        };
-        let alias = alias.as_ref().ok_or_else(Error::table_function_must_have_alias)?;
-        if !alias.columns.is_empty() {
-            return Err(Error::syntax("'('"));
-        }
-        let (table, columns) = JsonTable::build(&json_path.value, columns)?;
+        } = table;
+        let (table, columns) = JsonTable::build(path, columns)?;
         let columns: Vec<ResultColumn> = columns
             .into_iter()
             .map(|(name, mut ty)| {
@@ -47,12 +40,12 @@ impl Binder<'_> {
         self.blocks[around].carrier = true;
         let own = self.open_block(Some(around));
         let volatile_before = self.volatile_calls;
-        let document = self.expr(own, Clause::Fields, json_expr)?;
+        let document = self.expr(own, Clause::Fields, document)?;
         self.close_block()?;
         let outer = self.close_block()?.outer;
         let plan = |kind| QueryPlan::of(Node::new(ROWS, kind), columns.clone());
         let rows = plan(NodeKind::JsonTable { document, table });
-        let alias = alias.name.value.clone();
+        let alias = alias.clone();
         if outer.is_empty() {
             return self.add_source(level, derived(rows, None, alias, &[])?);
         }

@@ -13,9 +13,9 @@
 //! FROM tables are searched first. Unless the subquery appears in ON or WHERE, the names visible to HAVING
 //! are searched next.
 
+use ilmenite_parser::sql::{Expr as Ast, Query};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{SubqueryPlan, SubqueryResultMode, expr_text};
-use sqlparser::ast::{Expr as Ast, Query};
 
 use super::block_scope::BlockScope;
 use super::{Binder, Clause, QueryBlock, same_name};
@@ -34,15 +34,6 @@ use ilmenite_types::FieldType;
 /// it can be replanned to run for each outer row.
 const MUCH_WORK: f64 = 500.0;
 
-/// Returns whether the expression is a bare column name, possibly in parentheses.
-fn is_name(ast: &Ast) -> bool {
-    match ast {
-        Ast::Nested(inner) => is_name(inner),
-        Ast::Identifier(_) | Ast::CompoundIdentifier(_) => true,
-        _ => false,
-    }
-}
-
 impl Binder<'_> {
     /// Binds an expression that appears in `clause` of block `level`.
     pub(crate) fn expr(&mut self, level: usize, clause: Clause, ast: &Ast) -> Result<Expr> {
@@ -53,7 +44,7 @@ impl Binder<'_> {
         let mut scope = BlockScope {
             binder: &mut *self,
             level,
-            alone: is_name(ast),
+            alone: matches!(ast.without_parentheses(), Ast::Column(_)),
             read_before: Vec::new(),
             around_window: clause,
         };

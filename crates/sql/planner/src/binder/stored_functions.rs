@@ -11,6 +11,20 @@ use super::{Binder, Clause};
 use crate::physical::node_builders::project;
 
 impl Binder<'_> {
+    /// Returns whether the default database has a stored function that replaces the built-in function `name`.
+    pub(crate) fn overrides_built_in(&self, name: &str) -> bool {
+        let Ok(database) = self.default_database() else {
+            return false;
+        };
+        // A context that cannot run stored functions, such as an import job, refuses every name.
+        let exists = matches!(self.env.context.stored_function(&database, name), Ok(Some(_)));
+        if !exists {
+            let absent = &mut self.env.variables.borrow_mut().absent_functions;
+            absent.push((database.to_string(), name.to_owned()));
+        }
+        exists
+    }
+
     /// Binds a call of a function that is not built in. Inside a view, an unqualified name belongs to the
     /// view's database, and the view's security context needs the EXECUTE privilege.
     pub(crate) fn stored_function(

@@ -2,17 +2,15 @@
 //! become hidden sources of the outer block, and its predicates are added to that block's predicates. Any
 //! other view is planned as a derived table.
 
-use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, QueryPlan, ResolvedTable};
-use sqlparser::ast::{
-    Distinct, Expr as Ast, GroupByExpr, JoinOperator, OrderByExpr, OrderByKind, Query, Select, SelectItem,
-    SetExpr, TableFactor, TableWithJoins,
+use ilmenite_parser::sql::{
+    self, AstVisitor, Expr as Ast, OrderItem, Query, QueryBody, Select, SelectItem, TableRef, Walk,
 };
+use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, QueryPlan, ResolvedTable};
 use std::ops::ControlFlow;
 
 use ilmenite_catalog::{TableInfo, ViewAlgorithm, ViewCheck};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
-use ilmenite_parser::{AstVisitor, Walk};
 use ilmenite_types::{Collation, FieldType};
 
 use super::from::{FromTree, derived};
@@ -55,10 +53,7 @@ impl Binder<'_> {
         let checked = checks_all || definition.check == ViewCheck::Local;
         let query = use_.query()?;
         let merged = match merged_select(query, definition.algorithm, self.changing == Some(level)) {
-            Some(select) if self.fits(level, select) => {
-                let order = query.order_by.as_ref().map(|order_by| &order_by.kind);
-                self.merge(level, select, order, checked)
-            }
+            Some(select) if self.fits(level, select) => self.merge(level, select, &query.order_by, checked),
             _ => self
                 .query_in_from(query, None)
                 .map(|(plan, origin)| ViewExpansion::Rows(Box::new(plan), origin)),
@@ -155,14 +150,13 @@ impl Binder<'_> {
         let is_name = |item: &SelectItem| {
             matches!(
                 item,
-                SelectItem::UnnamedExpr(Ast::Identifier(_) | Ast::CompoundIdentifier(_))
-                    | SelectItem::ExprWithAlias {
-                        expr: Ast::Identifier(_) | Ast::CompoundIdentifier(_),
-                        ..
-                    }
+                SelectItem::Expr {
+                    expr: Ast::Column(_),
+                    ..
+                }
             )
         };
-        !self.blocks[level].outer_joins || select.projection.iter().all(is_name)
+        !self.blocks[level].outer_joins || select.items.iter().all(is_name)
     }
 
     /// Merges a view: binds its FROM, WHERE and select list into block `level`, in a separate name scope.
@@ -170,7 +164,7 @@ impl Binder<'_> {
         &mut self,
         level: usize,
         select: &Select,
-        order: Option<&OrderByKind>,
+        order: &[OrderItem],
         checked: bool,
     ) -> Result<ViewExpansion> {
         let block = &mut self.blocks[level];
@@ -185,7 +179,7 @@ impl Binder<'_> {
             .bind_from(level, &select.from)?
             .ok_or_else(|| Error::bug("cannot merge a view that has no FROM clause"))?;
         let mut conditions = Vec::new();
-        if let Some(selection) = &select.selection {
+        if let Some(selection) = &select.filter {
             let condition = self.expr(level, Clause::Where, selection)?;
             split_where(&self.blocks[level], condition, &mut conditions)?;
         }
@@ -207,17 +201,17 @@ impl Binder<'_> {
             block.view_checks.extend(checks);
         }
         block.view_conditions.extend(conditions);
-        let mut columns = Vec::with_capacity(select.projection.len());
-        for item in &select.projection {
-            let (SelectItem::UnnamedExpr(ast) | SelectItem::ExprWithAlias { expr: ast, .. }) = item else {
+        let mut columns = Vec::with_capacity(select.items.len());
+        for item in &select.items {
+            let SelectItem::Expr { expr: ast, .. } = item else {
                 return Err(Error::bug(
                     "cannot merge a view whose select list contains an unexpanded *",
                 ));
             };
             columns.push(self.view_column(level, ast)?);
         }
-        if let Some(OrderByKind::Expressions(items)) = order {
-            self.blocks[level].view_order = self.order_of_view(level, select, &columns, items)?;
+        if !order.is_empty() {
+            self.blocks[level].view_order = self.order_of_view(level, select, &columns, order)?;
         }
         let env = self.env;
         let block = &mut self.blocks[level];
@@ -245,14 +239,13 @@ impl Binder<'_> {
         level: usize,
         select: &Select,
         columns: &[(ViewColumn, FieldType)],
-        items: &[OrderByExpr],
+        items: &[OrderItem],
     ) -> Result<Vec<(Expr, bool)>> {
         let block = &mut self.blocks[level];
-        for (item, (stands_for, _)) in select.projection.iter().zip(columns) {
+        for (item, (stands_for, _)) in select.items.iter().zip(columns) {
             let name = match item {
-                SelectItem::ExprWithAlias { alias, .. } => alias.value.clone(),
-                SelectItem::UnnamedExpr(ast) => written(ast),
-                _ => {
+                SelectItem::Expr { expr, alias } => alias.clone().unwrap_or_else(|| written(expr)),
+                SelectItem::Star { .. } => {
                     return Err(Error::bug(
                         "cannot merge a view whose select list contains an unexpanded *",
                     ));
@@ -353,31 +346,32 @@ enum ViewExpansion {
 pub(crate) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: bool) -> Option<&Select> {
     let plain = algorithm != ViewAlgorithm::TempTable
         && query.with.is_none()
-        && query.limit_clause.is_none()
+        && query.limit.is_none()
         && query.locks.is_empty()
-        && (changing || query.order_by.is_none());
-    let select = match query.body.as_ref() {
-        SetExpr::Select(select) => select,
-        SetExpr::Query(in_parentheses) if plain => return merged_select(in_parentheses, algorithm, changing),
+        && (changing || query.order_by.is_empty());
+    let select = match &query.body {
+        QueryBody::Select(select) => select,
+        QueryBody::Parenthesized(in_parentheses) if plain => {
+            return merged_select(in_parentheses, algorithm, changing);
+        }
         _ => return None,
     };
-    let ungrouped = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let plain = plain
-        && ungrouped
+        && select.group_by.is_empty()
         && select.having.is_none()
-        && matches!(select.distinct, None | Some(Distinct::All))
+        && !select.distinct
         && !select.from.is_empty();
     let mut found = MergeBlockerVisitor;
-    let rows = select.projection.iter().all(|item| {
-        !matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
-            && item.walk(&mut found).is_continue()
-    });
+    let rows = select
+        .items
+        .iter()
+        .all(|item| !matches!(item, SelectItem::Star { .. }) && item.walk(&mut found).is_continue());
     (plain && rows).then_some(select.as_ref())
 }
 
 /// Returns the view's FROM clause if the form of its query permits updates. The view is then updatable if one
 /// of those tables is.
-pub fn is_updatable(query: &Query, algorithm: ViewAlgorithm) -> Option<&[TableWithJoins]> {
+pub fn is_updatable(query: &Query, algorithm: ViewAlgorithm) -> Option<&[TableRef]> {
     merged_select(query, algorithm, true).map(|select| &select.from[..])
 }
 
@@ -393,7 +387,8 @@ impl AstVisitor for MergeBlockerVisitor {
         match expr {
             Ast::Function(call)
                 if call.over.is_some()
-                    || AggregateKind::from_name(&call.name.to_string().to_uppercase()).is_some() =>
+                    || (call.database.is_none()
+                        && AggregateKind::from_name(&call.name.to_uppercase()).is_some()) =>
             {
                 ControlFlow::Break(())
             }
@@ -403,23 +398,12 @@ impl AstVisitor for MergeBlockerVisitor {
 }
 
 /// Returns whether the FROM list contains an outer join.
-pub(crate) fn has_outer_join(list: &[TableWithJoins]) -> bool {
-    list.iter().any(|item| {
-        let nested = |factor: &TableFactor| match factor {
-            TableFactor::NestedJoin { table_with_joins, .. } => {
-                has_outer_join(std::slice::from_ref(table_with_joins))
-            }
-            _ => false,
-        };
-        let outer = item.joins.iter().any(|join| {
-            matches!(
-                join.join_operator,
-                JoinOperator::Left(_)
-                    | JoinOperator::LeftOuter(_)
-                    | JoinOperator::Right(_)
-                    | JoinOperator::RightOuter(_)
-            ) || nested(&join.relation)
-        });
-        outer || nested(&item.relation)
-    })
+pub(crate) fn has_outer_join(list: &[TableRef]) -> bool {
+    fn is_outer(table: &TableRef) -> bool {
+        let TableRef::Join(join) = table else { return false };
+        matches!(join.kind, sql::JoinKind::Left | sql::JoinKind::Right)
+            || is_outer(&join.left)
+            || is_outer(&join.right)
+    }
+    list.iter().any(is_outer)
 }

@@ -1,9 +1,10 @@
 //! Shared helpers for DML statements: resolves target columns by name and binds the values assigned to them.
 
+use crate::expr_format::column_name;
 use ilmenite_catalog::TableInfo;
+use ilmenite_parser::sql::{ColumnRef, Expr as Ast};
 use ilmenite_plan::{AssignmentPlan, Privilege, PrivilegeExtent, ResolvedTable, Slot, virtual_schema};
 use ilmenite_types::FieldFlags;
-use sqlparser::ast::{AssignmentTarget, Expr as Ast, ObjectName};
 
 use crate::binder::defaults::{RowScope, default_expr, now};
 use crate::binder::{Binder, Clause, IndexHints, Source, SourceKind, same_name};
@@ -40,33 +41,13 @@ pub(super) fn find_column(table: &ResolvedTable, name: &str) -> Result<usize> {
 
 /// Resolves a possibly qualified column name to its position in the table. A qualifier must be the table's
 /// name or alias.
-pub(super) fn own_column(table: &ResolvedTable, alias: &str, name: &ObjectName) -> Result<usize> {
-    let parts: Vec<&str> = name
-        .0
-        .iter()
-        .filter_map(|part| part.as_ident().map(|i| i.value.as_str()))
-        .collect();
-    match &parts[..] {
-        [column] => find_column(table, column),
-        [owner, column] | [_, owner, column]
-            if same_name(owner, alias) || same_name(owner, &table.info.name.original) =>
-        {
-            find_column(table, column)
-        }
-        _ => Err(Error::unknown_column(name, Clause::Fields.as_str())),
+pub(super) fn own_column(table: &ResolvedTable, alias: &str, name: &ColumnRef) -> Result<usize> {
+    let is_table = |owner: &str| same_name(owner, alias) || same_name(owner, &table.info.name.original);
+    let is_database = |database: &str| same_name(database, &table.database);
+    match name.table.as_deref().is_none_or(is_table) && name.database.as_deref().is_none_or(is_database) {
+        true => find_column(table, &name.name),
+        false => Err(Error::unknown_column(column_name(name), Clause::Fields.as_str())),
     }
-}
-
-pub(super) fn assignment_column(target: &AssignmentTarget) -> Result<&ObjectName> {
-    match target {
-        AssignmentTarget::ColumnName(name) => Ok(name),
-        AssignmentTarget::Tuple(_) => Err(Error::syntax("'('")),
-    }
-}
-
-/// Returns whether the expression is the bare keyword `DEFAULT`.
-fn is_default(ast: &Ast) -> bool {
-    matches!(ast, Ast::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }
 
 /// Opens a block for binding expressions over the row being built. Each slot number equals the column's
@@ -107,7 +88,7 @@ pub(super) fn value(
     column: usize,
     ast: &Ast,
 ) -> Result<Option<Expr>> {
-    if is_default(ast) {
+    if matches!(ast, Ast::Default) {
         return Ok(None);
     }
     refuse_generated(table, column)?;

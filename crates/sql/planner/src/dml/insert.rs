@@ -3,23 +3,20 @@
 use std::sync::Arc;
 
 use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_parser::sql::{
+    self, Assignment, ColumnRef, Expr as Ast, Insert, PackedRows, PackedValue, Query, QueryBody,
+};
 use ilmenite_plan::{
     AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, Privilege, PrivilegeExtent,
     ResolvedTable, RowCheck, ids_of, named_partitions,
 };
-use sqlparser::ast::{
-    Assignment, Expr as Ast, Insert, ObjectName, OnInsert, Query, SetExpr, SqliteOnConflict, TableObject,
-    Values,
-};
 
 use super::assignment::{
-    add_on_update, assignment_column, own_column, own_source, refuse_generated, row_block, target, value,
-    value_or_default,
+    add_on_update, own_column, own_source, refuse_generated, row_block, target, value, value_or_default,
 };
 use super::source_columns::SourceColumns;
 use super::updatable_view::{InsertDestination, check_given};
 use crate::binder::defaults::{RowDefaults, row_defaults};
-use crate::binder::from::split_name;
 use crate::binder::{Binder, SourceKind, VisibleColumn};
 use crate::context::PlanEnv;
 use crate::physical::node_builders::keep_digits;
@@ -27,51 +24,26 @@ use crate::query::PushdownRequest;
 use crate::query::settled;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
-use ilmenite_parser::{Literal, packed_rows};
 use ilmenite_types::{Collation, Datum, Decimal, FieldType, TypeCode};
 
 pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPlan> {
-    let TableObject::TableName(name) = &insert.table else {
-        return Err(Error::syntax("'('"));
-    };
-    if insert.returning.is_some() || insert.overwrite {
-        return Err(Error::not_supported_yet("this form of INSERT"));
-    }
-    let replace = insert.replace_into || matches!(insert.or, Some(SqliteOnConflict::Replace));
-    let (database, alias) = split_name(name)?;
-    let database = match database {
+    let Insert { replace, ignore, .. } = *insert;
+    let alias = insert.table.name.name.as_str();
+    let database = match &insert.table.name.database {
         Some(database) => database,
         None => env.current_database()?,
     };
     let (into, extent) = target(env, database, alias, replace)?;
-    let updates = match &insert.on {
-        None => None,
-        Some(OnInsert::DuplicateKeyUpdate(assignments)) => Some(assignments),
-        Some(_) => return Err(Error::syntax("'CONFLICT'")),
-    };
-    let ignore = insert.ignore || matches!(insert.or, Some(SqliteOnConflict::Ignore));
+    let updates = Some(&insert.on_duplicate).filter(|updates| !updates.is_empty());
     let mut binder = Binder::new(env);
-    let names = insert.columns.iter().map(Ok);
-    let names = names.chain(insert.assignments.iter().map(|a| assignment_column(&a.target)));
-    let names: Vec<&ObjectName> = names.collect::<Result<_>>()?;
-    let updated = updates
-        .into_iter()
-        .flatten()
-        .map(|a| assignment_column(&a.target));
-    let destination = InsertDestination::of(
-        &mut binder,
-        into,
-        alias,
-        &names,
-        &updated.collect::<Result<Vec<_>>>()?,
-        replace,
-    )?;
+    let updated = Vec::from_iter(insert.on_duplicate.iter().map(|update| &update.column));
+    let destination = InsertDestination::of(&mut binder, into, alias, &insert.columns, &updated, replace)?;
     if replace && destination.hides_rows {
         // REPLACE could delete a conflicting row that the view's WHERE clause hides, so it is rejected.
         return Err(Error::not_supported_yet("REPLACE into a view with WHERE"));
     }
     let table = &destination.named;
-    let given = given_columns(&names, table, alias)?;
+    let given = given_columns(&insert.columns, table, alias)?;
     let columns = match &given[..] {
         [] => destination.columns.clone(),
         _ => given.clone(),
@@ -90,14 +62,13 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
     };
     let new_row = new_row_names(insert, &row)?;
     let mut read = SourceColumns::default();
-    let source = match insert.source.as_deref() {
-        _ if !insert.assignments.is_empty() => row.assigned(&mut binder, &insert.assignments)?,
-        Some(query) => {
+    let source = match &insert.source {
+        sql::InsertSource::Rows { rows, packed } => row.rows(&mut binder, rows, packed.as_ref())?,
+        sql::InsertSource::Query(query) => {
             let own = [alias, &table.info.name.original, &new_row.0];
             let with_columns = updates.and_then(|updates| read.add_to(query, updates, table, &own));
             row.source(&mut binder, with_columns.as_ref().unwrap_or(query), &mut read)?
         }
-        None => return Err(Error::syntax("''")),
     };
     let checks: Arc<[RowCheck]> = destination.checks.into();
     let base = &*destination.table.info;
@@ -132,20 +103,16 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
 /// Returns the IDs of the partitions named in `INSERT INTO t PARTITION (…)`. Rows may be inserted only into
 /// these partitions.
 fn partitions_of(insert: &Insert, table: &ResolvedTable) -> Result<Option<Arc<[TableId]>>> {
-    let Some(names) = &insert.partitioned else {
+    let names = &insert.table.partitions;
+    if names.is_empty() {
         return Ok(None);
-    };
-    let names = names.iter().map(|name| match name {
-        Ast::Identifier(name) => Ok(name.value.as_str()),
-        other => Err(Error::syntax(format!("'{other}'"))),
-    });
-    let names = names.collect::<Result<Vec<_>>>()?;
-    let named = named_partitions(&table.info, names.into_iter())?;
+    }
+    let named = named_partitions(&table.info, names.iter().map(String::as_str))?;
     Ok(ids_of(&table.info, &Some(named)))
 }
 
 /// Resolves the columns named in the column list or SET clause of an INSERT, and rejects duplicates.
-fn given_columns(names: &[&ObjectName], table: &ResolvedTable, alias: &str) -> Result<Vec<usize>> {
+fn given_columns(names: &[ColumnRef], table: &ResolvedTable, alias: &str) -> Result<Vec<usize>> {
     let mut columns = Vec::with_capacity(names.len());
     for name in names {
         columns.push(own_column(table, alias, name)?);
@@ -168,18 +135,6 @@ struct InsertColumns<'i> {
 }
 
 impl InsertColumns<'_> {
-    /// Binds the single row of an `INSERT … SET` statement.
-    fn assigned(&self, binder: &mut Binder<'_>, assignments: &[Assignment]) -> Result<InsertSource> {
-        let level = row_block(binder, self.table, self.alias)?;
-        let row = self.values(
-            binder,
-            level,
-            assignments.iter().map(|assignment| &assignment.value),
-        )?;
-        binder.close_block()?;
-        Ok(InsertSource::Values(vec![row], None))
-    }
-
     fn source(
         &self,
         binder: &mut Binder<'_>,
@@ -187,7 +142,7 @@ impl InsertColumns<'_> {
         read: &mut SourceColumns,
     ) -> Result<InsertSource> {
         match bare_values(query) {
-            Some(values) => self.rows(binder, values),
+            Some(values) => self.rows(binder, values, None),
             None => {
                 let mut columns = self.columns.iter();
                 columns.try_for_each(|column| refuse_generated(self.table, *column))?;
@@ -211,19 +166,21 @@ impl InsertColumns<'_> {
         }
     }
 
-    fn rows(&self, binder: &mut Binder<'_>, values: &Values) -> Result<InsertSource> {
+    fn rows(
+        &self,
+        binder: &mut Binder<'_>,
+        values: &[Vec<Ast>],
+        packed: Option<&PackedRows>,
+    ) -> Result<InsertSource> {
         let level = row_block(binder, self.table, self.alias)?;
-        let mut rows = Vec::with_capacity(values.rows.len());
-        let mut literals = None;
+        let mut rows = Vec::with_capacity(values.len());
+        let literals =
+            packed.map(|packed| Box::new(literal_rows(packed.values(), binder.env.options.collation)));
         // `VALUES ()` uses the default for every column. The first row determines how many values each row
         // must have.
-        let are_empty = !self.explicit && values.rows.first().is_some_and(|row| row.is_empty());
+        let are_empty = !self.explicit && values.first().is_some_and(|row| row.is_empty());
         let width = if are_empty { 0 } else { self.columns.len() };
-        for (at, row) in values.rows.iter().enumerate() {
-            if let Some(packed) = packed_rows(row) {
-                literals = Some(Box::new(literal_rows(packed, binder.env.options.collation)));
-                break;
-            }
+        for (at, row) in values.iter().enumerate() {
             if row.len() != width {
                 return Err(Error::column_count_mismatch(at + 1));
             }
@@ -250,30 +207,30 @@ impl InsertColumns<'_> {
 }
 
 /// Returns the VALUES list if the query consists of nothing else, ignoring any enclosing parentheses.
-fn bare_values(query: &Query) -> Option<&Values> {
-    if query.order_by.is_some() || query.limit_clause.is_some() || query.with.is_some() {
+fn bare_values(query: &Query) -> Option<&[Vec<Ast>]> {
+    if !query.is_bare() {
         return None;
     }
-    match query.body.as_ref() {
-        SetExpr::Values(values) => Some(values),
-        SetExpr::Query(inner) => bare_values(inner),
+    match &query.body {
+        QueryBody::Values(values) => Some(values),
+        QueryBody::Parenthesized(inner) => bare_values(inner),
         _ => None,
     }
 }
 
 /// Converts rows of literals, which the parser stores in compact form, to the values that they would have if
 /// they were bound as expressions.
-fn literal_rows<'t>(packed: impl Iterator<Item = Literal<'t>>, collation: Collation) -> LiteralRows {
+fn literal_rows<'t>(packed: impl Iterator<Item = PackedValue<'t>>, collation: Collation) -> LiteralRows {
     let charset = collation.charset();
     let value = |literal| match literal {
-        Literal::Null => Datum::Null,
-        Literal::Integer(number) => Datum::Int(number),
-        Literal::Decimal { digits, negative } => {
+        PackedValue::Null => Datum::Null,
+        PackedValue::Integer(number) => Datum::Int(number),
+        PackedValue::Decimal { digits, negative } => {
             let number = Decimal::parse_prefix(digits.as_bytes()).value;
             Datum::Decimal(if negative { number.negated() } else { number })
         }
-        Literal::Text(text) if charset.is_kept() => Datum::text(text),
-        Literal::Text(text) => Datum::Bytes(charset.narrow(text.as_bytes()).into_owned().into()),
+        PackedValue::Text(text) if charset.is_kept() => Datum::text(text),
+        PackedValue::Text(text) => Datum::Bytes(charset.narrow(text.as_bytes()).into_owned().into()),
     };
     LiteralRows {
         values: packed.map(value).collect(),
@@ -287,13 +244,12 @@ fn literal_rows<'t>(packed: impl Iterator<Item = Literal<'t>>, collation: Collat
 /// Returns the row alias of `INSERT … AS alias` and, if column aliases are given, the alias of each table
 /// column.
 fn new_row_names(insert: &Insert, row: &InsertColumns<'_>) -> Result<(String, Option<Vec<String>>)> {
-    let Some(aliases) = &insert.insert_alias else {
+    let Some(aliases) = &insert.row_alias else {
         // The INSERT has no row alias. Use an empty alias, which no identifier matches, so that only VALUES()
         // can access the new row.
         return Ok((String::new(), None));
     };
-    let (_, row_alias) = split_name(&aliases.row_alias)?;
-    let given = aliases.col_aliases.as_deref().unwrap_or_default();
+    let (row_alias, given) = (&aliases.name, &aliases.columns);
     if given.is_empty() {
         return Ok((row_alias.to_owned(), None));
     }
@@ -302,7 +258,7 @@ fn new_row_names(insert: &Insert, row: &InsertColumns<'_>) -> Result<(String, Op
     }
     let mut names = vec![String::new(); row.table.info.public_columns().count()];
     for (column, name) in row.columns.iter().zip(given) {
-        names[*column] = name.value.clone();
+        names[*column].clone_from(name);
     }
     Ok((row_alias.to_owned(), Some(names)))
 }
@@ -338,7 +294,7 @@ fn on_duplicate(
     binder.blocks[level].visible = Some(visible);
     let mut plan = Vec::with_capacity(assignments.len());
     for assignment in assignments {
-        let column = own_column(table, alias, assignment_column(&assignment.target)?)?;
+        let column = own_column(table, alias, &assignment.column)?;
         let value = value_or_default(binder, level, (0, base), table, column, &assignment.value)?;
         plan.push(AssignmentPlan {
             target: 0,

@@ -5,19 +5,20 @@ use std::ops::ControlFlow;
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Coercibility, words_of_call};
-use ilmenite_parser::{AstVisitor, Walk};
+use ilmenite_parser::sql::{
+    Assignment, AstVisitor, ColumnRef, Expr as Ast, Query, QueryBody, SelectItem, Walk, deep_clone,
+};
 use ilmenite_plan::ResolvedTable;
 use ilmenite_types::FieldType;
-use sqlparser::ast::{Assignment, Expr as Ast, GroupByExpr, Ident, Query, SelectItem, SetExpr};
 
-use super::assignment::own_source;
+use super::assignment::{find_column, own_source};
 use crate::binder::{Binder, DerivedColumn, SourceKind, VisibleColumn, same_name};
 
 /// The columns of the source query's tables that ON DUPLICATE KEY UPDATE references.
 #[derive(Default)]
 pub(super) struct SourceColumns {
     /// The column names as written in the statement, without duplicates.
-    pub names: Vec<Vec<Ident>>,
+    pub names: Vec<ColumnRef>,
     pub types: Vec<FieldType>,
 }
 
@@ -33,22 +34,18 @@ impl SourceColumns {
         own: &[&str],
     ) -> Option<Query> {
         let mut query = query;
-        while let (SetExpr::Query(inner), None, None, None) = (
-            query.body.as_ref(),
-            &query.with,
-            &query.order_by,
-            &query.limit_clause,
-        ) {
+        while let QueryBody::Parenthesized(inner) = &query.body
+            && query.is_bare()
+        {
             // Unwrap a parenthesized query.
             query = inner;
         }
-        let SetExpr::Select(select) = query.body.as_ref() else {
+        let QueryBody::Select(select) = &query.body else {
             return None;
         };
         // With GROUP BY or DISTINCT, a result row represents several source rows, so source columns cannot be
         // referenced.
-        let grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-        if select.from.is_empty() || select.distinct.is_some() || grouped {
+        if select.from.is_empty() || select.distinct || !select.group_by.is_empty() {
             return None;
         }
         let mut found = SourceColumnCollector {
@@ -64,13 +61,14 @@ impl SourceColumns {
         if self.names.is_empty() {
             return None;
         }
-        let mut query = crate::binder::ast_clone::copied(query);
-        if let SetExpr::Select(select) = query.body.as_mut() {
-            let columns = self.names.iter().map(|name| match &name[..] {
-                [column] => Ast::Identifier(column.clone()),
-                _ => Ast::CompoundIdentifier(name.clone()),
-            });
-            select.projection.extend(columns.map(SelectItem::UnnamedExpr));
+        let mut query = deep_clone(query);
+        if let QueryBody::Select(select) = &mut query.body {
+            select
+                .items
+                .extend(self.names.iter().map(|name| SelectItem::Expr {
+                    expr: Ast::Column(name.clone()),
+                    alias: None,
+                }));
         }
         Some(query)
     }
@@ -86,20 +84,19 @@ impl SourceColumns {
     ) -> Result<()> {
         for (name, ty) in self.names.iter().zip(&self.types) {
             let at = binder.blocks[level].sources.len();
-            let mut name = name.iter().rev().map(|part| part.value.clone());
             let kind = SourceKind::Derived {
                 plan: None,
                 origin: None,
                 columns: vec![DerivedColumn {
-                    name: name.next().unwrap_or_default(),
+                    name: name.name.clone(),
                     field_type: ty.clone(),
                     coercibility: Coercibility::Implicit,
                     never_null: false,
                 }],
             };
-            let alias = name.next();
+            let alias = &name.table;
             let mut source = own_source(table, alias.as_deref().unwrap_or_default(), kind);
-            source.database = name.next();
+            source.database.clone_from(&name.database);
             source.slots = vec![None];
             binder.blocks[level].sources.push(source);
             binder.blocks[level].slot(at, 0);
@@ -121,7 +118,7 @@ struct SourceColumnCollector<'n> {
     /// The addresses of syntax tree nodes that the visitor must skip when it reaches them. They are function
     /// arguments that parse as column names but are keywords.
     words: Vec<*const Ast>,
-    names: &'n mut Vec<Vec<Ident>>,
+    names: &'n mut Vec<ColumnRef>,
 }
 
 impl AstVisitor for SourceColumnCollector<'_> {
@@ -145,24 +142,15 @@ impl AstVisitor for SourceColumnCollector<'_> {
                 self.words.extend(words_of_call(call).map(std::ptr::from_ref));
                 return ControlFlow::Continue(());
             }
-            Ast::Identifier(column) => std::slice::from_ref(column),
-            Ast::CompoundIdentifier(name) => name,
+            Ast::Column(name) => name,
             _ => return ControlFlow::Continue(()),
         };
-        let own = match name {
-            [column] => {
-                let mut columns = self.table.info.public_columns();
-                let word = column.quote_style.is_none()
-                    && (column.value.starts_with('@') || column.value.eq_ignore_ascii_case("default"));
-                word || columns.any(|own| same_name(&own.name.original, &column.value))
-            }
-            [.., table, _] => {
-                table.value.starts_with("@@") || self.own.iter().any(|own| same_name(own, &table.value))
-            }
-            [] => true,
+        let own = match &name.table {
+            None => find_column(self.table, &name.name).is_ok(),
+            Some(table) => self.own.iter().any(|own| same_name(own, table)),
         };
         if self.depth == 0 && !own && !self.names.iter().any(|known| known == name) {
-            self.names.push(name.to_vec());
+            self.names.push(name.clone());
         }
         ControlFlow::Continue(())
     }

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use ilmenite_parser::sql::ColumnRef;
 use ilmenite_plan::{Privilege, PrivilegeExtent, ResolvedTable, RowCheck};
-use sqlparser::ast::ObjectName;
 
 use super::assignment::own_column;
 use super::check_option::checks_of_insert;
@@ -98,8 +98,8 @@ impl InsertDestination {
         binder: &mut Binder<'_>,
         table: &ResolvedTable,
         alias: &str,
-        given: &[&ObjectName],
-        updated: &[&ObjectName],
+        given: &[ColumnRef],
+        updated: &[&ColumnRef],
         replaces: bool,
     ) -> Result<InsertDestination> {
         if table.info.view.is_some() {
@@ -121,8 +121,8 @@ fn through(
     binder: &mut Binder<'_>,
     view: &ResolvedTable,
     alias: &str,
-    given: &[&ObjectName],
-    updated: &[&ObjectName],
+    given: &[ColumnRef],
+    updated: &[&ColumnRef],
     replaces: bool,
 ) -> Result<InsertDestination> {
     let not_insertable = || Error::not_insertable(alias, "INSERT");

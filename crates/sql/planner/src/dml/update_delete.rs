@@ -1,29 +1,27 @@
 //! Binds and plans UPDATE and DELETE: their target tables, row selection and assignments.
 
+use crate::expr_format::column_name;
+use crate::query::ordinal;
+use ilmenite_parser::sql::{ColumnRef, Delete, Expr as Ast, OrderItem, TableName, TableRef, Update};
 use ilmenite_plan::{AssignmentPlan, DeletePlan, Limit, Node, Privilege, TargetTable, UpdatePlan, ids_of};
-use sqlparser::ast::{
-    Delete, Expr as Ast, FromTable, ObjectName, OptimizerHint, OrderByExpr, SqliteOnConflict, TableFactor,
-    TableWithJoins, Update, Value,
-};
 
-use super::assignment::{add_on_update, assignment_column, value_or_default};
+use super::assignment::{add_on_update, value_or_default};
 use super::check_option::{checks_of_update, refuse_rejoining};
-use crate::binder::from::{FromTree, split_name};
+use crate::binder::from::FromTree;
 use crate::binder::{Binder, Clause};
 use crate::condition::split_where;
 use crate::context::PlanEnv;
 use crate::physical::node_builders::{limited, project, sort, sort_key, whole_row};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SortOrder};
-use ilmenite_parser::{is_delete_ignore, with_before};
 
 /// Binds the table references of an UPDATE or DELETE. Privileges are checked separately: write privileges
 /// when the targets are resolved, and SELECT privileges by `check_reads`.
 fn bind_targets(
     binder: &mut Binder<'_>,
     level: usize,
-    from: &[TableWithJoins],
-    hints: &[OptimizerHint],
+    from: &[TableRef],
+    hints: &[String],
 ) -> Result<FromTree> {
     binder.changing = Some(level);
     let mut tree = binder
@@ -72,7 +70,7 @@ fn target_rows(
     level: usize,
     tree: FromTree,
     selection: Option<&Ast>,
-    order_by: &[OrderByExpr],
+    order_by: &[OrderItem],
     limit: Option<&Ast>,
 ) -> Result<Node> {
     let mut conditions = std::mem::take(&mut binder.blocks[level].view_conditions);
@@ -83,12 +81,7 @@ fn target_rows(
     for item in order_by {
         // Reject ORDER BY with a column position, because UPDATE and DELETE have no select list that it could
         // refer to.
-        if let Ast::Value(position) = &item.expr
-            && let Value::Number(digits, _) = &position.value
-            && digits.parse::<u64>().is_ok()
-        {
-            return Err(Error::unknown_column(digits, Clause::OrderBy.as_str()));
-        }
+        ordinal(&item.expr, 0)?;
     }
     let mut order: Vec<(Expr, bool)> = Vec::with_capacity(order_by.len());
     for item in order_by {
@@ -126,25 +119,17 @@ fn target_rows(
 }
 
 pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePlan> {
-    if update.from.is_some() {
-        return Err(Error::syntax("'FROM'"));
-    }
     let mut binder = Binder::new(env);
-    if let Some(with) = with_before(&update.returning) {
+    if let Some(with) = &update.with {
         binder.with(update, with, None)?;
     }
     let level = binder.open_block(None);
-    let tree = bind_targets(
-        &mut binder,
-        level,
-        std::slice::from_ref(&update.table),
-        &update.optimizer_hints,
-    )?;
+    let tree = bind_targets(&mut binder, level, &update.tables, &update.hints)?;
     let is_multi_table = matches!(tree, FromTree::Join { .. });
     let mut sources: Vec<usize> = Vec::new();
     let mut assignments = Vec::with_capacity(update.assignments.len());
     for assignment in &update.assignments {
-        let name = assignment_column(&assignment.target)?;
+        let name = &assignment.column;
         let (named, column) = binder.assigned_column(level, name)?;
         let (source, column) = binder.changed_column(level, Privilege::Update, named, column)?;
         let mut others = sources.iter();
@@ -194,7 +179,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         &mut binder,
         level,
         tree,
-        update.selection.as_ref(),
+        update.filter.as_ref(),
         &update.order_by,
         update.limit.as_ref(),
     )?;
@@ -204,7 +189,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
         assignment.slot = binder.blocks[level].sources[sources[assignment.target]].slots[assignment.column];
     }
     binder.close_block()?;
-    let ignore = matches!(update.or, Some(SqliteOnConflict::Ignore));
+    let ignore = update.ignore;
     Ok(UpdatePlan {
         is_multi_table,
         rows,
@@ -249,54 +234,21 @@ fn refuse_moving_twice(
 
 impl Binder<'_> {
     /// Resolves the target column of an UPDATE assignment to a source index and column index.
-    fn assigned_column(&mut self, level: usize, name: &ObjectName) -> Result<(usize, usize)> {
-        let parts: Vec<&str> = name
-            .0
-            .iter()
-            .filter_map(|part| part.as_ident().map(|i| i.value.as_str()))
-            .collect();
-        let (schema, table, column) = match &parts[..] {
-            [column] => (None, None, *column),
-            [table, column] => (None, Some(*table), *column),
-            [schema, table, column] => (Some(*schema), Some(*table), *column),
-            _ => return Err(Error::syntax(format!("'{name}'"))),
-        };
-        let name = ilmenite_expr::ColumnName {
-            schema,
-            table,
-            column,
-        };
+    fn assigned_column(&mut self, level: usize, name: &ColumnRef) -> Result<(usize, usize)> {
+        let name = column_name(name);
         self.find_in_block(level, &name, Clause::Fields)?
             .ok_or_else(|| Error::unknown_column(name, Clause::Fields.as_str()))
     }
 }
 
 pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePlan> {
-    let listed = match &delete.from {
-        FromTable::WithFromKeyword(list) | FromTable::WithoutKeyword(list) => list,
-    };
     let mut binder = Binder::new(env);
-    if let Some(with) = with_before(&delete.returning) {
+    if let Some(with) = &delete.with {
         binder.with(delete, with, None)?;
     }
     let level = binder.open_block(None);
-    let hints = &delete.optimizer_hints;
-    let (tree, names): (FromTree, Vec<ObjectName>) = if let Some(using) = &delete.using {
-        // The syntax is `DELETE FROM t1, t2 USING …`.
-        let names = listed
-            .iter()
-            .map(|item| table_name(&item.relation))
-            .collect::<Result<_>>()?;
-        (bind_targets(&mut binder, level, using, hints)?, names)
-    } else if !delete.tables.is_empty() {
-        // The syntax is `DELETE t1, t2 FROM …`.
-        (
-            bind_targets(&mut binder, level, listed, hints)?,
-            delete.tables.clone(),
-        )
-    } else {
-        (bind_targets(&mut binder, level, listed, hints)?, Vec::new())
-    };
+    let tree = bind_targets(&mut binder, level, &delete.tables, &delete.hints)?;
+    let names = &delete.targets;
     let multiple = !names.is_empty();
     if multiple && delete.limit.is_some() {
         return Err(Error::wrong_usage("DELETE", "LIMIT"));
@@ -323,14 +275,14 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
         &mut binder,
         level,
         tree,
-        delete.selection.as_ref(),
+        delete.filter.as_ref(),
         &delete.order_by,
         delete.limit.as_ref(),
     )?;
     check_reads(&binder, level, &sources)?;
     binder.close_block()?;
     Ok(DeletePlan {
-        ignore: is_delete_ignore(delete),
+        ignore: delete.ignore,
         rows,
         targets,
         subqueries: binder.finish()?,
@@ -338,16 +290,9 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
 }
 
 /// Resolves a target table name of a multi-table DELETE to a source index.
-fn named_target(binder: &Binder<'_>, level: usize, name: &ObjectName) -> Result<usize> {
-    let (database, table) = split_name(name)?;
+fn named_target(binder: &Binder<'_>, level: usize, name: &TableName) -> Result<usize> {
+    let (database, table) = (name.database.as_deref(), &name.name);
     let mut sources = binder.blocks[level].sources.iter();
     let source = sources.position(|source| source.is_named(database, table));
     source.ok_or_else(|| Error::unknown_table(table, "MULTI DELETE"))
-}
-
-fn table_name(factor: &TableFactor) -> Result<ObjectName> {
-    match factor {
-        TableFactor::Table { name, .. } => Ok(name.clone()),
-        other => Err(Error::syntax(format!("'{other}'"))),
-    }
 }

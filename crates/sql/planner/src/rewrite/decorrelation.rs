@@ -2,9 +2,9 @@
 //! that omits this predicate and outputs `inner` as a key column. That plan runs once, and its rows are then
 //! looked up by key for each outer row.
 
+use ilmenite_parser::sql::{Query, QueryBody};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{CorrelationKey, DecorrelatedPlan, EvalRequirements, QueryPlan, ResultColumn};
-use sqlparser::ast::{Query, SetExpr};
 
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, CorrelationPredicates, DecorrelationState};
@@ -197,9 +197,9 @@ impl Binder<'_> {
 
 /// Returns whether the query is a single SELECT without WITH, LIMIT or a locking clause.
 pub(crate) fn is_one_select(query: &Query) -> bool {
-    matches!(*query.body, SetExpr::Select(_))
+    matches!(query.body, QueryBody::Select(_))
         && query.with.is_none()
-        && query.limit_clause.is_none()
+        && query.limit.is_none()
         && query.locks.is_empty()
 }
 

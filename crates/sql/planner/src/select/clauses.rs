@@ -1,7 +1,5 @@
 //! Binds the clauses of a SELECT, in the order that name resolution requires.
 
-use sqlparser::ast::{Distinct, GroupByExpr, GroupByWithModifier, Select, TableFactor};
-
 use super::select_list::BoundSelectItem;
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, Clause};
@@ -9,6 +7,7 @@ use crate::condition::{split_and, split_where};
 use crate::query::{TrailingClauses, ordinal};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, WindowCall};
+use ilmenite_parser::sql::Select;
 
 /// The clauses of a SELECT after name resolution.
 pub(crate) struct BoundSelect {
@@ -55,31 +54,23 @@ impl Binder<'_> {
         select: &Select,
         tail: &TrailingClauses<'_>,
     ) -> Result<BoundSelect> {
-        // `SELECT … FROM DUAL` is equivalent to a SELECT without FROM.
-        let from_dual = matches!(&select.from[..], [one] if one.joins.is_empty() && is_dual(&one.relation));
-        let mut tree = if from_dual {
-            None
-        } else {
-            self.bind_from(level, &select.from)?
-        };
-        let modifiers = select.select_modifiers.as_ref();
-        let as_written = self.take_hints(level, &select.optimizer_hints);
+        let mut tree = self.bind_from(level, &select.from)?;
+        let as_written = self.take_hints(level, &select.hints);
         if let Some(tree) = &mut tree
-            && (as_written || modifiers.is_some_and(|m| m.straight_join))
+            && (as_written || select.straight_join)
         {
             tree.keep_order();
         }
         // Put the predicates of views first, because the query's own predicates could raise warnings that
         // reveal values in rows that a view hides.
         let mut conditions = std::mem::take(&mut self.blocks[level].view_conditions);
-        if let Some(selection) = &select.selection {
+        if let Some(selection) = &select.filter {
             let condition = self.expr(level, Clause::Where, selection)?;
             split_where(&self.blocks[level], condition, &mut conditions)?;
         }
-        self.blocks[level].rollup = matches!(&select.group_by,
-            GroupByExpr::Expressions(_, modifiers) if modifiers.contains(&GroupByWithModifier::Rollup));
-        self.name_windows(level, &select.named_window)?;
-        let items = self.items(level, &select.projection, tree.is_some())?;
+        self.blocks[level].rollup = select.rollup;
+        self.name_windows(level, &select.windows)?;
+        let items = self.items(level, &select.items, tree.is_some())?;
         let keys = self.group_keys(level, &select.group_by)?;
         self.blocks[level].grouped.clone_from(&keys);
         let mut having = Vec::new();
@@ -104,11 +95,6 @@ impl Binder<'_> {
             // exempt from the ONLY_FULL_GROUP_BY check.
             order.clear();
         }
-        let distinct = match &select.distinct {
-            None | Some(Distinct::All) => false,
-            Some(Distinct::Distinct) => true,
-            Some(Distinct::On(_)) => return Err(Error::syntax("'ON'")),
-        };
         Ok(BoundSelect {
             tree,
             conditions,
@@ -117,14 +103,9 @@ impl Binder<'_> {
             keys,
             having,
             order,
-            distinct,
-            calc_found_rows: modifiers.is_some_and(|m| m.sql_calc_found_rows),
+            distinct: select.distinct,
+            calc_found_rows: select.calc_found_rows,
             windows: std::mem::take(&mut self.blocks[level].windows),
         })
     }
-}
-
-fn is_dual(factor: &TableFactor) -> bool {
-    matches!(factor, TableFactor::Table { name, alias: None, .. }
-        if matches!(&name.0[..], [one] if one.as_ident().is_some_and(|i| i.value.eq_ignore_ascii_case("dual"))))
 }

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ilmenite_parser::sql::Expr as Ast;
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{Aggregate, Node, expr_text};
-use sqlparser::ast::{GroupByExpr, GroupByWithModifier};
 
 use super::clauses::BoundSelect;
 
@@ -23,15 +23,8 @@ use ilmenite_types::FieldFlags;
 const MAX_ROLLUP_KEYS: usize = 127;
 
 impl Binder<'_> {
-    pub(super) fn group_keys(&mut self, level: usize, group_by: &GroupByExpr) -> Result<Vec<Expr>> {
-        let GroupByExpr::Expressions(list, modifiers) = group_by else {
-            return Err(Error::syntax("'ALL'"));
-        };
-        let has_levels = match &modifiers[..] {
-            [] => false,
-            [GroupByWithModifier::Rollup] => true,
-            [other, ..] => return Err(Error::syntax(format!("'{other}'"))),
-        };
+    pub(super) fn group_keys(&mut self, level: usize, list: &[Ast]) -> Result<Vec<Expr>> {
+        let has_levels = self.blocks[level].rollup;
         if has_levels && list.len() > MAX_ROLLUP_KEYS {
             return Err(Error::too_many_columns());
         }

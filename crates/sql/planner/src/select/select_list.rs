@@ -1,10 +1,8 @@
 //! Binds the select list: expands wildcards and derives the names and metadata of the result columns.
 
+use ilmenite_parser::sql::{Expr as Ast, SelectItem, Span};
 use ilmenite_plan::{Privilege, PrivilegeExtent, ResultColumn, WildcardExpansion};
-use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{Expr as Ast, ObjectName, SelectItem, SelectItemQualifiedWildcardKind, Spanned};
 
-use crate::binder::from::split_name;
 use crate::binder::{Binder, Clause, NamedSelectItem, QueryBlock, SourceKind};
 use crate::expr_format::{named_column, written};
 use ilmenite_error::{Error, Result};
@@ -40,19 +38,13 @@ impl Binder<'_> {
                 self.env.options.count_copies(&item.expr, 1)?;
             }
             match item {
-                SelectItem::UnnamedExpr(ast) => {
+                SelectItem::Expr { expr: ast, alias } => {
                     let expr = self.expr(level, Clause::Fields, ast)?;
-                    let column = self.result_column(level, &expr, None, ast);
+                    let column = self.result_column(level, &expr, alias.clone(), ast);
                     let expr = expr.into_selected();
                     items.push(BoundSelectItem { expr, column });
                 }
-                SelectItem::ExprWithAlias { expr: ast, alias } => {
-                    let expr = self.expr(level, Clause::Fields, ast)?;
-                    let column = self.result_column(level, &expr, Some(alias.value.clone()), ast);
-                    let expr = expr.into_selected();
-                    items.push(BoundSelectItem { expr, column });
-                }
-                SelectItem::Wildcard(options) => {
+                SelectItem::Star { table: None, span } => {
                     if !has_from {
                         return Err(Error::no_tables_used());
                     }
@@ -73,25 +65,27 @@ impl Binder<'_> {
                     for source in 0..self.blocks[level].sources.len() {
                         self.check_all_read(level, source)?;
                     }
-                    self.star(level, &options.wildcard_token, None, columns.iter().copied());
+                    self.star(level, *span, columns.iter().copied());
                     for (source, column) in columns {
                         items.push(self.column_item(level, source, column));
                     }
                 }
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) => {
-                    let (database, table) = split_name(name)?;
+                SelectItem::Star {
+                    table: Some(name),
+                    span,
+                } => {
+                    let (database, table) = (name.database.as_deref(), &name.name);
                     let mut sources = self.blocks[level].sources.iter();
                     let found = sources.position(|source| source.is_named(database, table));
                     let source = found.ok_or_else(|| Error::unknown_table(table, "field list"))?;
                     self.check_all_read(level, source)?;
                     let columns: Vec<usize> = self.blocks[level].sources[source].listed_columns().collect();
                     let all = columns.iter().map(|column| (source, *column));
-                    self.star(level, &options.wildcard_token, Some(name), all);
+                    self.star(level, *span, all);
                     for column in columns {
                         items.push(self.column_item(level, source, column));
                     }
                 }
-                other => return Err(Error::syntax(format!("'{other}'"))),
             }
         }
         self.names_known(level, &items);
@@ -110,24 +104,17 @@ impl Binder<'_> {
 
     /// Records the expansion of a `*`. A view definition needs it, because a view keeps the columns that
     /// existed when it was created.
-    fn star(
-        &self,
-        level: usize,
-        star: &AttachedToken,
-        table: Option<&ObjectName>,
-        columns: impl Iterator<Item = (usize, usize)>,
-    ) {
+    fn star(&self, level: usize, span: Span, columns: impl Iterator<Item = (usize, usize)>) {
         if !self.env.mode.describing || !self.views.is_empty() {
             return;
         }
-        let span = table.map_or(star.0.span, |table| table.span().union(&star.0.span));
         let sources = &self.blocks[level].sources;
         let named = columns.map(|(source, column)| {
             let source = &sources[source];
             (source.alias.clone(), source.column(column).0.to_owned())
         });
         self.env.stars.borrow_mut().push(WildcardExpansion {
-            place: span.start.column as usize - 1..span.end.column as usize - 1,
+            place: span.range(),
             columns: named.collect(),
         });
     }
@@ -169,8 +156,7 @@ impl Binder<'_> {
             let written = match ast {
                 _ if matches!(named, SourceKind::View { .. }) => None,
                 _ if matches!(named, SourceKind::Virtual { table } if table.is_view()) => None,
-                Ast::Identifier(ident) => Some(ident.value.clone()),
-                Ast::CompoundIdentifier(parts) => parts.last().map(|ident| ident.value.clone()),
+                Ast::Column(column) => Some(column.name.clone()),
                 _ => None,
             };
             return column_of(block, source, column, alias.or(written), expr);

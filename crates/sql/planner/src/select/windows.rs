@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use ilmenite_parser::sql::{self, Over};
 use ilmenite_plan::{Node, NodeKind, Slot, SortKey, Window, expr_text};
-use sqlparser::ast::{NamedWindowDefinition, WindowType};
 
 use super::clauses::BoundSelect;
 use crate::binder::named_windows::whole_window;
@@ -20,20 +20,17 @@ const MAX_WINDOWS: usize = 127;
 impl Binder<'_> {
     /// Validates and records the WINDOW clause. An invalid definition is an error even if the window is not
     /// used.
-    pub(super) fn name_windows(&mut self, level: usize, windows: &[NamedWindowDefinition]) -> Result<()> {
+    pub(super) fn name_windows(&mut self, level: usize, windows: &[(String, sql::Window)]) -> Result<()> {
         if windows.len() > MAX_WINDOWS {
             return Err(Error::too_many_windows(MAX_WINDOWS));
         }
-        for (at, NamedWindowDefinition(name, _)) in windows.iter().enumerate() {
-            if windows[..at]
-                .iter()
-                .any(|other| same_name(&other.0.value, &name.value))
-            {
-                return Err(Error::window_defined_twice(&name.value));
+        for (at, (name, _)) in windows.iter().enumerate() {
+            if windows[..at].iter().any(|other| same_name(&other.0, name)) {
+                return Err(Error::window_defined_twice(name));
             }
         }
-        for NamedWindowDefinition(name, _) in windows {
-            whole_window(windows, &WindowType::NamedWindow(name.clone()))?;
+        for (name, _) in windows {
+            whole_window(windows, &Over::Named(name.clone()))?;
         }
         self.blocks[level].named_windows = windows.to_vec();
         Ok(())

@@ -175,7 +175,7 @@ impl MockPlanContext {
             no_backslash_escapes: self.sql_mode.has(SqlMode::NO_BACKSLASH_ESCAPES),
             pipes_as_concat: self.sql_mode.has(SqlMode::PIPES_AS_CONCAT),
             real_as_float: self.sql_mode.has(SqlMode::REAL_AS_FLOAT),
-            charset: None,
+            ..LexMode::default()
         };
         let statement = parse_single(text.as_bytes(), mode)?.statement;
         let eval = |writes| self.eval(writes);
@@ -197,7 +197,7 @@ impl MockPlanContext {
                 other => panic!("{other:?} is not for planning"),
             },
             Statement::Query(query) => {
-                let eval = eval(!matches!(**query, sqlparser::ast::Statement::Query(_)));
+                let eval = eval(!matches!(**query, ilmenite_parser::sql::Statement::Query(_)));
                 let planned = plan(self.env(&eval), query)?;
                 if self.shows_keys {
                     return plan_text::keys(&planned, &eval);

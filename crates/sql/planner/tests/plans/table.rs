@@ -1,9 +1,9 @@
 //! Builds catalog table definitions from CREATE TABLE statements, with only the fields that the planner uses.
 
 use ilmenite_catalog::{ColumnInfo, IndexColumn, IndexInfo, Name, SchemaState, TableInfo};
+use ilmenite_parser::sql;
 use ilmenite_parser::{ColumnDef, CreateTable, DataType, IndexDef, IndexKind, IndexPartDef, TypeName};
 use ilmenite_types::{Charset, Collation, Datum, FieldFlags, FieldType, TypeCode};
-use sqlparser::ast as sql;
 
 pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
     let said = &create.options.charset;
@@ -181,10 +181,10 @@ fn column(def: &ColumnDef, offset: usize, default: Collation) -> ColumnInfo {
     flags.set(FieldFlags::ON_UPDATE_NOW, def.on_update.is_some());
     let (default, default_is_expr) = match &def.default {
         None => (None, false),
-        Some(sql::Expr::Value(value)) => match &value.value {
-            sql::Value::Null => (None, false),
-            sql::Value::SingleQuotedString(text) | sql::Value::Number(text, _) => (Some(text.clone()), false),
-            sql::Value::SingleQuotedByteStringLiteral(bits) => {
+        Some(sql::Expr::Literal(value)) => match value {
+            sql::Literal::Null => (None, false),
+            sql::Literal::String(text) | sql::Literal::Number(text) => (Some(text.clone()), false),
+            sql::Literal::Bits(bits) => {
                 let bits = u64::from_str_radix(bits, 2).expect("ones and zeros");
                 (Datum::Bit(bits).to_default(&field_type), false)
             }

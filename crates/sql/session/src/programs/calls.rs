@@ -117,12 +117,13 @@ impl ProgramCalls {
             }
             Request::Function(call, arguments, reply) => {
                 let (runner, outer) = self.enter(ctx, "function")?;
-                let result = without_panic(runner.call_function(ctx, &call, arguments, eval.ignores())).await;
+                let result = without_panic(runner.call_function(ctx, &call, arguments, eval)).await;
                 drop(reply.send(self.leave(ctx, eval, outer, result, true)?));
             }
             Request::Triggers(mut call, reply) => {
                 for trigger in call.table.triggers_for(call.timing, call.event) {
                     let firing = TriggerFiring {
+                        time_zone: &eval.time_zone,
                         database: &call.database,
                         table: &call.table,
                         trigger,

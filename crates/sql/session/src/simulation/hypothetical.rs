@@ -10,7 +10,7 @@ use crate::statement::{StatementTables, eval_context, is_dml, plan};
 
 pub struct HypotheticalPlanner<'a> {
     ctx: &'a SessionContext,
-    statement: &'a sqlparser::ast::Statement,
+    statement: &'a ilmenite_parser::sql::Statement,
     pub tables: StatementTables,
     has_params: bool,
 }
@@ -18,7 +18,7 @@ pub struct HypotheticalPlanner<'a> {
 impl<'a> HypotheticalPlanner<'a> {
     pub async fn new(
         ctx: &'a SessionContext,
-        statement: &'a sqlparser::ast::Statement,
+        statement: &'a ilmenite_parser::sql::Statement,
         has_params: bool,
     ) -> Result<HypotheticalPlanner<'a>> {
         Ok(HypotheticalPlanner {

@@ -1,4 +1,4 @@
-//! A result sink that collects rows in memory, for queries whose result the server uses itself.
+//! A result sink that keeps the only row of a standalone expression.
 
 use std::sync::Arc;
 

@@ -83,7 +83,7 @@ pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> Eva
     let frame = &ctx.program_state.frame;
     match params {
         // The variables of a stored program are the parameters of its statements.
-        [] if frame.scope.is_some() => eval.with_params(frame.values.clone()),
+        [] if frame.scope.is_some() => eval.with_params(frame.values_in(&ctx.vars.time_zone)),
         [] => eval,
         params => eval.with_params(params.to_vec()),
     }

@@ -4,9 +4,9 @@ use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::literal_value;
+use ilmenite_parser::sql::Expr;
 use ilmenite_planner::{PlanEnv, PlanMode};
 use ilmenite_types::Datum;
-use sqlparser::ast::Expr;
 
 use super::collecting_sink::CollectingSink;
 use super::eval_context::{build_options, eval_context};

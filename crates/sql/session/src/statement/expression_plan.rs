@@ -7,10 +7,9 @@
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr};
-use ilmenite_parser::{LexMode, Statement as Parsed};
+use ilmenite_parser::sql::{self, Query, Statement};
 use ilmenite_plan::{NodeKind, PlannedStatement, PlannedStatementKind, UsedVariables};
 use ilmenite_types::{Datum, FieldType};
-use sqlparser::ast::{self, Ident, SelectItem, SetExpr, Statement};
 
 use super::collecting_sink::CollectingSink;
 use super::eval_context::{apply_side_effects, begin_run, eval_context};
@@ -19,29 +18,17 @@ use crate::context::SessionContext;
 
 /// An expression with its cached plan.
 pub struct ExpressionPlan {
-    query: Box<Statement>,
+    query: Statement,
     plan: Option<PreparedPlan>,
 }
 
 impl ExpressionPlan {
-    pub fn new(ctx: &SessionContext, expr: &ast::Expr) -> Result<Self> {
-        let template = (ctx.engine.parses).parse(b"SELECT 1", LexMode::default(), &ctx.memory)?;
-        let malformed = || Error::bug("SELECT 1 was not parsed as a query");
-        let Some(Parsed::Query(query)) = template.first().map(|parsed| &parsed.statement) else {
-            return Err(malformed());
-        };
-        let mut query = query.clone();
-        let Statement::Query(inner) = &mut *query else {
-            return Err(malformed());
-        };
-        let SetExpr::Select(select) = &mut *inner.body else {
-            return Err(malformed());
-        };
-        select.projection = vec![SelectItem::ExprWithAlias {
-            expr: ilmenite_parser::copy_of_expression(expr)?,
-            alias: Ident::new("value"),
-        }];
-        Ok(ExpressionPlan { query, plan: None })
+    pub fn new(expr: &sql::Expr) -> Self {
+        let query = Query::of_values([sql::deep_clone(expr)], None);
+        ExpressionPlan {
+            query: Statement::Query(Box::new(query)),
+            plan: None,
+        }
     }
 
     /// Returns the expression's value and type.

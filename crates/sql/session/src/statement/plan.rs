@@ -6,12 +6,13 @@ use std::time::Instant;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LONG_BYTES, compute_blocking};
 use ilmenite_expr::EvalContext;
+use ilmenite_parser::sql::Statement;
 use ilmenite_plan::PlannedStatement;
 use ilmenite_planner::{PlanEnv, PlanMode};
 use ilmenite_store::Timestamp;
-use sqlparser::ast::{LockType, Statement};
 
 use super::eval_context::build_options;
+use super::select_into::plan_assignments;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
 use crate::program_state::ResultUse;
@@ -24,7 +25,7 @@ pub fn access(statement: &Statement, tables: &StatementTables) -> Access {
     };
     if query.locks.is_empty() || tables.is_empty() {
         tables.to_read()
-    } else if query.locks.iter().all(|lock| lock.lock_type == LockType::Share) {
+    } else if query.locks.iter().all(|lock| !lock.for_update) {
         Access::Share
     } else {
         Access::Lock
@@ -49,13 +50,18 @@ pub async fn plan(
         return Err(Error::table_changed());
     }
     let mode = PlanMode {
-        all_digits: mode.all_digits || ctx.program_state.result_use != ResultUse::Sent,
+        all_digits: ctx.program_state.result_use != ResultUse::Sent,
         ..mode
     };
     let plan_of = |statement: &Statement| {
         let (began, view) = (Instant::now(), PlanView::new(ctx, tables));
         let env = PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode);
-        let planned = ilmenite_planner::plan(env, statement);
+        let mut planned = ilmenite_planner::plan(env, statement);
+        if let Ok(planned) = &mut planned
+            && !ctx.program_state.frame.into_targets.is_empty()
+        {
+            plan_assignments(ctx, planned)?;
+        }
         let nanos = began.elapsed().as_nanos() as u64;
         ctx.planning_nanos.fetch_add(nanos, Ordering::Relaxed);
         planned

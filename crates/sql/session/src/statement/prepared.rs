@@ -11,12 +11,12 @@ use ilmenite_catalog::PinOutcome;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_expr::{EvalContext, TextForm};
+use ilmenite_parser::sql::Statement;
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::{OptimizerSwitches, PlanMode};
 use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_types::{Collation, Datum, TimeKind};
 use jiff::tz::TimeZone;
-use sqlparser::ast::Statement;
 
 use super::eval_context::eval_context;
 use super::implicit_locks::ImplicitLocks;
@@ -260,7 +260,10 @@ impl PreparedPlan {
 
     /// Returns the plan of a stored program's statement, if it uses no table and is still valid.
     pub(super) fn without_tables(&self, ctx: &SessionContext) -> Option<&PlannedStatement> {
-        let is_valid = self.settings.variables.is_some() && self.tables.is_empty() && self.settings.hold(ctx);
+        let is_valid = self.settings.variables.is_some()
+            && self.tables.is_empty()
+            && self.settings.hold(ctx)
+            && same_functions(ctx, &self.planned.planned);
         is_valid.then(|| &self.planned.planned)
     }
 

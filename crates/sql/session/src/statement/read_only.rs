@@ -4,10 +4,9 @@
 use std::ops::ControlFlow;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{AstVisitor, Walk};
+use ilmenite_parser::sql::{AstVisitor, Query, QueryBody, Statement, TableName, TableRef, Walk};
 use ilmenite_plan::PlannedStatement;
-use ilmenite_planner::{same_name, split_name};
-use sqlparser::ast::{LockType, ObjectName, Query, SetExpr, Statement, TableFactor, TableWithJoins};
+use ilmenite_planner::same_name;
 
 use super::tables::StatementTables;
 use super::with_programs::written_tables;
@@ -80,24 +79,14 @@ struct PermanentTables<'a> {
 }
 
 impl PermanentTables<'_> {
-    /// Returns whether `from` has such a table under the name or alias `target`, or under any name for
-    /// `None`.
-    fn are_in(&self, from: &[TableWithJoins], target: Option<&ObjectName>) -> bool {
-        let joined = from
-            .iter()
-            .flat_map(|table| &table.joins)
-            .map(|join| &join.relation);
-        let mut factors = from.iter().map(|table| &table.relation).chain(joined);
-        factors.any(|factor| match factor {
-            TableFactor::NestedJoin { table_with_joins, .. } => {
-                self.are_in(std::slice::from_ref(table_with_joins), target)
-            }
-            TableFactor::Table { name, alias, .. } => split_name(name).is_ok_and(|(database, table)| {
-                let visible = alias.as_ref().map_or(table, |alias| &alias.name.value);
-                let target = target.and_then(|target| split_name(target).ok());
-                target.is_none_or(|(_, target)| same_name(target, visible)) && self.contain(database, table)
-            }),
-            _ => false,
+    /// Returns whether `from` has such a table under one of the names or aliases in `targets`, or under any name
+    /// if the list is empty.
+    fn are_in(&self, from: &[TableRef], targets: &[TableName]) -> bool {
+        TableRef::named_tables(from).any(|table| {
+            let TableName { database, name } = &table.name;
+            let visible = table.alias.as_ref().unwrap_or(name);
+            (targets.is_empty() || targets.iter().any(|target| same_name(&target.name, visible)))
+                && self.contain(database.as_deref(), name)
         })
     }
 
@@ -107,12 +96,14 @@ impl PermanentTables<'_> {
         found.is_ok_and(|found| !self.ctx.temp_tables.has(found.info.id))
     }
 
-    fn are_selected(&self, body: &SetExpr, target: Option<&ObjectName>) -> bool {
+    fn are_selected(&self, body: &QueryBody, targets: &[TableName]) -> bool {
         match body {
-            SetExpr::Select(select) => self.are_in(&select.from, target),
-            SetExpr::Query(query) => self.are_selected(&query.body, target),
-            SetExpr::SetOperation { right, .. } => self.are_selected(right, target),
-            _ => false,
+            QueryBody::Select(select) => self.are_in(&select.from, targets),
+            QueryBody::Parenthesized(query) => self.are_selected(&query.body, targets),
+            QueryBody::Compound { rest, .. } => rest
+                .last()
+                .is_some_and(|last| self.are_selected(&last.operand, targets)),
+            QueryBody::Values(_) => false,
         }
     }
 }
@@ -120,11 +111,8 @@ impl PermanentTables<'_> {
 impl AstVisitor for PermanentTables<'_> {
     /// Stops at a query that locks such a table with FOR UPDATE.
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-        let mut exclusive = query
-            .locks
-            .iter()
-            .filter(|lock| lock.lock_type == LockType::Update);
-        match exclusive.any(|lock| self.are_selected(&query.body, lock.of.as_ref())) {
+        let mut exclusive = query.locks.iter().filter(|lock| lock.for_update);
+        match exclusive.any(|lock| self.are_selected(&query.body, &lock.tables)) {
             true => ControlFlow::Break(()),
             false => ControlFlow::Continue(()),
         }

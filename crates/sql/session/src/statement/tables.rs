@@ -7,14 +7,13 @@ use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{ForeignKeyBackReference, PinOutcome, SchemaView, TableId, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
-use ilmenite_parser::{Walk, walk_relations};
+use ilmenite_parser::sql::{self, Statement, Walk, walk_relations};
 use ilmenite_plan::{
     Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualTable, virtual_schema,
 };
-use ilmenite_planner::{PlanContext, same_name, split_name};
+use ilmenite_planner::{PlanContext, same_name};
 use ilmenite_store::TxnMode;
 use ilmenite_types::{Collation, FieldType};
-use sqlparser::ast::{Expr, FromTable, Insert, SetExpr, Statement, TableWithJoins};
 
 use super::implicit_locks::ImplicitLocks;
 use super::lock_wait::TableLockWait;
@@ -50,20 +49,17 @@ pub struct Access {
     pub tied: bool,
 }
 
-/// Returns how many of the statement's table names, counted from the first in the syntax tree, refer to
-/// tables that may be written or locked. Returns `usize::MAX` if any table may be a target, as with a join.
-fn written(statement: &Statement) -> usize {
-    let alone = |list: &[TableWithJoins]| matches!(list, [only] if only.joins.is_empty());
-    match statement {
-        Statement::Insert(_) => 1,
-        Statement::Update(update) if alone(std::slice::from_ref(&update.table)) => 1,
-        Statement::Delete(delete) if delete.tables.is_empty() && delete.using.is_none() => match &delete.from
-        {
-            FromTable::WithFromKeyword(list) | FromTable::WithoutKeyword(list) if alone(list) => 1,
-            _ => usize::MAX,
-        },
-        Statement::Query(query) if query.locks.is_empty() => 0,
-        _ => usize::MAX,
+/// Returns the only table that a DML statement changes, or `None` if any table may be a target, as with a join.
+fn only_target(statement: &Statement) -> Option<&sql::NamedTable> {
+    let tables = match statement {
+        Statement::Insert(insert) => return Some(&insert.table),
+        Statement::Update(update) => &update.tables,
+        Statement::Delete(delete) => &delete.tables,
+        Statement::Query(_) => return None,
+    };
+    match &tables[..] {
+        [sql::TableRef::Named(only)] => Some(only),
+        _ => None,
     }
 }
 
@@ -75,9 +71,9 @@ pub(super) fn names_in(tree: &dyn Walk, current: Option<&str>) -> Vec<(String, S
 }
 
 fn add_names(tree: &dyn Walk, current: Option<&str>, names: &mut Vec<(String, String)>) {
-    walk_relations(tree, &mut |name| {
-        if let Ok((database, table)) = split_name(name)
-            && let Some(database) = database.or(current)
+    walk_relations(tree, &mut |named| {
+        let table = &named.name.name;
+        if let Some(database) = named.name.database.as_deref().or(current)
             && !names
                 .iter()
                 .any(|(d, t)| same_name(d, database) && same_name(t, table))
@@ -85,20 +81,6 @@ fn add_names(tree: &dyn Walk, current: Option<&str>, names: &mut Vec<(String, St
             names.push((database.to_owned(), table.to_owned()));
         }
     });
-}
-
-/// Returns the non-literal expressions of an INSERT … VALUES. Literals are skipped because they cannot
-/// reference a table and can be very numerous.
-fn values_of(insert: &Insert) -> Option<impl Iterator<Item = &Expr>> {
-    let query = insert.source.as_ref()?;
-    let SetExpr::Values(values) = &*query.body else {
-        return None;
-    };
-    if query.with.is_some() || query.order_by.is_some() || query.limit_clause.is_some() {
-        return None;
-    }
-    let values = values.rows.iter().flat_map(|row| row.content.iter());
-    Some(values.filter(|value| !matches!(value, Expr::Value(_))))
 }
 
 /// The maximum number of attempts to resolve a table whose definition keeps changing.
@@ -110,19 +92,18 @@ impl StatementTables {
     /// reports missing tables later.
     pub async fn of(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
         let current = ctx.database.as_deref();
-        let names = if let Statement::Insert(insert) = statement
-            && let Some(values) = values_of(insert)
-        {
-            let mut names = names_in(&insert.table, current);
-            for value in values {
-                add_names(value, current, &mut names);
+        let mut names = Vec::new();
+        // The tables that may be written or locked come first.
+        let written = match (statement, only_target(statement)) {
+            (_, Some(target)) => {
+                add_names(target, current, &mut names);
+                names.len()
             }
-            add_names(&insert.on, current, &mut names);
-            names
-        } else {
-            names_in(statement, current)
+            (Statement::Query(query), _) if query.locks.is_empty() => 0,
+            _ => usize::MAX,
         };
-        StatementTables::named(ctx, names, written(statement)).await
+        add_names(statement, current, &mut names);
+        StatementTables::named(ctx, names, written).await
     }
 
     /// Resolves and pins the statement's tables for reading only, in order to plan the statement without
@@ -132,7 +113,7 @@ impl StatementTables {
     }
 
     /// Resolves and pins the tables that a standalone expression references.
-    pub(super) async fn of_expr(ctx: &SessionContext, expr: &Expr) -> Result<Self> {
+    pub(super) async fn of_expr(ctx: &SessionContext, expr: &sql::Expr) -> Result<Self> {
         StatementTables::named(ctx, names_in(expr, ctx.database.as_deref()), 0).await
     }
 

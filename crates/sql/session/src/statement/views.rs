@@ -8,26 +8,29 @@ use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{ColumnInfo, Definer, Name, SchemaView, TableInfo, TableRef, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::SqlMode;
+use ilmenite_parser::sql::{self, Query, Statement};
 use ilmenite_parser::{LexMode, Statement as Parsed, Statements};
 use ilmenite_plan::{PlannedStatement, ResolvedTable, ResolvedView};
 use ilmenite_planner::{PlanEnv, PlanMode, is_updatable, same_name, view_options};
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldFlags;
-use sqlparser::ast::{Query, Statement, TableFactor, TableWithJoins};
 
 use super::eval_context::{build_options, eval_context};
 use super::result_columns::column_definitions;
 use super::tables::{Access, PlanView, StatementTables, names_in};
-use crate::context::{SessionContext, lex_mode};
+use crate::context::{SessionContext, stored_lex_mode};
 use crate::roles::definer_privileges;
 
 /// The `sql_mode` bits that affect how a view's text is parsed.
-pub const TEXT_MODES: u64 =
-    SqlMode::ANSI_QUOTES | SqlMode::NO_BACKSLASH_ESCAPES | SqlMode::PIPES_AS_CONCAT | SqlMode::REAL_AS_FLOAT;
+pub const TEXT_MODES: u64 = SqlMode::ANSI_QUOTES
+    | SqlMode::NO_BACKSLASH_ESCAPES
+    | SqlMode::PIPES_AS_CONCAT
+    | SqlMode::REAL_AS_FLOAT
+    | SqlMode::HIGH_NOT_PRECEDENCE;
 
 /// Returns the view's parsed query.
 fn statements(ctx: &SessionContext, view: &ViewInfo) -> Result<Arc<Statements>> {
-    let mode: LexMode = lex_mode(SqlMode(view.sql_mode));
+    let mode: LexMode = stored_lex_mode(SqlMode(view.sql_mode));
     ctx.engine.parses.parse(view.select.as_bytes(), mode, &ctx.memory)
 }
 
@@ -185,35 +188,25 @@ fn updatable(ctx: &SessionContext, source: ViewSource<'_>, query: &Query, depth:
         return Ok(false);
     };
     let schema = ctx.schema();
-    let mut pending: Vec<&TableWithJoins> = from.iter().collect();
-    while let Some(item) = pending.pop() {
-        for factor in std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation)) {
-            if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
-                pending.push(table_with_joins);
-            }
-            let TableFactor::Table { name, .. } = factor else {
-                continue;
-            };
-            let (database, table) = ilmenite_planner::split_name(name)?;
-            let database = database.unwrap_or(source.database);
-            let found = match schema.table(database, table) {
-                None => false,
-                Some(table) => match &table.view {
-                    None => true,
-                    Some(view) => {
-                        let statements = statements(ctx, view)?;
-                        match query_of(&statements)? {
-                            Statement::Query(query) => {
-                                updatable(ctx, ViewSource { database, view }, query, depth + 1)?
-                            }
-                            _ => false,
+    for named in sql::TableRef::named_tables(from) {
+        let database = named.name.database.as_deref().unwrap_or(source.database);
+        let found = match schema.table(database, &named.name.name) {
+            None => false,
+            Some(table) => match &table.view {
+                None => true,
+                Some(view) => {
+                    let statements = statements(ctx, view)?;
+                    match query_of(&statements)? {
+                        Statement::Query(query) => {
+                            updatable(ctx, ViewSource { database, view }, query, depth + 1)?
                         }
+                        _ => false,
                     }
-                },
-            };
-            if found {
-                return Ok(true);
-            }
+                }
+            },
+        };
+        if found {
+            return Ok(true);
         }
     }
     Ok(false)

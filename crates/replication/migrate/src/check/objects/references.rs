@@ -23,23 +23,9 @@ const MISSING: [u16; 5] = [
 ];
 const UNKNOWN_SYSTEM_TABLE: u16 = 1109;
 /// The keywords that look like calls, but need particular arguments.
-const CALL_KEYWORDS: [&str; 4] = ["DEFAULT", "GROUPING", "ROW", "VALUES"];
+const CALL_KEYWORDS: [&str; 1] = ["GROUPING"];
 
-/// Returns a procedure that runs the query of a CREATE VIEW statement.
-pub(super) fn view_as_procedure(definition: &str) -> String {
-    let tokens = source_tokens(definition.as_bytes(), LexMode::default());
-    let start = tokens
-        .iter()
-        .find(|token| token.is("AS"))
-        .map_or(0, |token| token.range.end);
-    let end = match &tokens[..] {
-        [.., with, _, check, _] if with.is("WITH") && check.is("CHECK") => with.range.start,
-        _ => definition.len(),
-    };
-    format!("CREATE PROCEDURE p() {}", &definition[start..end])
-}
-
-/// Checks the CREATE statement of a program. `listed` has the source's objects in the migrated databases.
+/// Checks the CREATE statement of a program or view. `listed` has the source's objects in the migrated databases.
 pub(super) async fn check(
     job: &JobContext,
     session: &mut dyn LocalSession,
@@ -48,7 +34,7 @@ pub(super) async fn check(
     (statement, mode): (String, LexMode),
     findings: &mut Findings,
 ) -> Result<()> {
-    let used = ilmenite_program::compile_definition(&statement, mode)?.references();
+    let used = ilmenite_program::references_of(&statement, mode)?;
     let qualified =
         |name: &TableName| ObjectName::new(name.database.as_ref().unwrap_or(&object.database), &name.name);
     let is_outside = |name: &ObjectName| {

@@ -2,6 +2,7 @@
 
 use ilmenite_catalog::{Name, ProgramContext};
 use ilmenite_error::{Error, Result, code};
+use ilmenite_expr::declared_type::{CollationDefaults, field_type};
 use ilmenite_parser::{AccountName, DataType, ProgramBody, ProgramDdl};
 use ilmenite_program::{References, VariableKind, compile};
 use ilmenite_session::SessionContext;
@@ -9,7 +10,6 @@ use ilmenite_types::{Collation, FieldType};
 use ilmenite_vars::Scope;
 
 use crate::ddl_translate::definer::{accept_definer, named_definer};
-use crate::ddl_translate::field_type::{CollationDefaults, field_type};
 
 const MAX_NAME_CHARS: usize = 64;
 

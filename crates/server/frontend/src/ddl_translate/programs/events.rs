@@ -4,6 +4,7 @@
 use ilmenite_alter::{EventChange, ProgramAction, TableName};
 use ilmenite_catalog::{EventInfo, EventInterval, EventSchedule, EventStatus, EventUnit, Name};
 use ilmenite_error::{Error, Result};
+use ilmenite_parser::sql::Expr;
 use ilmenite_parser::{self as parser, AlterEvent, CreateEvent, EventOptions};
 use ilmenite_planner::same_name;
 use ilmenite_session::SessionContext;
@@ -11,7 +12,6 @@ use ilmenite_session::statement::evaluate;
 use ilmenite_types::{DateFlags, Datum, Time, TimeKind};
 use ilmenite_vars::Scope;
 use jiff::tz::{Offset, TimeZone};
-use sqlparser::ast::Expr;
 
 use super::definition::{check_comment, context, new_name};
 

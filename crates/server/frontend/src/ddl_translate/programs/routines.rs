@@ -65,12 +65,7 @@ pub(super) fn create(
         context: context(ctx, database, create.definer.as_ref(), Some(&create.body))?,
         name,
     };
-    let is_built_in = |(_, built_in): (&str, &str)| built_in.eq_ignore_ascii_case(&routine.name.lower);
-    // A stored function takes precedence over the built-in DISTANCE.
-    if kind == RoutineKind::Function
-        && routine.name.lower != "distance"
-        && ilmenite_expr::function_names().any(is_built_in)
-    {
+    if kind == RoutineKind::Function && ilmenite_expr::hides_stored_function(&routine.name.lower) {
         ctx.warnings.note(&Error::native_function_name(&routine.name));
     }
     Ok(ProgramAction::CreateRoutine {

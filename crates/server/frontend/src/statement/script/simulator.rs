@@ -11,13 +11,12 @@ use ilmenite_ddl::ValidationOutcome;
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_parser::{
     Admin, Ddl, ParsedStatement, PrepareSource, SetItem, SetScope, Statement, Statements, TableName,
-    source_tokens,
+    source_tokens, sql,
 };
 use ilmenite_plan::{PlannedStatementKind, Privilege};
 use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{HypotheticalPlanner, changed_tables, check_written_constants};
 use ilmenite_session::statement::run_query_into;
-use sqlparser::ast as sql;
 
 use crate::ddl_translate::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
 use crate::set::run_set;
@@ -357,7 +356,6 @@ fn deletes_all_rows(statement: &sql::Statement) -> bool {
     let sql::Statement::Delete(delete) = statement else {
         return false;
     };
-    let (sql::FromTable::WithFromKeyword(from) | sql::FromTable::WithoutKeyword(from)) = &delete.from;
-    let mut sources = from.iter().chain(delete.using.iter().flatten());
-    delete.selection.is_none() && delete.limit.is_none() && sources.all(|source| source.joins.is_empty())
+    let is_join = |table: &sql::TableRef| matches!(table, sql::TableRef::Join(_));
+    delete.filter.is_none() && delete.limit.is_none() && !delete.tables.iter().any(is_join)
 }

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use ilmenite_parser::sql::Query;
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind, QueryPlan, SubqueryResultMode};
-use sqlparser::ast::Query;
 
 use super::method::PendingJoin;
 use super::unit::JoinUnit;

@@ -1,6 +1,8 @@
 //! Translates a column's type name, length and character set into the catalog's `FieldType`, and enforces
 //! MySQL's limits.
 
+mod blob_subtype;
+
 use ilmenite_types::{Charset, Collation, FieldFlags, FieldType, TypeCode};
 
 use ilmenite_error::{Error, Result};
@@ -12,7 +14,7 @@ const MAX_FSP: u64 = 6;
 
 /// The collations to use when a definition specifies none.
 #[derive(Clone, Copy)]
-pub(crate) struct CollationDefaults {
+pub struct CollationDefaults {
     /// The default collation of the enclosing table, database or server. It applies when no character set is
     /// specified either.
     pub inherited: Collation,
@@ -21,7 +23,7 @@ pub(crate) struct CollationDefaults {
 }
 
 /// Resolves optional CHARACTER SET and COLLATE clauses to a collation.
-pub(super) fn collation_said(said: &CharsetOptions, defaults: CollationDefaults) -> Result<Collation> {
+pub fn collation_said(said: &CharsetOptions, defaults: CollationDefaults) -> Result<Collation> {
     collation_of(said.charset.as_deref(), said.collate.as_deref(), defaults)
 }
 
@@ -51,13 +53,9 @@ fn collation_of(
 }
 
 /// Builds the catalog's type for a column. `defaults` applies to string columns that specify no collation.
-pub(crate) fn field_type(
-    column: &str,
-    data_type: &DataType,
-    defaults: CollationDefaults,
-) -> Result<FieldType> {
+pub fn field_type(column: &str, data_type: &DataType, defaults: CollationDefaults) -> Result<FieldType> {
     use TypeName as T;
-    if let Some(mut ft) = super::blob_subtype::blob_subtype(column, data_type)? {
+    if let Some(mut ft) = blob_subtype::blob_subtype(column, data_type)? {
         ft.flags.set(FieldFlags::BLOB, true);
         return Ok(ft);
     }
@@ -246,7 +244,7 @@ fn precision_and_scale(column: &str, data_type: &DataType, max_m: u64, max_d: u6
 }
 
 /// Returns the maximum length, in characters, of a VARCHAR with this collation.
-pub(super) fn max_varchar(collation: Collation) -> u64 {
+pub fn max_varchar(collation: Collation) -> u64 {
     MAX_VARCHAR_BYTES / u64::from(collation.charset().max_len)
 }
 
@@ -254,10 +252,14 @@ fn string_collation(data_type: &DataType, defaults: CollationDefaults) -> Result
     let (charset, collate) = (data_type.charset.as_deref(), data_type.collate.as_deref());
     let collation = collation_of(charset, collate, defaults)?;
     if data_type.binary && collate.is_none() {
-        let bin = format!("{}_bin", collation.charset().name);
-        return Ok(Collation::by_name(&bin).unwrap_or(collation));
+        return Ok(binary_collation(collation));
     }
     Ok(collation)
+}
+
+/// Returns the collation that the BINARY attribute selects for the character set of `collation`.
+pub(crate) fn binary_collation(collation: Collation) -> Collation {
+    Collation::by_name(&format!("{}_bin", collation.charset().name)).unwrap_or(collation)
 }
 
 fn string_type(

@@ -1,0 +1,212 @@
+//! Parses INSERT, REPLACE, UPDATE and DELETE.
+
+use super::legacy;
+use super::name::{column_list, column_ref, name, starred_table_name};
+use super::operand::value;
+use super::operator::expr;
+use super::query::{QueryOwner, order_by, query, query_with, row_limit, starts_query, with};
+use super::rows::insert_rows;
+use super::select::hints;
+use super::table::{named_table, partitions, table_ref};
+use crate::cursor::{Cursor, Parse};
+use crate::sql::*;
+use crate::token::Symbol;
+
+/// Returns whether the statement at the cursor is a query or a DML statement.
+pub(crate) fn starts_statement(c: &Cursor) -> bool {
+    starts_query(c)
+        || c.peek_symbol(Symbol::LParen)
+        || matches!(c.peek().reserved(), "INSERT" | "REPLACE" | "UPDATE" | "DELETE")
+}
+
+/// Parses a query or a DML statement. The variables of an INTO clause are left in `c.facts`.
+pub(crate) fn statement(c: &mut Cursor) -> Parse<Box<Statement>> {
+    c.nested(|c| {
+        let with = c.after("WITH", with)?;
+        Ok(Box::new(match c.peek().reserved() {
+            "INSERT" | "REPLACE" if with.is_none() => Statement::Insert(insert(c)?),
+            "UPDATE" => Statement::Update(update(c, with)?),
+            "DELETE" => Statement::Delete(delete(c, with)?),
+            _ => Statement::Query(query_with(c, with, QueryOwner::Statement)?),
+        }))
+    })
+}
+
+/// Parses IGNORE and the modifiers in `ignored`, and returns whether IGNORE is present. As extensions, their
+/// order is free and IGNORE may be written as OR IGNORE.
+fn modifiers(c: &mut Cursor, ignored: &[&'static str], takes_or: bool) -> bool {
+    let mut ignore = false;
+    loop {
+        if c.word("IGNORE") || takes_or && c.words(&["OR", "IGNORE"]) {
+            ignore = true;
+        } else if let Some(word) = c.any_word(ignored) {
+            c.ignore(word);
+        } else {
+            return ignore;
+        }
+    }
+}
+
+fn assignment(c: &mut Cursor) -> Parse<Assignment> {
+    let column = column_ref(c)?;
+    c.expect_assignment()?;
+    Ok(Assignment {
+        column,
+        value: value(c)?,
+    })
+}
+
+fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
+    // `INSERT [OR] REPLACE` and `INSERT OR IGNORE` are extensions.
+    c.word("INSERT");
+    let replace = c.word("REPLACE") || c.words(&["OR", "REPLACE"]);
+    while let Some(word) = c.any_word(&["LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED"]) {
+        c.ignore(word);
+    }
+    let ignore = c.word("IGNORE") || c.words(&["OR", "IGNORE"]);
+    legacy::conflict_action(c)?;
+    c.word("INTO");
+    let mut table = named_table(c)?;
+    let (columns, source) = if c.word("SET") {
+        let (columns, row) = c
+            .list(assignment)?
+            .into_iter()
+            .map(|one| (one.column, one.value))
+            .unzip();
+        (
+            columns,
+            InsertSource::Rows {
+                rows: vec![row],
+                packed: None,
+            },
+        )
+    } else {
+        let has_columns = c.peek_symbol(Symbol::LParen) && !starts_query(c);
+        let columns = if has_columns {
+            c.parenthesized_list(true, column_ref)?
+        } else {
+            Vec::new()
+        };
+        // As an extension, PARTITION may follow the columns.
+        if table.partitions.is_empty() {
+            table.partitions = partitions(c)?;
+        }
+        match c.any_word(&["VALUES", "VALUE"]) {
+            Some(_) => (columns, insert_rows(c)?),
+            None => (columns, InsertSource::Query(query(c, QueryOwner::Other)?)),
+        }
+    };
+    let (mut row_alias, mut on_duplicate) = (None, Vec::new());
+    if !replace || c.mode.stored {
+        row_alias = c.after("AS", |c| {
+            Ok(RowAlias {
+                name: name(c)?,
+                columns: column_list(c)?,
+            })
+        })?;
+        if c.word("ON") {
+            c.expect_words(&["DUPLICATE", "KEY", "UPDATE"])?;
+            on_duplicate = c.list(assignment)?;
+        }
+    }
+    Ok(Box::new(Insert {
+        replace,
+        ignore,
+        table,
+        columns,
+        source,
+        row_alias,
+        on_duplicate,
+    }))
+}
+
+fn update(c: &mut Cursor, with: Option<With>) -> Parse<Box<Update>> {
+    c.skip(1);
+    let hints = hints(c);
+    let ignore = modifiers(c, &["LOW_PRIORITY"], true);
+    legacy::conflict_action(c)?;
+    let tables = c.list(table_ref)?;
+    c.expect_word("SET")?;
+    Ok(Box::new(Update {
+        with,
+        hints,
+        ignore,
+        tables,
+        assignments: c.list(assignment)?,
+        filter: c.after("WHERE", expr)?,
+        order_by: order_by(c)?,
+        limit: row_limit(c)?,
+    }))
+}
+
+fn delete(c: &mut Cursor, with: Option<With>) -> Parse<Box<Delete>> {
+    c.skip(1);
+    let hints = hints(c);
+    let ignore = modifiers(c, &["LOW_PRIORITY", "QUICK"], false);
+    let (targets, tables) = if c.word("FROM") {
+        delete_from(c)?
+    } else {
+        let targets = c.list(starred_table_name)?;
+        c.expect_word("FROM")?;
+        (targets, c.list(table_ref)?)
+    };
+    let filter = c.after("WHERE", expr)?;
+    let (order_by, limit) = if targets.is_empty() {
+        (order_by(c)?, row_limit(c)?)
+    } else {
+        (Vec::new(), None)
+    };
+    Ok(Box::new(Delete {
+        with,
+        hints,
+        ignore,
+        targets,
+        tables,
+        filter,
+        order_by,
+        limit,
+    }))
+}
+
+/// Parses `table` or `targets USING tables` after DELETE FROM, and returns the targets and the tables.
+fn delete_from(c: &mut Cursor) -> Parse<(Vec<TableName>, Vec<TableRef>)> {
+    c.require(!starts_query(c))?;
+    let mut listed = c.list(|c| {
+        let table = table_ref(c)?;
+        if c.symbol(Symbol::Dot) {
+            c.expect(Symbol::Star)?;
+        }
+        Ok(table)
+    })?;
+    if c.peek_word("USING") {
+        let target = |table| match table {
+            TableRef::Named(table)
+                if table.alias.is_none() && table.partitions.is_empty() || c.mode.stored =>
+            {
+                Ok(table.name)
+            }
+            _ => c.stop(),
+        };
+        let targets = listed.into_iter().map(target).collect::<Parse<_>>()?;
+        c.skip(1);
+        return Ok((targets, c.list(table_ref)?));
+    }
+    if let [TableRef::Named(only)] = &mut listed[..] {
+        // Unlike in a query, PARTITION follows the alias. The other order and index hints are extensions.
+        if only.partitions.is_empty() {
+            only.partitions = partitions(c)?;
+        }
+        return Ok((Vec::new(), listed));
+    }
+    // As an extension, `DELETE FROM a JOIN b` deletes from the first table.
+    c.require(listed.len() == 1 || c.mode.stored)?;
+    let mut first = &listed[0];
+    while let TableRef::Join(join) = first {
+        first = &join.left;
+    }
+    let TableRef::Named(first) = first else {
+        return c.stop();
+    };
+    let alias = first.alias.clone().map(|name| TableName { database: None, name });
+    Ok((vec![alias.unwrap_or_else(|| first.name.clone())], listed))
+}

@@ -1,0 +1,106 @@
+//! Parses the names of columns, tables, aliases and variables in queries.
+
+use crate::ast::{TableName, VariableName};
+use crate::cursor::{Cursor, Parse};
+use crate::sql::ColumnRef;
+use crate::token::{Symbol, Token};
+
+/// Returns whether a name comes next, in a position that requires a name or an operand. As an extension, a
+/// reserved word such as KEY or RANK is a name there, unless it gives a statement its structure.
+pub(super) fn is_at_name(c: &Cursor) -> bool {
+    let next = c.peek_at(1);
+    match c.peek().reserved() {
+        "" => c.peek().name().is_some(),
+        _ if c.mode.stored => true,
+        "ORDER" | "GROUP" | "PARTITION" => !next.is_word("BY"),
+        "LIMIT" => !matches!(
+            next,
+            Token::Number(_) | Token::Symbol(Symbol::Question) | Token::End
+        ),
+        "LEFT" | "RIGHT" | "INNER" | "CROSS" | "NATURAL" | "OUTER" => !next.is_any_word(&["JOIN", "OUTER"]),
+        "ALL" | "AND" | "AS" | "BETWEEN" | "BY" | "CASE" | "COLLATE" | "DEFAULT" | "DISTINCT"
+        | "DISTINCTROW" | "DIV" | "DUAL" | "ELSE" | "EXCEPT" | "EXISTS" | "FALSE" | "FOR" | "FROM"
+        | "HAVING" | "IN" | "INTERSECT" | "INTO" | "IS" | "JOIN" | "LATERAL" | "LIKE" | "NOT" | "NULL"
+        | "ON" | "OR" | "SELECT" | "SET" | "STRAIGHT_JOIN" | "TABLE" | "THEN" | "TRUE" | "UNION"
+        | "USING" | "VALUES" | "WHEN" | "WHERE" | "WITH" | "XOR" => false,
+        _ => true,
+    }
+}
+
+/// Parses a name in a position that requires one. As an extension, it may be written as a string.
+pub(super) fn name(c: &mut Cursor) -> Parse<String> {
+    c.require(is_at_name(c) || c.peek_string())?;
+    any_name(c)
+}
+
+/// Parses a string or a name, which may be empty or a reserved word.
+pub(super) fn any_name(c: &mut Cursor) -> Parse<String> {
+    match c.peek_string() {
+        true => c.string(),
+        false => c.take(|token| token.name().map(str::to_owned)),
+    }
+}
+
+/// Parses an optional `(name, …)` after the name of a derived table, a CTE or a row.
+pub(super) fn column_list(c: &mut Cursor) -> Parse<Vec<String>> {
+    if !c.peek_symbol(Symbol::LParen) {
+        return Ok(Vec::new());
+    }
+    c.parenthesized_list(false, |c| {
+        let column = name(c)?;
+        super::legacy::column_type(c)?;
+        Ok(column)
+    })
+}
+
+pub(crate) fn column_ref(c: &mut Cursor) -> Parse<ColumnRef> {
+    let mut column = ColumnRef::unqualified(name(c)?);
+    while column.database.is_none() && c.symbol(Symbol::Dot) {
+        let qualifier = std::mem::replace(&mut column.name, name(c)?);
+        column.database = column.table.replace(qualifier);
+    }
+    Ok(column)
+}
+
+/// Parses `[database.]table`, and stops before `.*`.
+pub(super) fn table_name(c: &mut Cursor) -> Parse<TableName> {
+    let first = name(c)?;
+    Ok(match !c.peek_at(1).is(Symbol::Star) && c.symbol(Symbol::Dot) {
+        true => TableName {
+            database: Some(first),
+            name: name(c)?,
+        },
+        false => TableName {
+            database: None,
+            name: first,
+        },
+    })
+}
+
+/// Parses `[database.]table[.*]`.
+pub(super) fn starred_table_name(c: &mut Cursor) -> Parse<TableName> {
+    let table = table_name(c)?;
+    if c.symbol(Symbol::Dot) {
+        c.expect(Symbol::Star)?;
+    }
+    Ok(table)
+}
+
+/// Parses an optional `[AS] alias`.
+pub(crate) fn alias(c: &mut Cursor) -> Parse<Option<String>> {
+    let is_required = c.word("AS");
+    match c.peek() {
+        next if next.identifier().is_some() || c.peek_string() => any_name(c).map(Some),
+        Token::UserVariable(name) if c.mode.stored => c.take(|_| Some(Some(format!("@{name}")))),
+        _ => c.require(!is_required).map(|()| None),
+    }
+}
+
+/// Parses the destination of a value in INTO or GET DIAGNOSTICS.
+pub(crate) fn variable_name(c: &mut Cursor) -> Parse<VariableName> {
+    match c.peek() {
+        Token::UserVariable(_) => c.user_variable().map(VariableName::User),
+        Token::String(_) => c.string().map(VariableName::Local),
+        _ => c.identifier().map(VariableName::Local),
+    }
+}
