@@ -78,6 +78,8 @@ pub struct OnDuplicatePlan {
 
 #[derive(Debug)]
 pub struct InsertPlan {
+    /// Whether the statement reads user variables that the table's triggers may assign.
+    pub triggers_assign_variables: bool,
     pub table: ResolvedTable,
     /// The only partitions into which rows may be inserted, if the statement has a PARTITION clause.
     pub partitions: Option<Arc<[TableId]>>,
@@ -100,6 +102,11 @@ pub struct InsertPlan {
 pub struct UpdatePlan {
     /// Whether the statement joins tables, which changes its locks under READ COMMITTED.
     pub is_multi_table: bool,
+    /// Whether the statement has ORDER BY. It then selects all rows before it writes the first.
+    pub is_ordered: bool,
+    /// The index of the target whose changes the statement's stored functions can see. It is `None` if an
+    /// outer join or STRAIGHT_JOIN puts another table before all targets.
+    pub leading_target: Option<usize>,
     pub rows: Node,
     pub targets: Vec<TargetTable>,
     pub assignments: Vec<AssignmentPlan>,
@@ -110,6 +117,8 @@ pub struct UpdatePlan {
 
 #[derive(Debug)]
 pub struct DeletePlan {
+    /// See [`UpdatePlan::leading_target`].
+    pub leading_target: Option<usize>,
     pub rows: Node,
     pub ignore: bool,
     pub targets: Vec<TargetTable>,

@@ -6,6 +6,7 @@ mod assignment;
 mod check_option;
 mod insert;
 mod load;
+mod row_order;
 mod source_columns;
 mod updatable_view;
 mod update_delete;

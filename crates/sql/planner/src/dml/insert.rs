@@ -14,6 +14,7 @@ use ilmenite_plan::{
 use super::assignment::{
     add_on_update, own_column, own_source, refuse_generated, row_block, target, value, value_or_default,
 };
+use super::row_order::triggers_may_assign;
 use super::source_columns::SourceColumns;
 use super::updatable_view::{InsertDestination, check_given};
 use crate::binder::defaults::{RowDefaults, row_defaults};
@@ -86,6 +87,8 @@ pub(crate) fn bind_insert(env: &PlanEnv<'_>, insert: &Insert) -> Result<InsertPl
         )?),
     };
     Ok(InsertPlan {
+        triggers_assign_variables: env.variables.borrow().user
+            && triggers_may_assign(env, &destination.table, None),
         partitions: partitions_of(insert, &destination.table)?,
         table: destination.table,
         checks,

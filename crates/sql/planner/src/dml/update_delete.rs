@@ -7,6 +7,7 @@ use ilmenite_plan::{AssignmentPlan, DeletePlan, Limit, Node, Privilege, TargetTa
 
 use super::assignment::{add_on_update, value_or_default};
 use super::check_option::{checks_of_update, refuse_rejoining};
+use super::row_order::{expose_changing_conditions, leading_target, needs_index_order};
 use crate::binder::from::FromTree;
 use crate::binder::{Binder, Clause};
 use crate::condition::split_where;
@@ -68,7 +69,7 @@ fn check_reads(binder: &Binder<'_>, level: usize, targets: &[usize]) -> Result<(
 fn target_rows(
     binder: &mut Binder<'_>,
     level: usize,
-    tree: FromTree,
+    mut tree: FromTree,
     selection: Option<&Ast>,
     order_by: &[OrderItem],
     limit: Option<&Ast>,
@@ -78,6 +79,7 @@ fn target_rows(
         let condition = binder.expr(level, Clause::Where, selection)?;
         split_where(&binder.blocks[level], condition, &mut conditions)?;
     }
+    expose_changing_conditions(binder.env, &binder.blocks[level], &mut tree, &mut conditions);
     for item in order_by {
         // Reject ORDER BY with a column position, because UPDATE and DELETE have no select list that it could
         // refer to.
@@ -94,7 +96,9 @@ fn target_rows(
     }
     // Request index order only if there is a LIMIT. Otherwise all rows are read anyway, and it is better to
     // sort them afterwards.
-    let wanted = binder.wanted_order(level, &order).filter(|_| limit.is_some());
+    let wanted = binder
+        .wanted_order(level, &order)
+        .filter(|_| limit.is_some() || needs_index_order(&conditions, &order));
     binder.blocks[level].may_lose_rows = limit.as_ref().is_some_and(|limit| limit.varies);
     let pushed = limit
         .as_ref()
@@ -175,6 +179,7 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
     refuse_moving_twice(&binder, level, &sources, &targets, &assignments)?;
     let assigned = Vec::from_iter(assignments.iter().map(|one| (sources[one.target], one.column)));
     refuse_rejoining(&binder, level, &tree, &assigned)?;
+    let leading_target = leading_target(&tree, &sources);
     let rows = target_rows(
         &mut binder,
         level,
@@ -192,6 +197,8 @@ pub(crate) fn bind_update(env: &PlanEnv<'_>, update: &Update) -> Result<UpdatePl
     let ignore = update.ignore;
     Ok(UpdatePlan {
         is_multi_table,
+        is_ordered: !update.order_by.is_empty(),
+        leading_target,
         rows,
         targets,
         assignments,
@@ -271,6 +278,7 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
     for source in &sources {
         targets.push(make_target(&mut binder, level, *source)?);
     }
+    let leading_target = leading_target(&tree, &sources);
     let rows = target_rows(
         &mut binder,
         level,
@@ -283,6 +291,7 @@ pub(crate) fn bind_delete(env: &PlanEnv<'_>, delete: &Delete) -> Result<DeletePl
     binder.close_block()?;
     Ok(DeletePlan {
         ignore: delete.ignore,
+        leading_target,
         rows,
         targets,
         subqueries: binder.finish()?,
