@@ -36,7 +36,7 @@ impl WriteOptions<'_> {
         self.duplicates == DuplicateHandling::Fail
             && matches!(
                 outcomes.last(),
-                Some(RowOutcome::Duplicate { .. } | RowOutcome::NoParent { .. })
+                Some(RowOutcome::Duplicate { .. } | RowOutcome::NoParent { .. } | RowOutcome::Misplaced(_))
             )
     }
 }

@@ -327,6 +327,12 @@ impl RowExpressions {
         Ok(())
     }
 
+    /// Returns whether a computed value may depend on the column at this position.
+    pub(crate) fn reads(&self, position: usize) -> bool {
+        !self.back_conversions.is_empty()
+            || self.columns.iter().any(|column| column.reads.contains(&position))
+    }
+
     /// Computes the generated columns whose position `is_missing` accepts. CHECK constraints are not
     /// evaluated, and a value that does not fit is adjusted. TIMESTAMP values are in UTC.
     pub(crate) fn fill_missing(&self, row: &mut [Datum], is_missing: &dyn Fn(usize) -> bool) -> Result<()> {

@@ -11,6 +11,7 @@
 //!   generated columns to a stored row. DML, index builds and consistency checks all encode index entries
 //!   from such rows.
 //! - `referential_actions.rs`: the rules for foreign key cascades that DML and replication share.
+//!   [`ChildRowSearch`] finds the rows that a cascade changes.
 //! - `unique_key_notes.rs`: records the keys that DML touches in a unique index that is being built.
 //! - `duplicate.rs`: formats duplicate key errors.
 //! - `locked_keys.rs`: writes the keys that a transaction only locked, so that TiKV's Lock records do not
@@ -106,7 +107,7 @@ pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
 pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, may_be_listed};
 pub use projection::Projection;
 pub use ranges::{SizedKeyRange, cut_range, cut_range_by_size, part_bytes, whole_tables};
-pub use referential_actions::{cascade_order, is_char, referencing_columns, without_padding};
+pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
 pub use row_numbers::NumberColumn;
@@ -114,4 +115,4 @@ pub use scan::{options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation, is_of_wider_type};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
-pub use writer::{ChildKeyEncoder, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};
+pub use writer::{ChildRowKeys, ChildRowSearch, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};

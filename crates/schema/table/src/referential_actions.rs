@@ -1,9 +1,56 @@
 //! Defines the rules for foreign key cascades that DML and replication share.
 
-use ilmenite_catalog::{ForeignKeyBackReference, TableId, TableInfo, TableRef};
+use ilmenite_catalog::{ForeignKeyBackReference, ReferentialAction, TableId, TableInfo, TableRef};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use crate::error::{Error, Result};
+
+/// The effect of a parent row's change on its child rows under one foreign key.
+pub struct ChildAction {
+    /// The parent's old values in the referenced columns.
+    pub key: Vec<Datum>,
+    /// The values that the children get, or `None` if they are deleted.
+    pub values: Option<Vec<Datum>>,
+}
+
+impl ChildAction {
+    /// Returns the action for a row of `parent` that has changed from `old` to `new` or was deleted, or `None`
+    /// if its children stay as they are.
+    pub fn of(
+        parent: &TableInfo,
+        referral: &ForeignKeyBackReference,
+        old: &[Datum],
+        new: Option<&[Datum]>,
+    ) -> Option<Self> {
+        let action = new.map_or(referral.on_delete, |_| referral.on_update);
+        let columns = || referenced_columns(parent, referral);
+        // InnoDB compares bytes, so a change of letter case also cascades.
+        let is_unchanged = new.is_some_and(|new| columns().all(|at| new[at] == old[at]));
+        if !action.changes_rows() || is_unchanged || columns().any(|at| old[at].is_null()) {
+            return None;
+        }
+        let key_of = |row: &[Datum]| columns().map(|at| row[at].clone()).collect();
+        let values = match action {
+            ReferentialAction::Cascade => new.map(key_of),
+            _ => Some(vec![Datum::Null; referral.columns.len()]),
+        };
+        Some(ChildAction {
+            key: key_of(old),
+            values,
+        })
+    }
+}
+
+/// Iterates over the offsets of a foreign key's columns in the parent table.
+pub fn referenced_columns(
+    parent: &TableInfo,
+    referral: &ForeignKeyBackReference,
+) -> impl Iterator<Item = usize> {
+    referral
+        .columns
+        .iter()
+        .filter_map(|id| Some(parent.column_by_id(*id)?.offset))
+}
 
 /// Returns the order in which InnoDB processes the foreign keys that reference `parent`, as indexes into
 /// `referred_by`. Foreign keys that reference the primary key come first, and ties are ordered by name.
@@ -27,7 +74,10 @@ pub fn cascade_order(parent: &TableInfo, child_of: &dyn Fn(TableId) -> Option<Ta
 }
 
 /// Returns the offsets of a foreign key's columns in the child table.
-pub fn referencing_columns(child: &TableInfo, referral: &ForeignKeyBackReference) -> Result<Vec<usize>> {
+pub(crate) fn referencing_columns(
+    child: &TableInfo,
+    referral: &ForeignKeyBackReference,
+) -> Result<Vec<usize>> {
     let key = child.foreign_keys.by_id(referral.foreign_key);
     let names = key.map_or(&[][..], |key| &key.columns);
     let columns: Vec<usize> = names

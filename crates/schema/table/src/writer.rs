@@ -3,11 +3,13 @@
 
 mod batch_encoding;
 mod batch_write;
+mod child_search;
 mod double_write;
 mod foreign_key;
 mod locking;
 mod orphans;
 mod partition_routing;
+mod row_size;
 mod row_write;
 
 use std::sync::Arc;
@@ -32,9 +34,11 @@ use crate::retained::{RowDefaults, RowRestorer};
 use crate::row_numbers::NumberColumn;
 use crate::type_change::TypeChangeValidator;
 use batch_encoding::Encoders;
+pub use child_search::{ChildRowKeys, ChildRowSearch};
 use foreign_key::ForeignKeyLink;
-pub use foreign_key::{ChildKeyEncoder, foreign_key_layout};
+pub use foreign_key::foreign_key_layout;
 pub use orphans::{Orphan, OrphanRowFinder};
+use row_size::RowSizeEstimate;
 use row_write::RowChangeWriter;
 
 /// The maximum size of the rows in a batch for a table with a FULLTEXT index, in bytes. Their entries can be
@@ -53,6 +57,7 @@ pub struct TableWriter {
     extension: RowExtender,
     indexes: Vec<IndexWriter>,
     has_fulltext: bool,
+    row_size: RowSizeEstimate,
     /// The foreign keys in which the table is the child or the parent, including self-references.
     ties: Vec<ForeignKeyLink>,
     /// Whether handles are allocated row ids, so that two rows cannot collide on them.
@@ -136,6 +141,7 @@ impl TableWriter {
             row_defaults: RowDefaults::of(&table),
             extension: RowExtender::for_indexes(&table, &ids)?,
             has_fulltext,
+            row_size: RowSizeEstimate::new(&table),
             table,
             codec,
             indexes,
@@ -196,6 +202,11 @@ impl TableWriter {
             Some(derived) => derived.fill(datums, None, zone, context),
             None => Ok(()),
         }
+    }
+
+    /// Returns whether the values that `derive` computes may depend on the column at this position.
+    pub fn derives_from(&self, column: usize) -> bool {
+        self.derived.as_ref().is_some_and(|derived| derived.reads(column))
     }
 
     /// Works like `derive` for an update of the row `old`, of which `datums` is a modified copy. During a type
@@ -292,6 +303,20 @@ impl TableWriter {
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
     ) -> Result<Vec<RowOutcome>> {
+        let mut outcomes = Vec::with_capacity(changes.len());
+        self.apply_into(txn, changes, options, &mut outcomes).await?;
+        Ok(outcomes)
+    }
+
+    /// Works like `apply`, and fills the empty `outcomes`. If a row is invalid, the rows before it have been
+    /// applied and have their outcomes.
+    pub async fn apply_into(
+        &self,
+        txn: &mut Transaction,
+        changes: &[RowChange<'_>],
+        options: WriteOptions<'_>,
+        outcomes: &mut Vec<RowOutcome>,
+    ) -> Result<()> {
         let (numbered_rows, mut numbered_changes);
         let mut changes = changes;
         if let Some(numbers) = &self.numbers {
@@ -305,16 +330,19 @@ impl TableWriter {
             changes = &numbered_changes;
         }
         let max_rows = self.batch_rows(changes, options);
-        let (mut outcomes, mut rows) = (Vec::with_capacity(changes.len()), max_rows);
-        while outcomes.len() < changes.len() && !options.stops_after(&outcomes) {
+        let mut rows = max_rows;
+        while outcomes.len() < changes.len() && !options.stops_after(outcomes) {
             let rest = &changes[outcomes.len()..];
-            let batch = &rest[..rows.min(rest.len())];
-            rows = match self.apply_as_batch(txn, batch, options, &mut outcomes).await? {
+            let mut batch = &rest[..rows.min(rest.len())];
+            if batch.len() > 1 && batch[0].old.is_none() && !self.generated_handle {
+                batch = &batch[..batch.len().min(self.row_size.batch_rows())];
+            }
+            rows = match self.apply_as_batch(txn, batch, options, outcomes).await? {
                 true => max_rows.min(2 * rows),
                 false => batch.len() / 2,
             };
         }
-        Ok(outcomes)
+        Ok(())
     }
 
     /// Returns how many of the changes can be applied as one batch.

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, Op, append_group_key};
+use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{DerivedScan, EvalRequirements, Limit, Slot, VirtualScan, limit_number};
 use ilmenite_types::{Datum, TypeCode};
 
@@ -327,8 +328,7 @@ impl Executor for Project<'_> {
         }
         out.reserve(self.batch.len().saturating_sub(self.at).min(BATCH_ROWS));
         let end = rt.batch_end();
-        // A stored function is called for a row only after the previous row has been consumed.
-        let most = if self.needs.waits && rt.view.shared.is_some() {
+        let most = if rt.view.shared.is_some() && self.exprs.iter().any(depends_on_earlier_rows) {
             1
         } else {
             BATCH_ROWS
@@ -357,6 +357,16 @@ impl Executor for Project<'_> {
         }
         Ok(true)
     }
+}
+
+/// Returns whether an expression must be evaluated only after the previous row has been consumed, because
+/// stored programs can change its result.
+fn depends_on_earlier_rows(expr: &Expr) -> bool {
+    let mut depends = expr.has_effect();
+    walk(expr, &mut |node| {
+        depends |= matches!(node.op, Op::UserVariable { .. })
+    });
+    depends
 }
 
 /// Returns the expression's slot (its position in the row), if it is a plain column. Decimals are excluded

@@ -16,10 +16,9 @@
 //! - Statements: `query` sends rows to the client, `attempt` runs one attempt of a statement that writes or
 //!   locks, and `retry` decides whether to try again. `statement_locks` decides which scans lock, `locking`
 //!   takes those locks, and `read_tracking` records the reads of an optimistic transaction.
-//! - Writes: `insert`, `update` and `write` build and write rows, `cascade` applies foreign key actions,
-//!   `load` implements LOAD DATA, and `table_cache` caches the writers of each table version.
-//! - Stored programs: `row_by_row` runs DML that fires triggers or calls stored functions, `triggers` writes
-//!   each of its rows, and `shared_transaction` lets the programs use the statement's transaction.
+//! - Writes: `dml` computes and writes rows, with their triggers and cascades. `load` reads the rows of LOAD
+//!   DATA, and `table_cache` caches the writers of each table version.
+//! - Stored programs: `shared_transaction` lets them use the statement's transaction.
 //! - Support: `statement` (cancellation, time slices and memory), `progress` (SHOW PROCESSLIST), `profile`
 //!   (EXPLAIN ANALYZE), `result` (result delivery) and `spool` (cursor buffers).
 
@@ -29,14 +28,13 @@ mod agg;
 mod attempt;
 mod basic_operators;
 mod build;
-mod cascade;
 mod cte;
 mod decorrelation;
 mod deduplication;
+mod dml;
 mod env;
 mod fulltext;
 mod index_intersection;
-mod insert;
 mod join;
 mod load;
 mod locking;
@@ -48,7 +46,6 @@ mod read_tracking;
 mod recursive_cte;
 mod result;
 mod retry;
-mod row_by_row;
 mod row_queue;
 mod runtime;
 mod scan;
@@ -62,17 +59,16 @@ mod spool;
 mod statement;
 mod statement_locks;
 mod table_cache;
-mod triggers;
-mod update;
 mod value_set;
 mod vectorized;
 mod window;
 mod window_partition;
-mod write;
 
 pub use attempt::{AttemptResult, CurrentReadOptions, attempt};
+pub use dml::auto_increment::RowNumbering;
+pub use dml::summary::InsertSummary;
+pub use dml::visibility::{insert_fires_triggers, scans_of, shares_transaction};
 pub use env::{PinnedTables, Settings, StatementEnv, VirtualFilter, VirtualRows};
-pub use insert::InsertSummary;
 pub use load::{
     EncodedRowReader, FieldRules, LoadDataSummary, LoadInput, StoredRows, encode_row, load, syntax_of,
 };
@@ -81,7 +77,6 @@ pub use progress::Progress;
 pub use query::{SentRowCounts, send};
 pub use result::{OkInfo, ProcedureResult, ResultSink, Row, SessionStatus, StatementOutcome};
 pub use retry::Retries;
-pub use row_by_row::{fires_triggers, insert_fires_triggers, scans_of};
 pub use runtime::{ReadView, SubqueryRows};
 pub use shared_transaction::{ProgramHost, SharedTransaction, TriggerCall, TxnHandle};
 pub use spill::SpillDir;
@@ -90,4 +85,3 @@ pub use statement::{
     LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_blocking, compute_detached,
 };
 pub use table_cache::TableCache;
-pub use write::RowNumbering;

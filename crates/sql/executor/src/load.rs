@@ -13,33 +13,41 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::TriggerEvent;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::EvalContext;
-use ilmenite_formats::{MAX_RECORD_BYTES, RecordReader};
+use ilmenite_formats::{MAX_RECORD_BYTES, Record, RecordReader};
 use ilmenite_parser::LoadData;
 use ilmenite_plan::{LoadItem, LoadPlan};
-use ilmenite_store::{Transaction, TxnMode};
-use ilmenite_types::Datum;
+use ilmenite_store::TxnMode;
 use tokio::io::AsyncReadExt;
 
+use crate::attempt::AttemptContext;
+use crate::dml::auto_increment::count_missing_ids;
+use crate::dml::batch::BatchSize;
+use crate::dml::context::DmlContext;
+use crate::dml::insert::{DuplicateKeyAction, Inserter};
+use crate::dml::not_null::{NotNullRules, omitted_columns};
+use crate::dml::summary::InsertSummary;
+use crate::dml::target::Target;
+use crate::dml::write_context::WriteContext;
 use crate::env::StatementEnv;
-use crate::insert::{DuplicateKeyAction, InsertSummary, WRITE_ROWS, write_rows};
 use crate::result::{ResultSink, Row};
-use crate::retry::Retries;
-use crate::shared_transaction::{ProgramHost, TxnHandle};
-use crate::table_cache::WritableTable;
-use crate::triggers::{NullRules, TriggeredTable};
-use crate::write::{WriteContext, column_value};
+use crate::runtime::{SubqueryRows, SubqueryRunner, row_bytes};
+use crate::shared_transaction::TxnHandle;
 
 pub use encoded_rows::{EncodedRowReader, encode_row};
 pub use field_rules::{FieldRules, LoadInput};
+use rows::TextRows;
 pub use rows::{StoredRows, syntax_of};
-use rows::{TextRows, null_field_value};
 
 const READ_BYTES: usize = 256 << 10;
-/// A batch is written when its fields reach this many bytes, even if it has few rows.
-const WRITE_BYTES: usize = 8 << 20;
+/// The conversion errors for which IGNORE does not skip the record.
+const NEVER_IGNORED: [u16; 4] = [
+    code::invalid_character_string,
+    code::invalid_geometry_for_column,
+    code::wrong_srid_for_column,
+    code::invalid_vector_for_column,
+];
 
 /// The result of loading a file.
 #[derive(Debug, Default)]
@@ -57,7 +65,7 @@ pub fn load<'a>(
     path: Option<&'a Path>,
     plan: &'a LoadPlan,
     eval: &'a EvalContext,
-    transaction: TxnHandle<'a>,
+    mut transaction: TxnHandle<'a>,
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<LoadDataSummary>> {
     Box::pin(async move {
@@ -71,141 +79,126 @@ pub fn load<'a>(
             rules: FieldRules::LoadData,
             place: String::new(),
         };
-        let transaction = match transaction {
-            TxnHandle::Exclusive(transaction) => transaction,
-            TxnHandle::Shared(host) => {
-                let input = Input::open(load, path, sink);
-                return Box::pin(load_by_row(env, plan, eval, host, records, input)).await;
-            }
-        };
-        let table = env.target(&plan.table.info)?;
-        let mut input = Input::open(load, path, sink).await?;
-        let mut loader = Loader {
+        let (mode, start_ts) = transaction.lock().map(|txn| (txn.mode(), txn.start_ts()))?;
+        let write = WriteContext {
             env,
-            plan,
-            table: &table,
             eval,
-            transaction,
-            rows: Vec::with_capacity(WRITE_ROWS),
-            bytes: 0,
-            loaded: LoadDataSummary::default(),
+            for_update_ts: match mode {
+                TxnMode::Optimistic => start_ts,
+                TxnMode::Pessimistic => env.store.timestamp().await?,
+            },
+            is_pessimistic: mode == TxnMode::Pessimistic,
+            changes_duplicates: plan.replace,
+            partitions: None,
         };
-        let mut text = TextRows::new(records, plan, table.clone(), eval);
+        let runner = SubqueryRunner::new(&[], SubqueryRows::new(0));
+        let work = AttemptContext {
+            runner: &runner,
+            reads: None,
+            locks: None,
+            write,
+        };
+        let mut loader = Loader::new(DmlContext::new(&work, &mut transaction, false), plan, records)?;
+        let mut input = Input::open(load, path, sink).await?;
+        let (mut records, mut size) = (Vec::new(), BatchSize::default());
         loop {
             let bytes = input.read().await?;
             env.statement.progress.read(bytes.len());
-            text.feed(&bytes);
-            while let Some(made) = text.next().await? {
-                loader.take(made.row, made.bytes)?;
-                if loader.rows.len() >= WRITE_ROWS || loader.bytes >= WRITE_BYTES {
-                    loader.write(text.read).await?;
+            loader.text.feed(&bytes);
+            while let Some(record) = loader.text.next_record()? {
+                let is_full = size.add(row_bytes(&record.fields), env.statement);
+                records.push(record);
+                if is_full {
+                    loader.write(&mut records).await?;
+                    size = BatchSize::default();
                 }
             }
             if bytes.is_empty() {
                 break;
             }
         }
-        loader.write(text.read).await?;
-        Ok(loader.loaded)
+        loader.write(&mut records).await?;
+        Ok(LoadDataSummary {
+            inserted: loader.inserter.summary,
+            skipped: loader.skipped,
+        })
     })
 }
 
-/// Writes each row before the next one is computed, because the statement runs stored programs.
-async fn load_by_row<'s>(
-    env: &StatementEnv<'_>,
-    plan: &LoadPlan,
-    eval: &EvalContext,
-    host: &dyn ProgramHost,
-    records: LoadInput,
-    input: impl Future<Output = Result<Input<'s>>>,
-) -> Result<LoadDataSummary> {
-    let (mode, start_ts) = {
-        let txn = host.transaction().read()?;
-        (txn.mode(), txn.start_ts())
-    };
-    let write = WriteContext {
-        env,
-        eval,
-        for_update_ts: match mode {
-            TxnMode::Optimistic => start_ts,
-            TxnMode::Pessimistic => env.store.timestamp().await?,
-        },
-        is_pessimistic: mode == TxnMode::Pessimistic,
-        changes_duplicates: plan.replace,
-        partitions: plan.partitions.as_deref(),
-    };
-    let mut target = TriggeredTable::new(host, write, &plan.table, TriggerEvent::Insert)?;
-    target.retries_writes = true;
-    let (table, mut input) = (target.table.clone(), input.await?);
-    let mut text = TextRows::new(records, plan, target.input_table()?, eval);
-    let is_assigned = |at| plan.assignments.iter().any(|assignment| assignment.column == at);
-    let is_field = |at| {
-        plan.items
-            .iter()
-            .any(|item| matches!(item, LoadItem::Column(column) if *column == at))
-    };
-    let rules = NullRules {
-        ignore_keeps_row: false,
-        is_omitted: &|at| !is_assigned(at) && !is_field(at),
-        replacement: &|at| match is_assigned(at) {
-            true => column_value(
-                &table,
-                at,
-                Datum::Null,
-                &table.info().columns[at].field_type,
-                eval,
-                false,
-            ),
-            false => null_field_value(&table, at, eval),
-        },
-    };
-    let mut loaded = LoadDataSummary::default();
-    loop {
-        let bytes = input.read().await?;
-        env.statement.progress.read(bytes.len());
-        text.feed(&bytes);
-        while let Some(made) = text.next().await? {
-            if let Some(mut row) = loaded.accept(made.row, plan, eval)? {
-                match target.before_insert(&mut row, rules).await? {
-                    true => target.insert(row, collision(plan), &mut loaded.inserted).await?,
-                    false => loaded.skipped += 1,
-                }
-            }
-            target.wrote(text.read).await?;
-        }
-        if bytes.is_empty() {
-            return Ok(loaded);
-        }
-    }
+struct Loader<'a> {
+    cx: DmlContext<'a>,
+    text: TextRows<'a>,
+    inserter: Inserter<'a>,
+    /// The position of the field for the AUTO_INCREMENT column.
+    id_field: Option<usize>,
+    skipped: u64,
 }
 
-fn collision(plan: &LoadPlan) -> DuplicateKeyAction<'static> {
-    if plan.replace {
-        DuplicateKeyAction::Replace
-    } else if plan.ignore {
-        DuplicateKeyAction::Skip
-    } else {
-        DuplicateKeyAction::Fail
+impl<'a> Loader<'a> {
+    fn new(cx: DmlContext<'a>, plan: &'a LoadPlan, records: LoadInput) -> Result<Self> {
+        let mut target = Target::new(&cx, &plan.table, plan.partitions.as_deref())?;
+        // The file cannot be read again.
+        target.retries_writes = true;
+        let table = &target.table;
+        let is_assigned = |at| plan.assignments.iter().any(|assignment| assignment.column == at);
+        let field_of = |at| {
+            plan.items
+                .iter()
+                .position(|item| matches!(item, LoadItem::Column(column) if *column == at))
+        };
+        let nulls = NotNullRules {
+            is_deferred: true,
+            omitted: omitted_columns(table, &plan.defaults, |at| {
+                is_assigned(at) || field_of(at).is_some()
+            }),
+            fields: (0..table.public).filter(|at| !is_assigned(*at)).collect(),
+            ..NotNullRules::default()
+        };
+        let action = if plan.replace {
+            DuplicateKeyAction::Replace
+        } else {
+            DuplicateKeyAction::Refuse
+        };
+        let mut text = TextRows::new(records, plan, table.clone(), target.write.eval);
+        text.defers_nulls = true;
+        Ok(Loader {
+            text,
+            id_field: table.auto_increment.and_then(field_of),
+            inserter: Inserter::new(&cx, target, action, nulls, false),
+            cx,
+            skipped: 0,
+        })
     }
-}
 
-impl LoadDataSummary {
-    /// Returns the row of a converted record, or `None` if IGNORE skips the record.
-    fn accept(&mut self, made: Result<Row>, plan: &LoadPlan, eval: &EvalContext) -> Result<Option<Row>> {
-        const NEVER_IGNORED: [u16; 4] = [
-            code::invalid_character_string,
-            code::invalid_geometry_for_column,
-            code::wrong_srid_for_column,
-            code::invalid_vector_for_column,
-        ];
-        match made {
-            Err(e) if plan.ignore && !NEVER_IGNORED.contains(&e.code) => {
-                eval.warn(e);
+    /// Converts and writes all `records`, and removes them.
+    async fn write(&mut self, records: &mut Vec<Record>) -> Result<()> {
+        let write = &self.cx.work.write;
+        let ids = count_missing_ids(
+            records.iter().map(|record| &record.fields),
+            self.id_field,
+            write.eval,
+        );
+        self.inserter.expect_ids(ids);
+        let converted = async {
+            for (at, record) in records.drain(..).enumerate() {
+                write.env.statement.turn_at(at).await?;
+                let error = match self.text.make(record).await {
+                    Ok(row) => match self.inserter.push(&mut self.cx, row, Row::new()).await {
+                        Ok(()) => continue,
+                        // The column's type has no value that can replace NULL.
+                        Err(error) if error.code == code::column_cannot_be_null => error,
+                        Err(error) => return Err(error),
+                    },
+                    Err(error) if NEVER_IGNORED.contains(&error.code) => return Err(error),
+                    Err(error) => error,
+                };
+                write.forgive(error)?;
                 self.skipped += 1;
-                Ok(None)
             }
-            made => made.map(Some),
+            Ok(())
         }
+        .await;
+        self.inserter.flush(&mut self.cx, converted).await
     }
 }
 
@@ -240,78 +233,6 @@ impl<'s> Input<'s> {
                 };
                 file.read_buf(&mut buffer).await.map_err(failed)?;
                 Ok(buffer.freeze())
-            }
-        }
-    }
-}
-
-struct Loader<'a> {
-    env: &'a StatementEnv<'a>,
-    plan: &'a LoadPlan,
-    table: &'a WritableTable,
-    eval: &'a EvalContext,
-    transaction: &'a mut Transaction,
-    /// The rows of the next batch.
-    rows: Vec<Row>,
-    /// The total size of the fields in `rows`, in bytes.
-    bytes: usize,
-    loaded: LoadDataSummary,
-}
-
-impl Loader<'_> {
-    fn take(&mut self, made: Result<Row>, bytes: usize) -> Result<()> {
-        self.bytes += bytes;
-        self.rows.extend(self.loaded.accept(made, self.plan, self.eval)?);
-        Ok(())
-    }
-
-    /// Writes the batch. On a write conflict only this batch is retried, because the file cannot be read
-    /// again. `records` is the number of records read so far.
-    async fn write(&mut self, records: u64) -> Result<()> {
-        if self.rows.is_empty() {
-            return Ok(());
-        }
-        let rows = std::mem::take(&mut self.rows);
-        self.bytes = 0;
-        let mode = self.transaction.mode();
-        let mut retries = Retries::default();
-        loop {
-            self.env.statement.turn().await?;
-            let for_update_ts = match mode {
-                TxnMode::Optimistic => self.transaction.start_ts(),
-                TxnMode::Pessimistic => self.env.store.timestamp().await?,
-            };
-            let write = WriteContext {
-                env: self.env,
-                eval: self.eval,
-                for_update_ts,
-                is_pessimistic: mode == TxnMode::Pessimistic,
-                changes_duplicates: self.plan.replace,
-                partitions: self.plan.partitions.as_deref(),
-            };
-            let before = self.transaction.savepoint();
-            self.transaction.set_in_batch(true);
-            let mut inserted = self.loaded.inserted.clone();
-            let written = write_rows(
-                self.table,
-                rows.clone(),
-                collision(self.plan),
-                self.transaction,
-                &write,
-                &mut inserted,
-            );
-            let written = written.await;
-            self.transaction.set_in_batch(false);
-            match written {
-                Ok(()) => {
-                    self.loaded.inserted = inserted;
-                    self.env.statement.progress.set_rows(records);
-                    return Ok(self.transaction.stage_large().await?);
-                }
-                Err(e) if retries.again(&e, mode, false, self.env.statement).await => {
-                    self.transaction.rollback_to(before);
-                }
-                Err(e) => return Err(e),
             }
         }
     }

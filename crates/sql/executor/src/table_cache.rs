@@ -1,7 +1,7 @@
 //! Caches the writers and decoders that DML needs for each table version, for use by all sessions.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use ahash::AHashMap;
 use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef};
@@ -63,10 +63,6 @@ pub(crate) struct WritableTable {
     pub auto_increment: Option<usize>,
     pub public: usize,
     pub has_timestamps: bool,
-    /// Whether NOT NULL columns accept NULL and stay NULL when omitted, because BEFORE triggers may still
-    /// assign them.
-    pub defers_nulls: bool,
-    deferring_nulls: OnceLock<Arc<WritableTable>>,
 }
 
 impl WritableTable {
@@ -86,26 +82,12 @@ impl WritableTable {
             extension: RowExtender::new(table, ColumnInfo::is_virtual)?,
             handles: HandleMaker::new(table)?,
             auto_increment,
-            defers_nulls: false,
-            deferring_nulls: OnceLock::new(),
             public: table.public_columns().count(),
             has_timestamps: table
                 .columns
                 .iter()
                 .any(|c| c.field_type.tp == ilmenite_types::TypeCode::Timestamp),
         })
-    }
-
-    /// Returns the same table with `defers_nulls` set.
-    pub(crate) fn deferring_nulls(&self) -> Result<Arc<WritableTable>> {
-        if let Some(table) = self.deferring_nulls.get() {
-            return Ok(table.clone());
-        }
-        let table = WritableTable {
-            defers_nulls: true,
-            ..WritableTable::new(self.writer.table())?
-        };
-        Ok(self.deferring_nulls.get_or_init(|| Arc::new(table)).clone())
     }
 
     pub(crate) fn info(&self) -> &TableInfo {

@@ -4,60 +4,23 @@
 //! change, so ON UPDATE CURRENT_TIMESTAMP does not apply. Nothing is checked, because the source's statement
 //! succeeded.
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
-use ilmenite_catalog::{ForeignKeyBackReference, KeyPath, ReferentialAction, SchemaView, TableId, TableInfo};
-use ilmenite_codec::{record_key, record_prefix};
+use ilmenite_catalog::{SchemaView, TableId};
+use ilmenite_codec::key::decode_record_handle;
 use ilmenite_error::{Error, Result};
-use ilmenite_store::KeyRange;
-use ilmenite_table::{HandleMaker, cascade_order, is_char, referencing_columns, without_padding};
+use ilmenite_table::{
+    ChildAction, ChildRowSearch, RowId, cascade_order, is_char, referenced_columns, without_padding,
+};
 use ilmenite_types::{Datum, FieldType};
 
 use super::row_writer::RowWriter;
-use super::search::{RowScan, read_row};
-use super::target::{TargetIndex, TargetTable, values_at};
+use super::search::read_row;
+use super::target::TargetTable;
 
 /// The maximum depth of a cascade. InnoDB's limit is 15, so only different data can reach this one.
 const MAX_DEPTH: usize = 20;
-
-/// The action of one foreign key on the children of a changed parent row.
-struct CascadeAction<'a> {
-    referral: &'a ForeignKeyBackReference,
-    /// The offsets of the referenced columns in the parent.
-    columns: Vec<usize>,
-    /// The values that the children get, or `None` if the children are deleted.
-    values: Option<Vec<Datum>>,
-}
-
-impl<'a> CascadeAction<'a> {
-    fn of(
-        parent: &TableInfo,
-        referral: &'a ForeignKeyBackReference,
-        old: &[Datum],
-        new: Option<&[Datum]>,
-    ) -> Option<Self> {
-        let action = new.map_or(referral.on_delete, |_| referral.on_update);
-        if !action.changes_rows() {
-            return None;
-        }
-        let columns = referral.columns.iter().filter_map(|id| parent.column_by_id(*id));
-        let columns: Vec<usize> = columns.map(|column| column.offset).collect();
-        // InnoDB compares bytes, so a change of letter case also cascades.
-        let is_unchanged = new.is_some_and(|new| columns.iter().all(|at| new[*at] == old[*at]));
-        if is_unchanged || columns.iter().any(|at| old[*at].is_null()) {
-            return None;
-        }
-        let values = match action {
-            ReferentialAction::Cascade => new.map(|new| values_at(new, &columns)),
-            _ => Some(vec![Datum::Null; columns.len()]),
-        };
-        Some(CascadeAction {
-            referral,
-            columns,
-            values,
-        })
-    }
-}
+/// The number of child rows that are read together.
+const FETCHED_ROWS: usize = 128;
 
 /// Changes the children of a row of `parent` that has been changed from `old` to `new`, or deleted.
 pub(super) fn cascade<'a>(
@@ -71,7 +34,7 @@ pub(super) fn cascade<'a>(
         let info = parent.info();
         let mut actions = Vec::new();
         for referral in &info.foreign_keys.referred_by {
-            actions.push(match CascadeAction::of(info, referral, old, new) {
+            actions.push(match ChildAction::of(info, referral, old, new) {
                 Some(action) => Some((action, writer.tables.child(referral.child.table).await?)),
                 None => None,
             });
@@ -85,7 +48,7 @@ pub(super) fn cascade<'a>(
         let order = cascade_order(info, &|child| writer.tables.pins.pinned(child));
         for at in order {
             if let Some((action, child)) = &actions[at] {
-                change_children(writer, (info, old), action, child, depth).await?;
+                change_children(writer, (parent, at), action, child, depth).await?;
             }
         }
         Ok(())
@@ -94,29 +57,40 @@ pub(super) fn cascade<'a>(
 
 async fn change_children(
     writer: &mut RowWriter,
-    (parent, old): (&TableInfo, &[Datum]),
-    action: &CascadeAction<'_>,
+    (parent, referral): (&TargetTable, usize),
+    action: &ChildAction,
     child: &TargetTable,
     depth: usize,
 ) -> Result<()> {
-    let columns = referencing_columns(child.info(), action.referral)?;
+    let search = ChildRowSearch::new(&parent.writer, referral, child.info())?;
+    let (parent, columns) = (parent.info(), &search.columns);
+    let referral = &parent.foreign_keys.referred_by[referral];
     let type_of = |at: usize| &child.info().columns[at].field_type;
     let as_child = |values: &[Datum]| -> Vec<Datum> {
-        let parts = values.iter().zip(action.columns.iter().zip(&columns));
+        let parts = values
+            .iter()
+            .zip(referenced_columns(parent, referral).zip(columns));
         parts
-            .map(|(value, (from, to))| padded(&parent.columns[*from].field_type, type_of(*to), value))
+            .map(|(value, (from, to))| padded(&parent.columns[from].field_type, type_of(*to), value))
             .collect()
     };
-    let key = as_child(&values_at(old, &action.columns));
+    let key = as_child(&action.key);
     let values = action.values.as_deref().map(as_child);
-    let (index, prefix) = children_range(child, action.referral.child.path, &columns, &key)?;
-    let mut scan = RowScan::new(&writer.txn, child, index, KeyRange::prefix(&prefix))?;
-    while let Some(rows) = scan.next_rows(&writer.txn).await? {
-        let keys = rows.iter().map(|row| row.id.key().into()).collect();
-        writer.txn.prefetch(keys).await?;
-        for row in rows {
+    let mut scan = search.scan(&writer.txn, &key, writer.txn.start_ts(), false)?;
+    while let Some(keys) = scan.next_keys().await? {
+        for (number, row_key) in keys.iter().enumerate() {
+            if number % FETCHED_ROWS == 0 {
+                tokio::task::yield_now().await;
+                writer.txn.stage_large().await?;
+                let next = keys[number..].iter().take(FETCHED_ROWS);
+                writer.txn.prefetch(next.cloned().collect()).await?;
+            }
+            let id = RowId {
+                table: child.info().id,
+                handle: decode_record_handle(row_key)?.to_owned(),
+            };
             // The cascade from an earlier row may have changed or deleted this row.
-            let Some(row) = read_row(&writer.txn, child, row.id).await? else {
+            let Some(row) = read_row(&writer.txn, child, id).await? else {
                 continue;
             };
             let is_equal = |(at, value): (&usize, &Datum)| {
@@ -138,7 +112,6 @@ async fn change_children(
             writer.refuse(conflict)?;
             cascade(writer, child, &row.datums, new.as_deref(), depth + 1).await?;
         }
-        writer.txn.stage_large().await?;
     }
     Ok(())
 }
@@ -156,39 +129,6 @@ pub(super) fn is_in_cycle(view: &SchemaView, table: TableId) -> bool {
         }
     }
     reached.contains(&table)
-}
-
-/// Returns the index that finds the child rows with the foreign key values `key`, or `None` for the record
-/// keys, and the prefix of their keys.
-fn children_range<'c>(
-    child: &'c TargetTable,
-    path: KeyPath,
-    columns: &[usize],
-    key: &[Datum],
-) -> Result<(Option<&'c TargetIndex>, Bytes)> {
-    let table = child.info().id;
-    let mut indexes = child.indexes.iter();
-    match (path, &child.handles) {
-        (KeyPath::Unique(id) | KeyPath::Index(id), _) => {
-            let index = indexes
-                .find(|index| index.id == id)
-                .ok_or_else(Error::schema_changed)?;
-            Ok((Some(index), index.prefix(table, key)?))
-        }
-        (_, HandleMaker::Columns(_, encoder)) => {
-            let mut prefix = record_prefix(table).to_vec();
-            encoder.encode_prefix(key, None, &mut prefix)?;
-            Ok((None, prefix.into()))
-        }
-        (_, handles) => {
-            let mut row = vec![Datum::Null; child.info().columns.len()];
-            for (at, value) in columns.iter().zip(key) {
-                row[*at] = value.clone();
-            }
-            let handle = handles.handle(&row, None, None)?;
-            Ok((None, record_key(table, handle.as_ref()).into()))
-        }
-    }
 }
 
 /// Returns a parent's value as InnoDB compares and stores it in the child. InnoDB pads a CHAR(n) value with

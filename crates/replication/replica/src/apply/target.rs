@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnInfo, IndexId, IndexInfo, SchemaState, TableId, TableInfo, TableRef};
+use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableId, TableInfo, TableRef};
 use ilmenite_codec::{IndexEncoder, RowColumn, RowDecoder, table_prefix};
 use ilmenite_error::{Error, Result};
 use ilmenite_table::{
@@ -38,7 +38,6 @@ pub(super) struct TargetTable {
 
 /// A secondary index or a nonclustered primary key.
 pub(super) struct TargetIndex {
-    pub id: IndexId,
     /// The offsets of the index's columns.
     pub columns: Vec<usize>,
     pub unique: bool,
@@ -61,7 +60,6 @@ impl TargetIndex {
     pub(super) fn new(table: &TableInfo, index: &IndexInfo) -> Result<Self> {
         let codec = IndexCodec::new(table, index)?;
         Ok(TargetIndex {
-            id: index.id,
             columns: index.columns.iter().map(|part| part.offset).collect(),
             unique: index.unique,
             local: index.local,

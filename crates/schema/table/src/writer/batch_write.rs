@@ -28,7 +28,7 @@ struct BatchWriter<'b> {
 
 impl TableWriter {
     /// Applies the changes as one batch, and appends their outcomes. Returns `false` and writes nothing if the
-    /// batch must be split, because it has several rows and would have to wait for a lock.
+    /// batch must be split, because it has several rows, and one is invalid or must wait for a lock.
     pub(super) async fn apply_as_batch(
         &self,
         txn: &mut Transaction,
@@ -44,11 +44,22 @@ impl TableWriter {
             txn.keep_private(KeyRange::new(start, end));
         }
         let stored = self.old_rows(txn, changes, options).await?;
-        let places = self.places(changes, options)?;
-        let encoded = self.encode(changes, &stored, &places, options)?;
+        let encode = |places| Ok((self.encode(changes, &stored, &places, options)?, places));
+        let (encoded, places) = match self.places(changes, options).and_then(encode) {
+            Err(_) if changes.len() > 1 => return Ok(false),
+            encoded => encoded?,
+        };
         let Some(current) = self.lock(txn, &encoded, &stored, options).await? else {
             return Ok(false);
         };
+        let written = encoded
+            .entries()
+            .chunks_exact(self.stride())
+            .filter(|entries| entries[1].present);
+        let sizes = written
+            .map(|entries| encoded.value(&entries[1]).len())
+            .chain(current.values.iter().flatten().map(Bytes::len));
+        self.row_size.observe(changes.len(), sizes.max().unwrap_or(0));
         let mut batch = BatchWriter {
             writer: self,
             changes,

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, ForeignKeyTarget, KeyPath, TableId, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, entry_to_int_record_key, entry_to_record_key, index_prefix};
-use ilmenite_codec::{Handle, HandleRef, IndexColumn, IndexEncoder, IndexLayout};
+use ilmenite_codec::{HandleRef, IndexColumn, IndexEncoder, IndexLayout};
 use ilmenite_store::{GapWait, KeyRange, LockKind, RangeLockRequest, ScanOptions, Timestamp, Transaction};
 use ilmenite_types::FieldType;
 
@@ -194,41 +194,7 @@ pub fn foreign_key_layout(
     })
 }
 
-/// An encoder for the key prefixes that locate a parent row's children through one foreign key.
-pub struct ChildKeyEncoder<'w> {
-    tie: &'w ForeignKeyLink,
-    encoder: IndexEncoder,
-}
-
-impl ChildKeyEncoder<'_> {
-    /// Returns the key prefix of the parent row's children, or `None` if a referenced column is NULL.
-    pub fn of(&mut self, handle: &Handle, stored: &[u8]) -> Result<Option<Bytes>> {
-        let mut key = Vec::new();
-        if !self.encoder.encode_row_key(stored, handle.as_ref(), &mut key)? {
-            return Ok(None);
-        }
-        self.tie.turn(&mut key);
-        Ok(Some(key.into()))
-    }
-}
-
 impl TableWriter {
-    /// Returns the child key encoder for the n-th foreign key that references this table.
-    pub fn followers_of(&self, referral: usize) -> Result<ChildKeyEncoder<'_>> {
-        let mut ties = self.ties.iter().filter(|tie| tie.side != ForeignKeySide::Child);
-        let missing = || {
-            Error::Bug(format!(
-                "table {} has no referencing foreign key at position {referral}",
-                self.table.name
-            ))
-        };
-        let tie = ties.nth(referral).ok_or_else(missing)?;
-        Ok(ChildKeyEncoder {
-            tie,
-            encoder: tie.encoder()?,
-        })
-    }
-
     /// Returns whether a self-referencing foreign key check may depend on another change in the batch, so
     /// that the changes must be applied one at a time. Inserts that reference a complete unique key can stay
     /// batched, because their point lookups see earlier rows in the transaction's write buffer.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
@@ -11,14 +10,16 @@ use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_table::take_snapshot;
 
 use super::{AttemptContext, AttemptResult};
+use crate::dml::context::DmlContext;
+use crate::dml::visibility::{observes_writes, scans_of};
+use crate::dml::write_context::WriteContext;
+use crate::dml::{delete, insert_source, update};
 use crate::env::StatementEnv;
 use crate::query;
 use crate::read_tracking::ReadTracker;
-use crate::row_by_row::{RowByRow, scans_of};
 use crate::runtime::{SubqueryRows, SubqueryRunner};
-use crate::shared_transaction::{ProgramHost, TxnHandle};
+use crate::shared_transaction::TxnHandle;
 use crate::statement_locks::{LockRules, StatementLocks};
-use crate::write::WriteContext;
 
 /// How an attempt reads the latest committed data, as opposed to the transaction's snapshot.
 #[derive(Debug, Clone, Copy)]
@@ -77,10 +78,7 @@ pub fn attempt<'a>(
                 for_update_ts: newest.as_of,
                 is_pessimistic,
                 changes_duplicates: matches!(&planned.kind, PlannedStatementKind::Insert(plan) if plan.replace || plan.on_duplicate.is_some()),
-                partitions: match &planned.kind {
-                    PlannedStatementKind::Insert(plan) => plan.partitions.as_deref(),
-                    _ => None,
-                },
+                partitions: None,
             },
         };
         let result = work.run(planned, &mut transaction).await?;
@@ -105,25 +103,19 @@ impl AttemptContext<'_> {
         transaction: &mut TxnHandle<'_>,
     ) -> Result<AttemptResult> {
         use PlannedStatementKind as Kind;
-        Ok(match (&planned.kind, transaction) {
-            (Kind::Query { plan, .. }, transaction) => {
-                let (rows, found) = query::read_buffered(plan, &self.reading_through(transaction)).await?;
+        let cx = &mut DmlContext::new(self, transaction, observes_writes(planned));
+        Ok(match &planned.kind {
+            Kind::Query { plan, .. } => {
+                let (rows, found) = query::read_buffered(plan, &self.reading_through(&cx.txn)).await?;
                 AttemptResult::Locked {
                     columns: plan.columns.clone(),
                     rows,
                     found,
                 }
             }
-            (Kind::Insert(plan), TxnHandle::Exclusive(txn)) => self.insert(plan, txn).await?,
-            (Kind::Update(plan), TxnHandle::Exclusive(txn)) => self.update(plan, txn).await?,
-            (Kind::Delete(plan), TxnHandle::Exclusive(txn)) => self.delete(plan, txn).await?,
-            (Kind::Insert(plan), TxnHandle::Shared(host)) => self.by_row(*host).insert(plan).boxed().await?,
-            (Kind::Update(plan), TxnHandle::Shared(host)) => self.by_row(*host).update(plan).boxed().await?,
-            (Kind::Delete(plan), TxnHandle::Shared(host)) => self.by_row(*host).delete(plan).boxed().await?,
+            Kind::Insert(plan) => insert_source::run(cx, plan).await?,
+            Kind::Update(plan) => update::run(cx, plan).await?,
+            Kind::Delete(plan) => delete::run(cx, plan).await?,
         })
-    }
-
-    fn by_row<'t>(&'t self, host: &'t dyn ProgramHost) -> RowByRow<'t> {
-        RowByRow { work: self, host }
     }
 }

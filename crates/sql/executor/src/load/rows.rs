@@ -13,17 +13,18 @@ use ilmenite_formats::{CsvSyntax, LoadDataClauses, Record, RecordReader};
 use ilmenite_parser::LoadData;
 use ilmenite_plan::{LoadItem, LoadPlan};
 use ilmenite_store::KvBatch;
-use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
+use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::encoding::{binary_value, text_value, variable_value};
 use super::field_rules::{ColumnRules, LoadInput};
-use crate::insert::{InsertSummary, WRITE_ROWS, waits};
+use crate::dml::auto_increment::{ReservedIds, RowNumbering, id_of, is_no_id, set_id};
+use crate::dml::batch::WRITE_ROWS;
+use crate::dml::column_values::{
+    column_value, constant_default, converted, default_value, is_invalid_null, missing_value,
+    null_field_value, omitted_value, waits,
+};
 use crate::result::Row;
 use crate::table_cache::WritableTable;
-use crate::write::{
-    RowNumbering, column_value, constant_default, default_value, follow, id_of, number_on_trial, number_rows,
-    omitted_value,
-};
 
 /// The number of rows that a dry run keeps for display.
 const ROWS_SHOWN: usize = 5;
@@ -62,13 +63,6 @@ fn field_widths(plan: &LoadPlan) -> Result<Vec<usize>> {
     plan.items.iter().map(width).collect()
 }
 
-/// The result of converting one record to a row.
-pub(super) struct ConvertedRecord {
-    pub row: Result<Row>,
-    /// The total size of the record's fields, in bytes.
-    pub bytes: usize,
-}
-
 /// Converts text that is fed in chunks into table rows.
 pub(super) struct TextRows<'a> {
     plan: &'a LoadPlan,
@@ -88,7 +82,9 @@ pub(super) struct TextRows<'a> {
     /// Whether the fields are exactly the table's columns in order, so that a record is converted in place.
     is_plain: bool,
     /// The number of records read so far.
-    pub read: u64,
+    read: u64,
+    /// Whether the caller enforces NOT NULL and reports missing defaults.
+    pub defers_nulls: bool,
 }
 
 impl<'a> TextRows<'a> {
@@ -142,6 +138,7 @@ impl<'a> TextRows<'a> {
                     .iter()
                     .any(|assignment| assignment.value.may_wait()),
             read: 0,
+            defers_nulls: false,
         }
     }
 
@@ -152,31 +149,25 @@ impl<'a> TextRows<'a> {
             .feed_encoded(bytes, bytes.is_empty(), self.plan.charset);
     }
 
-    /// Returns the next row, or `None` if no complete record is buffered.
-    pub(super) async fn next(&mut self) -> Result<Option<ConvertedRecord>> {
-        match self.input.reader.next_record() {
-            Ok(Some(record)) => Ok(Some(self.make(record).await)),
-            Ok(None) => Ok(None),
-            Err(error) => Err(self.input.unreadable(error)),
-        }
+    /// Returns the next record, or `None` if no complete record is buffered.
+    pub(super) fn next_record(&mut self) -> Result<Option<Record>> {
+        self.input
+            .reader
+            .next_record()
+            .map_err(|error| self.input.unreadable(error))
     }
 
-    async fn make(&mut self, record: Record) -> ConvertedRecord {
+    /// Converts the next record to a row.
+    pub(super) async fn make(&mut self, record: Record) -> Result<Row> {
         self.read += 1;
         self.eval.row_number.store(self.read, Ordering::Relaxed);
-        let length = |field: &Datum| match field {
-            Datum::Bytes(bytes) => bytes.len(),
-            _ => 0,
-        };
-        let bytes = record.fields.iter().map(length).sum();
-        let row = match self.waits {
+        match self.waits {
             true => {
                 let make = || self.make_row(record.clone());
                 Box::pin(self.eval.waiting(make)).await
             }
             false => self.make_row(record),
-        };
-        ConvertedRecord { row, bytes }
+        }
     }
 }
 
@@ -202,7 +193,8 @@ pub struct StoredRows<'a> {
     /// values are generated and the counter is not advanced.
     pub next_auto_id: Option<u64>,
     pub is_ahead: bool,
-    numbered: InsertSummary,
+    ids: ReservedIds<'a>,
+    first_auto_id: Option<u64>,
     /// The largest explicit AUTO_INCREMENT value in the input.
     pub greatest_own_id: Option<u64>,
     /// Whether the rows come from another server's table, and already have their generated values.
@@ -232,7 +224,8 @@ impl<'a> StoredRows<'a> {
             shown: Vec::new(),
             next_auto_id: None,
             is_ahead: false,
-            numbered: InsertSummary::default(),
+            ids: ReservedIds::new(numbering),
+            first_auto_id: None,
             greatest_own_id: None,
             is_copy: false,
             encoder: RowWriter::new(),
@@ -245,7 +238,8 @@ impl<'a> StoredRows<'a> {
     /// chunk marks the end. Without `out`, only validates the records and allocates no IDs.
     pub async fn take_text(&mut self, text: &[u8], mut out: Option<&mut KvBatch>) -> Result<()> {
         self.text.feed(text);
-        while let Some(made) = self.text.next().await? {
+        while let Some(record) = self.text.next_record()? {
+            let made = self.text.make(record).await;
             self.keep(made)?;
             if self.rows.len() >= WRITE_ROWS {
                 self.encode(out.as_deref_mut()).await?;
@@ -313,7 +307,7 @@ impl<'a> StoredRows<'a> {
 
     /// Returns the first AUTO_INCREMENT value that was generated for a row.
     pub fn first_auto_id(&self) -> Option<u64> {
-        self.numbered.first_generated
+        self.first_auto_id
     }
 
     /// Returns the reader of the text, which knows how the input has ended.
@@ -326,8 +320,8 @@ impl<'a> StoredRows<'a> {
         self.text.read
     }
 
-    fn keep(&mut self, made: ConvertedRecord) -> Result<()> {
-        match made.row {
+    fn keep(&mut self, made: Result<Row>) -> Result<()> {
+        match made {
             Ok(row) => {
                 self.rows.push(row);
                 self.records.push(self.text.read);
@@ -356,22 +350,10 @@ impl<'a> StoredRows<'a> {
             self.is_ahead |= rows.iter().any(|row| id_of(&self.text.table, row) >= Some(next));
         }
         if let Some(out) = out.filter(|_| self.is_trial || !self.is_ahead) {
-            let numbers = if self.is_trial {
-                number_on_trial(&self.text.table, &mut rows, self.text.eval)?
-            } else {
-                let (table, eval) = (&self.text.table, self.text.eval);
-                let numbers = number_rows(table, &mut rows, self.numbering, eval, &mut self.numbered).await?;
-                let ids = rows.iter().filter_map(|row| id_of(table, row));
-                follow(table, ids.max(), self.numbering.catalog).await?;
-                numbers
-            };
-            for ((row, numbers), record) in rows.iter_mut().zip(numbers).zip(&records) {
+            let first_row_id = self.number(&mut rows).await?;
+            for (at, (row, record)) in rows.iter_mut().zip(&records).enumerate() {
                 self.text.eval.row_number.store(*record, Ordering::Relaxed);
-                self.numbered.first_generated = self.numbered.first_generated.or(numbers.auto_id);
-                if numbers.auto_id.is_none() {
-                    self.greatest_own_id = self.greatest_own_id.max(id_of(&self.text.table, row));
-                }
-                match self.encode_row(row, numbers.handle) {
+                match self.encode_row(row, first_row_id.map(|first| first + at as i64)) {
                     Ok(()) => out.push(&self.key, &self.value),
                     Err(error) => self.tolerate(error)?,
                 }
@@ -381,6 +363,45 @@ impl<'a> StoredRows<'a> {
         records.clear();
         (self.rows, self.records) = (rows, records);
         Ok(())
+    }
+
+    /// Fills in the AUTO_INCREMENT column, and returns the first hidden row ID if the table needs them. In a dry
+    /// run no counter advances, and every generated value is 1.
+    async fn number(&mut self, rows: &mut [Row]) -> Result<Option<i64>> {
+        let (table, eval) = (&self.text.table, self.text.eval);
+        let needs_id = |row: &Row| table.auto_increment.is_some_and(|at| is_no_id(&row[at], eval));
+        for at in 0..rows.len() {
+            if !needs_id(&rows[at]) {
+                let id = id_of(table, &rows[at]);
+                self.greatest_own_id = self.greatest_own_id.max(id);
+                self.ids.consume(id, false);
+                continue;
+            }
+            let id = match self.ids.peek() {
+                _ if self.is_trial => 1,
+                Some(id) => id,
+                None => {
+                    let wanted = rows[at..].iter().take_while(|row| needs_id(row)).count();
+                    self.ids.reserve(table, wanted as u64).await?
+                }
+            };
+            self.ids.consume(Some(id), true);
+            self.first_auto_id.get_or_insert(id);
+            set_id(table, &mut rows[at], id, eval)?;
+        }
+        if self.is_trial {
+            return Ok(table.generates_handles().then_some(1));
+        }
+        self.ids.publish(table).await?;
+        if !table.generates_handles() || rows.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(
+            self.numbering
+                .catalog
+                .alloc_row_ids(table.info().id, rows.len() as u64)
+                .await?,
+        ))
     }
 
     /// Encodes the row into `self.key` and `self.value`.
@@ -401,28 +422,6 @@ impl<'a> StoredRows<'a> {
             .writer
             .encode_row(row, zone, &mut self.encoder, &mut self.value)?)
     }
-}
-
-/// Returns the value for a NOT NULL column when the file supplies none: the current time for a TIMESTAMP, and
-/// otherwise the type's implicit default.
-fn missing_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
-    let info = &table.info().columns[column];
-    let ty = &info.field_type;
-    if !ty.has_implicit_default() {
-        return Err(Error::column_cannot_be_null(&info.name));
-    }
-    if ty.tp != TypeCode::Timestamp {
-        return Ok(Datum::instead_of_null(ty));
-    }
-    let now = Time::from_unix_micros(eval.now_micros, &eval.time_zone, TimeKind::Timestamp, 6)?;
-    convert_for_column(Datum::Time(now), ty, ty, &info.name.original, eval)
-}
-
-/// Returns the value for a NOT NULL column whose field is NULL.
-pub(super) fn null_field_value(table: &WritableTable, column: usize, eval: &EvalContext) -> Result<Datum> {
-    let name = &table.info().columns[column].name;
-    eval.lossy(Error::null_to_not_null(name, eval.row_number()))?;
-    missing_value(table, column, eval)
 }
 
 /// Returns the value for a column when the line has too few fields. As in MySQL, this is the type's zero
@@ -469,10 +468,8 @@ impl TextRows<'_> {
         let (table, eval) = (&*self.table, self.eval);
         let info = &table.info().columns[column];
         match field {
-            Datum::Null if table.defers_nulls => Ok(Datum::Null),
-            Datum::Null if info.field_type.is_not_null() && table.auto_increment != Some(column) => {
-                null_field_value(table, column, eval)
-            }
+            Datum::Null if self.defers_nulls => Ok(Datum::Null),
+            Datum::Null if is_invalid_null(table, column, &field) => null_field_value(table, column, eval),
             Datum::Bytes(field) if field.is_empty() && info.field_type.is_vector() => {
                 Err(Error::invalid_vector_for_column("string", 0))
             }
@@ -549,18 +546,20 @@ impl TextRows<'_> {
             self.wrong_field_count(Error::too_many_records(eval.row_number()))?;
         }
         for &column in &self.unnamed {
-            row[column] = omitted_value(table, column, &plan.defaults[column], &row, eval)?;
+            let value = if self.defers_nulls {
+                omitted_value
+            } else {
+                default_value
+            };
+            row[column] = value(table, column, &plan.defaults[column], &row, eval)?;
         }
         for assignment in &plan.assignments {
             let value = assignment.value.eval(&row, eval)?;
-            row[assignment.column] = column_value(
-                table,
-                assignment.column,
-                value,
-                assignment.value.field_type(),
-                eval,
-                false,
-            )?;
+            let (column, from) = (assignment.column, assignment.value.field_type());
+            row[column] = match self.defers_nulls {
+                true => converted(table, column, value, from, eval)?,
+                false => column_value(table, column, value, from, eval, false)?,
+            };
         }
         for &column in &plan.late_defaults {
             row[column] = default_value(table, column, &plan.defaults[column], &row, eval)?;

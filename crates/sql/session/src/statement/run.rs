@@ -6,7 +6,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_error::{Result, code};
 use ilmenite_executor::{
     AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, SentRowCounts, StatementEnv,
-    StatementOutcome, SubqueryRows, TxnHandle, attempt, fires_triggers, scans_of, send,
+    StatementOutcome, SubqueryRows, TxnHandle, attempt, scans_of, send, shares_transaction,
 };
 use ilmenite_expr::{EvalContext, Subqueries};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
@@ -59,7 +59,7 @@ pub async fn run_planned(
         .for_each(|warning| eval.warn(warning.clone()));
     // If a handler catches the error of a nested statement, the rows before the error stay, as in MySQL.
     let may_end_partway = ctx.is_nested() && ctx.program_state.has_error_handler && planned.writes();
-    if planned.calls_stored_functions() || fires_triggers(planned) || may_end_partway {
+    if shares_transaction(planned) || may_end_partway {
         let statement = ReadyStatement {
             planned,
             eval,

@@ -1,0 +1,109 @@
+//! Finds the child rows that reference a parent row, for the cascades of DML and of replication.
+
+use bytes::Bytes;
+use ilmenite_catalog::{KeyPath, TableInfo};
+use ilmenite_codec::{IndexEncoder, key};
+use ilmenite_store::{KeyRange, KvBatch, Scan, ScanOptions, Timestamp, Transaction};
+use ilmenite_types::Datum;
+
+use super::TableWriter;
+use super::foreign_key::{ForeignKeyLink, ForeignKeySide};
+use crate::encoding::IndexCodec;
+use crate::error::{Error, Result};
+use crate::referential_actions::referencing_columns;
+
+/// The size of a search's batches. Each level of a cascade holds one.
+const SCAN_BYTES: usize = 64 << 10;
+
+/// The search for child rows through one foreign key.
+pub struct ChildRowSearch<'w> {
+    link: &'w ForeignKeyLink,
+    encoder: IndexEncoder,
+    /// The codec of the index that finds the rows, or `None` if they are found by their record keys.
+    index: Option<IndexCodec>,
+    /// The offsets of the foreign key's columns in the child table.
+    pub columns: Vec<usize>,
+}
+
+impl<'w> ChildRowSearch<'w> {
+    /// Prepares the search for the foreign key at position `at` of the parent's `referred_by`.
+    pub fn new(parent: &'w TableWriter, at: usize, child: &TableInfo) -> Result<Self> {
+        let mut links = parent
+            .ties
+            .iter()
+            .filter(|link| link.side != ForeignKeySide::Child);
+        let missing = || {
+            Error::Bug(format!(
+                "table {} has no child at position {at}",
+                parent.table.name
+            ))
+        };
+        let link = links.nth(at).ok_or_else(missing)?;
+        let index = match link.other.path {
+            KeyPath::Unique(id) | KeyPath::Index(id) => {
+                let index = child
+                    .index_by_id(id)
+                    .ok_or_else(ilmenite_error::Error::schema_changed)?;
+                Some(IndexCodec::new(child, index)?)
+            }
+            _ => None,
+        };
+        Ok(ChildRowSearch {
+            link,
+            encoder: link.encoder()?,
+            index,
+            columns: referencing_columns(child, &parent.table.foreign_keys.referred_by[at])?,
+        })
+    }
+
+    /// Starts to search for the rows that reference `key`, which must contain no NULL. The search reads at `ts`
+    /// with the transaction's earlier writes, and ends after one row if `only_first` is set.
+    pub fn scan(
+        &self,
+        txn: &Transaction,
+        key: &[Datum],
+        ts: Timestamp,
+        only_first: bool,
+    ) -> Result<ChildRowKeys<'_>> {
+        let mut prefix = Vec::new();
+        self.encoder.encode_values(key, None, &mut prefix)?;
+        self.link.turn(&mut prefix);
+        let mut options = ScanOptions {
+            key_only: self.index.is_none(),
+            batch_bytes: SCAN_BYTES,
+            ..ScanOptions::default()
+        };
+        if only_first {
+            options.limit = 1;
+        }
+        Ok(ChildRowKeys {
+            index: self.index.as_ref(),
+            scan: txn.scan_at(KeyRange::prefix(&prefix), ts, options)?,
+            batch: KvBatch::new(),
+        })
+    }
+}
+
+/// A running search for the children of one parent row.
+pub struct ChildRowKeys<'s> {
+    index: Option<&'s IndexCodec>,
+    scan: Box<dyn Scan>,
+    batch: KvBatch,
+}
+
+impl ChildRowKeys<'_> {
+    /// Returns the record keys of some more child rows, or `None` at the end.
+    pub async fn next_keys(&mut self) -> Result<Option<Vec<Bytes>>> {
+        if !self.scan.next_batch(&mut self.batch).await? {
+            return Ok(None);
+        }
+        let mut keys = Vec::with_capacity(self.batch.len());
+        for (entry, value) in self.batch.iter() {
+            keys.push(match self.index {
+                Some(index) => key::record_key_beside(entry, index.handle_of(entry, value)?.as_ref()).into(),
+                None => Bytes::copy_from_slice(entry),
+            });
+        }
+        Ok(Some(keys))
+    }
+}

@@ -1,0 +1,148 @@
+//! Executes DELETE. REPLACE deletes its conflicting rows with the same steps.
+
+use ilmenite_catalog::TriggerEvent::Delete;
+use ilmenite_catalog::TriggerTiming::{self, After, Before};
+use ilmenite_error::Result;
+use ilmenite_plan::DeletePlan;
+use ilmenite_table::{RowChange, RowOutcome};
+
+use super::batch::WriteBatch;
+use super::context::DmlContext;
+use super::input::{Input, InputMode, SeenRows};
+use super::target::{StoredRow, Target};
+use super::visibility::is_self_joined;
+use crate::attempt::AttemptResult;
+use crate::result::Row;
+use crate::row_queue::RowQueue;
+
+/// Deletes the rows of one target while the input is read, and then those of each other target.
+pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Result<AttemptResult> {
+    let mut seen = SeenRows::new(&plan.targets, &plan.rows, cx.env());
+    let (first, mode) = match plan.leading_target {
+        _ if !cx.observes_writes => (0, InputMode::unobserved(cx, seen.may_repeat())?),
+        Some(at) if !is_self_joined(&plan.rows, &plan.targets[at]) => (
+            at,
+            InputMode::observing(&plan.rows, &plan.subqueries, &plan.targets[at], false),
+        ),
+        _ => (0, InputMode::Buffered),
+    };
+    let mut deleter = Deleter::new(cx, Target::among(cx, &plan.targets, first)?, 0);
+    let mut later = Vec::new();
+    for at in (0..plan.targets.len()).filter(|at| *at != first) {
+        later.push((at, Target::among(cx, &plan.targets, at)?, RowQueue::new(cx.env())));
+    }
+    // A row is deleted once, under whichever alias of its table.
+    let mut unseen = |row: &Row, at: usize| -> Result<Option<StoredRow>> {
+        Ok(match StoredRow::of_input(row, &plan.targets[at])? {
+            Some(found) if seen.is_new(0, &found.key)? => Some(found),
+            _ => None,
+        })
+    };
+    let (mut input, mut rows) = (Input::new(cx, &plan.rows, mode)?, Vec::new());
+    while input.next(cx, &mut rows).await? {
+        for row in rows.drain(..) {
+            if let Some(found) = unseen(&row, first)? {
+                deleter.push(cx, found).await?;
+            }
+            for (at, _, queue) in &mut later {
+                if let Some(found) = unseen(&row, *at)? {
+                    queue.push(found.appended_to(Row::new()))?;
+                }
+            }
+        }
+        deleter.flush(cx).await?;
+    }
+    for (_, target, mut queue) in later {
+        deleter = Deleter::new(cx, target, deleter.deleted);
+        while queue.pop(&mut rows)? {
+            for row in &mut rows {
+                deleter.push(cx, StoredRow::pop(row)?).await?;
+            }
+            deleter.flush(cx).await?;
+        }
+    }
+    Ok(AttemptResult::Delete(deleter.deleted))
+}
+
+/// The state of a DELETE for one of its targets.
+struct Deleter<'a> {
+    target: Target<'a>,
+    batch: WriteBatch<StoredRow>,
+    /// The number of rows that the statement has deleted.
+    deleted: u64,
+}
+
+impl<'a> Deleter<'a> {
+    fn new(cx: &DmlContext<'a>, target: Target<'a>, deleted: u64) -> Self {
+        Deleter {
+            batch: WriteBatch::new(cx, target.write.may_undo_cascades(&target.table)),
+            target,
+            deleted,
+        }
+    }
+
+    async fn push(&mut self, cx: &mut DmlContext<'_>, mut row: StoredRow) -> Result<()> {
+        let bytes = row.memory_bytes();
+        if self.target.before_delete(cx, &mut row).await? && self.batch.push(cx, row, bytes) {
+            self.flush(cx).await?;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self, cx: &mut DmlContext<'_>) -> Result<()> {
+        cx.env().statement.turn().await?;
+        let target = &mut self.target;
+        let Some(batch) = self.batch.close(&Ok(()), target.write.eval) else {
+            return Ok(());
+        };
+        let changes = Vec::from_iter(batch.rows.iter().map(|batched| target.deletion(&batched.row)));
+        let mut outcomes = target.apply(cx, &changes, target.write.options_utc()).await?;
+        for batched in &batch.rows {
+            batched.resume(target.write.eval);
+            self.deleted += u64::from(target.after_delete(cx, &batched.row, outcomes.take()?).await?);
+        }
+        batch.finish();
+        cx.end_batch(self.deleted).await
+    }
+}
+
+impl Target<'_> {
+    /// Runs the BEFORE DELETE triggers. Returns `false` if the row no longer exists.
+    pub(super) async fn before_delete(&self, cx: &mut DmlContext<'_>, row: &mut StoredRow) -> Result<bool> {
+        if self.has_stale_rows && self.has_any(Delete) && !self.reread(cx, row).await? {
+            return Ok(false);
+        }
+        self.fire_delete(cx, Before, row).await.map(|()| true)
+    }
+
+    pub(super) fn deletion<'r>(&self, row: &'r StoredRow) -> RowChange<'r> {
+        let mut old = row.as_old();
+        // Without the stored value, the writer reads the current one.
+        old.stored.take_if(|_| self.has_stale_rows || self.retries_writes);
+        RowChange {
+            old: Some(old),
+            new: None,
+        }
+    }
+
+    /// Handles the outcome of a deletion, and returns whether the row was deleted.
+    pub(super) async fn after_delete(
+        &self,
+        cx: &DmlContext<'_>,
+        row: &StoredRow,
+        outcome: RowOutcome,
+    ) -> Result<bool> {
+        if !self.is_written(&outcome, &[])? {
+            return Ok(false);
+        }
+        self.fire_delete(cx, After, row).await.map(|()| true)
+    }
+
+    async fn fire_delete(&self, cx: &DmlContext<'_>, timing: TriggerTiming, row: &StoredRow) -> Result<()> {
+        if self.has(timing, Delete) {
+            let old = self.shown(&self.decode(row)?)?;
+            self.fire(cx, (timing, Delete), Some(old), None).await?;
+        }
+        Ok(())
+    }
+}

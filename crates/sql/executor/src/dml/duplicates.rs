@@ -1,0 +1,180 @@
+//! Resolves the conflict of a new row with an existing row, for REPLACE and ON DUPLICATE KEY UPDATE.
+
+use bytes::Bytes;
+use ilmenite_catalog::TriggerEvent::Delete;
+use ilmenite_error::{Error, Result};
+use ilmenite_plan::OnDuplicatePlan;
+use ilmenite_table::{RowChange, RowOutcome};
+use ilmenite_types::Datum;
+
+use super::assignments::{RowAssigner, RowUpdate, Validation};
+use super::auto_increment::id_of;
+use super::column_values::changed;
+use super::context::DmlContext;
+use super::summary::InsertSummary;
+use super::target::{StoredRow, Target};
+use crate::table_cache::WritableTable;
+
+/// An upper bound on the conflicting rows that REPLACE deletes for one new row. Deleting one may reveal
+/// another, but there is at most one per unique key.
+const MAX_COLLISIONS: usize = 70;
+
+impl Target<'_> {
+    /// Locks and reads the existing row, if `outcome` is a duplicate key that the statement may resolve.
+    pub(super) async fn conflicting_row(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        outcome: &RowOutcome,
+        values: &[Datum],
+    ) -> Result<Option<StoredRow>> {
+        let RowOutcome::Duplicate { existing, .. } = outcome else {
+            return Ok(None);
+        };
+        // This fails if the index is not public.
+        self.write.refusal(&self.table, outcome, values)?;
+        let (key, mut txn, mut retries) = (Bytes::from(existing.key()), cx.txn.lock()?, None);
+        loop {
+            let error = match self.write.current(&mut txn, key.clone()).await {
+                Ok(Some(stored)) => return StoredRow::new(key, stored).map(Some),
+                Ok(None) => Error::bug("a unique index entry points to a row that does not exist"),
+                Err(error) => error,
+            };
+            if !self
+                .prepare_retry(&error, txn.mode(), retries.get_or_insert_default())
+                .await?
+            {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Deletes the rows that conflict with `new`, whose insertion had `outcome`, and inserts it. Returns `false`
+    /// if IGNORE skips the row.
+    pub(super) async fn replace(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        new: ilmenite_table::Row<'_>,
+        mut outcome: RowOutcome,
+        summary: &mut InsertSummary,
+    ) -> Result<bool> {
+        let is_in_place = replaces_in_place(&self.table) && !self.has_any(Delete);
+        let mut options = self.write.options();
+        for _ in 0..MAX_COLLISIONS {
+            let Some(mut found) = self.conflicting_row(cx, &outcome, new.datums).await? else {
+                return self.is_written(&outcome, new.datums);
+            };
+            let mut differs = true;
+            if is_in_place {
+                let old = self.shown(&self.decode(&found)?)?;
+                differs = changed(&old, new.datums);
+                // REPLACE discards the values that are retained for an undo, even if the row looks identical.
+                if !differs && self.table.info().kept_columns.is_empty() {
+                    return Ok(true);
+                }
+                options.foreign_keys &=
+                    !(found.handle == *new.handle && keeps_parents(&self.table, &old, new.datums));
+            }
+            if self.before_delete(cx, &mut found).await? {
+                let deleted = self
+                    .apply(cx, &[self.deletion(&found)], self.write.options_utc())
+                    .await?
+                    .take()?;
+                if !self.after_delete(cx, &found, deleted).await? {
+                    return Ok(false);
+                }
+            }
+            summary.affected += u64::from(differs);
+            summary.duplicates += u64::from(differs);
+            outcome = self
+                .apply(
+                    cx,
+                    &[RowChange {
+                        old: None,
+                        new: Some(new),
+                    }],
+                    options,
+                )
+                .await?
+                .take()?;
+        }
+        Err(Error::bug(
+            "REPLACE found more conflicting rows than the table has unique keys",
+        ))
+    }
+}
+
+/// Returns whether REPLACE leaves an identical existing row in place. It does if the table has only one
+/// unique key and no foreign key references the table.
+fn replaces_in_place(table: &WritableTable) -> bool {
+    let info = table.info();
+    let keys = info.indexes.iter().filter(|index| index.unique).count() + usize::from(info.pk_is_handle);
+    keys == 1 && info.foreign_keys.referred_by.is_empty()
+}
+
+/// Returns whether a row that is replaced in place keeps its parents. MySQL treats that as an UPDATE, and so
+/// neither checks nor locks them.
+fn keeps_parents(table: &WritableTable, old: &[Datum], new: &[Datum]) -> bool {
+    let info = table.info();
+    let is_kept = |at: usize| old.get(at) == Some(&new[at]);
+    info.foreign_keys.own.iter().all(|key| {
+        key.columns_in(info)
+            .is_some_and(|columns| columns.iter().all(|column| is_kept(column.offset)))
+    })
+}
+
+/// The ON DUPLICATE KEY UPDATE clause of a running statement.
+pub(crate) struct DuplicateUpdate<'p> {
+    assigner: RowAssigner<'p>,
+    /// The number of slots in the row on which the clause is evaluated.
+    width: usize,
+}
+
+impl<'p> DuplicateUpdate<'p> {
+    /// See `NotNullRules` for `refuses_null`.
+    pub(super) fn new(target: &Target<'_>, plan: &'p OnDuplicatePlan, refuses_null: bool) -> Self {
+        let mut assigner = RowAssigner::new(target, &plan.assignments, &plan.checks, 0);
+        (assigner.nulls.refuses_null, assigner.nulls.warns_once) = (refuses_null, true);
+        if !plan.checks.is_empty() {
+            assigner.slots = (0..target.table.public).map(|column| (column, column)).collect();
+        }
+        DuplicateUpdate {
+            assigner,
+            width: plan.width,
+        }
+    }
+
+    /// Updates the row `found`, given the new row's values and the extra columns of the query's row. Returns
+    /// whether the row was written.
+    pub(super) async fn apply(
+        &self,
+        cx: &mut DmlContext<'_>,
+        target: &mut Target<'_>,
+        found: StoredRow,
+        (values, extra): (&[Datum], &[Datum]),
+        summary: &mut InsertSummary,
+    ) -> Result<bool> {
+        let mut update = RowUpdate::new(target, found)?;
+        let mut input = target.shown(&update.old)?;
+        input.extend(values[..target.table.public].iter().chain(extra).cloned());
+        input.resize(self.width.max(input.len()), Datum::Null);
+        if !self.assigner.compute(cx, target, &mut update, &mut input).await? {
+            return Ok(false);
+        }
+        summary.last_id = id_of(&target.table, &update.new);
+        match self.assigner.validate(cx, target, &mut update).await? {
+            Validation::Missing | Validation::Skipped => Ok(false),
+            Validation::Unchanged => {
+                // MySQL counts one row if a trigger or a replaced NULL reverts the statement's change.
+                summary.affected += u64::from(update.is_stamped) + u64::from(cx.env().settings.found_rows);
+                Ok(false)
+            }
+            Validation::Changed(handle) => {
+                let outcome = target
+                    .apply(cx, &[update.as_change(&handle)], target.write.options_utc())
+                    .await?
+                    .take()?;
+                target.after_update(cx, &update, outcome).await
+            }
+        }
+    }
+}

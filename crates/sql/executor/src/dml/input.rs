@@ -1,0 +1,176 @@
+//! Reads the input rows of a statement, such that its scans never return a row that it has written itself
+//! (the Halloween problem).
+
+use ahash::AHashSet;
+use async_trait::async_trait;
+use bytes::Bytes;
+use ilmenite_error::Result;
+use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TargetTable};
+
+use super::context::DmlContext;
+use super::visibility::{is_affected, is_filter_with_effect, rereads_table, scans_in};
+use crate::basic_operators::{Filter, LimitExecutor};
+use crate::build::build;
+use crate::env::StatementEnv;
+use crate::profile::profiled;
+use crate::result::Row;
+use crate::row_queue::RowQueue;
+use crate::runtime::{Executor, MemoryGuard, Runtime};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum InputMode {
+    /// Committed rows are read between the writes. This is valid only if the transaction has written nothing.
+    Committed,
+    /// Rows are read between the writes, which must not affect the scans.
+    Interleaved,
+    /// All rows are read before the first write.
+    Buffered,
+    /// Like `Buffered`, but the conditions with effects and the LIMIT are applied between the writes.
+    FilteredLate,
+}
+
+impl InputMode {
+    /// Chooses the mode for a statement whose expressions cannot observe its writes.
+    pub(super) fn unobserved(cx: &mut DmlContext<'_>, may_repeat_rows: bool) -> Result<Self> {
+        Ok(match !may_repeat_rows && cx.txn.lock()?.is_read_only() {
+            true => InputMode::Committed,
+            false => InputMode::Buffered,
+        })
+    }
+
+    /// Chooses the mode for an UPDATE or DELETE whose conditions must see its writes to `target`.
+    pub(super) fn observing(
+        rows: &Node,
+        subqueries: &[SubqueryPlan],
+        target: &TargetTable,
+        may_move_rows: bool,
+    ) -> Self {
+        let table = &target.table.info;
+        let (filter, has_limit) = match &rows.kind {
+            NodeKind::Limit { input, .. } => (&**input, true),
+            _ => (rows, false),
+        };
+        if !is_filter_with_effect(&filter.kind) || rereads_table(filter.exprs(), subqueries, table) {
+            return InputMode::Buffered;
+        }
+        let scans = scans_in(Some(rows), subqueries);
+        let is_read_once = scans.iter().filter(|scan| is_affected(scan, table)).count() == 1;
+        // Buffering would lock the rows beyond the limit.
+        match has_limit && is_read_once && !may_move_rows {
+            true => InputMode::Interleaved,
+            false => InputMode::FilteredLate,
+        }
+    }
+}
+
+pub(super) struct Input<'a> {
+    executor: Box<dyn Executor + 'a>,
+    /// The runtime of `InputMode::Committed`, which does not borrow the transaction.
+    committed: Option<Runtime<'a>>,
+}
+
+impl<'a> Input<'a> {
+    pub(super) fn new(cx: &DmlContext<'a>, rows: &'a Node, mode: InputMode) -> Result<Self> {
+        Ok(Input {
+            executor: match mode {
+                InputMode::Committed | InputMode::Interleaved => build(rows)?,
+                // A read of one key has ended when it returns its row.
+                InputMode::Buffered if rows.only_key().is_some() => build(rows)?,
+                InputMode::Buffered => buffered(rows, cx.env())?,
+                InputMode::FilteredLate => filtered_late(rows, cx.env())?,
+            },
+            committed: (mode == InputMode::Committed).then(|| cx.work.reading_committed()),
+        })
+    }
+
+    /// See `Executor::next`.
+    pub(super) async fn next(&mut self, cx: &DmlContext<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        match &self.committed {
+            Some(rt) => self.executor.next(rt, out).await,
+            None => self.executor.next(&cx.runtime(), out).await,
+        }
+    }
+}
+
+fn filtered_late<'a>(node: &'a Node, env: &'a StatementEnv<'a>) -> Result<Box<dyn Executor + 'a>> {
+    let executor: Box<dyn Executor> = match &node.kind {
+        NodeKind::Limit { input, limit } => Box::new(LimitExecutor::new(filtered_late(input, env)?, limit)),
+        NodeKind::Filter { input, conditions } => Box::new(Filter::new(buffered(input, env)?, conditions)),
+        _ => return buffered(node, env),
+    };
+    Ok(profiled(executor, node))
+}
+
+fn buffered<'a>(node: &'a Node, env: &'a StatementEnv<'a>) -> Result<Box<dyn Executor + 'a>> {
+    Ok(Box::new(BufferedRows {
+        input: Some(build(node)?),
+        queue: RowQueue::new(env),
+    }))
+}
+
+/// An operator that reads its whole input before it returns the first row.
+struct BufferedRows<'a> {
+    input: Option<Box<dyn Executor + 'a>>,
+    queue: RowQueue<'a>,
+}
+
+#[async_trait]
+impl Executor for BufferedRows<'_> {
+    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        if let Some(mut input) = self.input.take() {
+            while input.next(rt, out).await? {
+                rt.env.statement.turn().await?;
+                out.drain(..).try_for_each(|row| self.queue.push(row))?;
+            }
+        }
+        self.queue.pop(out)
+    }
+}
+
+/// Returns whether each row that an UPDATE or DELETE modifies is guaranteed to appear at most once in the
+/// statement's input. A join can repeat a row.
+fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
+    fn joins(node: &Node) -> bool {
+        match &node.kind {
+            NodeKind::Join(_) => true,
+            NodeKind::Filter { input, .. }
+            | NodeKind::Project { input, .. }
+            | NodeKind::Sort { input, .. }
+            | NodeKind::Limit { input, .. }
+            | NodeKind::Cut { input, .. } => joins(input),
+            NodeKind::SemiJoin(semi) => joins(&semi.input),
+            _ => false,
+        }
+    }
+    targets.len() == 1 && !joins(rows)
+}
+
+/// The target rows that a statement has already processed, if its input can repeat them.
+pub(super) struct SeenRows(Option<(AHashSet<(usize, Bytes)>, MemoryGuard)>);
+
+impl SeenRows {
+    /// The memory overhead of one row in bytes, excluding its key.
+    const ROW_BYTES: usize = 64;
+
+    pub(super) fn new(targets: &[TargetTable], rows: &Node, env: &StatementEnv<'_>) -> Self {
+        let may_repeat = !meets_rows_once(targets, rows);
+        SeenRows(may_repeat.then(|| (AHashSet::new(), MemoryGuard::of(env.statement))))
+    }
+
+    pub(super) fn may_repeat(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns whether this is the first occurrence of the record key within `group`.
+    pub(super) fn is_new(&mut self, group: usize, key: &[u8]) -> Result<bool> {
+        let Some((keys, memory)) = &mut self.0 else {
+            return Ok(true);
+        };
+        // Copy the key, because it is a slice that would keep a batch of rows in memory.
+        let is_new = keys.insert((group, Bytes::copy_from_slice(key)));
+        if is_new {
+            memory.grow((key.len() + Self::ROW_BYTES) as u64)?;
+        }
+        Ok(is_new)
+    }
+}

@@ -1,0 +1,387 @@
+//! Validates, numbers and writes the new rows of INSERT, REPLACE and LOAD DATA.
+//!
+//! A row can depend on the outcome of the rows before it: it inherits the AUTO_INCREMENT value of a skipped row,
+//! and it sees the changes of REPLACE and ON DUPLICATE KEY UPDATE. Such rows are written together speculatively.
+//! If the outcomes contradict the prediction, the write is undone and repeated.
+
+use std::slice::{from_mut, from_ref};
+
+use ilmenite_base::ErrorClass;
+use ilmenite_catalog::TriggerEvent::Insert;
+use ilmenite_catalog::TriggerTiming::{After, Before};
+use ilmenite_codec::Handle;
+use ilmenite_error::{Error, Result};
+use ilmenite_plan::RowCheck;
+use ilmenite_table::{Row as WriteRow, RowChange, RowOutcome};
+use ilmenite_types::Datum;
+
+use super::auto_increment::{ReservedIds, id_of, is_no_id, set_id};
+use super::batch::{BatchedRow, WriteBatch};
+use super::context::DmlContext;
+use super::duplicates::DuplicateUpdate;
+use super::not_null::NotNullRules;
+use super::summary::InsertSummary;
+use super::target::{Target, WriteOutcomes};
+use crate::result::Row;
+use crate::runtime::row_bytes;
+
+/// How to handle a new row that conflicts with an existing row on a unique key.
+pub(crate) enum DuplicateKeyAction<'p> {
+    /// Fail, or skip the new row under IGNORE.
+    Refuse,
+    Replace,
+    Update(Box<DuplicateUpdate<'p>>),
+}
+
+/// A validated row.
+struct NewRow {
+    /// All columns, with TIMESTAMP values in the statement's time zone.
+    values: Row,
+    /// The columns of the query's row that only ON DUPLICATE KEY UPDATE reads.
+    extra: Row,
+    /// If the row needs an AUTO_INCREMENT value, the number of values to reserve for it and the later rows.
+    wanted_ids: Option<u64>,
+    /// The AUTO_INCREMENT value and the handle, which `Inserter::number` sets.
+    id: Option<u64>,
+    handle: Handle,
+    /// The hidden row ID, in a table without a clustered primary key.
+    row_id: Option<i64>,
+    is_predicted_skipped: bool,
+}
+
+impl NewRow {
+    fn as_written(&self) -> WriteRow<'_> {
+        WriteRow {
+            handle: &self.handle,
+            datums: &self.values,
+        }
+    }
+}
+
+pub(crate) struct Inserter<'a> {
+    pub(super) target: Target<'a>,
+    pub(super) nulls: NotNullRules,
+    pub(super) checks: &'a [RowCheck],
+    action: DuplicateKeyAction<'a>,
+    batch: WriteBatch<NewRow>,
+    ids: ReservedIds<'a>,
+    /// The number of coming rows that may need an AUTO_INCREMENT value.
+    expected_ids: u64,
+    /// Whether values have been reserved since `expect_ids`.
+    has_reserved: bool,
+    pub summary: InsertSummary,
+}
+
+impl<'a> Inserter<'a> {
+    /// See `WriteBatch::new` for `is_observed`.
+    pub(crate) fn new(
+        cx: &DmlContext<'a>,
+        target: Target<'a>,
+        action: DuplicateKeyAction<'a>,
+        mut nulls: NotNullRules,
+        is_observed: bool,
+    ) -> Self {
+        nulls.is_insert = true;
+        nulls.is_deferred |= target.has(Before, Insert);
+        Inserter {
+            ids: ReservedIds::new(target.write.numbering()),
+            target,
+            nulls,
+            checks: &[],
+            action,
+            batch: WriteBatch::new(cx, is_observed),
+            expected_ids: 0,
+            has_reserved: false,
+            summary: InsertSummary::default(),
+        }
+    }
+
+    /// Announces how many of the next rows may need an AUTO_INCREMENT value. No rows may be waiting. Reservations
+    /// follow these announcements, so that the gaps between statements do not depend on the batch size.
+    pub(crate) fn expect_ids(&mut self, rows: u64) {
+        (self.expected_ids, self.has_reserved) = (rows, false);
+    }
+
+    /// Processes a row that has all public columns, converted to their types.
+    pub(crate) async fn push(&mut self, cx: &mut DmlContext<'_>, mut values: Row, extra: Row) -> Result<()> {
+        let assigned = match self.target.has(Before, Insert) {
+            true => self.before_triggers(cx, &mut values).await?,
+            false => Vec::new(),
+        };
+        if !self.nulls.enforce(&mut self.target, &mut values, &assigned)? {
+            return Ok(());
+        }
+        if !self.checks.is_empty()
+            && !cx
+                .check_view(self.checks, 0, &self.target.preview_new(values.clone())?)
+                .await?
+        {
+            return Ok(());
+        }
+        let (table, eval) = (&self.target.table, self.target.write.eval);
+        let needs_id = table.auto_increment.is_some_and(|at| is_no_id(&values[at], eval));
+        if needs_id {
+            // The row is validated with a placeholder, because an invalid row must not reserve a value.
+            set_id(table, &mut values, 1, eval)?;
+        }
+        table.writer.complete(Some(&eval.time_zone), &mut values)?;
+        if table.writer.has_row_defaults() {
+            Box::pin(table.writer.fill_row_defaults(&mut values, eval)).await?;
+        }
+        if !self
+            .target
+            .write
+            .accepts(table.writer.derive(&mut values, Some(&eval.time_zone), eval))?
+        {
+            return Ok(());
+        }
+        let bytes = row_bytes(&values) + row_bytes(&extra);
+        let row = NewRow {
+            wanted_ids: needs_id.then_some(self.expected_ids),
+            id: id_of(table, &values),
+            values,
+            extra,
+            handle: Handle::Int(0),
+            row_id: None,
+            is_predicted_skipped: false,
+        };
+        self.expected_ids = self.expected_ids.saturating_sub(u64::from(needs_id));
+        if self.batch.push(cx, row, bytes) {
+            Box::pin(self.flush(cx, Ok(()))).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the BEFORE INSERT triggers, and returns which columns they have assigned.
+    async fn before_triggers(&self, cx: &DmlContext<'_>, values: &mut Row) -> Result<Vec<bool>> {
+        let mut new = self.target.preview_new(values.clone())?;
+        self.nulls.omitted.iter().for_each(|at| new[*at] = Datum::Null);
+        let (new, assigned) = self.target.fire(cx, (Before, Insert), None, Some(new)).await?;
+        for (at, value) in new.into_iter().enumerate().filter(|(at, _)| assigned[*at]) {
+            values[at] = value;
+        }
+        Ok(assigned)
+    }
+
+    /// Writes the waiting rows, and then reports any error in `computed`.
+    pub(crate) async fn flush(&mut self, cx: &mut DmlContext<'_>, computed: Result<()>) -> Result<()> {
+        if let Some(mut batch) = self.batch.close(&computed, self.target.write.eval) {
+            let written = self.write(cx, &mut batch.rows).await;
+            // As in MySQL, the rows before a failed one advance the counter.
+            written.and(self.ids.publish(&self.target.table).await)?;
+            batch.finish();
+        }
+        computed?;
+        cx.end_batch(self.summary.records).await
+    }
+
+    async fn write(&mut self, cx: &mut DmlContext<'_>, mut rows: &mut [BatchedRow<NewRow>]) -> Result<()> {
+        let table = &self.target.table;
+        if table.generates_handles() {
+            let first = cx
+                .env()
+                .catalog
+                .alloc_row_ids(table.info().id, rows.len() as u64)
+                .await?;
+            rows.iter_mut()
+                .zip(first..)
+                .for_each(|(batched, id)| batched.row.row_id = Some(id));
+        }
+        while !rows.is_empty() {
+            let (run, len);
+            len = self.number(rows).await?;
+            (run, rows) = rows.split_at_mut(len);
+            let mut outcomes = match len > 1 && self.depends_on_outcomes(run) {
+                true => Box::pin(self.speculate(cx, run)).await?,
+                false => Some(self.put(cx, run).await?),
+            };
+            for batched in run {
+                batched.resume(self.target.write.eval);
+                let outcome = match &mut outcomes {
+                    Some(outcomes) => outcomes.take()?,
+                    None => {
+                        cx.env().statement.turn().await?;
+                        self.number(from_mut(batched)).await?;
+                        self.put(cx, from_ref(batched)).await?.take()?
+                    }
+                };
+                self.settle(cx, &batched.row, outcome).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the AUTO_INCREMENT values and handles of the leading rows, and returns their number. Only the first
+    /// row may reserve values or fail, because the statement may never reach the others.
+    async fn number(&mut self, rows: &mut [BatchedRow<NewRow>]) -> Result<usize> {
+        rows[0].resume(self.target.write.eval);
+        let mut next = self.ids.peek().filter(|_| self.has_reserved);
+        if let (Some(wanted), None) = (rows[0].row.wanted_ids, next) {
+            next = Some(self.ids.reserve(&self.target.table, wanted).await?);
+            self.has_reserved = true;
+        }
+        let mut predicted = self.ids.clone();
+        for (at, BatchedRow { row, .. }) in rows.iter_mut().enumerate() {
+            if row.wanted_ids.is_some() && next.is_none() {
+                return Ok(at);
+            }
+            match self.set_keys(row, row.wanted_ids.and(next)) {
+                Err(_) if at > 0 => return Ok(at),
+                result => result?,
+            }
+            if !row.is_predicted_skipped {
+                predicted.consume(row.id, true);
+                next = next.and(predicted.peek());
+            }
+        }
+        Ok(rows.len())
+    }
+
+    fn set_keys(&self, row: &mut NewRow, generated: Option<u64>) -> Result<()> {
+        let (table, eval) = (&self.target.table, self.target.write.eval);
+        if let Some((id, column)) = generated.zip(table.auto_increment) {
+            row.id = generated;
+            set_id(table, &mut row.values, id, eval)?;
+            // A change of the column's type copies its value. The row's warnings have been given already.
+            if table.writer.derives_from(column) {
+                let mark = eval.warnings.mark();
+                let derived = table.writer.derive(&mut row.values, Some(&eval.time_zone), eval);
+                eval.warnings.back_to(&mark);
+                derived?;
+            }
+        }
+        row.handle = table.handle(&row.values, row.row_id, Some(&eval.time_zone))?;
+        Ok(())
+    }
+
+    async fn put(&mut self, cx: &mut DmlContext<'_>, rows: &[BatchedRow<NewRow>]) -> Result<WriteOutcomes> {
+        let changes = Vec::from_iter(rows.iter().map(|batched| RowChange {
+            old: None,
+            new: Some(batched.row.as_written()),
+        }));
+        self.target.apply(cx, &changes, self.target.write.options()).await
+    }
+
+    fn depends_on_outcomes(&self, rows: &[BatchedRow<NewRow>]) -> bool {
+        let write = &self.target.write;
+        write.changes_duplicates
+            || (write.eval.ignores() && rows.iter().any(|batched| batched.row.wanted_ids.is_some()))
+    }
+
+    /// Writes the rows together if that has the same result as writing them one by one. Otherwise it writes
+    /// nothing, and returns `None`. The first attempt shows which rows IGNORE skips, for the second one.
+    async fn speculate(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        rows: &mut [BatchedRow<NewRow>],
+    ) -> Result<Option<WriteOutcomes>> {
+        for is_last in [self.target.write.changes_duplicates, true] {
+            let savepoint = cx.txn.lock()?.savepoint();
+            let written = self.put(cx, rows).await?;
+            match written.error {
+                Some(error) if error.class() != ErrorClass::User => return Err(error),
+                None if self.is_as_predicted(rows, written.outcomes.as_slice()) => return Ok(Some(written)),
+                _ => cx.txn.lock()?.rollback_to(savepoint),
+            }
+            for (batched, outcome) in rows.iter_mut().zip(written.outcomes) {
+                batched.row.is_predicted_skipped = outcome != RowOutcome::Written;
+            }
+            if is_last || self.number(rows).await? < rows.len() {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_as_predicted(&self, rows: &[BatchedRow<NewRow>], outcomes: &[RowOutcome]) -> bool {
+        if self.target.write.changes_duplicates {
+            return outcomes.iter().all(|outcome| *outcome == RowOutcome::Written);
+        }
+        let table = &self.target.table;
+        let is_refused_with_any_id = |outcome: &RowOutcome| match outcome {
+            RowOutcome::Duplicate {
+                index: Some(index), ..
+            } => table.info().index_by_id(*index).is_some_and(|index| {
+                index
+                    .columns
+                    .iter()
+                    .all(|part| Some(part.offset) != table.auto_increment)
+            }),
+            _ => false,
+        };
+        let mut ids = self.ids.clone();
+        rows.iter()
+            .zip(outcomes)
+            .all(|(BatchedRow { row, .. }, outcome)| {
+                let has_right_id = row.wanted_ids.is_none() || row.id == ids.peek();
+                if *outcome == RowOutcome::Written {
+                    ids.consume(row.id, true);
+                }
+                has_right_id || is_refused_with_any_id(outcome)
+            })
+    }
+
+    /// Handles the outcome of inserting a row.
+    async fn settle(&mut self, cx: &mut DmlContext<'_>, row: &NewRow, outcome: RowOutcome) -> Result<()> {
+        let is_generated = row.wanted_ids.is_some();
+        self.summary.records += 1;
+        self.summary.last_id = row.id;
+        if !matches!(outcome, RowOutcome::Written) {
+            if is_generated {
+                // A skipped row of a batch may have been tried with a later value.
+                self.summary.last_id = self.ids.peek();
+            }
+            if !Box::pin(self.resolve(cx, row, outcome)).await? {
+                return Ok(());
+            }
+        }
+        self.ids.consume(row.id, is_generated);
+        let summary = &mut self.summary;
+        (summary.affected, summary.wrote) = (summary.affected + 1, true);
+        summary.first_generated = summary.first_generated.or(row.id.filter(|_| is_generated));
+        if self.target.has(After, Insert) {
+            // A trigger's error ends the statement without returning here.
+            self.ids.publish(&self.target.table).await?;
+            let new = row.values[..self.target.table.public].to_vec();
+            self.target.fire(cx, (After, Insert), None, Some(new)).await?;
+        }
+        Ok(())
+    }
+
+    /// Handles a refused row, and returns whether it has been inserted after all.
+    async fn resolve(&mut self, cx: &mut DmlContext<'_>, row: &NewRow, outcome: RowOutcome) -> Result<bool> {
+        let Inserter {
+            target, summary, ids, ..
+        } = self;
+        let conflict = match &self.action {
+            DuplicateKeyAction::Refuse => None,
+            DuplicateKeyAction::Replace => {
+                return target.replace(cx, row.as_written(), outcome, summary).await;
+            }
+            DuplicateKeyAction::Update(update) => target
+                .conflicting_row(cx, &outcome, &row.values)
+                .await?
+                .zip(Some(update)),
+        };
+        let is_updated = match conflict {
+            Some((found, update)) => {
+                update
+                    .apply(cx, target, found, (&row.values, &row.extra), summary)
+                    .await?
+            }
+            None => target.is_written(&outcome, &row.values)?,
+        };
+        // With IGNORE, MySQL reports the rows that changed nothing as duplicates, and otherwise the updated rows.
+        summary.duplicates += u64::from(is_updated != target.write.eval.ignores());
+        if is_updated {
+            (summary.affected, summary.wrote) = (summary.affected + 2, true);
+            match summary.last_id.filter(|id| ids.contains(*id)) {
+                Some(id) if row.wanted_ids.is_some() && row.id != Some(id) => {
+                    return Err(Error::auto_increment_conflict());
+                }
+                taken => ids.consume(taken, true),
+            }
+        }
+        Ok(false)
+    }
+}

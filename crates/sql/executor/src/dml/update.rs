@@ -1,0 +1,254 @@
+//! Executes UPDATE.
+//!
+//! As in MySQL, at most one target is written while the input is read. For the other targets, the new values
+//! are computed and the BEFORE triggers run at that time, and the rows are written afterwards, target by target.
+
+use std::sync::atomic::Ordering;
+
+use ilmenite_catalog::{TriggerEvent, TriggerTiming};
+use ilmenite_codec::Handle;
+use ilmenite_error::{Error, Result};
+use ilmenite_plan::UpdatePlan;
+use ilmenite_types::Datum;
+
+use super::assignments::{RowAssigner, RowUpdate, Validation};
+use super::batch::WriteBatch;
+use super::context::DmlContext;
+use super::input::{Input, InputMode, SeenRows};
+use super::target::{StoredRow, Target};
+use super::visibility::{is_self_joined, moves_rows, rereads_table, scans_of_target};
+use crate::attempt::AttemptResult;
+use crate::result::Row;
+use crate::row_queue::RowQueue;
+use crate::runtime::row_bytes;
+
+pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a UpdatePlan) -> Result<AttemptResult> {
+    let mut seen = SeenRows::new(&plan.targets, &plan.rows, cx.env());
+    let (immediate, mode) = write_order(cx, plan, seen.may_repeat())?;
+    cx.reads_committed = mode == InputMode::Committed;
+    let mut updaters = Vec::with_capacity(plan.targets.len());
+    for at in 0..plan.targets.len() {
+        updaters.push(Updater::new(cx, plan, at, immediate == Some(at))?);
+    }
+    let (mut input, mut rows, mut number) = (Input::new(cx, &plan.rows, mode)?, Vec::new(), 0);
+    while input.next(cx, &mut rows).await? {
+        let computed = async {
+            for mut row in rows.drain(..) {
+                number += 1;
+                cx.env().statement.turn_at(number).await?;
+                for (at, updater) in updaters.iter_mut().enumerate() {
+                    // A target row that is joined to several rows is updated only once.
+                    let found = match StoredRow::of_input(&row, &plan.targets[at])? {
+                        Some(found) if seen.is_new(at, &found.key)? => found,
+                        _ => continue,
+                    };
+                    // The assignments of each target start from the values that were read.
+                    let mut copy = (at + 1 < plan.targets.len()).then(|| row.clone());
+                    cx.work
+                        .write
+                        .eval
+                        .row_number
+                        .store(number as u64, Ordering::Relaxed);
+                    updater
+                        .compute(cx, found, copy.as_mut().unwrap_or(&mut row))
+                        .await?;
+                }
+            }
+            Ok(())
+        }
+        .await;
+        match immediate {
+            Some(at) => updaters[at].flush(cx, computed).await?,
+            None => computed?,
+        }
+    }
+    drop((input, seen));
+    let (mut matched, mut changed) = (0, 0);
+    for updater in &mut updaters {
+        if let Some(queue) = updater.deferred.take() {
+            Box::pin(updater.write_deferred(cx, queue)).await?;
+        }
+        (matched, changed) = (matched + updater.matched, changed + updater.changed);
+    }
+    Ok(AttemptResult::Update { matched, changed })
+}
+
+/// Returns the target that is written while the input is read, if there is one, and how the input is read.
+fn write_order(
+    cx: &mut DmlContext<'_>,
+    plan: &UpdatePlan,
+    may_repeat_rows: bool,
+) -> Result<(Option<usize>, InputMode)> {
+    let is_reread = |at: usize| {
+        let values = plan.assignments.iter().map(|assignment| &assignment.value);
+        let exprs = values.chain(plan.checks.iter().map(|check| &check.condition));
+        rereads_table(exprs, &plan.subqueries, &plan.targets[at].table.info)
+    };
+    if !cx.observes_writes {
+        let mode = InputMode::unobserved(cx, may_repeat_rows)?;
+        return Ok(((mode == InputMode::Committed || !is_reread(0)).then_some(0), mode));
+    }
+    let Some(at) = plan.leading_target.filter(|at| !is_reread(*at)) else {
+        return Ok((None, InputMode::Buffered));
+    };
+    let (target, table) = (&plan.targets[at], &plan.targets[at].table.info);
+    let is_assigned = |column| {
+        plan.assignments
+            .iter()
+            .any(|a| a.target == at && a.column == column)
+    };
+    let changes_key = scans_of_target(&plan.rows, target)
+        .iter()
+        .any(|scan| moves_rows(scan, is_assigned));
+    Ok(
+        if plan.is_multi_table && (changes_key || is_self_joined(&plan.rows, target)) {
+            (None, InputMode::Buffered)
+        } else if changes_key || plan.is_ordered {
+            (Some(at), InputMode::Buffered)
+        } else {
+            let mut triggers = table.triggers_for(TriggerTiming::Before, TriggerEvent::Update);
+            let may_move_rows = triggers.next().is_some() || table.partition.is_some();
+            (
+                Some(at),
+                InputMode::observing(&plan.rows, &plan.subqueries, target, may_move_rows),
+            )
+        },
+    )
+}
+
+/// The state of an UPDATE for one of its targets.
+struct Updater<'a> {
+    target: Target<'a>,
+    assigner: RowAssigner<'a>,
+    /// The updates that wait for the end of the input. Each has the new values, the row's number and the
+    /// stored row.
+    deferred: Option<Box<RowQueue<'a>>>,
+    /// Whether another target is written before this one.
+    is_written_later: bool,
+    batch: WriteBatch<(RowUpdate, Handle)>,
+    matched: u64,
+    changed: u64,
+}
+
+impl<'a> Updater<'a> {
+    fn new(cx: &DmlContext<'a>, plan: &'a UpdatePlan, at: usize, is_immediate: bool) -> Result<Self> {
+        let target = Target::among(cx, &plan.targets, at)?;
+        let mut assigner = RowAssigner::new(&target, &plan.assignments, &plan.checks, at);
+        assigner.stamps_early = is_immediate || !plan.is_multi_table;
+        assigner.stamps_late = plan.is_multi_table;
+        if !plan.checks.is_empty()
+            && let Some(scan) = scans_of_target(&plan.rows, &plan.targets[at]).first()
+        {
+            assigner.slots.clone_from(&scan.columns);
+        }
+        Ok(Updater {
+            assigner,
+            deferred: (!is_immediate).then(|| Box::new(RowQueue::new(cx.env()))),
+            is_written_later: !is_immediate && plan.targets.len() > 1,
+            batch: WriteBatch::new(cx, target.write.may_undo_cascades(&target.table)),
+            target,
+            matched: 0,
+            changed: 0,
+        })
+    }
+
+    async fn compute(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        mut found: StoredRow,
+        input: &mut [Datum],
+    ) -> Result<()> {
+        if self.target.has_stale_rows
+            && self.deferred.is_none()
+            && cx.runs_programs()
+            && !self.target.reread(cx, &mut found).await?
+        {
+            return Ok(());
+        }
+        self.matched += 1;
+        let mut update = RowUpdate::new(&self.target, found)?;
+        if !self
+            .assigner
+            .compute(cx, &mut self.target, &mut update, input)
+            .await?
+        {
+            return Ok(());
+        }
+        let Some(queue) = &mut self.deferred else {
+            return self.push(cx, update).await;
+        };
+        update.new.push(Datum::UInt(self.target.write.eval.row_number()));
+        queue.push(update.found.appended_to(update.new))
+    }
+
+    async fn write_deferred(&mut self, cx: &mut DmlContext<'_>, mut queue: Box<RowQueue<'_>>) -> Result<()> {
+        let mut rows: Vec<Row> = Vec::new();
+        while queue.pop(&mut rows)? {
+            let validated = async {
+                for (at, mut new) in rows.drain(..).enumerate() {
+                    cx.env().statement.turn_at(at).await?;
+                    let found = StoredRow::pop(&mut new)?;
+                    if let Some(Datum::UInt(number)) = new.pop() {
+                        self.target.write.eval.row_number.store(number, Ordering::Relaxed);
+                    }
+                    let old = self.target.decode(&found)?;
+                    self.push(
+                        cx,
+                        RowUpdate {
+                            found,
+                            old,
+                            new,
+                            is_stamped: false,
+                        },
+                    )
+                    .await?;
+                }
+                Ok(())
+            }
+            .await;
+            self.flush(cx, validated).await?;
+        }
+        Ok(())
+    }
+
+    async fn push(&mut self, cx: &mut DmlContext<'_>, mut update: RowUpdate) -> Result<()> {
+        let handle = match self.assigner.validate(cx, &self.target, &mut update).await? {
+            Validation::Changed(handle) => handle,
+            Validation::Missing if self.is_written_later => {
+                return Err(Error::not_supported_yet(
+                    "updating a row that the same statement has already moved to another key",
+                ));
+            }
+            // The row's triggers may have written.
+            _ if cx.runs_programs() => return cx.end_batch(self.matched).await,
+            _ => return Ok(()),
+        };
+        let bytes =
+            update.found.memory_bytes() + size_of_val(&update.old[..]) as u64 + row_bytes(&update.new);
+        if self.batch.push(cx, (update, handle), bytes) {
+            Box::pin(self.flush(cx, Ok(()))).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the waiting rows, and then reports any error in `computed`.
+    async fn flush(&mut self, cx: &mut DmlContext<'_>, computed: Result<()>) -> Result<()> {
+        let target = &mut self.target;
+        if let Some(batch) = self.batch.close(&computed, target.write.eval) {
+            let changes = Vec::from_iter(
+                batch
+                    .rows
+                    .iter()
+                    .map(|batched| batched.row.0.as_change(&batched.row.1)),
+            );
+            let mut outcomes = target.apply(cx, &changes, target.write.options_utc()).await?;
+            for batched in &batch.rows {
+                batched.resume(target.write.eval);
+                self.changed += u64::from(target.after_update(cx, &batched.row.0, outcomes.take()?).await?);
+            }
+            batch.finish();
+        }
+        computed?;
+        cx.end_batch(self.matched).await
+    }
+}
