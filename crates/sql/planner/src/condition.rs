@@ -1,16 +1,16 @@
 //! Predicate analysis: splits predicates into conjuncts, finds the columns and subqueries that they
 //! reference, and rewrites them for other row layouts.
 
+pub(crate) mod range_analysis;
 pub(crate) mod relevance;
 
-use std::collections::BTreeSet;
-
-use super::binder::{Binder, QueryBlock, SourceKind};
-use crate::PlanMode;
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryUse, comparison};
-use ilmenite_plan::expr_analysis::{subqueries, walk};
+use ilmenite_plan::expr_analysis::walk;
 use ilmenite_types::{Datum, FieldType, TypeCode};
+
+use crate::logical::block::QueryBlock;
+use crate::logical::source::SourceKind;
 
 /// Splits `expr` into conjuncts. Conjuncts common to all branches of an OR are factored out as well.
 pub(crate) fn split_and(expr: Expr, into: &mut Vec<Expr>) {
@@ -112,7 +112,7 @@ pub(crate) fn branches_of(or: &Expr) -> Vec<Vec<Expr>> {
     branches
 }
 
-fn either(or: &Expr, branches: impl Iterator<Item = Expr>) -> Expr {
+pub(crate) fn either(or: &Expr, branches: impl Iterator<Item = Expr>) -> Expr {
     Expr::new(Op::Or, branches.collect(), or.field_type().clone())
 }
 
@@ -147,170 +147,6 @@ pub(crate) fn is_volatile(expr: &Expr) -> bool {
 
 pub(crate) fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
     a == b && !a.args.iter().any(is_volatile)
-}
-
-impl Binder<'_> {
-    /// Simplifies OR predicates by removing the parts whose truth value is known at planning time.
-    /// Applications often write an optional filter as `? IS NULL OR a = ?`.
-    pub(crate) fn settled(&self, conditions: Vec<Expr>) -> Vec<Expr> {
-        let mut open = Vec::with_capacity(conditions.len());
-        for condition in conditions {
-            let mut decides = false;
-            if matches!(condition.op, Op::Or) && !is_volatile(&condition) {
-                walk(&condition, &mut |node| {
-                    let is_junction = matches!(node.op, Op::Or | Op::And);
-                    decides |= is_junction && node.args.iter().any(|part| self.truth_of(part).is_some());
-                });
-            }
-            if !decides {
-                open.push(condition);
-                continue;
-            }
-            let mut branches = branches_of(&condition);
-            branches.retain(|branch| branch.iter().all(|part| self.truth_of(part) != Some(false)));
-            branches
-                .iter_mut()
-                .for_each(|branch| branch.retain(|part| self.truth_of(part).is_none()));
-            match branches.len() {
-                _ if branches.iter().any(Vec::is_empty) => {}
-                0 => open.push(Expr::null()),
-                1 => open.append(&mut branches[0]),
-                _ => {
-                    let branches = branches.into_iter().map(|branch| all_of(&condition, branch));
-                    split_and(either(&condition, branches), &mut open);
-                }
-            }
-        }
-        open
-    }
-
-    /// Returns whether the predicate is true, if that is the same for every execution of the plan and
-    /// evaluating the predicate raises no error or warning.
-    fn truth_of(&self, condition: &Expr) -> Option<bool> {
-        fn is_given(expr: &Expr, mode: PlanMode) -> bool {
-            match expr.op {
-                Op::Param(_) => !mode.keep && !mode.describing,
-                Op::Const { .. } | Op::IsNull { .. } | Op::Not | Op::CompareInt(_) | Op::Compare(..) => {
-                    expr.args.iter().all(|arg| is_given(arg, mode))
-                }
-                _ => false,
-            }
-        }
-        if !is_given(condition, self.env.mode) {
-            return None;
-        }
-        let eval = &self.env.eval;
-        let (mark, before) = (eval.warnings.mark(), eval.warnings.count());
-        let truth = condition
-            .eval_bool(&[], eval)
-            .ok()
-            .filter(|_| eval.warnings.count() == before);
-        eval.warnings.back_to(&mark);
-        Some(truth? == Some(true))
-    }
-
-    /// Derives single-table predicates from an OR over several tables. For example,
-    /// `(a.x = 1 AND b.x = 2) OR (a.x = 3 AND b.x = 4)` implies `a.x = 1 OR a.x = 3`. The original OR must
-    /// still be evaluated.
-    pub(crate) fn implied(&self, level: usize, condition: &Expr) -> Vec<Expr> {
-        if !matches!(condition.op, Op::Or) {
-            return Vec::new();
-        }
-        let all = self.sources_of(level, condition);
-        if all.count_ones() < 2 || is_volatile(condition) {
-            return Vec::new();
-        }
-        let branches = branches_of(condition);
-        let of_source = |source: u64| {
-            let of_branch = |branch: &Vec<Expr>| {
-                let parts = branch
-                    .iter()
-                    .filter(|part| self.sources_of(level, part) == source);
-                let parts: Vec<Expr> = parts.cloned().collect();
-                (!parts.is_empty()).then(|| all_of(condition, parts))
-            };
-            let branches: Option<Vec<Expr>> = branches.iter().map(of_branch).collect();
-            branches.map(|branches| either(condition, branches.into_iter()))
-        };
-        let sources = (0..u64::BITS)
-            .map(|at| 1 << at)
-            .filter(|source| all & source != 0);
-        sources.filter_map(of_source).collect()
-    }
-
-    /// Returns a bit set of the FROM entries of block `level` that an expression references, including
-    /// references from its subqueries.
-    pub(crate) fn sources_of(&self, level: usize, expr: &Expr) -> u64 {
-        let block = &self.blocks[level];
-        let mut set = slots_to_sources(block, expr);
-        let mut used = Vec::new();
-        subqueries(expr, &mut used);
-        for id in used {
-            if let Some(Some(subquery)) = self.subqueries.get(id.0) {
-                for outer in &subquery.outer {
-                    set |= self.sources_of(level, outer);
-                }
-            }
-        }
-        set
-    }
-
-    /// Collects the columns of one source in block `level` that an expression references, including
-    /// references from its subqueries.
-    pub(crate) fn columns_read(&self, level: usize, source: usize, expr: &Expr, into: &mut Vec<usize>) {
-        let block = &self.blocks[level];
-        walk(expr, &mut |node| match &node.op {
-            Op::Column { slot, .. } => match block.owner(*slot) {
-                Some((at, column)) if at == source => into.push(column),
-                _ => {}
-            },
-            Op::Subquery { id, .. } => {
-                if let Some(Some(subquery)) = self.subqueries.get(id.0) {
-                    for outer in &subquery.outer {
-                        self.columns_read(level, source, outer, into);
-                    }
-                }
-            }
-            _ => {}
-        });
-    }
-
-    /// Rewrites `expr` by replacing each node for which `f` returns a value, including nodes in the outer
-    /// references of its subqueries. `done` holds the IDs of the subqueries already rewritten, so that a
-    /// subquery shared by copies of an expression is rewritten only once.
-    pub(crate) fn rewrite_all(
-        &mut self,
-        mut expr: Expr,
-        done: &mut BTreeSet<usize>,
-        f: &mut impl FnMut(&Expr) -> Result<Option<Expr>>,
-    ) -> Result<Expr> {
-        if let Some(replacement) = f(&expr)? {
-            return Ok(replacement);
-        }
-        if let Op::Subquery { id, .. } = &expr.op
-            && done.insert(id.0)
-        {
-            let bound = |binder: &mut Self| {
-                binder
-                    .subqueries
-                    .get_mut(id.0)?
-                    .as_mut()
-                    .map(|s| std::mem::take(&mut s.outer))
-            };
-            let outer = bound(self).unwrap_or_default();
-            let mut moved = Vec::with_capacity(outer.len());
-            for expr in outer {
-                moved.push(self.rewrite_all(expr, done, f)?);
-            }
-            if let Some(Some(subquery)) = self.subqueries.get_mut(id.0) {
-                subquery.outer = moved;
-            }
-        }
-        for arg in std::mem::take(&mut expr.args) {
-            expr.args.push(self.rewrite_all(arg, done, f)?);
-        }
-        Ok(expr)
-    }
 }
 
 fn slots_to_sources(block: &QueryBlock, expr: &Expr) -> u64 {
@@ -470,4 +306,86 @@ pub(crate) fn over_columns(expr: &Expr, column: &impl Fn(usize, &Expr) -> Option
             )
         }
     }
+}
+
+/// Derives single-table predicates from an OR over several tables. For example,
+/// `(a.x = 1 AND b.x = 2) OR (a.x = 3 AND b.x = 4)` implies `a.x = 1 OR a.x = 3`. The original OR must
+/// still be evaluated.
+pub(crate) fn implied_by_or(block: &QueryBlock, condition: &Expr) -> Vec<Expr> {
+    if !matches!(condition.op, Op::Or) {
+        return Vec::new();
+    }
+    let all = block.sources_of(condition);
+    if all.count_ones() < 2 || is_volatile(condition) {
+        return Vec::new();
+    }
+    let branches = branches_of(condition);
+    let of_source = |source: u64| {
+        let of_branch = |branch: &Vec<Expr>| {
+            let parts = branch.iter().filter(|part| block.sources_of(part) == source);
+            let parts: Vec<Expr> = parts.cloned().collect();
+            (!parts.is_empty()).then(|| all_of(condition, parts))
+        };
+        let branches: Option<Vec<Expr>> = branches.iter().map(of_branch).collect();
+        branches.map(|branches| either(condition, branches.into_iter()))
+    };
+    let sources = (0..u64::BITS)
+        .map(|at| 1 << at)
+        .filter(|source| all & source != 0);
+    sources.filter_map(of_source).collect()
+}
+
+/// Returns whether the predicate contains a subquery. Such a predicate needs the whole row and is normally
+/// excluded from access path selection.
+pub(crate) fn has_subquery(condition: &Expr) -> bool {
+    has_op(condition, |op| matches!(op, Op::Subquery { .. }))
+}
+
+/// Returns both operands of `column = column`, if their types are similar enough for equality to be
+/// transitive.
+pub(crate) fn equal_columns(condition: &Expr) -> Option<&[Expr; 2]> {
+    if !matches!(
+        condition.op,
+        Op::CompareInt(CmpOp::Eq) | Op::Compare(CmpOp::Eq, _)
+    ) {
+        return None;
+    }
+    let sides: &[Expr; 2] = condition.args[..].try_into().ok()?;
+    let columns = sides.iter().all(|side| matches!(side.op, Op::Column { .. }));
+    let alike = |a: &FieldType, b: &FieldType| match a.tp {
+        TypeCode::NewDecimal | TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => a.tp == b.tp,
+        _ if a.is_integer() => b.is_integer(),
+        _ => a.is_string() && b.is_string() && a.collation == b.collation,
+    };
+    (columns && alike(sides[0].field_type(), sides[1].field_type())).then_some(sides)
+}
+
+/// Returns whether any node of the expression satisfies `wanted`.
+pub(crate) fn has_op(expr: &Expr, wanted: impl Fn(&Op) -> bool) -> bool {
+    let mut found = false;
+    walk(expr, &mut |node| found |= wanted(&node.op));
+    found
+}
+
+pub(crate) fn is_stored_call(op: &Op) -> bool {
+    matches!(op, Op::StoredFunction(_))
+}
+
+/// Calls `change` for each node of the expression, after its operands.
+pub(crate) fn walk_mut(expr: &mut Expr, change: &mut dyn FnMut(&mut Expr)) {
+    for arg in &mut expr.args {
+        walk_mut(arg, change);
+    }
+    change(expr);
+}
+
+/// Estimates the memory that the expression occupies, in bytes.
+pub(crate) fn expr_bytes(expr: &Expr) -> usize {
+    let mut nodes = 0;
+    walk(expr, &mut |_| nodes += 1);
+    nodes * size_of::<Expr>()
+}
+
+pub(crate) fn constant_one() -> Expr {
+    Expr::constant(Datum::Int(1), FieldType::new(TypeCode::LongLong))
 }

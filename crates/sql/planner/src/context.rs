@@ -13,6 +13,7 @@ use ilmenite_plan::{
 };
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
+use std::sync::atomic::Ordering;
 
 use crate::optimizer_switch::{Optimization, OptimizerSwitches};
 
@@ -70,6 +71,9 @@ pub trait PlanContext: PrivilegeChecker {
         None
     }
 
+    /// Receives the name of each rewrite that changes the statement, in order.
+    fn note_rewrite(&self, _name: &'static str) {}
+
     /// Returns the type of a system variable, or error 1193 if the variable does not exist.
     fn system_variable_type(&self, name: &str) -> Result<FieldType>;
 }
@@ -112,8 +116,8 @@ pub struct PlanEnv<'a> {
     /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
-    /// The number of query blocks with locking reads that have been bound.
-    pub(crate) locking_blocks: std::cell::Cell<usize>,
+    /// Whether a query block with locking reads has been bound.
+    pub(crate) has_locking_reads: std::cell::Cell<bool>,
     /// Whether all scans of the statement may take locks, so that their cost includes the locks.
     pub(crate) locks_all_reads: bool,
 }
@@ -136,14 +140,14 @@ impl<'a> PlanEnv<'a> {
             assigned: RefCell::default(),
             acting: RefCell::default(),
             warnings: RefCell::default(),
-            locking_blocks: Default::default(),
+            has_locking_reads: Default::default(),
             locks_all_reads: false,
             stars: RefCell::default(),
         }
     }
 
-    /// Records a planning warning (see `PlannedStatement::warnings`). Duplicates are dropped, because parts
-    /// of a statement may be bound more than once. At most `MAX_WARNINGS` are recorded.
+    /// Records a planning warning (see `PlannedStatement::warnings`). Duplicates are dropped, because a
+    /// view may be merged more than once. At most `MAX_WARNINGS` are recorded.
     pub(crate) fn warn(&self, warning: Error) {
         const MAX_WARNINGS: usize = 64;
         let mut warnings = self.warnings.borrow_mut();
@@ -231,6 +235,26 @@ impl<'a> PlanEnv<'a> {
                 Error::table_access_denied(privilege.as_str(), user, host, &table.info.name.original)
             })
         })
+    }
+
+    /// Accounts for a copy of part of the plan that an optimization needs. Returns `false`, with a warning, if the
+    /// statement's copies would exceed its memory quota.
+    pub(crate) fn may_copy(&self, bytes: usize) -> bool {
+        const FREE_BYTES: u64 = 1 << 20;
+        // The copy is counted twice, because it also becomes operators.
+        let total = self
+            .options
+            .copied_bytes
+            .load(Ordering::Relaxed)
+            .saturating_add(2 * bytes as u64);
+        if total > FREE_BYTES && self.options.memory.hold(total).is_err() {
+            self.warn(Error::not_supported_yet(
+                "fully optimizing a statement of this size within the memory quota",
+            ));
+            return false;
+        }
+        self.options.copied_bytes.store(total, Ordering::Relaxed);
+        true
     }
 
     pub(crate) fn may(&self, optimization: Optimization) -> bool {

@@ -4,19 +4,14 @@
 //! schemas, privileges and variables through [`PlanContext`] (see `context`), which never blocks. It has no
 //! access to a session, a transaction or the store.
 //!
-//! # Modules
+//! # Stages
 //!
-//! - `binder` holds the state for one statement: a *block* for each SELECT, identified by its *level*, and a
-//!   *source* for each entry in that block's FROM clause. Its submodules resolve tables, views, columns,
-//!   aggregates and windows. `expr_format` extracts column names from expressions.
-//! - `query` handles WITH, ORDER BY and LIMIT, and `select` plans one SELECT. `set_operations`,
-//!   `recursive_cte` and `locking_reads` plan the remaining query forms. `dml` plans INSERT, UPDATE, DELETE
-//!   and LOAD DATA.
-//! - `rewrite` has the logical optimizations, such as predicate pushdown, subquery unnesting and
-//!   decorrelation. `condition` analyzes predicates for them.
-//! - `physical` selects access paths, the join order and join methods by cost. `hints` and
-//!   `optimizer_switch` restrict its choices.
-//! - `safety_limits` enforces `sql_safe_updates` and `max_join_size`.
+//! 1. `binder` resolves the names, types and privileges of the syntax tree, once, and builds a `logical` plan.
+//! 2. `rewrite` applies a fixed list of rewrites to that plan, such as predicate pushdown and subquery unnesting.
+//! 3. `physical` selects access paths, the join order and join methods by cost.
+//!
+//! `condition` analyzes predicates for all stages, `optimizer_switch` disables optimizations, and `safety_limits`
+//! enforces `sql_safe_updates` and `max_join_size` on the finished plan.
 //!
 //! # Row layout
 //!
@@ -31,23 +26,17 @@
 mod binder;
 mod condition;
 mod context;
-mod dml;
-mod expr_format;
-mod hints;
-mod locking_reads;
+mod logical;
 mod optimizer_switch;
 mod physical;
-mod query;
-mod recursive_cte;
 mod rewrite;
 mod safety_limits;
-mod select;
-mod set_operations;
 mod statement;
 
-pub use binder::same_name;
 pub use binder::view::{is_updatable, view_options};
 pub use context::{PlanContext, PlanEnv, PlanMode};
+pub use logical::source::same_name;
 pub use optimizer_switch::OptimizerSwitches;
+pub use rewrite::rewrite_names;
 pub use safety_limits::SafetyLimits;
 pub use statement::{plan, plan_expression, plan_load};

@@ -3,80 +3,39 @@
 use ilmenite_error::Result;
 use ilmenite_parser::LoadData;
 use ilmenite_parser::sql::{self, Statement};
-use ilmenite_plan::{
-    LoadPlan, Node, NodeKind, PlannedStatement, PlannedStatementKind, QueryPlan, ResultColumn, UsedVariables,
-};
+use ilmenite_plan::{LoadPlan, PlannedStatement, UsedVariables};
 
-use crate::binder::{Binder, Clause};
+use crate::binder::dml::load::bind_load;
+use crate::binder::statement::{bind_expression, bind_statement};
 use crate::context::PlanEnv;
-use crate::dml::{bind_delete, bind_insert, bind_load, bind_update};
-use crate::physical::node_builders::keep_digits;
-use crate::query::PushdownRequest;
+use crate::logical::LogicalPlan;
+use crate::physical::statement::plan_statement;
+use crate::rewrite::rewrite_plan;
 
 /// Plans a SELECT, INSERT, REPLACE, UPDATE or DELETE statement.
 pub fn plan(mut env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement> {
     env.locks_all_reads = !matches!(statement, Statement::Query(_)) || env.context.is_serializable();
-    let mut kind = bind(&env, statement)?;
-    let mut assigned = env.assigned.take();
-    if !assigned.is_empty() {
-        // The statement assigns user variables, so bind it again. The first pass did not yet know about an
-        // assignment when it bound an earlier read of the variable, and wrongly treated that read as a
-        // constant.
-        assigned.iter_mut().for_each(|(_, ty)| *ty = None);
-        env.assigned.replace(assigned);
-        kind = bind(&env, statement)?;
-    }
+    let logical = bind_statement(&env, statement)?;
+    optimize(env, logical)
+}
+
+fn optimize(env: PlanEnv<'_>, mut logical: LogicalPlan) -> Result<PlannedStatement> {
+    rewrite_plan(&mut logical, &env)?;
     Ok(PlannedStatement {
-        kind,
-        has_locking_reads: env.locking_blocks.get() > 0,
+        kind: plan_statement(&env, logical)?,
+        has_locking_reads: env.has_locking_reads.get(),
         variables: env.variables.into_inner(),
         stars: env.stars.into_inner(),
         warnings: env.warnings.into_inner(),
-    })
-}
-
-fn bind(env: &PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatementKind> {
-    Ok(match statement {
-        Statement::Query(query) => {
-            let mut binder = Binder::new(env);
-            let mut plan = Box::new(binder.whole_query(query, None, PushdownRequest::default())?);
-            if env.mode.all_digits {
-                keep_digits(&mut plan.root, 0..plan.columns.len());
-            }
-            PlannedStatementKind::Query {
-                plan,
-                subqueries: binder.finish()?,
-            }
-        }
-        Statement::Insert(insert) => PlannedStatementKind::Insert(Box::new(bind_insert(env, insert)?)),
-        Statement::Update(update) => PlannedStatementKind::Update(Box::new(bind_update(env, update)?)),
-        Statement::Delete(delete) => PlannedStatementKind::Delete(Box::new(bind_delete(env, delete)?)),
     })
 }
 
 /// Plans a standalone expression, as used in SET, DO and KILL, as a query that returns one row. The
 /// expression may use subqueries, functions and variables, but not columns.
-pub fn plan_expression(env: PlanEnv<'_>, expr: &sql::Expr) -> Result<PlannedStatement> {
-    let mut binder = Binder::new(&env);
-    let level = binder.open_block(None);
-    let mut value = binder.expr(level, Clause::Fields, expr)?;
-    binder.close_block()?;
-    let column = ResultColumn::computed("", value.field_type().clone());
-    value.keep_digits();
-    let input = Box::new(Node::new(1.0, NodeKind::Dual { width: 0 }));
-    let exprs = vec![value];
-    let root = Node::new(1.0, NodeKind::Project { input, exprs });
-    let subqueries = binder.finish()?;
-    Ok(PlannedStatement {
-        kind: PlannedStatementKind::Query {
-            plan: Box::new(QueryPlan::of(root, vec![column])),
-            subqueries,
-        },
-        has_locking_reads: env.locking_blocks.get() > 0,
-        variables: env.variables.into_inner(),
-        stars: env.stars.into_inner(),
-        warnings: env.warnings.into_inner(),
-    })
+pub fn plan_expression(mut env: PlanEnv<'_>, expr: &sql::Expr) -> Result<PlannedStatement> {
+    env.mode.all_digits = true;
+    let logical = bind_expression(&env, expr)?;
+    optimize(env, logical)
 }
 
 /// Plans a LOAD DATA statement. Also returns the variables that the statement reads or sets.

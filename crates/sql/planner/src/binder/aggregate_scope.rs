@@ -5,23 +5,23 @@
 //! in a clause of that query that does not allow aggregates, the aggregate belongs to the query in which it
 //! is written or to an intermediate query.
 
-use super::Binder;
-use crate::condition::same_call;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op};
-use ilmenite_plan::expr_analysis::walk;
+
+use super::Binder;
+use crate::condition::{has_op, same_call};
 
 impl Binder<'_> {
     /// Registers an aggregate written in block `level` with the block that computes it, and returns the
     /// expression that refers to its result. `read_before` holds each block's number of outer references
     /// before the arguments were bound.
-    pub(crate) fn aggregate(
+    pub(super) fn aggregate(
         &mut self,
         level: usize,
         call: AggregateCall,
         read_before: &[usize],
     ) -> Result<Expr> {
-        if args(&call).any(|arg| contains(arg, |op| matches!(op, Op::Aggregate { .. }))) {
+        if args(&call).any(|arg| has_op(arg, |op| matches!(op, Op::Aggregate { .. }))) {
             return Err(Error::invalid_group_func());
         }
         // Collect the queries that could compute the aggregate, each with the call rewritten in that query's
@@ -32,7 +32,7 @@ impl Binder<'_> {
         {
             places.push(next);
         }
-        let reads = |(_, call): &(usize, AggregateCall)| args(call).any(|arg| contains(arg, is_column));
+        let reads = |(_, call): &(usize, AggregateCall)| args(call).any(|arg| has_op(arg, is_column));
         if places.last().is_some_and(reads) {
             places.rotate_right(1);
         }
@@ -44,7 +44,7 @@ impl Binder<'_> {
         let (owner, call) = place.ok_or_else(Error::invalid_group_func)?;
         // An aggregate nested in another aggregate is valid only if it references an outer query's columns
         // and therefore belongs to that query.
-        if self.blocks[level].in_aggregate && !args(&call).any(|arg| contains(arg, is_column)) {
+        if self.blocks[level].in_aggregate && !args(&call).any(|arg| has_op(arg, is_column)) {
             return Err(Error::invalid_group_func());
         }
         let mut expr = self.result_of(owner, call);
@@ -65,7 +65,7 @@ impl Binder<'_> {
     /// own rows.
     fn seen_from_around(&self, level: usize, call: &AggregateCall) -> Option<(usize, AggregateCall)> {
         let own = |op: &Op| is_column(op) || matches!(op, Op::Subquery { .. });
-        if args(call).any(|arg| contains(arg, own)) {
+        if args(call).any(|arg| has_op(arg, own)) {
             return None;
         }
         let carrier = &self.blocks[self.blocks[level].parent?];
@@ -94,12 +94,6 @@ fn args(call: &AggregateCall) -> impl Iterator<Item = &Expr> {
 
 fn is_column(op: &Op) -> bool {
     matches!(op, Op::Column { .. })
-}
-
-fn contains(expr: &Expr, wanted: impl Fn(&Op) -> bool) -> bool {
-    let mut found = false;
-    walk(expr, &mut |node| found |= wanted(&node.op));
-    found
 }
 
 /// Returns `expr` with each outer reference replaced by the corresponding expression in `outer`.

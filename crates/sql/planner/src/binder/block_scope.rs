@@ -1,22 +1,24 @@
 //! Implements `Scope` for a query block, so that `ExprBuilder` can resolve the column names, subqueries,
 //! parameters and variables in its expressions.
 
-use ilmenite_parser::sql::{Expr as Ast, Literal, Over, Query, QueryBody, SelectItem, Window, deep_clone};
-use ilmenite_plan::{Node, NodeKind, Privilege, PrivilegeExtent, SubqueryResultMode};
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use std::ops::ControlFlow;
 
-use super::defaults::{RowScope, default_expr};
-use super::named_windows::whole_window;
-use super::{Binder, Clause, SourceKind, same_name};
-use crate::physical::node_builders::project;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
     AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SearchMode, SubqueryId, SubqueryUse,
     UserVariable, WindowCall,
 };
+use ilmenite_parser::sql::{Expr as Ast, Over, Query, Window, walk_expressions};
+use ilmenite_plan::{Privilege, PrivilegeExtent};
+use ilmenite_types::{Datum, FieldType, TypeCode};
+
+use super::defaults::{RowScope, default_expr};
+use super::named_windows::whole_window;
+use super::{Binder, Clause};
+use crate::logical::source::{SourceKind, row_id_column, same_name};
 
 /// The name resolution scope of one query block, as used by `ExprBuilder`.
-pub(crate) struct BlockScope<'s, 'a> {
+pub(super) struct BlockScope<'s, 'a> {
     pub binder: &'s mut Binder<'a>,
     pub level: usize,
     /// Whether the expression being bound is a bare column name.
@@ -30,7 +32,25 @@ pub(crate) struct BlockScope<'s, 'a> {
 }
 
 impl Binder<'_> {
-    pub(crate) fn parameter(&self, index: usize) -> Result<Expr> {
+    /// Records the user variables that the statement assigns anywhere, because a read of one is not a constant even
+    /// if it precedes the assignment.
+    fn find_assignments(&mut self) {
+        let Some(statement) = self.unsearched.take() else {
+            return;
+        };
+        let mut assigned = self.env.assigned.borrow_mut();
+        walk_expressions(statement, &mut |expr| {
+            if let Ast::Assign { variable, .. } = expr {
+                let name = variable.to_lowercase();
+                if assigned.iter().all(|(known, _)| *known != name) {
+                    assigned.push((name, None));
+                }
+            }
+            ControlFlow::Continue(())
+        });
+    }
+
+    pub(super) fn parameter(&self, index: usize) -> Result<Expr> {
         if self.env.mode.describing {
             return Ok(Expr::param(index, FieldType::new(TypeCode::Null)));
         }
@@ -53,28 +73,6 @@ impl Binder<'_> {
         }
         Ok(Expr::param(index, ty).with_text_form(ilmenite_expr::TextForm::of(value)))
     }
-}
-
-/// Returns the query of an EXISTS without a positive constant LIMIT and with `1` in place of `*`.
-fn for_exists(query: &Query) -> Query {
-    let mut query = deep_clone(query);
-    let is_positive =
-        |count: &Ast| matches!(count, Ast::Literal(Literal::Number(n)) if n.parse() != Ok(0u64));
-    query
-        .limit
-        .take_if(|limit| limit.offset.is_none() && is_positive(&limit.count) && query.locks.is_empty());
-    if let QueryBody::Select(select) = &mut query.body
-        && matches!(select.items[..], [SelectItem::Star { table: None, .. }])
-        && !select.from.is_empty()
-        && select.having.is_none()
-        && query.order_by.is_empty()
-    {
-        select.items = vec![SelectItem::Expr {
-            expr: Ast::number(1),
-            alias: None,
-        }];
-    }
-    query
 }
 
 fn type_of_variable(variable: &UserVariable) -> FieldType {
@@ -148,7 +146,8 @@ impl Scope for BlockScope<'_, '_> {
             };
             let column = table
                 .public_columns()
-                .position(|column| same_name(&column.name.original, name.column))?;
+                .position(|column| same_name(&column.name.original, name.column))
+                .or_else(|| row_id_column(table, name.column))?;
             Some((source, column))
         });
         match found {
@@ -184,41 +183,17 @@ impl Scope for BlockScope<'_, '_> {
     }
 
     fn subquery(&mut self, query: &Query, usage: SubqueryUse) -> Result<BoundSubquery> {
-        let wanted = match usage {
-            SubqueryUse::Exists { .. } => SubqueryResultMode::First(1),
-            SubqueryUse::Scalar | SubqueryUse::Row(_) => SubqueryResultMode::First(2),
-            SubqueryUse::In { .. } | SubqueryUse::Any(_) | SubqueryUse::All(_) => SubqueryResultMode::All,
-        };
-        let unlimited = matches!(usage, SubqueryUse::Exists { .. }).then(|| for_exists(query));
-        let query = unlimited.as_ref().unwrap_or(query);
-        self.binder.subquery(self.level, query, wanted)
+        self.binder.subquery(self.level, query, usage)
     }
 
-    fn compared(&mut self, id: SubqueryId, usage: SubqueryUse, columns: Vec<Expr>, comparers: &[Comparer]) {
-        let Some(subquery) = &mut self.binder.subqueries[id.0] else {
+    fn compared(&mut self, id: SubqueryId, _: SubqueryUse, columns: Vec<Expr>, comparers: &[Comparer]) {
+        let block = &mut self.binder.blocks[self.level];
+        let Some(at) = block.subquery_position(id) else {
             return;
         };
-        match (usage, comparers) {
-            (SubqueryUse::In { .. }, _) if subquery.outer.is_empty() => {
-                subquery.wanted = SubqueryResultMode::Members(comparers.to_vec())
-            }
-            (SubqueryUse::Any(_) | SubqueryUse::All(_), [comparer]) => {
-                subquery.wanted = SubqueryResultMode::Extremes(comparer.clone())
-            }
-            _ => {}
-        }
-        if columns.iter().all(|column| column.args.is_empty()) {
-            return;
-        }
-        let keyed = subquery.keyed.as_mut().map(|keyed| &mut keyed.plan);
-        for plan in keyed.into_iter().chain([&mut subquery.plan]) {
-            let behind = plan.columns.iter().enumerate().skip(columns.len());
-            let row = columns
-                .iter()
-                .cloned()
-                .chain(behind.map(|(at, column)| column.value(at)));
-            let rows = std::mem::replace(&mut plan.root, Node::new(0.0, NodeKind::Empty));
-            plan.root = project(rows, row.collect());
+        block.subqueries[at].comparers = comparers.to_vec();
+        if columns.iter().any(|column| !column.args.is_empty()) {
+            block.subqueries[at].conversions = columns;
         }
     }
 
@@ -272,6 +247,7 @@ impl Scope for BlockScope<'_, '_> {
     }
 
     fn user_variable(&mut self, name: &str) -> (FieldType, bool) {
+        self.binder.find_assignments();
         let env = self.binder.env;
         env.variables.borrow_mut().user = true;
         let assigned = env.assigned.borrow();

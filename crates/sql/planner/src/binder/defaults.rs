@@ -10,7 +10,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{ColumnName, Expr, ExprBuilder, NoColumns, Op, Scope, convert_for_column};
 
 /// The scope of an expression in a table definition, whose names refer to the other columns of the row.
-pub(crate) struct RowScope<'a> {
+pub(super) struct RowScope<'a> {
     pub table: &'a TableInfo,
     /// Returns the expression that reads the column at a position.
     pub read: &'a mut dyn FnMut(usize) -> Result<Expr>,
@@ -29,7 +29,7 @@ impl Scope for RowScope<'_> {
 
 /// Returns the default value of the column at position `at` as an expression, or error 1364 if the column has
 /// no default.
-pub(crate) fn default_expr(env: &PlanEnv<'_>, row: &mut RowScope<'_>, at: usize) -> Result<Expr> {
+pub(super) fn default_expr(env: &PlanEnv<'_>, row: &mut RowScope<'_>, at: usize) -> Result<Expr> {
     let column = &row.table.columns[at];
     match column_default(env, row, column)?.filter(|_| !column.is_generated()) {
         Some(expr) => Ok(expr),
@@ -83,7 +83,7 @@ fn text_type() -> FieldType {
 }
 
 /// Returns a `NOW()` expression with the fractional-second precision of type `ty`.
-pub(crate) fn now(env: &PlanEnv<'_>, ty: &FieldType) -> Result<Expr> {
+pub(super) fn now(env: &PlanEnv<'_>, ty: &FieldType) -> Result<Expr> {
     let fsp = ty.decimal.clamp(0, 6);
     expression(env, &sql::Expr::call("now", vec![sql::Expr::number(fsp as u64)]))
 }
@@ -103,13 +103,13 @@ fn table_expression(env: &PlanEnv<'_>, row: &mut RowScope<'_>, text: &str) -> Re
 }
 
 /// The expressions that complete a new row, as `InsertPlan::defaults` and `InsertPlan::late_defaults`.
-pub(crate) struct RowDefaults {
+pub(super) struct RowDefaults {
     pub defaults: Vec<Option<Expr>>,
     pub late: Vec<usize>,
 }
 
 /// Binds the defaults of a table for a statement that assigns the columns for which `is_given` holds.
-pub(crate) fn row_defaults(
+pub(super) fn row_defaults(
     env: &PlanEnv<'_>,
     table: &TableInfo,
     is_given: impl Fn(usize) -> bool,

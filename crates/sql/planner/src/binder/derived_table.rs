@@ -1,298 +1,143 @@
-//! Derived tables, and the pushdown of predicates and limits into them. A derived table is first planned
-//! where it appears, because name resolution needs its columns. It is replanned when the outer query's
-//! predicates are known, so that those predicates can use the indexes of its tables.
+//! Binds derived tables and lateral tables, and registers the queries that several places read.
+
+use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, Op, SubqueryId};
-use ilmenite_parser::sql::{self, Expr as Ast, OrderItem, Query, QueryBody, deep_clone};
-use ilmenite_plan::expr_analysis::walk;
-use ilmenite_plan::traversal::visit;
-use ilmenite_plan::{
-    CteScan, EvalRequirements, Limit, Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan,
-    SubqueryResultMode,
-};
-use ilmenite_types::{FieldType, TypeCode};
+use ilmenite_expr::Op;
+use ilmenite_parser::sql::{DerivedTable, Query};
+use ilmenite_plan::ResultColumn;
 
-use super::ast_clone::parts_up_to;
-use crate::binder::{Binder, FlattenableQuery, ReplannableQuery, SourceKind, same_name};
-use crate::condition::over_columns;
-use crate::optimizer_switch::Optimization;
-use crate::query::{PushdownRequest, TrailingClauses, ordinal};
-use crate::select::is_one_select;
+use super::Binder;
+use super::query::QueryUse;
+use crate::logical::query::{LogicalBody, LogicalQuery, Subquery};
+use crate::logical::source::{DerivedColumn, Source, SourceKind, same_name};
+use crate::logical::{SharedKind, SharedQuery, resolve_shared};
 
-/// The maximum number of times that queries are replanned in one statement. Replanning a query plans every
-/// nested query up to twice more, so the work would otherwise grow exponentially.
-pub(crate) const MAX_PLANNED_AGAIN: usize = 64;
-/// The syntax tree size at which a query is no longer replanned. Replanning needs a copy of the tree for each
-/// nesting level.
-const MAX_PARTS: usize = 5000;
+/// The position and the columns of an entry of `LogicalPlan::shared`.
+#[derive(Clone)]
+pub(super) struct SharedReference(usize, Arc<[ResultColumn]>);
 
-fn assigns(root: &Node) -> bool {
-    let mut found = false;
-    visit(root, &mut |node| {
-        for expr in node.exprs() {
-            walk(expr, &mut |part| found |= matches!(part.op, Op::Assign(_)));
-        }
-    });
-    found
-}
-
-/// Returns whether the values of a UNION branch keep their order when they are converted to the result type.
-/// ENUM and SET values do not, because they become strings.
-fn sort_alike(own: &FieldType, whole: &FieldType) -> bool {
-    let is_same = own.tp == whole.tp && Comparer::for_type(own) == Comparer::for_type(whole);
-    (own.is_integer() && whole.is_integer()) || (is_same && !matches!(own.tp, TypeCode::Enum | TypeCode::Set))
+impl SharedReference {
+    /// Returns a query that reads the shared rows.
+    pub(super) fn query(&self) -> LogicalQuery {
+        LogicalQuery::of(LogicalBody::Shared(self.0), self.1.clone())
+    }
 }
 
 impl Binder<'_> {
-    pub(crate) fn query_in_from(
-        &mut self,
-        query: &Query,
-        around: Option<usize>,
-    ) -> Result<(QueryPlan, Option<Box<ReplannableQuery>>)> {
-        self.enter()?;
-        let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
-        let first_within = self.subqueries.len();
-        let locking_before = self.env.locking_blocks.get();
-        let plan = self.query_under(query, around)?;
-        self.leave();
-        let joinable = self
-            .last_joinable
-            .take()
-            .filter(|joinable| is_one_select(query) && query.order_by.is_empty() && !joinable.is_distinct);
-        // Do not replan a query that has volatile calls or takes locks. Replanning pushes predicates into the
-        // query, but its side effects must apply to all of its rows.
-        let is_pure =
-            self.volatile_calls == volatile_before && self.env.locking_blocks.get() == locking_before;
-        let origin = self.origin(query, around).filter(|_| is_pure);
-        // If a derived table inside a subquery draws a random sample (`ORDER BY RAND() LIMIT n`) or numbers
-        // its rows with a user variable, materialize it only once, however often the subquery runs.
-        let is_in_subquery = self.blocks.iter().any(|block| block.carrier);
-        if self.volatile_calls > volatile_before
-            && is_in_subquery
-            && query.locks.is_empty()
-            && around.is_none_or(|around| self.blocks[around].outer.is_empty())
-            && (query.limit.is_some() || assigns(&plan.root))
-        {
-            self.sampled_calls = sampled_before + (self.volatile_calls - volatile_before);
-            let id = self.share(plan, first_within)?;
-            return Ok((self.scan_of_shared(id, "sample".into())?, None));
+    pub(super) fn derived_table(&mut self, level: usize, table: &DerivedTable) -> Result<Source> {
+        let DerivedTable {
+            lateral,
+            query,
+            alias,
+            columns,
+        } = table;
+        if *lateral {
+            return self.lateral(level, alias, columns, |binder, carrier| {
+                binder.query_in_from(query, Some(carrier))
+            });
         }
-        Ok((
-            plan,
-            origin.map(|origin| Box::new(ReplannableQuery { joinable, ..origin })),
+        let calls_before = self.volatile_calls;
+        let query = self.query_in_from(query, self.around(level))?;
+        derived_source(self.sampled_once(query, calls_before), alias.clone(), columns)
+    }
+
+    /// Binds a table that may reference the preceding tables, by calling `bind` with its carrier block. If the table
+    /// has no outer references, it is an ordinary derived table.
+    pub(super) fn lateral(
+        &mut self,
+        level: usize,
+        alias: &str,
+        names: &[String],
+        bind: impl FnOnce(&mut Self, usize) -> Result<LogicalQuery>,
+    ) -> Result<Source> {
+        let calls_before = self.volatile_calls;
+        let carrier = self.open_carrier(level);
+        let query = bind(self, carrier)?;
+        let outer = self.close_block()?.outer;
+        if outer.is_empty() {
+            return derived_source(self.sampled_once(query, calls_before), alias.to_owned(), names);
+        }
+        let (subquery, columns) = (self.next_subquery_id(), derived_columns(&query, names)?);
+        self.blocks[level].add_subquery(
+            Subquery::new(subquery, query, None, self.volatile_calls > calls_before),
+            outer,
+        );
+        Ok(Source::new(
+            alias.to_owned(),
+            None,
+            columns.len(),
+            SourceKind::Lateral { subquery, columns },
         ))
     }
 
-    /// Registers `plan` as a materialized subquery that runs once for all of its readers. `first_within` is
-    /// the ID of the first subquery nested in the plan.
-    pub(crate) fn share(&mut self, plan: QueryPlan, first_within: usize) -> Result<SubqueryId> {
-        let id = self.subqueries.len();
-        let levels = self.levels(&plan, first_within, &[])?;
-        self.levels_of_subqueries.insert(id, levels);
-        self.subqueries.push(Some(SubqueryPlan {
-            wanted: SubqueryResultMode::All,
-            plan,
-            outer: Vec::new(),
-            keyed: None,
-            volatile: false,
-        }));
-        Ok(SubqueryId(id))
-    }
-
-    pub(crate) fn scan_of_shared(&self, id: SubqueryId, name: String) -> Result<QueryPlan> {
-        let bound = self.subqueries.get(id.0).and_then(|plan| plan.as_ref());
-        let query = &bound
-            .ok_or_else(|| Error::bug("a materialized CTE was referenced before its plan was complete"))?
-            .plan;
-        let scan = CteScan { name, subquery: id.0 };
-        let root = Node::new(query.root.rows, NodeKind::Cte(scan));
-        Ok(QueryPlan::of(root, query.columns.to_vec()))
-    }
-
-    /// Captures the syntax tree and scope needed to replan the query. Returns `None` if the query is too
-    /// large or the statement is only being described.
-    pub(crate) fn origin(&self, query: &Query, around: Option<usize>) -> Option<ReplannableQuery> {
-        let is_kept = !self.env.mode.describing && parts_up_to(MAX_PARTS, query) < MAX_PARTS;
-        is_kept.then(|| ReplannableQuery {
-            query: deep_clone(query),
-            around,
-            ctes: self.ctes.clone(),
-            views: self.views.clone(),
-            acting: self.env.acting.borrow().clone(),
-            joinable: None,
-            is_changed: false,
-            searches: Vec::new(),
-        })
-    }
-
-    /// Returns whether to inline a CTE that has several references at this reference, instead of
-    /// materializing it. Inlining counts toward the statement's replanning limit. Only a CTE that consists of
-    /// tables and predicates is inlined. It must have no nested query, which could reference further CTEs and
-    /// multiply the planning work.
-    pub(crate) fn binds_again(&mut self, cte: &ReplannableQuery) -> bool {
-        let is_plain = |joinable: &FlattenableQuery| EvalRequirements::of(&joinable.selected).nothing();
-        let binds = cte.joinable.as_ref().is_some_and(is_plain)
-            && self.planned_again < MAX_PLANNED_AGAIN
-            && self.env.may(Optimization::DerivedMerge);
-        self.planned_again += usize::from(binds);
-        binds
-    }
-
-    /// Pushes a top-N into a derived table of which only the first `rows` rows in `order` are needed. If the
-    /// derived table is a single SELECT and the sort keys are its columns, ORDER BY and LIMIT are added to
-    /// its query for replanning.
-    pub(crate) fn ask_for_first(&mut self, level: usize, source: usize, order: &[(Expr, bool)], rows: u64) {
-        let source = &mut self.blocks[level].sources[source];
-        let key = |(key, descending): &(Expr, bool)| match key.op {
-            Op::Column { slot, .. } => Some(OrderItem {
-                expr: Ast::number(source.column_at(slot)? as u64 + 1),
-                descending: *descending,
-                nulls_first: None,
-            }),
-            _ => None,
-        };
-        let keys: Option<Vec<OrderItem>> = order.iter().map(key).collect();
-        if let (
-            Some(keys),
-            SourceKind::Derived {
-                origin: Some(origin), ..
-            },
-        ) = (keys, &mut source.kind)
-            && !keys.is_empty()
-            && is_one_select(&origin.query)
-        {
-            origin.query.order_by = keys;
-            origin.query.limit = Some(Box::new(sql::Limit {
-                count: Ast::number(rows),
-                offset: None,
-            }));
-            origin.is_changed = true;
-        }
-    }
-
-    /// Pushes the ORDER BY and LIMIT in `tail` into a branch of a UNION ALL. `whole` is the branch's original
-    /// plan, and `columns` are the result columns of the union. Returns the new plan only if it needs no
-    /// sort.
-    pub(crate) fn first_of_branch(
-        &mut self,
-        (branch, whole): (&QueryBody, &QueryPlan),
-        columns: &[ResultColumn],
-        tail: &TrailingClauses<'_>,
-    ) -> Result<Option<QueryPlan>> {
-        let Some(limit) = tail.limit.as_ref().and_then(Limit::without_offset) else {
-            return Ok(None);
-        };
-        if tail.order_by.is_empty()
-            || limit.known_rows.is_none_or(|rows| rows as f64 >= whole.root.rows)
-            || self.planned_again >= MAX_PLANNED_AGAIN
-            || !self.env.may(Optimization::DerivedPushdown)
-        {
-            return Ok(None);
-        }
-        let mut keys = Vec::with_capacity(tail.order_by.len());
-        for (key, order) in &tail.order_by {
-            let at = match key {
-                Ast::Column(name) if name.table.is_none() => columns
-                    .iter()
-                    .position(|column| same_name(&column.name, &name.name)),
-                _ => ordinal(key, columns.len())?,
-            };
-            let Some(at) =
-                at.filter(|at| sort_alike(&whole.columns[*at].field_type, &columns[*at].field_type))
-            else {
-                return Ok(None);
-            };
-            keys.push((Ast::number(at as u64 + 1), *order));
-        }
-        let own = TrailingClauses {
-            order_by: keys.iter().map(|(key, order)| (key, *order)).collect(),
-            limit: Some(limit),
-            ..TrailingClauses::default()
-        };
-        self.planned_again += 1;
-        let warnings = self.env.eval.warnings.mark();
-        let plan = self.body(branch, None, own)?;
-        self.env.eval.warnings.back_to(&warnings);
-        let mut sorts = false;
-        visit(&plan.root, &mut |node| {
-            sorts |= matches!(node.kind, NodeKind::Sort { .. })
-        });
-        Ok((!sorts).then_some(plan))
-    }
-
-    /// Replans a derived table with the predicates in `filter` pushed down. The new plan may omit rows that
-    /// fail `filter`, but is not guaranteed to. Returns `None` if the derived table is not replanned.
-    pub(crate) fn planned_for(
-        &mut self,
-        level: usize,
-        at: usize,
-        filter: &[Expr],
-    ) -> Result<Option<QueryPlan>> {
-        let source = &mut self.blocks[level].sources[at];
-        let in_result = |slot, column: &Expr| {
-            Some(Expr::column(
-                source.column_at(slot)?,
-                column.field_type().clone(),
-                "",
-            ))
-        };
-        let steady = filter.iter().filter(|condition| !condition.is_volatile());
-        let conditions: Vec<Expr> = steady
-            .filter_map(|condition| over_columns(condition, &in_result))
-            .collect();
-        let SourceKind::Derived { origin, .. } = &mut source.kind else {
-            return Ok(None);
-        };
-        let Some(mut taken) = origin.take_if(|origin| origin.is_changed || !conditions.is_empty()) else {
-            return Ok(None);
-        };
-        let plan = self.plan_again(&mut taken, &conditions);
-        // Put the derived table's saved syntax tree back, because join planning may replan it again with join
-        // predicates.
-        if let SourceKind::Derived { origin, .. } = &mut self.blocks[level].sources[at].kind {
-            *origin = Some(taken);
-        }
-        plan
-    }
-
-    /// Replans a query with `conditions`, which refer to its result columns, pushed down. The new plan may
-    /// omit rows that fail them. Returns `None` if pushdown is disabled or the replanning limit has been
-    /// reached.
-    pub(crate) fn plan_again(
-        &mut self,
-        origin: &mut ReplannableQuery,
-        conditions: &[Expr],
-    ) -> Result<Option<QueryPlan>> {
-        if self.planned_again >= MAX_PLANNED_AGAIN || !self.env.may(Optimization::DerivedPushdown) {
-            return Ok(None);
-        }
-        self.replan(origin, conditions).map(Some)
-    }
-
-    pub(super) fn replan(&mut self, origin: &mut ReplannableQuery, conditions: &[Expr]) -> Result<QueryPlan> {
-        self.planned_again += 1;
-        let warnings = self.env.eval.warnings.mark();
+    pub(super) fn query_in_from(&mut self, query: &Query, around: Option<usize>) -> Result<LogicalQuery> {
         self.enter()?;
-        self.swap_name_context(origin);
-        self.derived_searches.clone_from(&origin.searches);
-        let plan = self.query_for(
-            &origin.query,
-            origin.around,
-            PushdownRequest {
-                conditions,
-                enough: None,
-            },
-        );
-        self.swap_name_context(origin);
+        let query = self.query(query, around, QueryUse::Rows)?;
         self.leave();
-        self.env.eval.warnings.back_to(&warnings);
-        plan
+        Ok(query)
     }
 
-    fn swap_name_context(&mut self, origin: &mut ReplannableQuery) {
-        std::mem::swap(&mut self.ctes, &mut origin.ctes);
-        std::mem::swap(&mut self.views, &mut origin.views);
-        std::mem::swap(&mut *self.env.acting.borrow_mut(), &mut origin.acting);
+    /// Returns the query block that holds the enclosing subquery's outer references, so that a derived table inside
+    /// the subquery can use them too. Returns `None` outside a subquery.
+    pub(super) fn around(&self, level: usize) -> Option<usize> {
+        self.blocks[level]
+            .parent
+            .filter(|&parent| self.blocks[parent].carrier)
     }
+
+    /// Materializes a derived table inside a subquery once, however often the subquery runs, if it draws a random
+    /// sample (`ORDER BY RAND() LIMIT n`) or numbers its rows with a user variable. `calls_before` is the value of
+    /// `volatile_calls` before the table was bound.
+    pub(super) fn sampled_once(&mut self, mut query: LogicalQuery, calls_before: usize) -> LogicalQuery {
+        let is_sample = self.volatile_calls > calls_before
+            && self.blocks.iter().any(|block| block.carrier)
+            && !query.block.has_locks()
+            && query.outer_references().is_empty()
+            && (resolve_shared(&self.shared, &query).limit.is_some()
+                || query.has_volatile(|op| matches!(op, Op::Assign(_))));
+        if !is_sample {
+            return query;
+        }
+        self.volatile_calls = calls_before;
+        self.share("sample".into(), SharedKind::Materialized, query)
+            .query()
+    }
+
+    pub(super) fn share(&mut self, name: String, kind: SharedKind, query: LogicalQuery) -> SharedReference {
+        let reference = SharedReference(self.shared.len(), query.columns.clone());
+        self.shared.push(SharedQuery {
+            name,
+            kind,
+            query: Some(query),
+        });
+        reference
+    }
+}
+
+/// Creates the source for a derived table. `names` replaces the query's column names unless it is empty.
+pub(super) fn derived_source(query: LogicalQuery, alias: String, names: &[String]) -> Result<Source> {
+    let columns = derived_columns(&query, names)?;
+    let query = Some(Box::new(query));
+    Ok(Source::new(
+        alias,
+        None,
+        columns.len(),
+        SourceKind::Derived { query, columns },
+    ))
+}
+
+fn derived_columns(query: &LogicalQuery, names: &[String]) -> Result<Vec<DerivedColumn>> {
+    if !names.is_empty() && names.len() != query.columns.len() {
+        return Err(Error::view_wrong_list());
+    }
+    let mut columns: Vec<DerivedColumn> = Vec::with_capacity(query.columns.len());
+    for (at, column) in query.columns.iter().enumerate() {
+        let name = names.get(at).unwrap_or(&column.name).clone();
+        if columns.iter().any(|known| same_name(&known.name, &name)) {
+            return Err(Error::duplicate_column(name));
+        }
+        columns.push(DerivedColumn::of(column, name));
+    }
+    Ok(columns)
 }

@@ -1,29 +1,25 @@
 //! Binds the FROM clause: adds its tables, views, derived tables and CTEs to the query block as sources, and
 //! builds the join tree.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::query::with_stack;
-use ilmenite_parser::sql::{self, IndexHint, JoinCondition, NamedTable, TableRef, Walk, walk_relations};
-use ilmenite_plan::{
-    JoinKind, Node, NodeKind, Privilege, PrivilegeExtent, QueryPlan, ResolvedTable, named_partitions,
-};
-
-pub(crate) use super::join_tree::FromTree;
-use super::view::has_outer_join;
-use super::{
-    Binder, Clause, CteDef, DerivedColumn, IndexHints, ReplannableQuery, Source, SourceKind, VisibleColumn,
-    same_name,
-};
-use crate::condition::split_and;
-use crate::recursive_cte::refers_to;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
+use ilmenite_parser::sql::{self, IndexHint, JoinCondition, NamedTable, TableRef};
+use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, ResolvedTable, named_partitions};
+
+use super::derived_table::derived_source;
+use super::view::has_outer_join;
+use super::{Binder, Clause, VisibleColumn};
+use crate::condition::split_and;
+use crate::logical::block::MAX_SOURCES;
+use crate::logical::join_tree::FromTree;
+use crate::logical::source::{Source, SourceKind, same_name};
+use crate::logical::traversal::with_stack;
 
 impl Binder<'_> {
     /// Binds a FROM list into block `level` and returns its join tree. Returns `None` if the list is empty.
-    pub(crate) fn bind_from(&mut self, level: usize, list: &[TableRef]) -> Result<Option<FromTree>> {
+    pub(super) fn bind_from(&mut self, level: usize, list: &[TableRef]) -> Result<Option<FromTree>> {
         self.blocks[level].outer_joins |= has_outer_join(list);
         let mut whole: Option<(FromTree, Vec<VisibleColumn>)> = None;
         let mut merged = false;
@@ -34,7 +30,7 @@ impl Binder<'_> {
                 Some((left, mut columns)) => {
                     columns.extend(visible);
                     let on = Vec::new();
-                    let straight = self.is_lateral(level, &tree);
+                    let straight = self.blocks[level].is_lateral(&tree);
                     let (left, right) = (Box::new(left), Box::new(tree));
                     (
                         FromTree::Join {
@@ -75,8 +71,8 @@ impl Binder<'_> {
             sql::JoinKind::Left | sql::JoinKind::Right => JoinKind::Left,
         };
         let (constraint, swap) = (join.condition.as_ref(), join.kind == sql::JoinKind::Right);
-        if swap {
-            self.check_is_first(level, &right)?;
+        if swap && let Some(name) = self.blocks[level].reads_before(&right) {
+            return Err(Error::unknown_column(name, "where clause"));
         }
         let optional = match (kind, swap) {
             (JoinKind::Left, false) => between..self.blocks[level].sources.len(),
@@ -100,7 +96,7 @@ impl Binder<'_> {
         on.extend(optional);
         block.view_conditions = kept;
         let (left, right) = if swap { (right, tree) } else { (tree, right) };
-        let straight = join.kind == sql::JoinKind::Straight || self.is_lateral(level, &right);
+        let straight = join.kind == sql::JoinKind::Straight || self.blocks[level].is_lateral(&right);
         let tree = FromTree::Join {
             kind,
             left: Box::new(left),
@@ -229,18 +225,7 @@ impl Binder<'_> {
                 Ok((tree, visible))
             }
             TableRef::Derived(table) => {
-                let sql::DerivedTable {
-                    lateral,
-                    query,
-                    alias,
-                    columns,
-                } = &**table;
-                if *lateral && let Some(source) = self.lateral(level, query, alias, columns)? {
-                    return self.add_source(level, source);
-                }
-                let around = self.around(level);
-                let (plan, origin) = self.query_in_from(query, around)?;
-                let source = derived(plan, origin, alias.clone(), columns)?;
+                let source = self.derived_table(level, table)?;
                 self.add_source(level, source)
             }
             TableRef::Join(join) => with_stack(|| self.join(level, join, merged)),
@@ -248,7 +233,7 @@ impl Binder<'_> {
         }
     }
 
-    pub(crate) fn add_source(
+    pub(super) fn add_source(
         &mut self,
         level: usize,
         source: Source,
@@ -273,8 +258,7 @@ impl Binder<'_> {
         if sources[first..].iter().any(same) {
             return Err(Error::not_unique_table(&source.alias));
         }
-        // Sets of sources are stored as 64-bit masks. MySQL's limit is 61 tables.
-        if sources.len() >= 61 {
+        if sources.len() >= MAX_SOURCES {
             return Err(Error::not_supported_yet("more than 61 tables in a join"));
         }
         let at = sources.len();
@@ -289,58 +273,6 @@ impl Binder<'_> {
         Ok((FromTree::Source(at), visible))
     }
 
-    /// Returns the query block that holds the enclosing subquery's outer references, so that a derived table
-    /// inside the subquery can use them too. Returns `None` outside a subquery, and while a subquery is being
-    /// bound in decorrelated form.
-    fn around(&self, level: usize) -> Option<usize> {
-        let parent = self.blocks[level].parent;
-        parent.filter(|&parent| self.blocks[parent].carrier && self.keying.is_none())
-    }
-
-    /// Plans a reference from block `level` to the CTE at index `at` in `ctes`.
-    fn cte(&mut self, at: usize, level: usize) -> Result<(QueryPlan, Option<Box<ReplannableQuery>>)> {
-        let cte = self.ctes[at].clone();
-        if let Some((id, columns)) = cte.working {
-            let rows = Node::new(1.0, NodeKind::Working { subquery: id.0 });
-            return Ok((QueryPlan::of(rows, columns.to_vec()), None));
-        }
-        let id = match cte.plan {
-            Some(id) => id,
-            None if cte.recursive => {
-                let later = self.ctes.split_off(cte.visible);
-                let id = self.recursive(&cte);
-                self.ctes.extend(later);
-                let id = id?;
-                self.ctes[at].plan = Some(id);
-                id
-            }
-            None => {
-                // A CTE can reference only the CTEs that are defined before it.
-                let later = self.ctes.split_off(cte.visible);
-                let first_within = self.subqueries.len();
-                let calls_before = (self.volatile_calls, self.sampled_calls);
-                // A CTE with several references must return the same rows to all of them, so it cannot have
-                // outer references.
-                let around = self
-                    .around(level)
-                    .filter(|around| !cte.shared && cte.parent == Some(*around));
-                let plan = self.query_in_from(&cte.query, around);
-                self.ctes.extend(later);
-                let (plan, origin) = plan?;
-                if !cte.shared || origin.as_ref().is_some_and(|origin| self.binds_again(origin)) {
-                    return Ok((plan, origin));
-                }
-                // A materialized CTE returns the same rows on every read, so its volatile calls do not make
-                // the referencing query volatile.
-                (self.volatile_calls, self.sampled_calls) = calls_before;
-                let id = self.share(plan, first_within)?;
-                self.ctes[at].plan = Some(id);
-                id
-            }
-        };
-        Ok((self.scan_of_shared(id, cte.name)?, None))
-    }
-
     /// Binds a name in FROM that refers to a CTE, table, view or virtual table.
     fn named_source(&mut self, level: usize, named: &NamedTable) -> Result<(FromTree, Vec<VisibleColumn>)> {
         let (database, table) = (named.name.database.as_deref(), named.name.name.as_str());
@@ -351,9 +283,9 @@ impl Binder<'_> {
             if let Some(hint) = named.index_hints.iter().flat_map(|hint| &hint.indexes).next() {
                 self.env.warn(Error::hint_ignored(hint));
             }
-            let (plan, origin) = self.cte(at, level)?;
+            let query = self.cte(at, level)?;
             let cte = &self.ctes[at];
-            let source = derived(plan, origin, shown(&cte.name), &cte.columns)?;
+            let source = derived_source(query, shown(&cte.name), &cte.columns)?;
             return self.add_source(level, source);
         }
         let env = self.env;
@@ -361,7 +293,7 @@ impl Binder<'_> {
             Some(database) => database,
             None => &*self.default_database()?,
         };
-        let readable = if self.changing == Some(level) && self.views.is_empty() {
+        let readable = if self.blocks[level].is_write && self.views.is_empty() {
             PrivilegeExtent::Table
         } else {
             env.extent(Privilege::Select, database, table)?
@@ -423,20 +355,12 @@ impl Binder<'_> {
         hints: &[IndexHint],
     ) -> Result<Source> {
         if let Some(found) = self.env.context.virtual_table(database, table) {
-            return Ok(Source {
+            return Ok(Source::new(
                 alias,
-                database: Some(database.to_owned()),
-                slots: vec![None; found.columns().len()],
-                kind: SourceKind::Virtual { table: found },
-                hidden: Vec::new(),
-                key_slot: None,
-                raw_slot: None,
-                lock: None,
-                hints: IndexHints::default(),
-                readable: PrivilegeExtent::Table,
-                view: None,
-                read_for: None,
-            });
+                Some(database.to_owned()),
+                found.columns().len(),
+                SourceKind::Virtual { table: found },
+            ));
         }
         let found: ResolvedTable = self
             .env
@@ -444,102 +368,10 @@ impl Binder<'_> {
             .table(database, table, !self.views.is_empty())?
             .clone();
         let hints = self.index_hints(&found, hints)?;
+        let width = found.info.public_columns().count();
         Ok(Source {
-            alias,
-            database: Some(database.to_owned()),
-            slots: vec![None; found.info.public_columns().count()],
-            kind: SourceKind::Table(found),
-            hidden: Vec::new(),
-            key_slot: None,
-            raw_slot: None,
-            lock: None,
             hints,
-            readable: PrivilegeExtent::Table,
-            view: None,
-            read_for: None,
+            ..Source::new(alias, Some(database.to_owned()), width, SourceKind::Table(found))
         })
     }
-
-    /// Brings the CTEs of a WITH clause into scope. Returns the number of CTEs that were in scope before.
-    pub(crate) fn with(
-        &mut self,
-        whole: &dyn Walk,
-        with: &sql::With,
-        parent: Option<usize>,
-    ) -> Result<usize> {
-        let before = self.ctes.len();
-        let named = names_in(whole);
-        for cte in &with.ctes {
-            let name = &cte.name;
-            let mut others = self.ctes[before..].iter();
-            if others.any(|known| same_name(&known.name, name)) {
-                return Err(Error::not_unique_table(name));
-            }
-            let visible = self.ctes.len();
-            let times = named.get(&name.to_lowercase());
-            self.ctes.push(CteDef {
-                name: name.clone(),
-                columns: cte.columns.clone(),
-                query: Arc::clone(&cte.query),
-                visible,
-                parent,
-                shared: times.is_some_and(|times| *times > 1),
-                recursive: with.recursive && refers_to(&*cte.query, name),
-                working: None,
-                plan: None,
-            });
-        }
-        Ok(before)
-    }
-}
-
-/// Creates the source for a derived table from its query plan.
-pub(crate) fn derived(
-    plan: QueryPlan,
-    origin: Option<Box<ReplannableQuery>>,
-    alias: String,
-    names: &[String],
-) -> Result<Source> {
-    if !names.is_empty() && names.len() != plan.columns.len() {
-        return Err(Error::view_wrong_list());
-    }
-    let mut columns: Vec<DerivedColumn> = Vec::with_capacity(plan.columns.len());
-    for (at, column) in plan.columns.iter().enumerate() {
-        let name = names.get(at).cloned().unwrap_or_else(|| column.name.clone());
-        if columns.iter().any(|known| same_name(&known.name, &name)) {
-            return Err(Error::duplicate_column(name));
-        }
-        columns.push(DerivedColumn::of(column, name));
-    }
-    Ok(Source {
-        alias,
-        database: None,
-        slots: vec![None; columns.len()],
-        kind: SourceKind::Derived {
-            plan: Some(Box::new(plan)),
-            origin,
-            columns,
-        },
-        hidden: Vec::new(),
-        key_slot: None,
-        raw_slot: None,
-        lock: None,
-        hints: IndexHints::default(),
-        readable: PrivilegeExtent::Table,
-        view: None,
-        read_for: None,
-    })
-}
-
-/// Counts how often each lowercase name is used as an unqualified table name. Names that are shadowed in an
-/// inner query are counted too. This is harmless, because materializing a CTE unnecessarily does not change
-/// the result.
-fn names_in(whole: &dyn Walk) -> BTreeMap<String, usize> {
-    let mut names = BTreeMap::new();
-    walk_relations(whole, &mut |relation| {
-        if relation.name.database.is_none() {
-            *names.entry(relation.name.name.to_lowercase()).or_default() += 1;
-        }
-    });
-    names
 }

@@ -1,42 +1,25 @@
 //! Binds `MATCH … AGAINST`. Each distinct search gets a slot in the rows of its table, which the table's scan
 //! fills with the relevance. Every clause then reads that slot like a column.
 //!
-//! If the columns belong to a derived table, its query is replanned with the search as an additional, hidden
+//! If the columns belong to a derived table, its query gets the search as an additional, hidden
 //! result column.
 
 use ilmenite_catalog::IndexInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{ColumnName, Expr, Op, SearchMode};
-use ilmenite_plan::{FulltextSearch, Privilege, ResultColumn, Slot};
-use ilmenite_types::Datum;
+use ilmenite_plan::{Privilege, Slot};
 
-use super::derived_table::MAX_PLANNED_AGAIN;
-use super::search::{BoundSearch, SearchRequest};
-use super::{Binder, Clause, DerivedColumn, QueryBlock, SourceKind};
+use super::{Binder, Clause};
 use crate::condition::same_expr;
-use crate::select::clauses::BoundSelect;
-use crate::select::is_one_select;
-use crate::select::select_list::BoundSelectItem;
+use crate::context::PlanEnv;
+use crate::logical::block::QueryBlock;
+use crate::logical::query::LogicalBody;
+use crate::logical::search::{BoundSearch, SearchRequest};
+use crate::logical::source::SourceKind;
+use crate::logical::traversal::with_stack;
+use crate::logical::{SharedQuery, resolve_shared};
 
 impl QueryBlock {
-    /// Returns the searches that the scan of a base table must run.
-    pub(crate) fn searches_of(&self, source: usize) -> Vec<FulltextSearch> {
-        let own = self.searches.iter().filter(|search| search.source == source);
-        own.filter_map(|search| {
-            Some(FulltextSearch {
-                index: search.index?,
-                text: search.request.text.clone(),
-                mode: search.request.mode,
-                slot: search.slot,
-            })
-        })
-        .collect()
-    }
-
-    pub(crate) fn is_searched(&self, source: usize) -> bool {
-        self.searches.iter().any(|search| search.source == source)
-    }
-
     /// Returns the source and column that `expr` reads, or error 1210 if it is not a plain column.
     fn searched_column(&self, expr: &Expr) -> Result<(usize, usize)> {
         match expr.op {
@@ -61,7 +44,7 @@ impl QueryBlock {
 
 impl Binder<'_> {
     /// Binds `MATCH (names) AGAINST (text)` in block `level`.
-    pub(crate) fn relevance(
+    pub(super) fn relevance(
         &mut self,
         level: usize,
         names: &[ColumnName<'_>],
@@ -70,33 +53,17 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let columns = names.iter().map(|name| self.match_column(level, name));
         let columns = columns.collect::<Result<Vec<_>>>()?;
-        if !self.blocks[level].groups && self.changing != Some(level) {
+        if !self.blocks[level].groups && !self.blocks[level].is_write {
             return Err(Error::not_supported_yet("MATCH on a row that is being inserted"));
         }
-        self.search(level, &columns, text, mode)
-    }
-
-    /// Appends the searches that an outer query does on this derived table to its select list.
-    pub(crate) fn select_searches(
-        &mut self,
-        level: usize,
-        clauses: &mut BoundSelect,
-        requests: Vec<SearchRequest>,
-    ) -> Result<()> {
-        for SearchRequest { columns, text, mode } in requests {
-            if !clauses.one_by_one() {
-                return Err(Error::match_on_derived_rows());
-            }
-            let block = &self.blocks[level];
-            let columns = columns
-                .iter()
-                .map(|at| block.searched_column(&clauses.items[*at].expr));
-            let columns = columns.collect::<Result<Vec<_>>>()?;
-            let expr = self.search(level, &columns, text, mode)?;
-            let column = ResultColumn::computed("", expr.field_type().clone());
-            clauses.items.push(BoundSelectItem { expr, column });
-        }
-        Ok(())
+        add_search(
+            self.env,
+            &self.shared,
+            &mut self.blocks[level],
+            &columns,
+            text,
+            mode,
+        )
     }
 
     /// Resolves a column of MATCH. A table's column gets no slot, because the search does not read it.
@@ -116,96 +83,102 @@ impl Binder<'_> {
         }
         Ok(block.behind(source, column))
     }
-
-    /// Returns the relevance of a search on `columns`, which are pairs of a source and a column position.
-    fn search(
-        &mut self,
-        level: usize,
-        columns: &[(usize, usize)],
-        text: Expr,
-        mode: SearchMode,
-    ) -> Result<Expr> {
-        let (source, _) = *columns.first().ok_or_else(wrong_columns)?;
-        if columns.iter().any(|(other, _)| *other != source) {
-            return Err(wrong_columns());
-        }
-        let mut columns: Vec<usize> = columns.iter().map(|(_, column)| *column).collect();
-        columns.sort_unstable();
-        columns.dedup();
-        let request = SearchRequest { columns, text, mode };
-        let block = &self.blocks[level];
-        let name = block.search_name(source, &request);
-        let is_same = |known: &&BoundSearch| {
-            let other = &known.request;
-            (known.source, &other.columns, other.mode) == (source, &request.columns, mode)
-                && same_expr(&other.text, &request.text)
-        };
-        if let Some(known) = block.searches.iter().find(is_same) {
-            return Ok(Expr::relevance(known.slot, &name));
-        }
-        let (index, slot) = match &block.sources[source].kind {
-            SourceKind::Table(table) => {
-                let mut indexes = table.info.indexes.iter();
-                let index = indexes.find(|index| self.can_search(index, &request.columns));
-                let index = index.ok_or_else(Error::no_matching_fulltext_index)?.id;
-                (Some(index), self.blocks[level].new_slot(source))
-            }
-            // A description needs only the type, and has no saved query to replan.
-            SourceKind::Derived { .. } if self.env.mode.describing => {
-                let ty = Expr::relevance(0, &name).field_type().clone();
-                return Ok(Expr::constant(Datum::Null, ty));
-            }
-            SourceKind::Derived { .. } => (None, self.search_derived(level, source, &request)?),
-            // The column is computed by a merged view.
-            SourceKind::View { .. } => return Err(wrong_columns()),
-            _ => return Err(Error::match_on_derived_rows()),
-        };
-        self.blocks[level].searches.push(BoundSearch {
-            source,
-            request,
-            index,
-            slot,
-        });
-        Ok(Expr::relevance(slot, &name))
-    }
-
-    fn can_search(&self, index: &IndexInfo, columns: &[usize]) -> bool {
-        index.is_fulltext()
-            && self.env.is_visible(index)
-            && self.env.may_read(index)
-            && index.columns.len() == columns.len()
-            && index.columns.iter().all(|part| columns.contains(&part.offset))
-    }
-
-    /// Replans a derived table with a search, and returns the slot that receives its relevance.
-    fn search_derived(&mut self, level: usize, source: usize, request: &SearchRequest) -> Result<Slot> {
-        let taken = match &mut self.blocks[level].sources[source].kind {
-            SourceKind::Derived { origin, .. } => origin.take_if(|origin| is_one_select(&origin.query)),
-            _ => None,
-        };
-        let mut query = taken.ok_or_else(Error::match_on_derived_rows)?;
-        if self.planned_again >= MAX_PLANNED_AGAIN {
-            return Err(Error::not_supported_yet("this many searches on derived tables"));
-        }
-        // Merging would replace the derived table by its tables, and lose the additional column.
-        query.joinable = None;
-        query.searches.push(request.clone());
-        let replanned = self.replan(&mut query, &[])?;
-        let position = replanned.columns.len() - 1;
-        let block = &mut self.blocks[level];
-        if let SourceKind::Derived {
-            plan,
-            origin,
-            columns,
-        } = &mut block.sources[source].kind
-        {
-            columns.push(DerivedColumn::of(&replanned.columns[position], String::new()));
-            (*plan, *origin) = (Some(Box::new(replanned)), Some(query));
-        }
-        Ok(block.slot(source, position))
-    }
 }
 
 fn wrong_columns() -> Error {
     Error::wrong_arguments("MATCH")
+}
+
+/// Returns the relevance of a search on `columns`, which are pairs of a source and a column position.
+fn add_search(
+    env: &PlanEnv<'_>,
+    shared: &[SharedQuery],
+    block: &mut QueryBlock,
+    columns: &[(usize, usize)],
+    text: Expr,
+    mode: SearchMode,
+) -> Result<Expr> {
+    let (source, _) = *columns.first().ok_or_else(wrong_columns)?;
+    if columns.iter().any(|(other, _)| *other != source) {
+        return Err(wrong_columns());
+    }
+    let mut columns: Vec<usize> = columns.iter().map(|(_, column)| *column).collect();
+    columns.sort_unstable();
+    columns.dedup();
+    let request = SearchRequest { columns, text, mode };
+
+    let name = block.search_name(source, &request);
+    let is_same = |known: &&BoundSearch| {
+        let other = &known.request;
+        (known.source, &other.columns, other.mode) == (source, &request.columns, mode)
+            && same_expr(&other.text, &request.text)
+    };
+    if let Some(known) = block.searches.iter().find(is_same) {
+        return Ok(Expr::relevance(known.slot, &name));
+    }
+    let (index, slot) = match &block.sources[source].kind {
+        SourceKind::Table(table) => {
+            let mut indexes = table.info.indexes.iter();
+            let index = indexes.find(|index| can_search(env, index, &request.columns));
+            let index = index.ok_or_else(Error::no_matching_fulltext_index)?.id;
+            (Some(index), block.new_slot(source))
+        }
+        SourceKind::Derived { .. } => (None, search_derived(env, shared, block, source, &request)?),
+        // The column is computed by a merged view.
+        SourceKind::View { .. } => return Err(wrong_columns()),
+        _ => return Err(Error::match_on_derived_rows()),
+    };
+    block.searches.push(BoundSearch {
+        source,
+        request,
+        index,
+        slot,
+    });
+    Ok(Expr::relevance(slot, &name))
+}
+
+fn can_search(env: &PlanEnv<'_>, index: &IndexInfo, columns: &[usize]) -> bool {
+    index.is_fulltext()
+        && env.is_visible(index)
+        && env.may_read(index)
+        && index.columns.len() == columns.len()
+        && index.columns.iter().all(|part| columns.contains(&part.offset))
+}
+
+/// Adds a search to the query of a derived table, and returns the slot that receives its relevance.
+fn search_derived(
+    env: &PlanEnv<'_>,
+    shared: &[SharedQuery],
+    block: &mut QueryBlock,
+    source: usize,
+    request: &SearchRequest,
+) -> Result<Slot> {
+    let query = block.sources[source]
+        .query_mut()
+        .ok_or_else(Error::match_on_derived_rows)?;
+    if matches!(query.body, LogicalBody::Shared(_)) {
+        *query = resolve_shared(shared, query).copy();
+    }
+    let is_repeatable = query.may_skip_rows();
+    let select = query
+        .unlimited_select()
+        .filter(|select| is_repeatable && select.one_by_one())
+        .ok_or_else(Error::match_on_derived_rows)?;
+    let columns = request
+        .columns
+        .iter()
+        .map(|at| query.block.searched_column(&select.items[*at]));
+    let columns = columns.collect::<Result<Vec<_>>>()?;
+    let relevance = with_stack(|| {
+        add_search(
+            env,
+            shared,
+            &mut query.block,
+            &columns,
+            request.text.clone(),
+            request.mode,
+        )
+    })?;
+    let column = block.sources[source].expose(&relevance)?;
+    Ok(block.slot(source, column))
 }

@@ -1,4 +1,4 @@
-//! Name resolution in expressions, following MySQL's rules, and the binding of subqueries. A column name is
+//! Name resolution in expressions, following MySQL's rules. A column name is
 //! first looked up in its own SELECT, in this order:
 //!
 //! | Clause | Search order |
@@ -13,30 +13,20 @@
 //! FROM tables are searched first. Unless the subquery appears in ON or WHERE, the names visible to HAVING
 //! are searched next.
 
-use ilmenite_parser::sql::{Expr as Ast, Query};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{ColumnName, Expr, ExprBuilder, Op};
+use ilmenite_parser::sql::Expr as Ast;
 use ilmenite_plan::expr_analysis::walk;
-use ilmenite_plan::{SubqueryPlan, SubqueryResultMode, expr_text};
+use ilmenite_plan::expr_text;
 
 use super::block_scope::BlockScope;
-use super::{Binder, Clause, QueryBlock, same_name};
+use super::{Binder, Clause, OpenBlock};
 use crate::condition::same_expr;
-use crate::hints::forbids_semi_join;
-use crate::physical::node_builders::{few_wanted, keep_digits};
-use crate::query::PushdownRequest;
-use crate::query::settled;
-use crate::safety_limits::work;
-use crate::select::is_one_select;
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::{BoundSubquery, ColumnName, Expr, ExprBuilder, Op, SubqueryId};
-use ilmenite_types::FieldType;
-
-/// If an uncorrelated subquery is estimated to process more rows than this, its syntax tree is saved so that
-/// it can be replanned to run for each outer row.
-const MUCH_WORK: f64 = 500.0;
+use crate::logical::source::{Source, SourceKind, same_name};
 
 impl Binder<'_> {
     /// Binds an expression that appears in `clause` of block `level`.
-    pub(crate) fn expr(&mut self, level: usize, clause: Clause, ast: &Ast) -> Result<Expr> {
+    pub(super) fn expr(&mut self, level: usize, clause: Clause, ast: &Ast) -> Result<Expr> {
         self.env.eval.check_cancelled()?;
         let of_view = self.options_of_view();
         let options = of_view.as_ref().unwrap_or(&self.env.options);
@@ -59,11 +49,11 @@ impl Binder<'_> {
     }
 
     /// Resolves a column name in block `level`. `alone` is true if the name is the whole expression.
-    pub(crate) fn named(&mut self, level: usize, name: &ColumnName<'_>, alone: bool) -> Result<Expr> {
+    pub(super) fn named(&mut self, level: usize, name: &ColumnName<'_>, alone: bool) -> Result<Expr> {
         if let Some(variable) = super::program_variables::program_variable(self.env, name)? {
             return Ok(variable);
         }
-        let QueryBlock {
+        let OpenBlock {
             clause, in_aggregate, ..
         } = self.blocks[level];
         let here = match clause {
@@ -161,7 +151,7 @@ impl Binder<'_> {
 
     /// Finds the source and column with this name in block `level` only. Returns an error if the name is
     /// ambiguous.
-    pub(crate) fn find_in_block(
+    pub(super) fn find_in_block(
         &self,
         level: usize,
         name: &ColumnName<'_>,
@@ -180,7 +170,7 @@ impl Binder<'_> {
                     found = Some((column.source, column.column));
                 }
             }
-            return Ok(found);
+            return Ok(found.or_else(|| block.row_id(name)));
         }
         for (at, source) in block
             .sources
@@ -196,13 +186,12 @@ impl Binder<'_> {
                 found = Some((at, column));
             }
         }
-        Ok(found)
+        Ok(found.or_else(|| block.row_id(name)))
     }
 
     /// Registers an expression of the parent block as an outer reference of block `level`, and returns the
     /// `Outer` expression that reads it.
-    pub(crate) fn outer(&mut self, level: usize, expr: Expr) -> Expr {
-        self.outermost_read = self.outermost_read.min(level);
+    pub(super) fn outer(&mut self, level: usize, expr: Expr) -> Expr {
         let outer = &mut self.blocks[level].outer;
         let (ty, coercibility) = (expr.field_type().clone(), expr.coercibility());
         let at = match outer
@@ -217,87 +206,6 @@ impl Binder<'_> {
         };
         let name = expr_text(&self.blocks[level].outer[at]);
         Expr::outer(at, ty, &name).with_coercibility(coercibility)
-    }
-
-    /// Binds a subquery that appears in block `level`.
-    pub(crate) fn subquery(
-        &mut self,
-        level: usize,
-        query: &Query,
-        wanted: SubqueryResultMode,
-    ) -> Result<BoundSubquery> {
-        self.enter()?;
-        let id = self.subqueries.len();
-        self.subqueries.push(None);
-        let block = self.open_block(Some(level));
-        self.blocks[block].carrier = true;
-        let (volatile_before, sampled_before) = (self.volatile_calls, self.sampled_calls);
-        let effects_before = self.effects;
-        let enough = match wanted {
-            SubqueryResultMode::First(rows) => Some(rows as u64),
-            _ => None,
-        };
-        let asked = PushdownRequest {
-            enough,
-            conditions: &[],
-        };
-        let mut plan = self.whole_query(query, Some(block), asked)?;
-        // A scalar subquery keeps the full precision of its value, so that comparisons such as
-        // `AVG(x) = (SELECT AVG(x) …)` are exact.
-        let all_digits = enough.is_some();
-        if all_digits {
-            keep_digits(&mut plan.root, 0..plan.columns.len());
-        }
-        let mut plan = settled(plan);
-        if enough.is_some() {
-            few_wanted(&mut plan.root);
-        }
-        let rows = plan.root.rows as usize;
-        let joinable = self
-            .last_joinable
-            .take()
-            .filter(|_| is_one_select(query) && self.keying.is_none());
-        self.joinable.extend(joinable.map(|joinable| (id, joinable)));
-        let carrier = self.close_block()?;
-        let types: Vec<FieldType> = plan.columns.iter().map(|c| c.field_type.clone()).collect();
-        let strengths: Vec<_> = plan.columns.iter().map(|c| c.coercibility).collect();
-        let levels = self.levels(&plan, id + 1, &carrier.outer)?;
-        self.levels_of_subqueries.insert(id, levels);
-        let calls = self.volatile_calls - volatile_before;
-        let volatile = calls > self.sampled_calls - sampled_before;
-        // Do not build the alternative decorrelated plan for a subquery with volatile calls. The two plans
-        // would evaluate those calls separately, and could for example draw different random samples.
-        let keyed = match calls {
-            0 => self.keyed(level, query, &plan, &carrier.outer, all_digits),
-            _ => None,
-        };
-        let fixed = !volatile && carrier.outer.is_empty();
-        // Remove any information recorded earlier under this subquery ID, because IDs are reused after a
-        // failed decorrelation attempt.
-        self.origins.remove(&id);
-        self.as_written.remove(&id);
-        self.as_written.extend(forbids_semi_join(query).then_some(id));
-        let is_pure = calls == 0 && self.env.locking_blocks.get() == 0;
-        if fixed && is_pure && enough.is_none() && work(&plan.root) > MUCH_WORK {
-            let origin = self.origin(query, None);
-            self.origins.extend(origin.map(|origin| (id, origin)));
-        }
-        let subquery = SubqueryPlan {
-            plan,
-            outer: carrier.outer,
-            keyed,
-            wanted,
-            volatile,
-        };
-        self.subqueries[id] = Some(subquery);
-        self.leave();
-        Ok(BoundSubquery {
-            id: SubqueryId(id),
-            columns: types.into_iter().zip(strengths).collect(),
-            fixed,
-            has_effect: volatile && self.effects > effects_before,
-            rows,
-        })
     }
 }
 
@@ -318,5 +226,23 @@ fn one_of<'e>(
     match found {
         Some(found) if !same_expr(found, other) => Err(Error::ambiguous_column(name, clause.as_str())),
         _ => Ok(Some(other)),
+    }
+}
+
+impl OpenBlock {
+    /// Resolves `_rowid`. As in MySQL, it needs a qualifier unless the block has only one table.
+    fn row_id(&self, name: &ColumnName<'_>) -> Option<(usize, usize)> {
+        let is_table = |source: &Source| {
+            !matches!(
+                source.kind,
+                SourceKind::NewRow { .. } | SourceKind::Derived { query: None, .. }
+            )
+        };
+        let in_scope = self.sources.iter().enumerate().skip(self.first_operand);
+        let mut tables = in_scope.filter(|(_, source)| is_table(source) && source.is_called(name));
+        match (tables.next()?, tables.next()) {
+            ((at, only), None) => Some((at, only.find_row_id(name.column)?)),
+            _ => None,
+        }
     }
 }

@@ -1,13 +1,16 @@
 //! Resolves named windows and inheritance between window definitions.
 
-use super::same_name;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UNNAMED_WINDOW;
 use ilmenite_parser::sql::{Over, Window};
 
+use super::Binder;
+use crate::logical::query::MAX_WINDOWS;
+use crate::logical::source::same_name;
+
 /// Returns the complete window specification for an OVER clause, including the parts inherited from named
 /// windows.
-pub(crate) fn whole_window(named: &[(String, Window)], over: &Over) -> Result<Window> {
+pub(super) fn whole_window(named: &[(String, Window)], over: &Over) -> Result<Window> {
     match over {
         Over::Named(name) => named_window(named, name, 0),
         Over::Window(spec) => inherited(named, None, spec, 0),
@@ -48,4 +51,24 @@ fn inherited(named: &[(String, Window)], name: Option<&str>, spec: &Window, dept
         },
         frame: spec.frame.clone(),
     })
+}
+
+impl Binder<'_> {
+    /// Validates and records the WINDOW clause. An invalid definition is an error even if the window is not
+    /// used.
+    pub(super) fn name_windows(&mut self, level: usize, windows: &[(String, Window)]) -> Result<()> {
+        if windows.len() > MAX_WINDOWS {
+            return Err(Error::too_many_windows(MAX_WINDOWS));
+        }
+        for (at, (name, _)) in windows.iter().enumerate() {
+            if windows[..at].iter().any(|other| same_name(&other.0, name)) {
+                return Err(Error::window_defined_twice(name));
+            }
+        }
+        for (name, _) in windows {
+            whole_window(windows, &Over::Named(name.clone()))?;
+        }
+        self.blocks[level].named_windows = windows.to_vec();
+        Ok(())
+    }
 }

@@ -7,7 +7,7 @@ use crate::context::PlanEnv;
 
 /// Returns a reference to the variable with this name, if the statement can see one. The variable is read
 /// like a `?` parameter, but it has its declared type and the coercibility of a column.
-pub(crate) fn program_variable(env: &PlanEnv<'_>, name: &ColumnName<'_>) -> Result<Option<Expr>> {
+pub(super) fn program_variable(env: &PlanEnv<'_>, name: &ColumnName<'_>) -> Result<Option<Expr>> {
     // A view's names refer to its own tables, whichever program reads it.
     if name.schema.is_some() || !env.acting.borrow().is_empty() {
         return Ok(None);

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, Op, StoredFunctionCall, SubqueryId, SubqueryUse};
+use ilmenite_expr::{Expr, Op, StoredFunctionCall, SubqueryUse};
 use ilmenite_plan::expr_analysis::walk;
-use ilmenite_plan::{Node, NodeKind, QueryPlan, ResultColumn, SubqueryPlan, SubqueryResultMode};
 
 use super::{Binder, Clause};
-use crate::physical::node_builders::project;
+use crate::logical::block::QueryBlock;
+use crate::logical::query::{BoundSelect, LogicalQuery};
 
 impl Binder<'_> {
     /// Returns whether the default database has a stored function that replaces the built-in function `name`.
-    pub(crate) fn overrides_built_in(&self, name: &str) -> bool {
+    pub(super) fn overrides_built_in(&self, name: &str) -> bool {
         let Ok(database) = self.default_database() else {
             return false;
         };
@@ -27,7 +27,7 @@ impl Binder<'_> {
 
     /// Binds a call of a function that is not built in. Inside a view, an unqualified name belongs to the
     /// view's database, and the view's security context needs the EXECUTE privilege.
-    pub(crate) fn stored_function(
+    pub(super) fn stored_function(
         &self,
         database: Option<&str>,
         name: &str,
@@ -75,12 +75,12 @@ impl Binder<'_> {
     }
 
     /// Applies MySQL's rules for the stored function calls in a newly bound expression of `clause`.
-    pub(crate) fn settle_calls(&mut self, level: usize, clause: Clause, expr: &mut Expr) -> Result<()> {
+    pub(super) fn settle_calls(&mut self, level: usize, clause: Clause, expr: &mut Expr) -> Result<()> {
         if self.env.variables.borrow().functions.is_empty() {
             return Ok(());
         }
         match clause {
-            Clause::Where | Clause::On => self.evaluate_constant_calls_once(expr)?,
+            Clause::Where | Clause::On => self.evaluate_constant_calls_once(level, expr)?,
             Clause::GroupBy | Clause::OrderBy => {
                 // A key that repeats a select item is that item, and does not call its functions again.
                 let mut items = self.blocks[level].selected.iter().map(|item| &item.expr);
@@ -97,43 +97,19 @@ impl Binder<'_> {
 
     /// Moves each call of a DETERMINISTIC function with constant arguments into an uncorrelated subquery. It
     /// is then evaluated once, and its value can select a range of an index.
-    fn evaluate_constant_calls_once(&mut self, expr: &mut Expr) -> Result<()> {
+    fn evaluate_constant_calls_once(&mut self, level: usize, expr: &mut Expr) -> Result<()> {
         match expr.op {
             // A call in a branch must not run unless the branch is taken.
             Op::Case | Op::Coalesce => return Ok(()),
             Op::StoredFunction(_) if is_constant_call(expr) => {}
             _ => {
                 let mut args = expr.args.iter_mut();
-                return args.try_for_each(|arg| self.evaluate_constant_calls_once(arg));
+                return args.try_for_each(|arg| self.evaluate_constant_calls_once(level, arg));
             }
         }
-        let id = self.subqueries.len();
-        let op = Op::Subquery {
-            id: SubqueryId(id),
-            usage: SubqueryUse::Scalar,
-            comparers: Arc::new([]),
-            rows: 1,
-            fixed: true,
-            has_effect: false,
-        };
-        let value = Expr::new(op, Vec::new(), expr.field_type().clone());
-        let call = std::mem::replace(expr, value);
-        let column = ResultColumn::computed("", call.field_type().clone());
-        let row = project(Node::new(1.0, NodeKind::Dual { width: 0 }), vec![call]);
-        let plan = QueryPlan::of(row, vec![column]);
-        let levels = self.levels(&plan, id + 1, &[])?;
-        self.levels_of_subqueries.insert(id, levels);
-        // IDs are reused after a failed decorrelation attempt.
-        self.joinable.remove(&id);
-        self.origins.remove(&id);
-        self.as_written.remove(&id);
-        self.subqueries.push(Some(SubqueryPlan {
-            plan,
-            outer: Vec::new(),
-            keyed: None,
-            wanted: SubqueryResultMode::First(2),
-            volatile: false,
-        }));
+        let call = std::mem::replace(expr, Expr::null());
+        let query = LogicalQuery::selecting(call, QueryBlock::default(), BoundSelect::default());
+        *expr = self.constructed_subquery(level, query, SubqueryUse::Scalar, Vec::new(), false);
         Ok(())
     }
 }

@@ -1,31 +1,49 @@
 //! Expands views in FROM. A view whose rows correspond directly to rows of its tables is merged: its tables
 //! become hidden sources of the outer block, and its predicates are added to that block's predicates. Any
-//! other view is planned as a derived table.
+//! other view is bound once, and each reference reads it as a derived table.
 
+use std::ops::ControlFlow;
+
+use ilmenite_catalog::{TableId, TableInfo, ViewAlgorithm, ViewCheck};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
 use ilmenite_parser::sql::{
     self, AstVisitor, Expr as Ast, OrderItem, Query, QueryBody, Select, SelectItem, TableRef, Walk,
 };
-use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, QueryPlan, ResolvedTable};
-use std::ops::ControlFlow;
-
-use ilmenite_catalog::{TableInfo, ViewAlgorithm, ViewCheck};
-use ilmenite_error::{Error, Result, code};
-use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
+use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, ResolvedTable};
 use ilmenite_types::{Collation, FieldType};
 
-use super::from::{FromTree, derived};
-use crate::binder::{
-    Binder, Clause, IndexHints, NamedSelectItem, OpenView, QueryBlock, ReplannableQuery, Source, SourceKind,
-    ViewColumn, VisibleColumn,
-};
+use super::derived_table::{SharedReference, derived_source};
+use super::expr_format::{named_column, written};
+use super::query::ordinal;
+use super::{Binder, Clause, NamedSelectItem, OpenView, VisibleColumn};
 use crate::condition::relevance::has_relevance;
 use crate::condition::split_where;
-use crate::expr_format::{named_column, written};
-use crate::query::ordinal;
+use crate::logical::SharedKind;
+use crate::logical::block::QueryBlock;
+use crate::logical::join_tree::FromTree;
+use crate::logical::query::LogicalQuery;
+use crate::logical::source::{Source, SourceKind, ViewColumn};
+
+/// The number of query blocks above which a view is merged only at its first reference. Otherwise views whose
+/// subqueries each read the previous view twice would take exponential time to bind.
+const MAX_MERGED_BLOCKS: usize = 100;
+
+/// Identifies a view together with the user and host of the definer whose privileges apply in it.
+pub(super) type ViewKey = (TableId, Option<(String, String)>);
+
+/// The results of binding a view, which its later references reuse.
+#[derive(Default)]
+pub(super) struct KnownView {
+    /// The number of query blocks that merging the view added.
+    merged_blocks: usize,
+    /// The view's query, with its contributions to `Binder::volatile_calls` and `Binder::effects`.
+    rows: Option<(SharedReference, usize, usize)>,
+}
 
 impl Binder<'_> {
     /// Expands a view in the FROM clause of block `level`.
-    pub(crate) fn view(
+    pub(super) fn view(
         &mut self,
         level: usize,
         view: ResolvedTable,
@@ -51,13 +69,7 @@ impl Binder<'_> {
         let ctes = std::mem::take(&mut self.ctes);
         self.env.acting.borrow_mut().push(use_.rights.clone());
         let checked = checks_all || definition.check == ViewCheck::Local;
-        let query = use_.query()?;
-        let merged = match merged_select(query, definition.algorithm, self.changing == Some(level)) {
-            Some(select) if self.fits(level, select) => self.merge(level, select, &query.order_by, checked),
-            _ => self
-                .query_in_from(query, None)
-                .map(|(plan, origin)| ViewExpansion::Rows(Box::new(plan), origin)),
-        };
+        let merged = self.expand(level, &view.info, (use_.query()?, definition.algorithm), checked);
         self.env.acting.borrow_mut().pop();
         self.ctes = ctes;
         self.views.pop();
@@ -75,14 +87,14 @@ impl Binder<'_> {
             _ => error,
         })?;
         match expanded {
-            ViewExpansion::Rows(plan, origin) => {
+            ViewExpansion::Rows(query) => {
                 let names: Vec<String> = view
                     .info
                     .columns
                     .iter()
                     .map(|c| c.name.original.clone())
                     .collect();
-                let source = derived(*plan, origin, alias, &names).map_err(|_| Error::view_invalid(&name))?;
+                let source = derived_source(*query, alias, &names).map_err(|_| Error::view_invalid(&name))?;
                 self.add_source(
                     level,
                     Source {
@@ -94,21 +106,18 @@ impl Binder<'_> {
                 )
             }
             ViewExpansion::Tables(tree, columns) if columns.len() == view.info.columns.len() => {
+                let source = Source::new(
+                    alias,
+                    Some(view.database.to_string()),
+                    columns.len(),
+                    SourceKind::View { columns },
+                );
                 let (_, visible) = self.add_source(
                     level,
                     Source {
-                        alias,
-                        database: Some(view.database.to_string()),
-                        slots: vec![None; columns.len()],
-                        kind: SourceKind::View { columns },
-                        hidden: Vec::new(),
-                        key_slot: None,
-                        raw_slot: None,
-                        lock: None,
-                        hints: IndexHints::default(),
                         readable,
                         view: Some(view),
-                        read_for: None,
+                        ..source
                     },
                 )?;
                 Ok((tree, visible))
@@ -117,15 +126,62 @@ impl Binder<'_> {
         }
     }
 
+    /// Merges the innermost open view into block `level`, or else returns a reference to its shared query.
+    fn expand(
+        &mut self,
+        level: usize,
+        view: &TableInfo,
+        (query, algorithm): (&Query, ViewAlgorithm),
+        checked: bool,
+    ) -> Result<ViewExpansion> {
+        let definer = self.env.acting.borrow().iter().flatten().last().map(|rights| {
+            let (user, host) = rights.user();
+            (user.to_owned(), host.to_owned())
+        });
+        let key = (view.id, definer);
+        let mut known = self.known_views.remove(&key).unwrap_or_default();
+        let is_write = self.blocks[level].is_write;
+        let (blocks_before, calls_before, effects_before) =
+            (self.block_count, self.volatile_calls, self.effects);
+        let expansion = match merged_select(query, algorithm, is_write) {
+            Some(select)
+                if self.fits(level, select) && (is_write || known.merged_blocks <= MAX_MERGED_BLOCKS) =>
+            {
+                let merged = self.merge(level, select, &query.order_by, checked)?;
+                known.merged_blocks = self.block_count - blocks_before;
+                merged
+            }
+            _ => {
+                let (rows, calls, effects) = match &known.rows {
+                    Some(rows) => rows,
+                    None => {
+                        let query = self.query_in_from(query, None)?;
+                        let rows = self.share(view.name.original.clone(), SharedKind::View, query);
+                        &*known.rows.insert((
+                            rows,
+                            usize::from(self.volatile_calls > calls_before),
+                            usize::from(self.effects > effects_before),
+                        ))
+                    }
+                };
+                self.volatile_calls += calls;
+                self.effects += effects;
+                ViewExpansion::Rows(Box::new(self.sampled_once(rows.query(), calls_before)))
+            }
+        };
+        self.known_views.insert(key, known);
+        Ok(expansion)
+    }
+
     /// Returns the expression options for the view being bound, whose string literals use the collation that
     /// was in effect when the view was created. Returns `None` if the session's options apply.
-    pub(crate) fn options_of_view(&self) -> Option<BuildOptions> {
+    pub(super) fn options_of_view(&self) -> Option<BuildOptions> {
         Some(view_options(&self.views.last()?.info, self.env.options.clone()))
     }
 
     /// While a view is being bound, removes from `visible` the columns that were added to the table after the
     /// view was created.
-    pub(crate) fn hide_later_columns(
+    pub(super) fn hide_later_columns(
         &self,
         (database, table): (&str, &str),
         visible: &mut Vec<VisibleColumn>,
@@ -188,7 +244,7 @@ impl Binder<'_> {
             let mut checks = conditions.clone();
             block.joined_by(&tree, &mut checks);
             // The index has no entries for a row that is only about to be written.
-            if self.changing == Some(level) && checks.iter().any(has_relevance) {
+            if block.is_write && checks.iter().any(has_relevance) {
                 return Err(Error::not_supported_yet(
                     "writing to a view whose CHECK OPTION uses MATCH",
                 ));
@@ -337,13 +393,13 @@ pub fn view_options(view: &TableInfo, session: BuildOptions) -> BuildOptions {
 }
 
 enum ViewExpansion {
-    Rows(Box<QueryPlan>, Option<Box<ReplannableQuery>>),
+    Rows(Box<LogicalQuery>),
     Tables(FromTree, Vec<(ViewColumn, FieldType)>),
 }
 
 /// Returns the view's SELECT if the view is mergeable, which means that each view row corresponds to one row
 /// of its FROM clause. `changing` is set for DML, where an ORDER BY in the view does not prevent merging.
-pub(crate) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: bool) -> Option<&Select> {
+pub(super) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: bool) -> Option<&Select> {
     let plain = algorithm != ViewAlgorithm::TempTable
         && query.with.is_none()
         && query.limit.is_none()
@@ -398,7 +454,7 @@ impl AstVisitor for MergeBlockerVisitor {
 }
 
 /// Returns whether the FROM list contains an outer join.
-pub(crate) fn has_outer_join(list: &[TableRef]) -> bool {
+pub(super) fn has_outer_join(list: &[TableRef]) -> bool {
     fn is_outer(table: &TableRef) -> bool {
         let TableRef::Join(join) = table else { return false };
         matches!(join.kind, sql::JoinKind::Left | sql::JoinKind::Right)

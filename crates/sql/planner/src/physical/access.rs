@@ -12,27 +12,29 @@ mod skip_scan;
 use std::cell::OnceCell;
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{
     AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, PartitionedScan, ResolvedTable,
     ScanDecoders, SearchDriver, Slot, TableScan, pinned,
 };
+use ilmenite_table::Partitioner;
 use ilmenite_types::TypeCode;
 
 use super::candidates::best_of;
 use super::cardinality::SelectivityEstimator;
-use super::cost;
-use super::range_analysis::{RangeMatch, match_condition};
-use crate::binder::{Binder, QueryBlock, Source};
+use super::{Planner, cost};
 use crate::condition::is_volatile;
+use crate::condition::range_analysis::{RangeMatch, match_condition};
+use crate::logical::block::QueryBlock;
+use crate::logical::source::Source;
 use crate::optimizer_switch::Optimization;
+use key::{AccessKey, KeyColumn, order_given};
+
 pub(crate) use fallback_scan::attach_fallback_scan;
 pub(crate) use fulltext::relevance_position;
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, Op, SubqueryUse};
-use ilmenite_table::Partitioner;
 pub(crate) use index_merge::TableAccessPlan;
-use key::{AccessKey, KeyColumn, order_given};
 
 /// A requested sort order of a table's rows, as (column position, descending) pairs.
 pub(crate) type WantedOrder = [(usize, bool)];
@@ -40,7 +42,6 @@ pub(crate) type WantedOrder = [(usize, bool)];
 /// The input to access path selection for one table: its predicates, the requested order and the row limit.
 #[derive(Clone, Copy)]
 pub(crate) struct AccessRequest<'r> {
-    pub level: usize,
     pub source: usize,
     /// The predicates on this table. They may also reference the tables in `available`, but no other tables.
     pub conditions: &'r [Expr],
@@ -56,9 +57,8 @@ pub(crate) struct AccessRequest<'r> {
 
 impl<'r> AccessRequest<'r> {
     /// Creates a request for a standalone scan of the source, with no outer tables, order or limit.
-    pub(crate) fn alone(level: usize, source: usize, conditions: &'r [Expr]) -> Self {
+    pub(crate) fn alone(source: usize, conditions: &'r [Expr]) -> Self {
         AccessRequest {
-            level,
             source,
             conditions,
             available: 0,
@@ -122,19 +122,19 @@ impl CostedAccessPath {
     }
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Returns the cheapest access path for the request.
     pub(crate) fn choose_path(&self, request: &AccessRequest<'_>) -> Result<CostedAccessPath> {
         // Check for cancellation here, because planning a join of many tables calls this function thousands
         // of times, and each call examines all predicates.
         self.env.eval.check_cancelled()?;
-        let block = &self.blocks[request.level];
+        let block = &self.block;
         let source = &block.sources[request.source];
         let table = source.table().ok_or_else(|| {
             Error::bug("cannot choose an access path for a source that is not a base table")
         })?;
         let mut access = AccessPathSelector {
-            binder: self,
+            planner: self,
             request,
             block,
             source,
@@ -182,13 +182,8 @@ impl Binder<'_> {
     }
 
     /// Builds the scan operator that reads a source's table by the chosen access path.
-    pub(crate) fn table_scan(
-        &self,
-        level: usize,
-        source_at: usize,
-        choice: CostedAccessPath,
-    ) -> Result<TableScan> {
-        let block = &self.blocks[level];
+    pub(crate) fn table_scan(&self, source_at: usize, choice: CostedAccessPath) -> Result<TableScan> {
+        let block = &self.block;
         let source = &block.sources[source_at];
         let table = source
             .table()
@@ -240,7 +235,7 @@ impl Binder<'_> {
 
 /// The state of access path selection for one table and one request.
 struct AccessPathSelector<'a> {
-    binder: &'a Binder<'a>,
+    planner: &'a Planner<'a>,
     request: &'a AccessRequest<'a>,
     block: &'a QueryBlock,
     source: &'a Source,
@@ -265,7 +260,7 @@ struct KeyPredicateMatch {
 
 impl<'a> AccessPathSelector<'a> {
     fn takes_locks(&self) -> bool {
-        self.source.lock.is_some() || self.binder.env.locks_all_reads
+        self.source.lock.is_some() || self.planner.env.locks_all_reads
     }
 
     /// Derives the partition pruning bounds from the predicates. Returns `None` if the table is not
@@ -284,7 +279,7 @@ impl<'a> AccessPathSelector<'a> {
         };
         let bounds = self.bounded(&key, self.request.conditions, false).bounds;
         let named = self.source.hints.partitions.clone();
-        let eval = &self.binder.env.eval;
+        let eval = &self.planner.env.eval;
         let scan = PartitionedScan::new(self.table, partitioner, named, bounds, eval)?;
         Ok(Some(Box::new(scan)))
     }
@@ -309,18 +304,18 @@ impl<'a> AccessPathSelector<'a> {
                 Some(only) => only.contains(&index.name.lower),
                 None => true,
             };
-            self.binder.env.is_visible(index)
+            self.planner.env.is_visible(index)
                 && index.has_column_keys()
                 && !info.is_clustered(index)
-                && self.binder.env.may_read(index)
+                && self.planner.env.may_read(index)
                 && self
-                    .block
+                    .planner
                     .has_all(self.request.source, index, self.request.conditions)
                 && hinted
                 && !hints.ignore.contains(&index.name.lower)
         };
         keys.extend(info.indexes.iter().filter(usable).map(|index| {
-            AccessKey::of_index(info, index, self.binder.env.may(Optimization::IndexExtensions))
+            AccessKey::of_index(info, index, self.planner.env.may(Optimization::IndexExtensions))
         }));
         // If the hinted indexes are not readable yet, or no longer readable, fall back to a table scan.
         if keys.is_empty() {
@@ -339,7 +334,7 @@ impl<'a> AccessPathSelector<'a> {
         } = self.bounded(
             key,
             self.request.conditions,
-            self.binder.env.may(Optimization::SubqueryRanges),
+            self.planner.env.may(Optimization::SubqueryRanges),
         );
         let (ordered, reverse) = order_given(&self.table.info, key, &mut bounds, self.request.order);
         let held = self.slots_held(key);
@@ -438,7 +433,7 @@ impl<'a> AccessPathSelector<'a> {
             let ty = &self.table.info.columns[column].field_type;
             if ty.array {
                 let at = self.request.source;
-                let Some(elements) = self.block.elements_bound(at, column, conditions, &fixed) else {
+                let Some(elements) = self.planner.elements_bound(at, column, conditions, &fixed) else {
                     break;
                 };
                 let all = vec![vec![elements]];
@@ -453,7 +448,7 @@ impl<'a> AccessPathSelector<'a> {
             let mut tied = false;
             for (at, condition) in conditions.iter().enumerate() {
                 let Some(RangeMatch { union, exact }) =
-                    match_condition(condition, slot, ty, &fixed, &self.binder.env.eval)
+                    match_condition(condition, slot, ty, &fixed, &self.planner.env.eval)
                 else {
                     continue;
                 };
@@ -509,8 +504,8 @@ impl<'a> AccessPathSelector<'a> {
                     .get(*slot)
                     .is_some_and(|owner| self.request.available & (1 << owner) != 0),
                 Op::Subquery { fixed, usage, .. } => {
-                    let AccessRequest { level, available, .. } = *self.request;
-                    let is_of_others = || self.binder.sources_of(level, node) & !available == 0;
+                    let available = self.request.available;
+                    let is_of_others = || self.planner.block.sources_of(node) & !available == 0;
                     by_subqueries
                         && match available {
                             0 => *fixed,
@@ -576,7 +571,7 @@ impl<'a> AccessPathSelector<'a> {
         }
         let int_handle = key.index.is_none() && self.table.info.pk_is_handle;
         let values = |column| self.values_of(column);
-        cost::rows_in(stats, bounds, int_handle, values, &self.binder.env.eval)
+        cost::rows_in(stats, bounds, int_handle, values, &self.planner.env.eval)
     }
 
     /// Returns the selectivity of the residual predicates. Predicates flagged as already counted in the
@@ -602,7 +597,7 @@ impl<'a> AccessPathSelector<'a> {
 
     fn values_of(&self, column: usize) -> Option<f64> {
         let slot = self.source.slot_of(column)?;
-        let mut known = self.block.values.iter().rev();
+        let mut known = self.planner.values.iter().rev();
         known.find(|(of, _)| *of == slot).map(|(_, values)| *values)
     }
 

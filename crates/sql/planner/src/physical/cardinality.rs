@@ -13,11 +13,11 @@ use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
-use super::cost;
-use super::range_analysis::match_condition;
-use crate::binder::{Binder, Source};
+use super::{Planner, cost};
 use crate::condition::is_volatile;
+use crate::condition::range_analysis::match_condition;
 use crate::context::PlanEnv;
+use crate::logical::source::Source;
 
 /// A selectivity estimator for one table that has statistics.
 pub(crate) struct SelectivityEstimator<'a> {
@@ -365,12 +365,12 @@ impl<'a> SelectivityEstimator<'a> {
     }
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Returns the fraction of rows in which `expr` is not NULL, or 1 if no statistics are available.
-    pub(crate) fn not_null(&self, level: usize, expr: &Expr) -> f64 {
+    pub(crate) fn not_null(&self, expr: &Expr) -> f64 {
         let known = || {
-            let (source, column) = self.column_of(level, expr)?;
-            let table = self.blocks[level].sources[source].table()?;
+            let (source, column) = self.column_of(expr)?;
+            let table = self.block.sources[source].table()?;
             let statistics = table.statistics.as_ref()?;
             let column = statistics.column(table.info.columns[column].id)?;
             Some(1.0 - column.nulls as f64 / statistics.rows.max(1) as f64)
@@ -379,23 +379,23 @@ impl Binder<'_> {
     }
 
     /// Returns the source index and column index if `expr` is a column, ignoring implicit casts.
-    fn column_of(&self, level: usize, mut expr: &Expr) -> Option<(usize, usize)> {
+    fn column_of(&self, mut expr: &Expr) -> Option<(usize, usize)> {
         while let (Op::Cast { implicit: true, .. }, [inner]) = (&expr.op, &expr.args[..]) {
             expr = inner;
         }
         match &expr.op {
-            Op::Column { slot, .. } => self.blocks[level].owner(*slot),
+            Op::Column { slot, .. } => self.block.owner(*slot),
             _ => None,
         }
     }
 
     /// Estimates the number of distinct value combinations of `exprs`. Returns `None` if an expression is not
     /// a column or its table has no statistics.
-    pub(crate) fn distinct<'e>(&self, level: usize, exprs: impl Iterator<Item = &'e Expr>) -> Option<f64> {
-        let block = &self.blocks[level];
+    pub(crate) fn distinct<'e>(&self, exprs: impl Iterator<Item = &'e Expr>) -> Option<f64> {
+        let block = &self.block;
         let mut tables: Vec<(usize, Vec<ColumnId>)> = Vec::new();
         for expr in exprs {
-            let (source, column) = self.column_of(level, expr)?;
+            let (source, column) = self.column_of(expr)?;
             let id = block.sources[source].table()?.info.columns[column].id;
             match tables.iter_mut().find(|(known, _)| *known == source) {
                 Some((_, columns)) => columns.push(id),

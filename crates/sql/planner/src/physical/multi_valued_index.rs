@@ -6,8 +6,8 @@ use ilmenite_expr::{Expr, Op, RequiredElements};
 use ilmenite_plan::Interval;
 use ilmenite_table::{ExprOwner, TableExpr};
 
-use crate::binder::{Binder, QueryBlock};
-use crate::rewrite::generated_column_substitution::{is_indexed, is_same};
+use super::Planner;
+use super::generated_column_substitution::{is_indexed, is_same};
 
 /// A JSON array expression whose elements are stored in a multi-valued index.
 pub(crate) struct IndexedArray {
@@ -18,18 +18,18 @@ pub(crate) struct IndexedArray {
     document: Expr,
 }
 
-impl Binder<'_> {
-    /// Records the indexed JSON arrays of the block's tables in `QueryBlock::arrays`.
-    pub(crate) fn find_arrays(&mut self, level: usize) -> Result<()> {
-        let block = &mut self.blocks[level];
-        block.arrays.clear();
+impl Planner<'_> {
+    /// Records the indexed JSON arrays of the block's tables in `Planner::arrays`.
+    pub(crate) fn find_arrays(&mut self) -> Result<()> {
+        let block = &self.block;
+        self.arrays.clear();
         for (at, source) in block.sources.iter().enumerate() {
             let Some(table) = source.table() else { continue };
             let info = &table.info;
             for column in info.columns.iter().filter(|column| column.field_type.array) {
                 if is_indexed(info, column) {
                     let owner = ExprOwner::Column(&column.name.original);
-                    block.arrays.push(IndexedArray {
+                    self.arrays.push(IndexedArray {
                         source: at,
                         column: column.offset,
                         document: TableExpr::new(info, &column.generated.expression, owner)?.expr,
@@ -39,9 +39,7 @@ impl Binder<'_> {
         }
         Ok(())
     }
-}
 
-impl QueryBlock {
     pub(crate) fn asks_for_elements(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
         let mut parts = index.columns.iter();
         parts.any(|part| self.asked(source, part.offset, conditions).next().is_some())

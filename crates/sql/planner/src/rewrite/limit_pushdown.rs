@@ -1,308 +1,102 @@
-//! Plans the FROM and WHERE clauses of a SELECT, using index order to stop reading early. This covers LIMIT
-//! pushdown, partially sorted input, MIN/MAX optimization and loose index scans.
+//! Copies ORDER BY with LIMIT into a derived table and into the branches of UNION ALL, where an index may provide
+//! the order. Blocks are visited from the outside in, so one pass reaches any depth.
 
 use ilmenite_error::Result;
-use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
-use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, SortKey};
+use ilmenite_expr::{Comparer, Expr, Op};
+use ilmenite_plan::{Limit, Slot};
 use ilmenite_types::{FieldType, TypeCode};
 
-use crate::binder::Binder;
-use crate::binder::join_tree::FromTree;
-use crate::optimizer_switch::Optimization;
-use crate::physical::access::{AccessRequest, relevance_position};
-use crate::physical::cost;
-use crate::physical::node_builders::{few_wanted, filter, limited, one_after_another, sort_key};
-use crate::query::TrailingClauses;
-use crate::select::clauses::BoundSelect;
+use super::predicate_pushdown::over_result;
+use crate::condition::same_expr;
+use crate::context::PlanEnv;
+use crate::logical::LogicalPlan;
+use crate::logical::join_tree::FromTree;
+use crate::logical::query::{LogicalBody, LogicalQuery, SetStep};
 
-/// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
-const MAX_COLUMNS: usize = 17;
-
-/// A prefix of the ORDER BY keys whose order a key of one table provides.
-struct OrderPrefix {
-    keys: Vec<(Expr, bool)>,
-    /// The same prefix as (column position, descending) pairs of that table.
-    order: Vec<(usize, bool)>,
-    /// The estimated number of rows that must be read to satisfy the LIMIT.
-    rows: u64,
+pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
+    plan.top_down(env, &mut |query| Ok(push_limit(query) == Some(true)))
 }
 
-impl Binder<'_> {
-    /// Plans FROM and WHERE. Returns the plan, and whether its rows are already in ORDER BY order.
-    pub(crate) fn read(
-        &mut self,
-        level: usize,
-        clauses: &mut BoundSelect,
-        tail: &TrailingClauses<'_>,
-    ) -> Result<(Node, bool)> {
-        let conditions = std::mem::take(&mut clauses.conditions);
-        let Some(tree) = clauses.tree.take() else {
-            let dual = Node::new(1.0, NodeKind::Dual { width: 0 });
-            return Ok((filter(dual, conditions), false));
-        };
-        let may_stop = clauses.having.is_empty() && !clauses.calc_found_rows;
-        let limit = tail.limit.as_ref().filter(|_| may_stop);
-        let beginning = match limit {
-            Some(limit) => self.beginning(level, clauses, &conditions, limit)?,
-            None => None,
-        };
-        if let FromTree::Source(source) = tree
-            && self.blocks[level].sources[source].table().is_some()
-        {
-            let request = AccessRequest::alone(level, source, &conditions);
-            let most = beginning
-                .as_ref()
-                .map_or(f64::INFINITY, |first| first.rows as f64);
-            if let Some(node) = self.few_of_each(&request, clauses, most)? {
-                return Ok((node, false));
+fn push_limit(query: &mut LogicalQuery) -> Option<bool> {
+    let limit = query
+        .limit
+        .as_ref()
+        .filter(|limit| limit.known_rows.is_some() && !query.calc_found_rows)?
+        .without_offset()?;
+    let (input, order, is_optional) = match &mut query.body {
+        LogicalBody::Sorted { input, order } => (&mut **input, sorted_columns(order, Some)?, true),
+        LogicalBody::Select(select) if select.one_by_one() && select.having.is_empty() => {
+            let Some(FromTree::Source(at)) = select.tree else {
+                return None;
+            };
+            let source = &mut query.block.sources[at];
+            let pushed = &source.query()?.pushed;
+            // A predicate that still discards rows here would leave fewer than the limit.
+            for condition in &select.conditions {
+                let condition = over_result(source, condition)?;
+                pushed
+                    .iter()
+                    .find(|pushed| pushed.is_enforced && same_expr(&pushed.condition, &condition))?;
             }
+            let order = sorted_columns(&select.order, |slot| source.column_at(slot))?;
+            (
+                source.query_mut()?,
+                order,
+                select.limit_is_optional || !select.conditions.is_empty(),
+            )
         }
-        if let (Some(limit), Some(beginning)) = (limit, beginning) {
-            self.blocks[level].may_lose_rows = true;
-            let joined = self.plan_from(level, tree, conditions, &beginning.order, Some(beginning.rows))?;
-            return Ok((
-                if joined.ordered {
-                    leading(joined.node, clauses, &beginning, limit)
-                } else {
-                    joined.node
-                },
-                false,
-            ));
-        }
-        let single = clauses.one_by_one();
-        let page = tail
-            .limit
-            .as_ref()
-            .filter(|limit| !limit.varies && tail.locks.is_empty());
-        if let (FromTree::Source(source), Some(rows)) = (&tree, page.and_then(|limit| limit.known_rows))
-            && single
-            && may_stop
-            && conditions.is_empty()
-        {
-            self.ask_for_first(level, *source, &clauses.order, rows);
-        }
-        // `ROW_NUMBER() OVER ()` numbers rows in scan order. Pagination queries rely on this, so use a key
-        // that provides the ORDER BY order if there is one.
-        let is_bare = |call: &WindowCall| call.partition.is_empty() && call.order.is_empty();
-        let is_numbered = !clauses.grouped && !clauses.distinct && clauses.windows.iter().all(is_bare);
-        let wanted = if single || is_numbered {
-            self.wanted_order(level, &clauses.order)
-        } else {
-            None
-        };
-        let in_order = clauses.order.is_empty() || wanted.is_some();
-        let enough = tail
-            .limit
-            .as_ref()
-            .and_then(|limit| limit.known_rows)
-            .or(tail.asked.enough);
-        let enough = enough.filter(|_| single && may_stop && in_order);
-        let joined = self.plan_from(level, tree, conditions, wanted.as_deref().unwrap_or(&[]), enough)?;
-        Ok((joined.node, joined.ordered && wanted.is_some() && single))
-    }
+        _ => return None,
+    };
+    Some(!order.is_empty() && input.is_pure() && add_limit(input, &order, &limit, is_optional))
+}
 
-    /// Finds the longest ORDER BY prefix that a key provides, for a query whose complete result order no key
-    /// can provide.
-    fn beginning(
-        &mut self,
-        level: usize,
-        clauses: &BoundSelect,
-        conditions: &[Expr],
-        limit: &Limit,
-    ) -> Result<Option<OrderPrefix>> {
-        let applies = self.env.may(Optimization::PartialOrder)
-            && clauses.windows.is_empty()
-            && !self.blocks[level].rollup;
-        let Some(count) = limit.known_rows.filter(|_| applies) else {
-            return Ok(None);
-        };
-        // To stop the scan early, a sort key must be one of the grouping keys or DISTINCT columns, if the
-        // query has any. Input rows that differ in that key then produce different result rows.
-        let tells_apart = |(expr, _): &&(Expr, bool)| {
-            (!clauses.grouped || clauses.keys.contains(expr))
-                && (!clauses.distinct || clauses.items.iter().any(|item| item.expr == *expr))
-        };
-        // Without ORDER BY, any order that keeps the rows of each group together is usable. DISTINCT on a
-        // single table already stops early, and needs no such order.
-        let is_slow = clauses.grouped || self.blocks[level].sources.len() > 1;
-        let of_groups = clauses
-            .one_row_of()
-            .filter(|_| is_slow && clauses.order.is_empty());
-        let sorted = match of_groups {
-            Some(keys) => keys.into_iter().map(|key| (key.clone(), false)).collect(),
-            None => clauses.order.clone(),
-        };
-        let longest = sorted.iter().take(MAX_COLUMNS).take_while(tells_apart).count();
-        for len in (1..=longest).rev() {
-            let is_all = clauses.one_by_one() && len == sorted.len();
-            if is_all && len == 1 {
-                break;
-            }
-            let (Some(order), Some(source)) = (
-                self.wanted_order(level, &sorted[..len]),
-                self.blocks[level].ordered_by,
-            ) else {
-                continue;
-            };
-            let values = self
-                .distinct(level, sorted[..len].iter().map(|(expr, _)| expr))
-                .unwrap_or(cost::VALUES);
-            let of_value = self.blocks[level].sources[source]
-                .table()
-                .map_or(1.0, |table| table.rows / values)
-                .max(1.0) as u64;
-            let rows = match clauses.one_by_one() {
-                _ if is_all => count,
-                true => count.saturating_add(of_value),
-                false => count.saturating_mul(of_value),
-            };
-            let own = conditions
+/// Converts sort keys to the positions of result columns, if all keys are columns.
+fn sorted_columns(
+    order: &[(Expr, bool)],
+    position: impl Fn(Slot) -> Option<usize>,
+) -> Option<Vec<(usize, bool)>> {
+    order
+        .iter()
+        .map(|(key, descending)| match key.op {
+            Op::Column { slot, .. } => Some((position(slot)?, *descending)),
+            _ => None,
+        })
+        .collect()
+}
+
+fn add_limit(query: &mut LogicalQuery, order: &[(usize, bool)], limit: &Limit, is_optional: bool) -> bool {
+    let is_union_all = |step: &SetStep| matches!(step, SetStep::Branch | SetStep::Union(true));
+    match &mut query.body {
+        _ if query.limit.is_some() => false,
+        LogicalBody::Select(select)
+            if select.tree.is_some() && !(select.grouped && select.keys.is_empty()) =>
+        {
+            select.order = order
                 .iter()
-                .filter(|condition| self.sources_of(level, condition) == 1 << source);
-            let own: Vec<Expr> = own.cloned().collect();
-            if self
-                .choose_path(&AccessRequest {
-                    order: &order,
-                    limit: Some(rows),
-                    ..AccessRequest::alone(level, source, &own)
-                })?
-                .ordered
-            {
-                let keys = sorted[..len].to_vec();
-                return Ok((!is_all).then_some(OrderPrefix { keys, order, rows }));
+                .map(|(at, descending)| (select.items[*at].clone(), *descending))
+                .collect();
+            select.limit_is_optional = is_optional;
+            query.limit = Some(limit.clone());
+            true
+        }
+        LogicalBody::Sorted { input, .. } => add_limit(input, order, limit, true),
+        LogicalBody::SetOperation { branches, steps } if steps.iter().all(is_union_all) => {
+            let mut changed = false;
+            for branch in branches {
+                let keeps_order = order.iter().all(|(at, _)| {
+                    sort_alike(&branch.columns[*at].field_type, &query.columns[*at].field_type)
+                });
+                changed |= keeps_order && add_limit(branch, order, limit, true);
             }
+            changed
         }
-        Ok(None)
-    }
-
-    /// Tries the MIN/MAX optimization and the loose index scan, which read only a few rows of each group. A
-    /// loose index scan must cost less than `most`. If a LIMIT needs only the first groups, `most` is the
-    /// cost of reading all rows of those groups.
-    fn few_of_each(
-        &mut self,
-        request: &AccessRequest<'_>,
-        clauses: &BoundSelect,
-        most: f64,
-    ) -> Result<Option<Node>> {
-        let keys = match clauses.one_row_of() {
-            Some(keys) => keys,
-            None if !clauses.grouped => return Ok(None),
-            None => match self.ends(request, clauses)? {
-                Some(ends) => return Ok(Some(ends)),
-                None => Vec::new(),
-            },
-        };
-        match self.env.may(Optimization::SkipScan) {
-            true => self.skip_scan(request, &keys, most),
-            false => Ok(None),
-        }
-    }
-
-    /// Applies the MIN/MAX optimization if the query computes only MIN and MAX of a table's columns. For each
-    /// aggregate, the plan reads the first non-NULL value in index order.
-    fn ends(&mut self, request: &AccessRequest<'_>, clauses: &BoundSelect) -> Result<Option<Node>> {
-        let AccessRequest {
-            level,
-            source,
-            conditions,
-            ..
-        } = *request;
-        let mut after = clauses.items.iter().map(|item| &item.expr).chain(&clauses.having);
-        if !clauses.windows.is_empty() || after.any(|expr| self.sources_of(level, expr) != 0) {
-            return Ok(None);
-        }
-        let block = &self.blocks[level];
-        let end = |call: &AggregateCall| {
-            let descending = match call.kind {
-                AggregateKind::Min => false,
-                AggregateKind::Max => true,
-                _ => return None,
-            };
-            let arg = call.args.first().filter(|arg| arg.is_ordered_as_key())?;
-            let Op::Column { slot, .. } = arg.op else {
-                return None;
-            };
-            let present = Expr::new(
-                Op::IsNull { negated: true },
-                vec![arg.clone()],
-                FieldType::new(TypeCode::LongLong),
-            );
-            Some((
-                [conditions, &[present]].concat(),
-                [(block.owner(slot)?.1, descending)],
-            ))
-        };
-        let Some(ends) = block.aggregates.iter().map(end).collect::<Option<Vec<_>>>() else {
-            return Ok(None);
-        };
-        // Skip the MIN/MAX optimization if a predicate has a subquery or is volatile. The optimization plans
-        // the predicates once for each aggregate, but a subquery can be converted to a join only once.
-        if !EvalRequirements::of(conditions).subqueries.is_empty() || conditions.iter().any(Expr::is_volatile)
-        {
-            return Ok(None);
-        }
-        let mut inputs = Vec::new();
-        for (conditions, order) in ends {
-            let joined = self.plan_from(level, FromTree::Source(source), conditions, &order, Some(1))?;
-            if !joined.ordered {
-                return Ok(None);
-            }
-            inputs.push(limited(joined.node, Limit::one()));
-        }
-        Ok(one_after_another(inputs))
-    }
-
-    /// Converts ORDER BY to the column positions of a single table, and records that table in
-    /// `QueryBlock::ordered_by`. Returns `None` if the keys are not all columns of one table.
-    pub(crate) fn wanted_order(
-        &mut self,
-        level: usize,
-        order: &[(Expr, bool)],
-    ) -> Option<Vec<(usize, bool)>> {
-        let block = &mut self.blocks[level];
-        if order.is_empty() {
-            return None;
-        }
-        let mut only = None;
-        let mut wanted = Vec::with_capacity(order.len());
-        for (expr, descending) in order {
-            let (source, column) = match (&expr.op, expr.relevance_slot()) {
-                (Op::Column { slot, .. }, _) => block.owner(*slot)?,
-                (_, Some(slot)) => (*block.owners.get(slot)?, relevance_position(slot)),
-                _ => return None,
-            };
-            if only.is_some_and(|first| first != source) || block.sources[source].table().is_none() {
-                return None;
-            }
-            only = Some(source);
-            wanted.push((column, *descending));
-        }
-        block.ordered_by = only;
-        Some(wanted)
+        _ => false,
     }
 }
 
-fn leading(mut input: Node, clauses: &BoundSelect, beginning: &OrderPrefix, limit: &Limit) -> Node {
-    let keys =
-        beginning
-            .keys
-            .iter()
-            .filter_map(|(expr, descending)| match (&expr.op, expr.relevance_slot()) {
-                (&Op::Column { slot, .. }, _) | (_, Some(slot)) => Some(SortKey {
-                    slot,
-                    ..sort_key(&mut Vec::new(), expr.clone(), *descending)
-                }),
-                _ => None,
-            });
-    few_wanted(&mut input);
-    let rows = input.rows.min(beginning.rows as f64);
-    Node::new(
-        rows,
-        NodeKind::Leading {
-            input: Box::new(input),
-            keys: keys.collect(),
-            limit: limit.clone(),
-            of_groups: !clauses.one_by_one(),
-        },
-    )
+/// Returns whether the values of a UNION branch keep their order when they are converted to the result type.
+/// ENUM and SET values do not, because they become strings.
+fn sort_alike(own: &FieldType, whole: &FieldType) -> bool {
+    let is_same = own.tp == whole.tp && Comparer::for_type(own) == Comparer::for_type(whole);
+    (own.is_integer() && whole.is_integer()) || (is_same && !matches!(own.tp, TypeCode::Enum | TypeCode::Set))
 }

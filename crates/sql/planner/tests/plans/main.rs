@@ -10,7 +10,9 @@
 //! until it is fixed.
 
 mod mock_context;
+mod nesting;
 mod plan_text;
+mod programs;
 mod table;
 
 use std::path::Path;
@@ -22,4 +24,15 @@ fn plans_match_the_golden_scripts() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let plans = ilmenite_golden::check(&dir, "plan", MockPlanContext::take);
     assert!(plans >= 800, "only {plans} plans");
+}
+
+#[test]
+fn each_rewrite_has_a_golden_script_in_which_it_applies() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/rewrites");
+    ilmenite_golden::check(&dir, "plan", MockPlanContext::take);
+    for name in ilmenite_planner::rewrite_names() {
+        let script = std::fs::read_to_string(dir.join(format!("{name}.plan"))).expect(name);
+        let mut applied = script.lines().filter(|line| line.starts_with("rewrites:"));
+        assert!(applied.any(|line| line.contains(name)), "{name}");
+    }
 }

@@ -1,7 +1,7 @@
 //! A mock `PlanContext` that is configured by a golden script.
 //!
-//! Each input in a script is a CREATE TABLE, a statement to plan, or a list of directives that apply to the
-//! rest of the script:
+//! Each input in a script is a CREATE TABLE or VIEW, a statement to plan, or a list of directives that apply to
+//! the rest of the script:
 //!
 //! ```text
 //! rows t 1000                    the table's row count (default 10000)
@@ -17,24 +17,28 @@
 //! mode keep                      plain, keep (plan for caching) or describe
 //! file dev/bench/tpch/q01.sql        runs the statements in a file, relative to crates/
 //! coprocessor on                 whether the store has a coprocessor (default off)
+//! function f                     defines a stored function with one argument
+//! show rewrites                  also prints the rewrites that changed the statement
 //! show keys                      prints the key ranges of a query's table instead of its plan
 //! ```
 
+use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;
 
-use ilmenite_catalog::SchemaState;
+use ilmenite_catalog::{RoutineInfo, SchemaState};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, SqlMode, StatementFacts, UserVariable};
 use ilmenite_parser::{Ddl, LexMode, Statement, literal_value, parse_single};
 use ilmenite_plan::{
-    Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualColumn, VirtualTable,
+    PlannedStatementKind, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualColumn,
+    VirtualTable,
 };
 use ilmenite_planner::{PlanContext, PlanEnv, PlanMode, plan, plan_expression, plan_load, same_name};
 use ilmenite_store::Timestamp;
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
-use crate::{plan_text, table};
+use crate::{plan_text, programs, table};
 
 /// The fixed current time of the tests, 2024-05-06 07:08:09 UTC.
 const NOW_MICROS: i64 = 1_714_979_289_000_000;
@@ -52,6 +56,9 @@ pub(crate) struct MockPlanContext {
     params: Vec<Datum>,
     mode: PlanMode,
     shows_keys: bool,
+    shows_rewrites: bool,
+    rewrites: RefCell<Vec<&'static str>>,
+    functions: Vec<Arc<RoutineInfo>>,
     has_coprocessor: bool,
 }
 
@@ -68,6 +75,9 @@ impl Default for MockPlanContext {
             params: Vec::new(),
             mode: PlanMode::default(),
             shows_keys: false,
+            shows_rewrites: false,
+            rewrites: RefCell::default(),
+            functions: Vec::new(),
             has_coprocessor: false,
         }
     }
@@ -83,7 +93,11 @@ impl MockPlanContext {
             input.lines().for_each(|line| self.setting(line));
             return String::new();
         }
+        self.rewrites.take();
         match self.planned(input) {
+            Ok(text) if self.shows_rewrites && !text.is_empty() => {
+                format!("{text}rewrites: [{}]\n", self.rewrites.take().join(", "))
+            }
             Ok(text) => text,
             Err(error) => format!("ERROR {error}"),
         }
@@ -127,7 +141,8 @@ impl MockPlanContext {
                 }
             }
             "coprocessor" => self.has_coprocessor = rest == "on",
-            "show" => self.shows_keys = rest == "keys",
+            "show" => (self.shows_keys, self.shows_rewrites) = (rest == "keys", rest == "rewrites"),
+            "function" => self.functions.push(Arc::new(programs::function(rest))),
             other => panic!("{other} is no setting"),
         }
     }
@@ -181,6 +196,17 @@ impl MockPlanContext {
         let eval = |writes| self.eval(writes);
         match &statement {
             Statement::Ddl(ddl) => match &**ddl {
+                Ddl::CreateView(create) => {
+                    let PlannedStatementKind::Query { plan, .. } =
+                        plan(self.env(&eval(false)), &create.query.statement)?.kind
+                    else {
+                        panic!("the view has no query")
+                    };
+                    let id = self.tables.len() as i64 + 1;
+                    self.tables
+                        .push(programs::view(create, &plan.columns, id, &self.tables[0]));
+                    Ok(String::new())
+                }
                 Ddl::CreateTable(create) => {
                     let id = self.tables.len() as i64 + 1;
                     let database = create.table.database.as_deref().or(self.database.as_deref());
@@ -289,6 +315,18 @@ impl PrivilegeChecker for MockPlanContext {
 }
 
 impl PlanContext for MockPlanContext {
+    fn note_rewrite(&self, name: &'static str) {
+        self.rewrites.borrow_mut().push(name);
+    }
+
+    fn stored_function(&self, _: &str, name: &str) -> Result<Option<Arc<RoutineInfo>>> {
+        Ok(self
+            .functions
+            .iter()
+            .find(|known| known.name.original == name)
+            .cloned())
+    }
+
     fn has_coprocessor(&self) -> bool {
         self.has_coprocessor
     }

@@ -14,19 +14,14 @@ use ilmenite_types::TypeCode;
 
 use super::key::AccessKey;
 use super::{AccessPathSelector, AccessRequest, CostedAccessPath};
-use crate::binder::Binder;
+use crate::physical::Planner;
 use crate::physical::cardinality::SelectivityEstimator;
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Plans a scan of a table's rows that ignores its indexes. Returns `None` if the scan could not be
     /// pushed down, or if a hint asks for an index.
-    pub(crate) fn fallback_scan(
-        &self,
-        level: usize,
-        source_at: usize,
-        conditions: &[Expr],
-    ) -> Result<Option<TableScan>> {
-        let block = &self.blocks[level];
+    pub(crate) fn fallback_scan(&self, source_at: usize, conditions: &[Expr]) -> Result<Option<TableScan>> {
+        let block = &self.block;
         let source = &block.sources[source_at];
         let Some(table) = source.table().filter(|_| self.env.context.has_coprocessor()) else {
             return Ok(None);
@@ -35,8 +30,8 @@ impl Binder<'_> {
             return Ok(None);
         }
         let mut access = AccessPathSelector {
-            binder: self,
-            request: &AccessRequest::alone(level, source_at, conditions),
+            planner: self,
+            request: &AccessRequest::alone(source_at, conditions),
             block,
             source,
             table,
@@ -49,7 +44,7 @@ impl Binder<'_> {
             return Ok(None);
         };
         let partitions = access.partitions;
-        let scan = self.table_scan(level, source_at, CostedAccessPath { partitions, ..choice })?;
+        let scan = self.table_scan(source_at, CostedAccessPath { partitions, ..choice })?;
         Ok(Some(scan).filter(|scan| scan.suits_pushdown() && scan.table_rows.is_some()))
     }
 }

@@ -63,7 +63,7 @@ impl AccessPathSelector<'_> {
         };
         let ordered = request.order.is_empty() || wanted == Some(order);
         let cost = self.cost(&path, scan_rows, 1.0, left, ordered);
-        let candidate = self.binder.env.mode.weighs.then(|| Candidate {
+        let candidate = self.planner.env.mode.weighs.then(|| Candidate {
             way: format!("{} by full-text search", self.source.alias),
             rows: scan_rows,
             cost,

@@ -35,9 +35,7 @@ impl AccessPathSelector<'_> {
         if !(fetches && (may_pay || is_hinted))
             || self.request.available != 0
             || self.partitions.is_some()
-            || !self
-                .binder
-                .may_merge_indexes(self.request.level, self.request.source)
+            || !self.planner.may_merge_indexes(self.request.source)
         {
             return;
         }

@@ -6,9 +6,9 @@ use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op};
 
 use super::{AccessRequest, CostedAccessPath};
-use crate::binder::Binder;
 use crate::condition::{all_of, branches_of};
-use crate::physical::cost;
+use crate::optimizer_switch::Optimization;
+use crate::physical::{Planner, cost};
 
 /// The maximum number of branches in an OR, and the maximum number of ORs, that are considered for index
 /// merge. They bound planning work, because each branch gets a copy of all other predicates.
@@ -23,7 +23,12 @@ pub(crate) struct TableAccessPlan {
     pub cost: f64,
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
+    /// Returns whether the optimizer switches and hints allow index merge for the source.
+    pub(crate) fn may_merge_indexes(&self, source: usize) -> bool {
+        self.env.may(Optimization::IndexMerge) && self.block.hints.by_one_key & (1 << source) == 0
+    }
+
     /// Returns the cheapest way to read the table, considering both single access paths and index merge.
     pub(crate) fn choose_paths(&self, request: &AccessRequest<'_>) -> Result<TableAccessPlan> {
         let single = self.choose_path(request)?;
@@ -34,7 +39,7 @@ impl Binder<'_> {
         };
         // Do not use index merge for the first table of a join with a LIMIT, because the join relies on that
         // table's row order.
-        if request.about || !self.may_merge_indexes(request.level, request.source) {
+        if request.about || !self.may_merge_indexes(request.source) {
             return Ok(best);
         }
         // An OR over a single column needs no index merge, because one access path already covers it with
@@ -42,10 +47,10 @@ impl Binder<'_> {
         let is_bounded = !best.choices[0].path.bounds().is_empty();
         let is_ranges = |or: &Expr| {
             let mut columns = Vec::new();
-            self.columns_read(request.level, request.source, or, &mut columns);
+            self.block.columns_read(request.source, or, &mut columns);
             is_bounded && columns.iter().all(|column| *column == columns[0])
         };
-        let is_hinted = self.blocks[request.level].sources[request.source].hints.merges;
+        let is_hinted = self.block.sources[request.source].hints.merges;
         let ors = request
             .conditions
             .iter()
@@ -74,7 +79,7 @@ impl Binder<'_> {
             let conditions = [&branch[..], &others].concat();
             let mut choice = self.choose_path(&AccessRequest {
                 available: request.available,
-                ..AccessRequest::alone(request.level, request.source, &conditions)
+                ..AccessRequest::alone(request.source, &conditions)
             })?;
             if choice.path.bounds().is_empty() && choice.driver.is_none() {
                 return Ok(None);

@@ -3,8 +3,8 @@
 use ilmenite_catalog::{IndexInfo, TableInfo};
 use ilmenite_plan::{AccessPath, ColumnBound, Slot, TableScan, handle_behind, has_unsigned_handle};
 
-use crate::binder::Binder;
 use crate::optimizer_switch::Optimization;
+use crate::physical::Planner;
 
 /// A key by which a table can be read: either the clustered key or a secondary index.
 pub(super) struct AccessKey<'k> {
@@ -140,7 +140,7 @@ pub(super) fn order_given(
     (true, reverse.unwrap_or(false))
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Returns whether an already planned scan returns its rows in ascending order of the slots in `by`.
     pub(crate) fn comes_in_order(&self, scan: &TableScan, by: &[Slot]) -> bool {
         let column = |slot: &Slot| Some((scan.columns.iter().find(|(_, at)| at == slot)?.0, false));

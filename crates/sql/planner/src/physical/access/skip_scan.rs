@@ -10,11 +10,10 @@ use ilmenite_plan::{AccessPath, EvalRequirements, Node, NodeKind, SkipScanSpec};
 
 use super::AccessRequest;
 use super::key::AccessKey;
-use crate::binder::Binder;
 use crate::condition::keeps_groups;
 use crate::optimizer_switch::Optimization;
-use crate::physical::cost;
 use crate::physical::node_builders::one_after_another;
+use crate::physical::{Planner, cost};
 
 /// The grouping of a query that qualifies for a loose index scan. Columns are identified by their positions
 /// in the table.
@@ -65,7 +64,7 @@ impl SkipScanGrouping {
     }
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Plans a loose index scan that returns enough rows to compute the groups defined by `keys` and their
     /// aggregates. Returns `None` unless the scan's cost is below both `most` and the cost of the best
     /// ordinary access path.
@@ -75,7 +74,7 @@ impl Binder<'_> {
         keys: &[&Expr],
         most: f64,
     ) -> Result<Option<Node>> {
-        let source = &self.blocks[request.level].sources[request.source];
+        let source = &self.block.sources[request.source];
         let Some(table) = source.table().filter(|table| table.statistics.is_some()) else {
             return Ok(None);
         };
@@ -110,13 +109,13 @@ impl Binder<'_> {
         (index, reverse): (&IndexInfo, bool),
         most: f64,
     ) -> Result<Option<Node>> {
-        let AccessRequest { level, source, .. } = *request;
+        let AccessRequest { source, .. } = *request;
         let only = vec![index.name.lower.clone()];
-        let hinted = self.blocks[level].sources[source].hints.only.replace(only);
+        let hinted = self.block.sources[source].hints.only.replace(only);
         let choice = self.choose_path(request);
-        self.blocks[level].sources[source].hints.only = hinted;
+        self.block.sources[source].hints.only = hinted;
         let choice = choice?;
-        let Some(table) = self.blocks[level].sources[source].table() else {
+        let Some(table) = self.block.sources[source].table() else {
             return Ok(None);
         };
         let is_by_it = match choice.path {
@@ -149,7 +148,7 @@ impl Binder<'_> {
             past_nulls: !reverse && groups.extreme.is_some_and(may_be_null),
         };
         let rows = choice.rows.min(count);
-        let mut scan = self.table_scan(level, source, choice)?;
+        let mut scan = self.table_scan(source, choice)?;
         (scan.skip, scan.reverse, scan.scan_rows) = (Some(skip), reverse, scan.scan_rows.min(count));
         Ok(Some(Node::new(rows, NodeKind::Table(Arc::new(scan)))))
     }
@@ -157,7 +156,7 @@ impl Binder<'_> {
     /// Analyzes the grouping of the query for a loose index scan. Returns `None` if the result depends on
     /// every row, or if there is only one group.
     fn groups_of(&self, request: &AccessRequest<'_>, keys: &[&Expr]) -> Option<SkipScanGrouping> {
-        let block = &self.blocks[request.level];
+        let block = &self.block;
         let column_of = |expr: &Expr| match expr.op {
             Op::Column { slot, .. } => block.sources[request.source].column_at(slot),
             _ => None,
@@ -196,7 +195,7 @@ impl Binder<'_> {
                 return None;
             }
             let mut read = Vec::new();
-            self.columns_read(request.level, request.source, condition, &mut read);
+            self.block.columns_read(request.source, condition, &mut read);
             groups.add(read);
         }
         extremes.retain(|(column, _)| !groups.columns.contains(column));

@@ -7,18 +7,21 @@
 //! The estimated cardinality of a set of inputs does not depend on the join order, because each class and
 //! each other predicate is counted exactly once.
 
-use super::unit::JoinUnit;
-use crate::binder::from::FromTree;
-use crate::binder::{Binder, SourceKind};
-use crate::condition::branches_of;
-use crate::physical::access::AccessRequest;
-use crate::physical::cost;
-use crate::safety_limits::work;
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
 use ilmenite_plan::{ColumnBound, Node, ResolvedTable, Slot};
 use ilmenite_types::{FieldType, TypeCode};
+
+use super::unit::JoinUnit;
+use crate::condition::{branches_of, equal_columns};
+use crate::logical::join_tree::FromTree;
+use crate::logical::keys::base_keys;
+use crate::logical::source::SourceKind;
+use crate::physical::access::AccessRequest;
+use crate::physical::unique_keys::values_of_key;
+use crate::physical::{Planner, cost};
+use crate::safety_limits::work;
 
 /// The estimates and unique keys of one join input.
 pub(crate) struct JoinInputEstimate {
@@ -129,25 +132,6 @@ pub(super) fn classes(conditions: &mut Vec<(Expr, u64)>) -> Vec<EquivalenceClass
     classes
 }
 
-/// Returns both operands of `column = column`, if their types are similar enough for equality to be
-/// transitive.
-fn equal_columns(condition: &Expr) -> Option<&[Expr; 2]> {
-    if !matches!(
-        condition.op,
-        Op::CompareInt(CmpOp::Eq) | Op::Compare(CmpOp::Eq, _)
-    ) {
-        return None;
-    }
-    let sides: &[Expr; 2] = condition.args[..].try_into().ok()?;
-    let columns = sides.iter().all(|side| matches!(side.op, Op::Column { .. }));
-    let alike = |a: &FieldType, b: &FieldType| match a.tp {
-        TypeCode::NewDecimal | TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => a.tp == b.tp,
-        _ if a.is_integer() => b.is_integer(),
-        _ => a.is_string() && b.is_string() && a.collation == b.collation,
-    };
-    (columns && alike(sides[0].field_type(), sides[1].field_type())).then_some(sides)
-}
-
 impl EquivalenceClass {
     fn equal(&self, a: &Expr, b: &Expr) -> Expr {
         let ty = FieldType::new(TypeCode::LongLong);
@@ -177,15 +161,15 @@ impl EquivalenceClass {
     }
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Propagates equalities: adds to each join input the predicates that the equivalence classes imply for
     /// its own columns. A class that equals a constant is removed, because it is no longer needed as a join
     /// predicate.
-    pub(super) fn spread(&self, level: usize, classes: &mut Vec<EquivalenceClass>, units: &mut [JoinUnit]) {
+    pub(super) fn spread(&self, classes: &mut Vec<EquivalenceClass>, units: &mut [JoinUnit]) {
         classes.retain(|class| {
             let constant = units.iter().find_map(|unit| class.constant(&unit.conditions));
             for unit in units.iter_mut() {
-                let of_unit = |column: &&Expr| self.sources_of(level, column) & unit.sources != 0;
+                let of_unit = |column: &&Expr| self.block.sources_of(column) & unit.sources != 0;
                 let own: Vec<&Expr> = class.columns.iter().filter(of_unit).collect();
                 let new: Vec<Expr> = match &constant {
                     Some(value) => own.iter().map(|column| class.equal(column, value)).collect(),
@@ -206,46 +190,16 @@ impl Binder<'_> {
         });
     }
 
-    /// Propagates constant IN lists on integer columns through equivalence classes to derived tables. A
-    /// derived table has no index for lookups, but it can be replanned with the list pushed down.
-    pub(super) fn carry_lists(&self, level: usize, classes: &[EquivalenceClass], units: &mut [JoinUnit]) {
-        let sources = &self.blocks[level].sources;
-        let is_query = |at: usize| matches!(sources[at].kind, SourceKind::Derived { .. });
-        for class in classes {
-            let is_list = |condition: &&Expr| match (&condition.op, &condition.args[..]) {
-                (Op::In { negated: false, .. }, [x, items @ ..]) => {
-                    x.field_type().is_integer() && class.columns.contains(x) && items.iter().all(is_fixed)
-                }
-                _ => false,
-            };
-            for column in &class.columns {
-                let source = self.sources_of(level, column);
-                let is_own = |unit: &JoinUnit| unit.sources == source;
-                let own = units.iter().position(is_own);
-                let Some(own) = own.filter(|_| is_query(source.trailing_zeros() as usize)) else {
-                    continue;
-                };
-                let others = units.iter().filter(|unit| unit.sources != source);
-                let list = others.flat_map(|unit| &unit.conditions).find(is_list).cloned();
-                if let Some(mut list) = list {
-                    list.args[0] = column.clone();
-                    units[own].conditions.push(list);
-                }
-            }
-        }
-    }
-
     /// Builds the join graph. `others` holds the join predicates that belong to no equivalence class, each
     /// with a bit set of the FROM entries that it references.
     pub(super) fn graph(
         &mut self,
-        level: usize,
         inputs: Vec<JoinInputEstimate>,
         mut classes: Vec<EquivalenceClass>,
         others: Vec<(Expr, u64)>,
     ) -> JoinGraph {
         for class in &mut classes {
-            self.count_values(level, class, &inputs);
+            self.count_values(class, &inputs);
         }
         let mut graph = JoinGraph {
             inputs,
@@ -254,7 +208,7 @@ impl Binder<'_> {
             tied: Vec::new(),
         };
         for (condition, sources) in others {
-            let (sides, part) = self.sides_of(level, &graph, &condition);
+            let (sides, part) = self.sides_of(&graph, &condition);
             graph.others.push(ResidualJoinPredicate {
                 condition,
                 inputs: graph.inputs_of(sources),
@@ -262,20 +216,20 @@ impl Binder<'_> {
                 part,
             });
         }
-        self.find_tied(level, &mut graph);
+        self.find_tied(&mut graph);
         graph
     }
 
     /// Returns the row and cost estimates for a join input that is a base table or a lateral table. Returns
     /// `None` for any other input, which must be planned before it can be estimated.
-    pub(crate) fn input(&self, level: usize, unit: &JoinUnit) -> Result<Option<JoinInputEstimate>> {
+    pub(crate) fn input(&self, unit: &JoinUnit) -> Result<Option<JoinInputEstimate>> {
         let (FromTree::Source(at), []) = (&unit.tree, &unit.distinct[..]) else {
             return Ok(None);
         };
-        let (at, source) = (*at, &self.blocks[level].sources[*at]);
+        let (at, source) = (*at, &self.block.sources[*at]);
         let (rows, cost, whole) = match &source.kind {
             SourceKind::Table(table) => {
-                let choice = self.choose_paths(&AccessRequest::alone(level, at, &unit.conditions))?;
+                let choice = self.choose_paths(&AccessRequest::alone(at, &unit.conditions))?;
                 (choice.rows, choice.cost, table.rows)
             }
             SourceKind::Lateral { subquery, .. } => {
@@ -293,8 +247,7 @@ impl Binder<'_> {
             rows,
             cost,
             whole,
-            keys: self
-                .keys_of_source(source)
+            keys: base_keys(self.env, source)
                 .into_iter()
                 .filter_map(slots)
                 .collect(),
@@ -303,13 +256,13 @@ impl Binder<'_> {
 
     /// Returns whether the join input is a table whose own predicates select at most one row through a unique
     /// key.
-    pub(super) fn has_one_row(&self, level: usize, unit: &JoinUnit) -> Result<bool> {
+    pub(super) fn has_one_row(&self, unit: &JoinUnit) -> Result<bool> {
         let source = unit.sources.trailing_zeros() as usize;
-        if self.blocks[level].sources[source].table().is_none() {
+        if self.block.sources[source].table().is_none() {
             return Ok(false);
         }
         let path = self
-            .choose_path(&AccessRequest::alone(level, source, &unit.conditions))?
+            .choose_path(&AccessRequest::alone(source, &unit.conditions))?
             .path;
         Ok(path.is_point() && path.bounds().iter().all(ColumnBound::is_surely_one))
     }
@@ -329,10 +282,10 @@ impl Binder<'_> {
     /// assumed to have the highest count known for another member, such as the key that it references. If no
     /// count is known, the row count of the smallest input is used, but at least `cost::VALUES`. An assumed
     /// count never exceeds the row count of the column's table.
-    fn count_values(&mut self, level: usize, class: &mut EquivalenceClass, inputs: &[JoinInputEstimate]) {
+    fn count_values(&mut self, class: &mut EquivalenceClass, inputs: &[JoinInputEstimate]) {
         let mut found: Vec<(EquivalenceMember, Option<f64>, f64)> = Vec::new();
         for column in &class.columns {
-            let sources = self.sources_of(level, column);
+            let sources = self.block.sources_of(column);
             let Some(at) = inputs.iter().position(|input| input.sources & sources != 0) else {
                 continue;
             };
@@ -340,13 +293,11 @@ impl Binder<'_> {
                 column: column.clone(),
                 input: 1 << at,
                 values: 1.0,
-                not_null: self.not_null(level, column),
+                not_null: self.not_null(column),
             };
             if !found.iter().any(|(other, ..)| other.input == member.input) {
-                let whole = self
-                    .table_of(level, column)
-                    .map_or(inputs[at].whole, |table| table.rows);
-                found.push((member, self.values_of(level, &inputs[at], column), whole));
+                let whole = self.table_of(column).map_or(inputs[at].whole, |table| table.rows);
+                found.push((member, self.values_of(&inputs[at], column), whole));
             }
         }
         let known = found.iter().filter_map(|(_, values, _)| *values).reduce(f64::max);
@@ -357,50 +308,37 @@ impl Binder<'_> {
         for (member, values, rows) in found {
             let values = values.unwrap_or(most.min(rows)).max(1.0);
             if let (Op::Column { slot, .. }, Some(_)) = (&member.column.op, known) {
-                self.blocks[level].values.push((*slot, values));
+                self.values.push((*slot, values));
             }
             class.inputs |= member.input;
             class.members.push(EquivalenceMember { values, ..member });
         }
     }
 
-    fn table_of(&self, level: usize, column: &Expr) -> Option<&ResolvedTable> {
+    fn table_of(&self, column: &Expr) -> Option<&ResolvedTable> {
         let Op::Column { slot, .. } = &column.op else {
             return None;
         };
-        let block = &self.blocks[level];
+        let block = &self.block;
         block.sources[block.owner(*slot)?.0].table()
     }
 
     /// Returns the number of distinct values in a column of a join input, if statistics or a unique key
     /// provide it.
-    fn values_of(&self, level: usize, input: &JoinInputEstimate, column: &Expr) -> Option<f64> {
+    fn values_of(&self, input: &JoinInputEstimate, column: &Expr) -> Option<f64> {
         let Op::Column { slot, .. } = &column.op else {
             return None;
         };
-        if let Some(values) = self.distinct(level, std::iter::once(column)) {
+        if let Some(values) = self.distinct(std::iter::once(column)) {
             return Some(values);
         }
         let alone = input.keys.iter().any(|key| key[..] == [*slot]);
-        self.values_of_table(level, column)
-            .or(alone.then_some(input.whole))
-    }
-
-    fn values_of_table(&self, level: usize, column: &Expr) -> Option<f64> {
-        let Op::Column { slot, .. } = &column.op else {
-            return None;
-        };
-        let block = &self.blocks[level];
-        let (source, at) = block.owner(*slot)?;
-        let source = &block.sources[source];
-        let rows = source.table()?.rows;
-        let keys = self.keys_of_source(source);
-        keys.iter().any(|key| key[..] == [at]).then_some(rows)
+        values_of_key(self.env, &self.block, column).or(alone.then_some(input.whole))
     }
 
     /// Records distinct value counts inferred from correlation predicates. A column that is equated with a
     /// unique key of an outer table is assumed to have at most as many values as that table has rows.
-    pub(super) fn count_values_around(&mut self, level: usize, conditions: &[Expr]) {
+    pub(super) fn count_values_around(&mut self, conditions: &[Expr]) {
         for condition in conditions {
             let (Op::CompareInt(CmpOp::Eq) | Op::Compare(CmpOp::Eq, _), [a, b]) =
                 (&condition.op, &condition.args[..])
@@ -411,11 +349,9 @@ impl Binder<'_> {
                 let (Op::Column { slot, .. }, Op::Outer { slot: around, .. }) = (&own.op, &other.op) else {
                     continue;
                 };
-                let rows = self
-                    .table_of(level, own)
-                    .map_or(f64::INFINITY, |table| table.rows);
-                if let Some(values) = self.values_around(level, *around) {
-                    self.blocks[level].values.push((*slot, values.min(rows).max(1.0)));
+                let rows = self.table_of(own).map_or(f64::INFINITY, |table| table.rows);
+                if let Some(values) = self.nesting.outer_values.get(*around).copied().flatten() {
+                    self.values.push((*slot, values.min(rows).max(1.0)));
                 }
             }
         }
@@ -424,7 +360,7 @@ impl Binder<'_> {
     /// Computes correction factors for pairs of inputs that are joined by several equivalence classes. If the
     /// join columns form a unique key or have multi-column statistics, they may have fewer value combinations
     /// than independent columns would.
-    fn find_tied(&self, level: usize, graph: &mut JoinGraph) {
+    fn find_tied(&self, graph: &mut JoinGraph) {
         for (at, input) in graph.inputs.iter().enumerate() {
             for other in at + 1..graph.inputs.len() {
                 let pair = 1 << at | 1 << other;
@@ -438,7 +374,7 @@ impl Binder<'_> {
                 let sides = [(0, input), (1, &graph.inputs[other])];
                 let together = sides.into_iter().filter_map(|(side, input)| {
                     let columns = both.iter().map(|members| &members[side].column);
-                    self.distinct(level, columns.clone()).or(input.rows_by(columns))
+                    self.distinct(columns.clone()).or(input.rows_by(columns))
                 });
                 let times = apart / together.reduce(f64::max).unwrap_or(apart).max(1.0);
                 if times > 1.0 {
@@ -448,23 +384,14 @@ impl Binder<'_> {
         }
     }
 
-    /// Returns the number of distinct values of a subquery's outer reference, if it refers to a unique key of
-    /// a table in the outer query. The outer query is two blocks up, because a carrier block that holds the
-    /// outer references wraps the subquery.
-    fn values_around(&self, level: usize, slot: Slot) -> Option<f64> {
-        let carrier = &self.blocks[self.blocks[level].parent?];
-        let column = carrier.outer.get(slot).filter(|_| carrier.carrier)?;
-        self.values_of_table(carrier.parent?, column)
-    }
-
     /// Returns the inputs that each operand references, if the predicate is a join equality, and the
     /// predicate's join selectivity.
-    fn sides_of(&self, level: usize, graph: &JoinGraph, condition: &Expr) -> (Option<(u64, u64)>, f64) {
+    fn sides_of(&self, graph: &JoinGraph, condition: &Expr) -> (Option<(u64, u64)>, f64) {
         if matches!(condition.op, Op::Or) {
             // If every branch contains a join equality, the sum of their selectivities is an upper bound for
             // the OR.
             let of_branch = |branch: &Vec<Expr>| {
-                let parts = branch.iter().map(|part| self.sides_of(level, graph, part));
+                let parts = branch.iter().map(|part| self.sides_of(graph, part));
                 parts
                     .filter_map(|(sides, part)| sides.map(|_| part))
                     .reduce(f64::min)
@@ -472,7 +399,7 @@ impl Binder<'_> {
             let part: Option<f64> = branches_of(condition).iter().map(of_branch).sum();
             return (None, part.map_or(cost::OTHER, |part| part.min(cost::OTHER)));
         }
-        let inputs_of = |expr: &Expr| graph.inputs_of(self.sources_of(level, expr));
+        let inputs_of = |expr: &Expr| graph.inputs_of(self.block.sources_of(expr));
         let is_equality = matches!(
             condition.op,
             Op::CompareInt(CmpOp::Eq) | Op::Compare(CmpOp::Eq, _)
@@ -487,7 +414,7 @@ impl Binder<'_> {
         // An equality of two columns is estimated in the same way as an equivalence class.
         let of_column = |side: &Expr| {
             let at = graph.members(inputs_of(side)).next()?;
-            self.values_of(level, &graph.inputs[at], side)
+            self.values_of(&graph.inputs[at], side)
         };
         if equal_columns(condition).is_some()
             && let Some(known) = condition.args.iter().filter_map(of_column).reduce(f64::max)
@@ -496,12 +423,12 @@ impl Binder<'_> {
         }
         let values = condition.args.iter().map(|side| {
             let inputs = graph.members(inputs_of(side)).map(|at| &graph.inputs[at]);
-            let values = inputs.map(|input| self.values_of(level, input, side).unwrap_or(input.whole));
+            let values = inputs.map(|input| self.values_of(input, side).unwrap_or(input.whole));
             values.fold(1.0, f64::max)
         });
         // If the predicate equates a unique key with a scalar subquery, each outer row matches one row, so
         // base the selectivity on the larger of the two distinct counts.
-        let of_both = if self.is_key_by_subquery(level, condition) {
+        let of_both = if self.is_key_by_subquery(condition) {
             f64::max
         } else {
             f64::min

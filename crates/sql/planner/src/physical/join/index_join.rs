@@ -7,11 +7,12 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
 
-use super::method::{PendingJoin, has_subquery};
+use super::method::PendingJoin;
 use super::unit::{JoinUnit, flatten};
-use crate::binder::Binder;
-use crate::binder::from::FromTree;
-use crate::condition::equal_sides;
+use crate::condition::{equal_sides, has_subquery};
+use crate::logical::join_tree::FromTree;
+use crate::logical::keys::base_keys;
+use crate::physical::Planner;
 use crate::physical::access::{AccessRequest, CostedAccessPath, TableAccessPlan, WantedOrder};
 
 /// The maximum number of tables on the inner side of an index join. No lookup order is searched for more
@@ -37,25 +38,23 @@ impl IndexLookupPlan {
     }
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Plans how an index join looks up its inner side, `unit`, for each row of the outer tables in
     /// `available`. Returns `None` unless the inner side consists of tables that can all be reached through
     /// keys. `first` optionally gives a required order and the approximate number of rows needed.
     pub(crate) fn lookup(
         &self,
-        level: usize,
         mut available: u64,
         unit: &JoinUnit,
         on: &[Expr],
         first: Option<(&WantedOrder, u64)>,
     ) -> Result<Option<IndexLookupPlan>> {
-        let is_later =
-            |condition: &Expr| has_subquery(condition) && !self.is_key_by_subquery(level, condition);
+        let is_later = |condition: &Expr| has_subquery(condition) && !self.is_key_by_subquery(condition);
         let (later, on): (Vec<Expr>, Vec<Expr>) = on.iter().cloned().partition(is_later);
         let (mut units, mut open) = (Vec::new(), [&unit.conditions[..], &on].concat());
         let is_fixed = flatten(unit.tree.clone(), &mut units, &mut open);
         let table = |unit: &JoinUnit| match unit.tree {
-            FromTree::Source(source) => self.blocks[level].sources[source].table().map(|_| source),
+            FromTree::Source(source) => self.block.sources[source].table().map(|_| source),
             FromTree::Join { .. } => None,
         };
         let tables: Option<Vec<usize>> = units.iter().map(table).collect();
@@ -70,7 +69,7 @@ impl Binder<'_> {
         };
         while !tables.is_empty() {
             let is_decided = |source: usize, condition: &Expr| {
-                self.sources_of(level, condition) & !(available | 1 << source) == 0
+                self.block.sources_of(condition) & !(available | 1 << source) == 0
             };
             let mut next = Vec::new();
             for source in tables.iter().copied() {
@@ -81,10 +80,10 @@ impl Binder<'_> {
                     order: first.map_or(&[], |(order, _)| order),
                     limit: first.map(|(_, rows)| rows),
                     about: first.is_some(),
-                    ..AccessRequest::alone(level, source, &conditions)
+                    ..AccessRequest::alone(source, &conditions)
                 };
                 let paths = self.choose_paths(&request)?;
-                next.extend(self.reads_others(level, &paths).then_some((source, paths)));
+                next.extend(self.reads_others(&paths).then_some((source, paths)));
             }
             let price = |paths: &TableAccessPlan| paths.cost + paths.rows;
             let cheapest = next
@@ -104,25 +103,25 @@ impl Binder<'_> {
         Ok(Some(lookup))
     }
 
-    fn reads_others(&self, level: usize, paths: &TableAccessPlan) -> bool {
+    fn reads_others(&self, paths: &TableAccessPlan) -> bool {
         let mut values = Vec::new();
         let bounds = paths.choices.iter().flat_map(|choice| choice.path.bounds());
         bounds.for_each(|bound| bound.exprs(&mut values));
-        values.into_iter().any(|value| self.sources_of(level, value) != 0)
+        values.into_iter().any(|value| self.block.sources_of(value) != 0)
     }
 
     /// Returns whether the predicate equates a unique key with a scalar subquery that is correlated to other
     /// tables. An example is `o.id = (SELECT … u.id …)`, which finds each user's newest order. The subquery
     /// can run once for each outer row and supply the lookup key.
-    pub(super) fn is_key_by_subquery(&self, level: usize, condition: &Expr) -> bool {
-        let block = &self.blocks[level];
+    pub(super) fn is_key_by_subquery(&self, condition: &Expr) -> bool {
+        let block = &self.block;
         equal_sides(condition).any(|(column, value)| {
             let (Op::Column { slot, .. }, Op::Subquery { id, usage, .. }) = (&column.op, &value.op) else {
                 return false;
             };
-            let (read, bound) = (self.sources_of(level, value), self.subqueries.get(id.0));
+            let (read, bound) = (self.block.sources_of(value), self.subplans.plans.get(id.0));
             let is_key = |(source, column): (usize, usize)| {
-                let keys = self.keys_of_source(&block.sources[source]);
+                let keys = base_keys(self.env, &block.sources[source]);
                 block.sources[source].table().is_some()
                     && read >> source & 1 == 0
                     && keys.contains(&vec![column])
@@ -136,7 +135,7 @@ impl Binder<'_> {
         })
     }
 
-    pub(super) fn by_index(&self, level: usize, sides: PendingJoin, lookup: IndexLookupPlan) -> Result<Node> {
+    pub(super) fn by_index(&self, sides: PendingJoin, lookup: IndexLookupPlan) -> Result<Node> {
         let join = |kind, left, right, right_slots, conditions| Join {
             kind,
             left,
@@ -148,10 +147,7 @@ impl Binder<'_> {
         };
         let (mut right, mut slots) = (None::<Node>, Vec::new());
         for (source, paths) in lookup.steps {
-            let (table, of_table) = (
-                self.looked_up_by(level, source, paths)?,
-                self.blocks[level].slots_of(source),
-            );
+            let (table, of_table) = (self.looked_up_by(source, paths)?, self.block.slots_of(source));
             slots.extend_from_slice(&of_table);
             right = Some(match right {
                 None => table,
@@ -167,10 +163,10 @@ impl Binder<'_> {
         Ok(Node::new(sides.rows, NodeKind::Join(Box::new(joined))))
     }
 
-    fn looked_up_by(&self, level: usize, source: usize, paths: TableAccessPlan) -> Result<Node> {
+    fn looked_up_by(&self, source: usize, paths: TableAccessPlan) -> Result<Node> {
         let table = |mut choice: CostedAccessPath| {
             let (rows, candidates) = (choice.rows, std::mem::take(&mut choice.candidates));
-            let scan = self.table_scan(level, source, choice)?;
+            let scan = self.table_scan(source, choice)?;
             Ok(Node::new(rows, NodeKind::Table(Arc::new(scan))).among(candidates))
         };
         let tables = paths.choices.into_iter().map(table).collect::<Result<_>>()?;

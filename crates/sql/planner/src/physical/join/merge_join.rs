@@ -13,8 +13,8 @@ use ilmenite_plan::{JoinMethod, Node, NodeKind, Slot, SortKey, expr_text};
 use ilmenite_types::TypeCode;
 
 use super::method::PendingJoin;
-use crate::binder::Binder;
 use crate::condition::equality;
+use crate::physical::Planner;
 use crate::physical::node_builders::sort;
 
 /// The number of rows at which a hash table roughly fills a statement's default memory quota.
@@ -23,25 +23,20 @@ const MANY_ROWS: f64 = 10_000_000.0;
 /// The left and right sort keys of one join equality.
 type MergeKeyPair = (SortKey, SortKey);
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Returns the merge keys if a merge join should be used. In that case, the key equalities are removed
     /// from `sides.on`, and both inputs are made to return rows in key order.
-    pub(super) fn merged(
-        &self,
-        level: usize,
-        sides: &mut PendingJoin,
-        right: &mut Node,
-    ) -> Option<Vec<MergeKeyPair>> {
-        let hinted = self.blocks[level].hints.by_merge;
+    pub(super) fn merged(&self, sides: &mut PendingJoin, right: &mut Node) -> Option<Vec<MergeKeyPair>> {
+        let hinted = self.block.hints.by_merge;
         let is_hinted = sides.left_set & !hinted == 0 || sides.right_set & !hinted == 0;
-        let may_be = (sides.left_set | sides.right_set) & self.blocks[level].hints.not_by_merge == 0;
+        let may_be = (sides.left_set | sides.right_set) & self.block.hints.not_by_merge == 0;
         let is_worth_it = may_be && right.rows >= MANY_ROWS && sides.left.rows >= MANY_ROWS / 10.0;
         if !is_hinted && !is_worth_it {
             return None;
         }
         let (mut pairs, mut others) = (Vec::new(), Vec::new());
         for condition in &sides.on {
-            let sources = |expr: &Expr| self.sources_of(level, expr);
+            let sources = |expr: &Expr| self.block.sources_of(expr);
             match equality(condition, sides.left_set, sides.right_set, sources) {
                 // Do not use a merge join if any equality cannot be a merge key, because the join would then
                 // have to compare all pairs of rows that match on the other keys.

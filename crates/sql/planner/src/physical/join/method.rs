@@ -1,19 +1,18 @@
 //! Join method selection: index nested loop join, hash join, merge join (see `join::merge_join`) or plain
 //! nested loop join.
 
-use super::graph::{JoinInputEstimate, classes};
-use super::unit::JoinUnit;
-use crate::binder::Binder;
-use crate::binder::from::FromTree;
-use crate::condition::{equality, sides_of};
-use crate::physical::candidates::best_of;
-use crate::physical::cost;
-use crate::physical::cost::{hashed, looked_up, paired};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
-use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{Candidate, Join, JoinKind, JoinMethod, Node, NodeKind};
 use ilmenite_types::{Datum, FieldType, TypeCode};
+
+use super::graph::{JoinInputEstimate, classes};
+use super::unit::JoinUnit;
+use crate::condition::{equality, sides_of};
+use crate::logical::join_tree::FromTree;
+use crate::physical::candidates::best_of;
+use crate::physical::cost::{hashed, looked_up, paired};
+use crate::physical::{Planner, cost};
 
 /// The description of a join whose left input is planned and whose method is still to be chosen.
 pub(crate) struct PendingJoin {
@@ -29,11 +28,10 @@ pub(crate) struct PendingJoin {
     pub keeps_order: bool,
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Plans a left outer join, semi-join or anti-join, and chooses its join method.
     pub(super) fn outer_join(
         &mut self,
-        level: usize,
         kind: JoinKind,
         (left, left_set): (Node, u64),
         right: JoinUnit,
@@ -49,28 +47,28 @@ impl Binder<'_> {
             on,
             keeps_order,
         };
-        if let Some(subquery) = self.query_of(level, &right) {
-            return Ok(self.by_run(level, sides, right, subquery));
+        if let Some(subquery) = self.query_of(&right) {
+            return Ok(self.by_run(sides, right, subquery));
         }
-        if let Some(subquery) = self.derived_by_row(level, &sides, &right)? {
-            return Ok(self.by_run(level, sides, right, subquery));
+        if let Some(subquery) = self.derived_by_row(&sides, &right)? {
+            return Ok(self.by_run(sides, right, subquery));
         }
-        self.check_is_whole(level, &right)?;
+        self.check_is_whole(&right)?;
         let left = self.input_of(left_set, &sides.left);
         // Plan the right side now unless it is a single table. The right side may itself be a tree of inner
         // joins.
-        let (input, planned) = match self.input(level, &right)? {
+        let (input, planned) = match self.input(&right)? {
             Some(input) => (input, None),
             None => {
                 let (tree, conditions) = (right.tree.clone(), right.conditions.clone());
-                let node = self.plan_tree(level, tree, conditions, &[], None)?.node;
+                let node = self.plan_tree(tree, conditions, &[], None)?.node;
                 (self.input_of(right.sources, &node), Some(node))
             }
         };
         let (rows, cost) = (input.rows, input.cost);
-        self.count_rows(level, &mut sides, [left, input]);
-        let lookup = self.lookup(level, left_set, &right, &sides.on, None)?;
-        let sources = |expr: &Expr| self.sources_of(level, expr);
+        self.count_rows(&mut sides, [left, input]);
+        let lookup = self.lookup(left_set, &right, &sides.on, None)?;
+        let sources = |expr: &Expr| self.block.sources_of(expr);
         let are_equal = |on: &Expr| equality(on, left_set, right.sources, sources).is_some();
         let by_rows = match sides.on.iter().any(are_equal) {
             true => cost + hashed(sides.left.rows, rows),
@@ -79,8 +77,8 @@ impl Binder<'_> {
         let by_index = lookup
             .as_ref()
             .map(|lookup| looked_up(sides.left.rows, lookup.cost));
-        let hints = &self.blocks[level].hints;
-        let is_forced = self.is_forced(level, &right) || hints.by_index & right.sources != 0;
+        let hints = &self.block.hints;
+        let is_forced = self.is_forced(&right) || hints.by_index & right.sources != 0;
         let may_be = hints.by_hash & (left_set | right.sources) == 0;
         let is_by_index = by_index.is_some_and(|by_index| is_forced || (may_be && by_index <= by_rows));
         let weighed = [(true, by_index), (false, Some(by_rows))].into_iter();
@@ -88,7 +86,7 @@ impl Binder<'_> {
             .filter(|_| self.env.mode.weighs)
             .filter_map(|(by_index, cost)| {
                 Some(Candidate {
-                    way: self.join_in_words(level, by_index, left_set, right.sources),
+                    way: self.join_in_words(by_index, left_set, right.sources),
                     rows: sides.rows,
                     cost: cost?,
                     is_chosen: by_index == is_by_index,
@@ -96,20 +94,20 @@ impl Binder<'_> {
             });
         let candidates = best_of(weighed.collect());
         let node = match (lookup.filter(|_| is_by_index), planned) {
-            (Some(lookup), _) => self.by_index(level, sides, lookup)?,
-            (None, Some(right)) => self.by_rows(level, sides, right),
+            (Some(lookup), _) => self.by_index(sides, lookup)?,
+            (None, Some(right)) => self.by_rows(sides, right),
             (None, None) => {
-                let right = self.plan_unit(level, right, &[], None)?.node;
-                self.by_rows(level, sides, right)
+                let right = self.plan_unit(right, &[], None)?.node;
+                self.by_rows(sides, right)
             }
         };
         Ok(node.among(candidates))
     }
 
     /// Describes a join candidate by its method and table aliases, for example `IndexJoin of a, b with c`.
-    pub(super) fn join_in_words(&self, level: usize, by_index: bool, left: u64, right: u64) -> String {
+    pub(super) fn join_in_words(&self, by_index: bool, left: u64, right: u64) -> String {
         let names = |set: u64| {
-            let sources = self.blocks[level].sources.iter().enumerate();
+            let sources = self.block.sources.iter().enumerate();
             let within = sources.filter(|(at, _)| set >> at & 1 == 1);
             within
                 .map(|(_, source)| &source.alias[..])
@@ -124,11 +122,11 @@ impl Binder<'_> {
     }
 
     /// Estimates the cardinality of the join according to its kind, and stores it in `sides.rows`.
-    fn count_rows(&mut self, level: usize, sides: &mut PendingJoin, inputs: [JoinInputEstimate; 2]) {
+    fn count_rows(&mut self, sides: &mut PendingJoin, inputs: [JoinInputEstimate; 2]) {
         let both = sides.left_set | sides.right_set;
         let mut on = sides.on.iter().map(|on| (on.clone(), both)).collect();
         let classes = classes(&mut on);
-        let graph = self.graph(level, inputs.into(), classes, on);
+        let graph = self.graph(inputs.into(), classes, on);
         let (pairs, left) = (graph.rows(0b11), sides.left.rows);
         sides.rows = match sides.kind {
             JoinKind::Inner => pairs,
@@ -138,23 +136,23 @@ impl Binder<'_> {
         };
     }
 
-    fn is_forced(&self, level: usize, unit: &JoinUnit) -> bool {
+    fn is_forced(&self, unit: &JoinUnit) -> bool {
         match unit.tree {
-            FromTree::Source(source) => self.blocks[level].sources[source].hints.only.is_some(),
+            FromTree::Source(source) => self.block.sources[source].hints.only.is_some(),
             FromTree::Join { .. } => false,
         }
     }
 
     /// Builds a join that uses no index lookups: a merge join or hash join if there are equality predicates,
     /// and a nested loop join otherwise.
-    pub(super) fn by_rows(&self, level: usize, mut sides: PendingJoin, mut right: Node) -> Node {
-        let merged = self.merged(level, &mut sides, &mut right);
+    pub(super) fn by_rows(&self, mut sides: PendingJoin, mut right: Node) -> Node {
+        let merged = self.merged(&mut sides, &mut right);
         let (mut keys, mut conditions) = (Vec::new(), Vec::new());
         if merged.is_some() {
             conditions = std::mem::take(&mut sides.on);
         }
         for condition in sides.on {
-            let sources = |expr: &Expr| self.sources_of(level, expr);
+            let sources = |expr: &Expr| self.block.sources_of(expr);
             let Some((l, r)) = equality(&condition, sides.left_set, sides.right_set, sources) else {
                 keys.extend(null_safe_keys(
                     &condition,
@@ -171,7 +169,7 @@ impl Binder<'_> {
             };
             keys.push((l.clone(), r.clone(), comparer));
         }
-        let block = &self.blocks[level];
+        let block = &self.block;
         let is_right = |slot: &usize| sides.right_set & (1 << block.owners[*slot]) != 0;
         let join = Join {
             kind: sides.kind,
@@ -215,14 +213,4 @@ fn null_safe_keys(
         Expr::new(Op::Coalesce, vec![side.clone(), instead], ty.clone())
     };
     (of_a_kind && is_column(l) && is_column(r)).then(|| (filled(l), filled(r), comparer))
-}
-
-/// Returns whether the predicate contains a subquery. Such a predicate needs the whole row and is normally
-/// excluded from access path selection.
-pub(crate) fn has_subquery(condition: &Expr) -> bool {
-    let mut found = false;
-    walk(condition, &mut |node| {
-        found |= matches!(node.op, Op::Subquery { .. })
-    });
-    found
 }

@@ -10,21 +10,20 @@ mod limit_aware;
 use std::collections::BTreeMap;
 
 use ahash::AHashMap;
+use ilmenite_error::{Error, Result};
+use ilmenite_expr::Expr;
+use ilmenite_plan::{Candidate, JoinKind, Node};
 
 use super::graph::{JoinGraph, JoinInputEstimate, classes};
 use super::method::PendingJoin;
 use super::unit::{FromPlan, JoinUnit};
-use crate::binder::from::FromTree;
-use crate::binder::{Binder, SourceKind};
+use crate::logical::join_tree::FromTree;
 use crate::physical::access::WantedOrder;
 use crate::physical::candidates::best_of;
-use crate::physical::cost;
 use crate::physical::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::physical::node_builders::few_wanted;
-use crate::rewrite::join_predicate_pushdown::PerRowSubplan;
-use ilmenite_error::{Error, Result};
-use ilmenite_expr::Expr;
-use ilmenite_plan::{Candidate, JoinKind, Node};
+use crate::physical::subquery::per_row::PerRowSubplan;
+use crate::physical::{Planner, cost};
 use limit_aware::DrivingTable;
 
 /// The maximum number of inputs for exhaustive join enumeration. Each additional input triples the work.
@@ -66,8 +65,7 @@ struct JoinSearchResult {
 type PredicateWithSources = (Expr, u64);
 
 struct JoinOrderSearch<'s, 'a> {
-    binder: &'s Binder<'a>,
-    level: usize,
+    planner: &'s Planner<'a>,
     sides: &'s [ReorderInput],
     graph: &'s JoinGraph,
     ways: AHashMap<u64, JoinSubplan>,
@@ -83,13 +81,12 @@ struct JoinOrderSearch<'s, 'a> {
     lookups: BTreeMap<(usize, u64), Option<f64>>,
 }
 
-impl Binder<'_> {
+impl Planner<'_> {
     /// Chooses the join order for the inputs in `units` and builds the plan. `between` holds the join
     /// predicates and `late` holds the subquery predicates, each with the FROM entries that it references.
     /// `limit` is the number of rows needed if they are produced in `order`.
     pub(super) fn order_joins(
         &mut self,
-        level: usize,
         mut units: Vec<JoinUnit>,
         (mut between, mut late): (Vec<PredicateWithSources>, Vec<PredicateWithSources>),
         mut fixed_order: bool,
@@ -98,7 +95,7 @@ impl Binder<'_> {
         if !self.env.assigned.borrow().is_empty() {
             // A derived table such as `(SELECT @x := 1) AS start` must run before the rows that read the
             // variable. Move it to the right, because the right side of a join is evaluated first.
-            units.sort_by_key(|unit| self.is_without_tables(level, unit));
+            units.sort_by_key(|unit| self.is_without_tables(unit));
             fixed_order = true;
         }
         // Subquery predicates are ordered like join inputs, and sets of inputs are 64-bit masks. Predicates
@@ -106,8 +103,7 @@ impl Binder<'_> {
         let room = (u64::BITS as usize).saturating_sub(units.len());
         let rest = late.split_off(late.len().min(room));
         let mut classes = classes(&mut between);
-        self.spread(level, &mut classes, &mut units);
-        self.carry_lists(level, &classes, &mut units);
+        self.spread(&mut classes, &mut units);
         let (mut sides, mut inputs, mut queries) = (
             Vec::<ReorderInput>::new(),
             Vec::new(),
@@ -117,10 +113,10 @@ impl Binder<'_> {
             // Do not consider running a derived table once for each outer row if the statement assigns user
             // variables. The derived table would then run later, and would see different values of those
             // variables.
-            if self.whole_work(level, &unit).is_some() && self.env.assigned.borrow().is_empty() {
+            if self.whole_work(&unit).is_some() && self.env.assigned.borrow().is_empty() {
                 queries.push((sides.len(), unit.clone()));
             }
-            let (side, input) = self.side(level, unit)?;
+            let (side, input) = self.side(unit)?;
             sides.push(side);
             inputs.push(input);
         }
@@ -129,15 +125,14 @@ impl Binder<'_> {
             sides.push(ReorderInput::Condition(condition, sources));
             inputs.push(JoinInputEstimate::of_condition(rows));
         }
-        let graph = self.graph(level, inputs, classes, between);
+        let graph = self.graph(inputs, classes, between);
         for (at, unit) in queries {
             if let ReorderInput::Rows(_, runs) = &mut sides[at] {
-                *runs = self.runs_of(level, &graph, (at, unit), limit)?;
+                *runs = self.runs_of(&graph, (at, unit), limit)?;
             }
         }
         let mut search = JoinOrderSearch {
-            binder: self,
-            level,
+            planner: self,
             sides: &sides,
             graph: &graph,
             ways: AHashMap::new(),
@@ -158,32 +153,30 @@ impl Binder<'_> {
             None => (search.found(all)?, None),
         };
         let mut sides: Vec<Option<ReorderInput>> = sides.into_iter().map(Some).collect();
-        let joined = self.joined(level, (all, leading), &found, &graph, &mut sides)?;
+        let joined = self.joined((all, leading), &found, &graph, &mut sides)?;
         Ok(FromPlan {
             node: self.kept(joined, rest.into_iter().map(|(condition, _)| condition).collect())?,
             ordered: is_first,
         })
     }
 
-    fn is_without_tables(&self, level: usize, unit: &JoinUnit) -> bool {
+    fn is_without_tables(&self, unit: &JoinUnit) -> bool {
         let FromTree::Source(source) = unit.tree else {
             return false;
         };
-        match &self.blocks[level].sources[source].kind {
-            SourceKind::Derived { plan: Some(plan), .. } => plan.root.is_without_tables(),
-            _ => false,
-        }
+        self.derived_plan(source)
+            .is_some_and(|plan| plan.root.is_without_tables())
     }
 
     /// Converts a `JoinUnit` to an input of join reordering. Anything other than a table is planned
     /// immediately, because its plan does not depend on the join order.
-    fn side(&mut self, level: usize, unit: JoinUnit) -> Result<(ReorderInput, JoinInputEstimate)> {
-        if let Some(input) = self.input(level, &unit)? {
+    fn side(&mut self, unit: JoinUnit) -> Result<(ReorderInput, JoinInputEstimate)> {
+        if let Some(input) = self.input(&unit)? {
             return Ok((ReorderInput::Unit(unit), input));
         }
-        self.check_is_whole(level, &unit)?;
+        self.check_is_whole(&unit)?;
         let sources = unit.sources;
-        let node = self.plan_unit(level, unit, &[], None)?.node;
+        let node = self.plan_unit(unit, &[], None)?.node;
         let input = self.input_of(sources, &node);
         Ok((ReorderInput::Rows(Box::new(node), None), input))
     }
@@ -191,7 +184,6 @@ impl Binder<'_> {
     /// Builds the operator tree for the chosen plan of `set`, consuming its inputs from `sides`.
     fn joined(
         &mut self,
-        level: usize,
         (set, leading): (u64, Option<DrivingTable<'_>>),
         found: &JoinSearchResult,
         graph: &JoinGraph,
@@ -208,8 +200,8 @@ impl Binder<'_> {
         if way.left == 0 {
             return match take(set)? {
                 ReorderInput::Unit(unit) => match leading {
-                    Some(leading) => Ok(self.plan_table(&leading.request(level, &unit))?.node),
-                    None => Ok(self.plan_unit(level, unit, &[], None)?.node),
+                    Some(leading) => Ok(self.plan_table(&leading.request(&unit))?.node),
+                    None => Ok(self.plan_unit(unit, &[], None)?.node),
                 },
                 ReorderInput::Rows(node, _) => Ok(*node),
                 ReorderInput::Condition(..) => Err(Error::bug(
@@ -227,7 +219,6 @@ impl Binder<'_> {
         // its left subtree.
         let ordered = leading.filter(|leading| leading.behind == way.left);
         let left = self.joined(
-            level,
             (way.left, leading.filter(|_| ordered.is_none())),
             found,
             graph,
@@ -249,10 +240,9 @@ impl Binder<'_> {
                     sides_of_join(left),
                     ordered.map(|leading| (leading.order, leading.rows)),
                 );
-                let lookup = self.lookup(level, sides.left_set, &unit, &sides.on, first)?;
+                let lookup = self.lookup(sides.left_set, &unit, &sides.on, first)?;
                 let lookup = lookup.filter(|lookup| first.is_none() || lookup.is_ordered());
                 let mut node = self.by_index(
-                    level,
                     sides,
                     lookup.ok_or_else(|| {
                         Error::bug("an index join was chosen, but the inner table has no usable key")
@@ -263,21 +253,21 @@ impl Binder<'_> {
                 first.iter().for_each(|_| few_wanted(&mut node));
                 node
             }
-            Some(ReorderInput::Unit(unit)) => match self.query_of(level, &unit) {
-                Some(subquery) => self.by_run(level, sides_of_join(left), unit, subquery),
+            Some(ReorderInput::Unit(unit)) => match self.query_of(&unit) {
+                Some(subquery) => self.by_run(sides_of_join(left), unit, subquery),
                 None => {
-                    let right = self.plan_unit(level, unit, &[], None)?.node;
-                    self.by_rows(level, sides_of_join(left), right)
+                    let right = self.plan_unit(unit, &[], None)?.node;
+                    self.by_rows(sides_of_join(left), right)
                 }
             },
             Some(ReorderInput::Rows(_, Some(runs))) if way.by_index => Node {
                 rows: way.rows,
-                ..self.by_run(level, sides_of_join(left), runs.unit, runs.subquery)
+                ..self.by_run(sides_of_join(left), runs.unit, runs.subquery)
             },
-            Some(ReorderInput::Rows(right, _)) => self.by_rows(level, sides_of_join(left), *right),
+            Some(ReorderInput::Rows(right, _)) => self.by_rows(sides_of_join(left), *right),
             None => {
-                let right = self.joined(level, (right, None), found, graph, sides)?;
-                self.by_rows(level, sides_of_join(left), right)
+                let right = self.joined((right, None), found, graph, sides)?;
+                self.by_rows(sides_of_join(left), right)
             }
         };
         Ok(node.among(found.candidates.get(&set).cloned().unwrap_or_default()))
@@ -299,10 +289,10 @@ impl JoinOrderSearch<'_, '_> {
     /// Finishes the join order search. If the rejected alternatives are to be recorded for display, they are
     /// costed again, but only for the few sets of inputs in the final plan.
     fn found(mut self, all: u64) -> Result<JoinSearchResult> {
-        let (binder, graph) = (self.binder, self.graph);
+        let (planner, graph) = (self.planner, self.graph);
         let (mut candidates, mut open) = (
             BTreeMap::new(),
-            Vec::from_iter(binder.env.mode.weighs.then_some(all)),
+            Vec::from_iter(planner.env.mode.weighs.then_some(all)),
         );
         while let Some(set) = open.pop() {
             let Some(chosen) = self.ways.get(&set).copied().filter(|way| way.left != 0) else {
@@ -319,7 +309,7 @@ impl JoinOrderSearch<'_, '_> {
                 let (of_left, of_right) = (graph.sources(left), graph.sources(set & !left));
                 let ways = self.ways_to_join(left, set & !left, chosen.rows)?;
                 weighed.extend(ways.into_iter().flatten().map(|way| Candidate {
-                    way: binder.join_in_words(self.level, way.by_index, of_left, of_right),
+                    way: planner.join_in_words(way.by_index, of_left, of_right),
                     rows: way.rows,
                     cost: self.price(&way),
                     is_chosen: (way.left, way.by_index) == (chosen.left, chosen.by_index),
@@ -356,7 +346,7 @@ impl JoinOrderSearch<'_, '_> {
 
     /// Searches for a plan that joins all inputs, and returns the set of all inputs.
     fn find(&mut self, fixed_order: bool) -> Result<u64> {
-        let hints = &self.binder.blocks[self.level].hints;
+        let hints = &self.planner.block.hints;
         let has_hints = !hints.first.is_empty() || hints.by_index != 0;
         let all = match self.sides.len() {
             _ if fixed_order => self.as_written()?,
@@ -379,7 +369,7 @@ impl JoinOrderSearch<'_, '_> {
         let [Some(by_rows), by_index] = self.ways_to_join(left, right, rows)? else {
             return Ok(None);
         };
-        let hints = &self.binder.blocks[self.level].hints;
+        let hints = &self.planner.block.hints;
         let wanted = |by_index: &JoinSubplan| {
             hints.by_index & self.graph.sources(right) != 0
                 || (self.price(by_index) <= self.price(&by_rows)
@@ -394,7 +384,7 @@ impl JoinOrderSearch<'_, '_> {
         let Some(outer) = self.ways.get(&left).copied() else {
             return Ok([None; 2]);
         };
-        let hints = &self.binder.blocks[self.level].hints;
+        let hints = &self.planner.block.hints;
         let (of_left, of_right) = (self.graph.sources(left), self.graph.sources(right));
         if self.leading & of_right != 0 {
             return Ok([None; 2]);
@@ -413,7 +403,7 @@ impl JoinOrderSearch<'_, '_> {
         let only = &self.sides[right.trailing_zeros() as usize];
         if let (1, ReorderInput::Condition(condition, sources)) = (right.count_ones(), only) {
             let possible = sources & !self.graph.sources(left) == 0;
-            let cost = self.binder.cost_of_runs(condition, outer.rows);
+            let cost = self.planner.cost_of_runs(condition, outer.rows);
             return Ok([possible.then(|| way(cost, 0.0, false)), None]);
         }
         let Some(inner) = self.ways.get(&right).copied() else {
@@ -446,7 +436,7 @@ impl JoinOrderSearch<'_, '_> {
             return Ok(*known);
         }
         let (sources, on) = (self.graph.sources(left), self.graph.between(left, right));
-        let lookup = self.binder.lookup(self.level, sources, unit, &on, None)?;
+        let lookup = self.planner.lookup(sources, unit, &on, None)?;
         let cost = lookup.map(|lookup| lookup.cost);
         self.lookups.insert((at, ties), cost);
         Ok(cost)

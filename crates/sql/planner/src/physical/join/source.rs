@@ -2,35 +2,34 @@
 
 use std::sync::Arc;
 
-use super::index_join::index_merge;
-use super::unit::FromPlan;
-use crate::binder::{Binder, SourceKind};
-use crate::physical::access::{AccessRequest, CostedAccessPath, WantedOrder};
-use crate::physical::cost;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
 use ilmenite_plan::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan, VirtualTable};
 
-impl Binder<'_> {
+use super::index_join::index_merge;
+use super::unit::FromPlan;
+use crate::logical::source::SourceKind;
+use crate::physical::access::{AccessRequest, CostedAccessPath, WantedOrder};
+use crate::physical::{Planner, cost};
+
+impl Planner<'_> {
     pub(super) fn plan_source(
         &mut self,
-        level: usize,
         source: usize,
         conditions: Vec<Expr>,
         order: &WantedOrder,
         limit: Option<u64>,
     ) -> Result<FromPlan> {
-        let node = match &self.blocks[level].sources[source].kind {
+        let node = match &self.block.sources[source].kind {
             SourceKind::Table(_) => {
                 // If ORDER BY refers to another table, this scan can neither provide the order nor stop at
                 // the LIMIT.
-                let is_ordered =
-                    order.is_empty() || self.blocks[level].ordered_by.is_none_or(|at| at == source);
+                let is_ordered = order.is_empty() || self.ordered_by.is_none_or(|at| at == source);
                 let joined = self.plan_table(&AccessRequest {
                     order: if is_ordered { order } else { &[] },
                     limit: limit.filter(|_| is_ordered),
-                    ..AccessRequest::alone(level, source, &conditions)
+                    ..AccessRequest::alone(source, &conditions)
                 })?;
                 return Ok(FromPlan {
                     ordered: joined.ordered && is_ordered,
@@ -39,12 +38,12 @@ impl Binder<'_> {
             }
             SourceKind::Virtual { table } => {
                 let table = table.clone();
-                self.plan_virtual(level, source, table, conditions)
+                self.plan_virtual(source, table, conditions)
             }
-            SourceKind::Derived { .. } => self.plan_derived(level, source, conditions)?,
+            SourceKind::Derived { .. } => self.plan_derived(source, conditions)?,
             // This lateral table has no preceding table, so all of its outer references are to enclosing
             // queries.
-            SourceKind::Lateral { .. } => self.by_one_run(level, source, conditions)?,
+            SourceKind::Lateral { .. } => self.by_one_run(source, conditions)?,
             SourceKind::View { .. } => {
                 return Err(Error::bug(
                     "a merged view cannot be scanned directly, only through its tables",
@@ -85,10 +84,10 @@ impl Binder<'_> {
         let (rows, ordered, ordered_by_partition) =
             (choice.rows, choice.ordered, choice.ordered_by_partition);
         let candidates = std::mem::take(&mut choice.candidates);
-        let mut scan = self.table_scan(request.level, request.source, choice)?;
+        let mut scan = self.table_scan(request.source, choice)?;
         let selects = scan.readers.entries.as_ref().is_some_and(EntryReader::selects);
         let exact = scan.filter.is_empty() && scan.index_filter.is_empty() && !selects;
-        if !request.about && !self.blocks[request.level].may_lose_rows {
+        if !request.about && !self.may_lose_rows {
             scan.limit = request.limit.filter(|_| ordered && exact);
             scan.limit_per_range = request.limit.filter(|_| ordered_by_partition && !ordered);
         }
@@ -97,14 +96,8 @@ impl Binder<'_> {
         Ok(FromPlan { node, ordered })
     }
 
-    fn plan_virtual(
-        &self,
-        level: usize,
-        source: usize,
-        table: Arc<dyn VirtualTable>,
-        filter: Vec<Expr>,
-    ) -> Node {
-        let block = &self.blocks[level];
+    fn plan_virtual(&self, source: usize, table: Arc<dyn VirtualTable>, filter: Vec<Expr>) -> Node {
+        let block = &self.block;
         let columns = block.used_columns(source);
         let mut equals = Vec::new();
         for condition in &filter {
@@ -125,25 +118,20 @@ impl Binder<'_> {
         Node::new(100.0, NodeKind::Virtual(Arc::new(scan)))
     }
 
-    fn plan_derived(&mut self, level: usize, source: usize, filter: Vec<Expr>) -> Result<Node> {
-        let narrowed = self.planned_for(level, source, &filter)?;
-        let block = &mut self.blocks[level];
-        let (width, columns) = (block.width, block.used_columns(source));
-        let SourceKind::Derived { plan, .. } = &mut block.sources[source].kind else {
-            return Err(Error::bug(
-                "the source being planned as a derived table is not a derived table",
-            ));
-        };
-        let mut query = *plan
-            .take()
-            .ok_or_else(|| Error::bug("the plan of a derived table was used twice"))?;
-        let mut rows = query.root.rows * cost::selectivity(&filter);
-        if let Some(narrowed) = narrowed {
-            if narrowed.root.rows < query.root.rows {
-                rows = narrowed.root.rows;
-            }
-            query = narrowed;
-        }
+    fn plan_derived(&mut self, source: usize, filter: Vec<Expr>) -> Result<Node> {
+        let (width, columns) = (self.block.width, self.block.used_columns(source));
+        let planned = self
+            .derived
+            .get_mut(&source)
+            .and_then(|table| Some((table.plan.take()?, table.is_filtered)));
+        let (mut query, is_filtered) =
+            planned.ok_or_else(|| Error::bug("the plan of a derived table was used twice"))?;
+        let rows = query.root.rows
+            * if is_filtered {
+                1.0
+            } else {
+                cost::selectivity(&filter)
+            };
         let wanted = columns.iter().map(|(position, _)| *position).collect();
         forget_others(&mut query.root, wanted);
 

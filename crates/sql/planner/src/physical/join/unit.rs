@@ -4,8 +4,8 @@
 use ilmenite_expr::Expr;
 use ilmenite_plan::{JoinKind, Node};
 
-use crate::binder::from::FromTree;
 use crate::condition::split_and;
+use crate::logical::join_tree::{FromTree, mask};
 
 /// The plan for a block's FROM and WHERE clauses, and whether it returns rows in the requested order.
 pub(crate) struct FromPlan {
@@ -23,7 +23,7 @@ pub(crate) struct JoinUnit {
     /// The predicates that reference only the tables of this join input.
     pub conditions: Vec<Expr>,
     /// The columns to deduplicate on, if this join input is the subquery of a semi-join that was converted to
-    /// an inner join (see `rewrite::semi_to_inner_join`). The input then returns only these columns.
+    /// an inner join (see `join::semi_to_inner_join`). The input then returns only these columns.
     pub distinct: Vec<Expr>,
 }
 
@@ -65,11 +65,4 @@ pub(crate) fn flatten(tree: FromTree, units: &mut Vec<JoinUnit>, conditions: &mu
             false
         }
     }
-}
-
-/// Returns the FROM entries of a join tree as a bit set.
-pub(super) fn mask(tree: &FromTree) -> u64 {
-    let mut sources = Vec::new();
-    tree.sources(&mut sources);
-    sources.iter().fold(0, |set, source| set | 1 << source)
 }

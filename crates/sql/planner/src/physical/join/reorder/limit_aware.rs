@@ -29,12 +29,12 @@ pub(super) struct DrivingTable<'o> {
 
 impl<'o> DrivingTable<'o> {
     /// Returns the access path request for reading the driving table's first rows in the required order.
-    pub(super) fn request(self, level: usize, unit: &'o JoinUnit) -> AccessRequest<'o> {
+    pub(super) fn request(self, unit: &'o JoinUnit) -> AccessRequest<'o> {
         AccessRequest {
             order: self.order,
             limit: Some(self.rows),
             about: true,
-            ..AccessRequest::alone(level, unit.sources.trailing_zeros() as usize, &unit.conditions)
+            ..AccessRequest::alone(unit.sources.trailing_zeros() as usize, &unit.conditions)
         }
     }
 }
@@ -64,7 +64,7 @@ impl JoinOrderSearch<'_, '_> {
                     side,
                     fronts.len() <= MAX_BEFORE && self.graph.inputs[at].rows <= 1.0,
                 ) {
-                    fronts.extend(self.binder.has_one_row(self.level, unit)?.then_some(1 << at));
+                    fronts.extend(self.planner.has_one_row(unit)?.then_some(1 << at));
                 }
             }
         }
@@ -100,8 +100,8 @@ impl JoinOrderSearch<'_, '_> {
 
     /// Makes the ORDER BY table the driving table of the join, if one of its keys provides the order.
     fn lead<'o>(&mut self, order: &'o WantedOrder, behind: u64) -> Result<Option<DrivingTable<'o>>> {
-        let (binder, graph) = (self.binder, self.graph);
-        let source = binder.blocks[self.level].ordered_by.map_or(0, |at| 1 << at);
+        let (planner, graph) = (self.planner, self.graph);
+        let source = planner.ordered_by.map_or(0, |at| 1 << at);
         let own = graph.inputs_of(source);
         let Some(ReorderInput::Unit(unit)) = self
             .sides
@@ -118,12 +118,12 @@ impl JoinOrderSearch<'_, '_> {
         };
         let cost = match self.ways.get(&behind) {
             None => {
-                let choice = binder.choose_path(&leading.request(self.level, unit))?;
+                let choice = planner.choose_path(&leading.request(unit))?;
                 choice.ordered.then_some(choice.cost)
             }
             Some(front) => {
                 let (on, first) = (graph.between(behind, own), Some((order, leading.rows)));
-                let lookup = binder.lookup(self.level, graph.sources(behind), unit, &on, first)?;
+                let lookup = planner.lookup(graph.sources(behind), unit, &on, first)?;
                 lookup
                     .filter(|lookup| lookup.is_ordered())
                     .map(|lookup| front.cost + lookup.cost)

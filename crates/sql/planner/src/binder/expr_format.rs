@@ -1,0 +1,21 @@
+//! Extracts column names from the syntax trees of expressions.
+
+use ilmenite_expr::ColumnName;
+use ilmenite_parser::sql::Expr as Ast;
+
+/// Returns the result name for a select list item without an alias. For a column, that is its unqualified
+/// name. The parser normally supplies an alias for any other expression.
+pub(super) fn written(ast: &Ast) -> String {
+    match ast {
+        Ast::Column(column) => column.name.clone(),
+        _ => ast.to_string(),
+    }
+}
+
+/// Returns the column name if the expression is a plain column reference.
+pub(super) fn named_column(ast: &Ast) -> Option<ColumnName<'_>> {
+    match ast.without_parentheses() {
+        Ast::Column(column) => Some(ColumnName::from(column)),
+        _ => None,
+    }
+}

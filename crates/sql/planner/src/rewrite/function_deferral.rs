@@ -1,0 +1,193 @@
+//! Moves the calls of stored functions from the select list of a derived table to the places that read them.
+//!
+//! A function can fail or write, so it matters for which rows it runs. MySQL merges such a derived table, and
+//! therefore calls the function only for the rows that the outer query keeps, once for each reference. Here the
+//! derived table returns the function's inputs instead, which has the same effect.
+
+use ilmenite_catalog::ViewAlgorithm;
+use ilmenite_error::Result;
+use ilmenite_expr::{Expr, Op};
+use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::expr_text;
+use ilmenite_types::{Datum, FieldType, TypeCode};
+
+use crate::condition::{constant_one, expr_bytes, has_op, is_stored_call, same_expr, walk_mut};
+use crate::context::PlanEnv;
+use crate::logical::LogicalPlan;
+use crate::logical::block::QueryBlock;
+use crate::logical::query::{LogicalBody, LogicalQuery};
+use crate::logical::source::Source;
+use crate::logical::traversal::Reach;
+
+/// The maximum depth and size of a moved expression. Each nesting level could otherwise double it.
+const MAX_DEPTH: usize = 64;
+const MAX_BYTES: usize = 256 << 10;
+
+pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
+    if env.variables.borrow().functions.is_empty() {
+        return Ok(false);
+    }
+    plan.bottom_up(env, &mut |query| {
+        let mut changed = false;
+        for source in 0..query.block.sources.len() {
+            for (column, item) in deferrable_items(&mut query.block, source) {
+                env.eval.check_cancelled()?;
+                changed |= defer(query, (source, column), item, env)?;
+            }
+        }
+        Ok(changed)
+    })
+}
+
+/// Returns the columns of a source that call stored functions, with their expressions, if MySQL would merge it.
+fn deferrable_items(block: &mut QueryBlock, source: usize) -> Vec<(usize, Expr)> {
+    let targets = block.sources.iter().filter(|source| source.key_slot.is_some());
+    let targets = Vec::from_iter(targets.filter_map(Source::table).map(|table| table.info.id));
+    let source = &mut block.sources[source];
+    let view = source.view.as_ref().and_then(|view| view.info.view.as_ref());
+    let mut is_materialized = view.is_some_and(|view| view.algorithm == ViewAlgorithm::TempTable);
+    let Some(query) = source.query_mut() else {
+        return Vec::new();
+    };
+    is_materialized |= query.has_volatile(|op| matches!(op, Op::Assign(_)));
+    query.each_query(Reach::Subqueries, &mut |query| {
+        let mut tables = query.block.sources.iter().filter_map(Source::table);
+        is_materialized |= tables.any(|table| targets.contains(&table.info.id));
+    });
+    let Some(select) = query.plain_select().filter(|_| !is_materialized) else {
+        return Vec::new();
+    };
+    let must_stay = |op: &Op| match op {
+        Op::StoredFunction(_) | Op::Bound(_) => false,
+        Op::Subquery { .. } => true,
+        op => op.is_volatile(),
+    };
+    let is_deferrable = |item: &Expr| {
+        has_op(item, is_stored_call)
+            && !has_op(item, must_stay)
+            && item.depth() <= MAX_DEPTH
+            && expr_bytes(item) <= MAX_BYTES
+            && !select.order.iter().any(|(key, _)| same_expr(key, item))
+    };
+    let items = select.items.iter().enumerate();
+    items
+        .filter(|(_, item)| is_deferrable(item))
+        .map(|(at, item)| (at, item.clone()))
+        .collect()
+}
+
+/// Replaces the references to a column of a derived table with `item`, which is the column's definition.
+fn defer(
+    query: &mut LogicalQuery,
+    (source, column): (usize, usize),
+    item: Expr,
+    env: &PlanEnv<'_>,
+) -> Result<bool> {
+    let unused = Expr::constant(Datum::Null, item.field_type().clone());
+    if let Some(own) = query.block.sources[source].slot_of(column) {
+        let is_reference = |op: &Op| matches!(op, Op::Column { slot, .. } if *slot == own);
+        let mut references = 0;
+        query.each_expr(&mut |expr| {
+            walk(expr, &mut |node| {
+                references += usize::from(is_reference(&node.op))
+            })
+        });
+        if is_joined_on(query, &is_reference) || !env.may_copy(references * expr_bytes(&item)) {
+            return Ok(false);
+        }
+        let value = over_derived_row(&mut query.block, source, item)?;
+        query.each_expr(&mut |expr| {
+            walk_mut(expr, &mut |node| {
+                if is_reference(&node.op) {
+                    *node = value.clone();
+                }
+            })
+        });
+        query.block.sources[source].slots[column] = None;
+    }
+    if let Some(LogicalQuery {
+        body: LogicalBody::Select(select),
+        ..
+    }) = query.block.sources[source].query_mut()
+    {
+        select.items[column] = unused;
+    }
+    Ok(true)
+}
+
+/// Returns whether a join or a subquery needs the column's value. The function would then run for each pair of
+/// rows, rather than for each row.
+fn is_joined_on(query: &LogicalQuery, is_reference: &dyn Fn(&Op) -> bool) -> bool {
+    let mut conditions = Vec::new();
+    if let LogicalBody::Select(select) = &query.body {
+        conditions.extend(&select.conditions);
+        select
+            .tree
+            .iter()
+            .for_each(|tree| tree.conditions(&mut conditions));
+    }
+    conditions.retain(|condition| query.block.sources_of(condition).count_ones() > 1);
+    conditions.extend(query.block.correlations.values().flatten());
+    conditions.into_iter().any(|expr| has_op(expr, is_reference))
+}
+
+/// Rewrites a select list item of a derived table as an expression of the block that reads the table.
+fn over_derived_row(block: &mut QueryBlock, source: usize, mut item: Expr) -> Result<Expr> {
+    if matches!(item.op, Op::Selected(_)) {
+        item = item.args.remove(0);
+    }
+    // The column is NULL in the unmatched rows of an outer join, whatever the function returns for NULL.
+    if block.optional >> source & 1 == 1 {
+        let marker = block.sources[source]
+            .query()
+            .and_then(never_null_item)
+            .unwrap_or_else(constant_one);
+        let marker = exposed(block, source, &marker)?;
+        let is_matched = Expr::new(
+            Op::IsNull { negated: true },
+            vec![marker],
+            FieldType::new(TypeCode::LongLong),
+        );
+        expose_inputs(block, source, &mut item)?;
+        let (ty, coercibility) = (item.field_type().clone(), item.coercibility());
+        return Ok(Expr::new(Op::Case, vec![is_matched, item], ty)
+            .with_coercibility(coercibility)
+            .into_selected());
+    }
+    expose_inputs(block, source, &mut item)?;
+    Ok(item.into_selected())
+}
+
+/// Returns a plain column that is never NULL. Unlike a constant, it lets the derived table be merged.
+fn never_null_item(query: &LogicalQuery) -> Option<Expr> {
+    let is_never_null = |item: &&Expr| {
+        let Op::Column { slot, .. } = item.op else {
+            return false;
+        };
+        let source = query.block.owners[slot];
+        item.field_type().is_not_null()
+            && query.block.sources[source].table().is_some()
+            && query.block.optional >> source & 1 == 0
+    };
+    query.plain_select()?.items.iter().find(is_never_null).cloned()
+}
+
+fn expose_inputs(block: &mut QueryBlock, source: usize, expr: &mut Expr) -> Result<()> {
+    if matches!(expr.op, Op::Column { .. }) {
+        *expr = exposed(block, source, expr)?;
+    }
+    expr.args
+        .iter_mut()
+        .try_for_each(|arg| expose_inputs(block, source, arg))
+}
+
+/// Returns the column of the block through which the derived table supplies the value of `inner`.
+fn exposed(block: &mut QueryBlock, source: usize, inner: &Expr) -> Result<Expr> {
+    let column = block.sources[source].expose(inner)?;
+    Ok(Expr::column(
+        block.slot(source, column),
+        inner.field_type().clone(),
+        &expr_text(inner),
+    )
+    .with_coercibility(inner.coercibility()))
+}
