@@ -1,9 +1,11 @@
 //! The cost model, and the default selectivities used when there are no statistics. The estimates are rough,
 //! but sufficient to distinguish a good access path from a bad one.
 
+use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_expr::{EvalContext, Expr, Op};
 use ilmenite_plan::expr_analysis::{is_fixed, walk};
 use ilmenite_plan::{AccessPath, ColumnBound, Interval};
+use ilmenite_types::TypeCode;
 
 /// The table-level statistics that the cost model uses.
 #[derive(Debug, Clone, Copy)]
@@ -23,6 +25,10 @@ pub(crate) const OTHER: f64 = 0.8;
 const SCAN_ROW: f64 = 1.0;
 const SCAN_ENTRY: f64 = 0.6;
 const FETCH_ROW: f64 = 3.0;
+/// The cost of each fetch after the first `BULK_ROWS`. A fetch takes as long as scanning about 30 rows vectorized, or
+/// 5 rows one by one, and the planner does not know which of the two the executor will do.
+const BULK_FETCH_ROW: f64 = 12.0;
+const BULK_ROWS: f64 = 5_000.0;
 /// The cost of seeking to the start of a key range.
 pub(crate) const SEEK: f64 = 5.0;
 pub(crate) const SORT_ROW: f64 = 0.3;
@@ -59,6 +65,20 @@ pub(crate) fn of_path(path: &AccessPath, rows: f64, left_by_index: f64) -> f64 {
         AccessPath::Index { covering: true, .. } => SEEK + rows * SCAN_ENTRY,
         AccessPath::Index { point: true, .. } => rows * 2.0 * FETCH_ROW,
         AccessPath::Index { .. } => SEEK + rows * (SCAN_ENTRY + left_by_index * FETCH_ROW),
+    }
+}
+
+/// Returns the cost to add to `of_path` if a plain read needs all of the `fetched` rows of an index lookup.
+///
+/// A large table scan is vectorized, which speeds it up far more than it does fetches. That does not hold for
+/// long rows, whose bytes dominate both costs.
+pub(crate) fn of_bulk_fetch(path: &AccessPath, table: &TableInfo, fetched: f64) -> f64 {
+    use TypeCode::{Blob, Json, LongBlob, MediumBlob};
+    let is_long = |column: &ColumnInfo| matches!(column.field_type.tp, Blob | MediumBlob | LongBlob | Json);
+    let is_bulk = fetched > BULK_ROWS && matches!(path, AccessPath::Index { covering: false, .. });
+    match is_bulk && !table.columns.iter().any(is_long) {
+        true => (fetched - BULK_ROWS) * (BULK_FETCH_ROW - FETCH_ROW),
+        false => 0.0,
     }
 }
 
