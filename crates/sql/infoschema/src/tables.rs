@@ -122,7 +122,37 @@ impl TableSizeEstimate {
             size.data_bytes += one.data_bytes;
             size.index_bytes += one.index_bytes;
         }
-        Ok(size)
+        size.corrected(ctx, table, None).await
+    }
+
+    /// Scales a remote store's estimate to the planner's row count for the table or for one of its partitions,
+    /// because the store measures whole regions.
+    async fn corrected(
+        self,
+        ctx: &SessionContext,
+        table: &TableInfo,
+        partition: Option<usize>,
+    ) -> Result<TableSizeEstimate> {
+        let engine = &ctx.engine;
+        if engine.store.exclusive() || table.view.is_some() || ctx.simulated_schema.is_some() {
+            return Ok(self);
+        }
+        let known = engine.known_tables.get(&engine.store, table).await?;
+        let share = known
+            .partition_rows
+            .zip(partition)
+            .and_then(|(all, at)| Some(all.get(at)? / all.iter().sum::<f64>().max(1.0)));
+        let rows = (known.rows * share.unwrap_or(1.0)).round() as u64;
+        let data_bytes = if rows < self.rows {
+            rows * self.average()
+        } else {
+            self.data_bytes
+        };
+        Ok(TableSizeEstimate {
+            rows,
+            data_bytes,
+            ..self
+        })
     }
 
     /// Estimates the size of the keys under one table id or partition id.
@@ -281,7 +311,10 @@ fn partitions<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutu
             ctx.statement.check()?;
             for (at, id) in table.physical_ids().enumerate() {
                 let size = match filter.reads(MEASURED) {
-                    true => TableSizeEstimate::of_one(ctx, id).await?,
+                    true => {
+                        let size = TableSizeEstimate::of_one(ctx, id).await?;
+                        size.corrected(ctx, table.as_ref(), Some(at)).await?
+                    }
                     false => TableSizeEstimate::default(),
                 };
                 let definition = table.partition.as_ref().map(|of| &of.definitions[at]);

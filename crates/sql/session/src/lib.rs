@@ -59,6 +59,7 @@ pub mod program_state;
 pub mod programs;
 mod registry;
 mod roles;
+mod row_estimate;
 mod row_locks;
 pub mod rowset;
 pub mod scratch;

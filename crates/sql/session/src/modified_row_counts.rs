@@ -2,8 +2,11 @@
 //! adds the counts to the totals in the store every few seconds. A crash loses only the counts that were not
 //! yet flushed.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
 use ahash::AHashMap;
-use ilmenite_catalog::TableId;
+use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_codec::key::{TableKey, decode_table_key};
 use ilmenite_error::Result;
 use ilmenite_stats::write_counters::update;
@@ -15,14 +18,46 @@ use crate::write_key_sampler::WrittenKeySampler;
 /// This node's modified row counts that have not yet been flushed to the store.
 #[derive(Default)]
 pub struct ModifiedRowCounts {
-    tables: Mutex<AHashMap<TableId, u64>>,
+    tables: Mutex<AHashMap<TableId, Counts>>,
     /// Serializes flushes, so that a completed flush guarantees that all earlier counts are stored, even
     /// those that a concurrent flush had taken.
     telling: tokio::sync::Mutex<()>,
     pub keys: WrittenKeySampler,
 }
 
+/// The counts of one table or partition.
+#[derive(Default)]
+struct Counts {
+    unflushed: u64,
+    /// The counter from `ModifiedRowCounts::watch`, which all partitions of a table share.
+    watched: Weak<AtomicU64>,
+}
+
 impl ModifiedRowCounts {
+    /// Returns a counter that grows by the rows that this node commits to the table, as long as it is held.
+    pub(crate) fn watch(&self, table: &TableInfo) -> Arc<AtomicU64> {
+        let mut tables = self.tables.lock();
+        let counter = tables
+            .entry(table.id)
+            .or_default()
+            .watched
+            .upgrade()
+            .unwrap_or_default();
+        for id in table.physical_ids().chain([table.id]) {
+            tables.entry(id).or_default().watched = Arc::downgrade(&counter);
+        }
+        counter
+    }
+
+    pub(crate) fn unflushed(&self, table: &TableInfo) -> u64 {
+        let tables = self.tables.lock();
+        table
+            .physical_ids()
+            .filter_map(|id| tables.get(&id))
+            .map(|counts| counts.unflushed)
+            .sum()
+    }
+
     /// Returns the number of rows that a transaction is about to write to each table, and samples the row
     /// keys for hot range detection. Sampling happens before the commit, because a failed commit also puts
     /// load on a key range.
@@ -55,7 +90,11 @@ impl ModifiedRowCounts {
         }
         let mut known = self.tables.lock();
         for (table, rows) in tables {
-            *known.entry(*table).or_default() += rows;
+            let counts = known.entry(*table).or_default();
+            counts.unflushed += rows;
+            if let Some(counter) = counts.watched.upgrade() {
+                counter.fetch_add(*rows, Ordering::Relaxed);
+            }
         }
     }
 
@@ -69,11 +108,15 @@ impl ModifiedRowCounts {
     ) -> Result<()> {
         let _one_at_a_time = self.telling.lock().await;
         let mut tables: AHashMap<TableId, u64> = AHashMap::new();
-        for (id, rows) in self.tables.lock().drain() {
-            if let Some(table) = table_of(id) {
+        self.tables.lock().retain(|id, counts| {
+            let rows = std::mem::take(&mut counts.unflushed);
+            if rows > 0
+                && let Some(table) = table_of(*id)
+            {
                 *tables.entry(table).or_default() += rows;
             }
-        }
+            counts.watched.strong_count() > 0
+        });
         let counted: Vec<(TableId, u64)> = tables.into_iter().collect();
         for (at, (table, rows)) in counted.iter().enumerate() {
             let rows = *rows;

@@ -219,6 +219,7 @@ impl NodeServices {
             let mut node = NodeConfig::new(catalog, config.data_dir.join("sort"), memory);
             node.more_kinds.push(Arc::new(analyze));
             let (node, importer, shared) = start_node(node, &globals).await?;
+            let written_rows = Arc::<ModifiedRowCounts>::default();
             let engine = Arc::new(NodeServices {
                 secret: cluster_secret(&node.store).await?,
                 shuffle_secret: shuffle_secret(&node.store).await?,
@@ -239,8 +240,8 @@ impl NodeServices {
                 bindings: Default::default(),
                 bindings_generation: AtomicU64::new(0),
                 table_cache: TableCache::default(),
-                known_tables: TableStatsCache::default(),
-                written_rows: Arc::default(),
+                known_tables: TableStatsCache::new(written_rows.clone()),
+                written_rows,
                 registry: shared.registry,
                 summary: Summary::default(),
                 prepared_statements: AtomicU64::new(0),

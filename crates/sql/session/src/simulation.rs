@@ -72,10 +72,12 @@ impl SessionContext {
                     rows: 1.0,
                     partition_rows: None,
                     statistics: None,
+                    expiry: None,
                 });
             }
         };
         let mut stats = engine.known_tables.get(&engine.store, stored).await?;
+        stats.rows = stats.rows.max(1.0);
         if is_simulated && !stored.physical_ids().eq(table.physical_ids()) {
             (stats.partition_rows, stats.statistics) = (None, None);
         }

@@ -1,27 +1,48 @@
 //! A cache of the row count estimates and column statistics that the planner uses for each table.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
-use futures::stream::{self, StreamExt, TryStreamExt};
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_stats::TableStatistics;
-use ilmenite_store::{KeyRange, StoreRef};
+use ilmenite_store::StoreRef;
 use parking_lot::Mutex;
+
+use crate::modified_row_counts::ModifiedRowCounts;
+use crate::row_estimate::RowEstimate;
 
 #[derive(Debug, Clone)]
 pub struct CachedTableStats {
     pub rows: f64,
     /// The store's approximate row count for each partition.
-    pub(crate) partition_rows: Option<Arc<[f64]>>,
+    pub partition_rows: Option<Arc<[f64]>>,
     pub statistics: Option<Arc<TableStatistics>>,
+    pub(crate) expiry: Option<EstimateExpiry>,
+}
+
+/// Detects that a table has changed too much for an estimate, and for the plans that were made with it.
+#[derive(Debug, Clone)]
+pub(crate) struct EstimateExpiry {
+    written: Arc<AtomicU64>,
+    limit: u64,
+}
+
+impl EstimateExpiry {
+    pub(crate) fn has_passed(&self) -> bool {
+        self.written.load(Ordering::Relaxed) > self.limit
+    }
+
+    fn force(&self) {
+        self.written.fetch_max(self.limit + 1, Ordering::Relaxed);
+    }
 }
 
 /// The node's cache of table statistics, whose entries are reloaded from the store when they expire.
-#[derive(Default)]
 pub struct TableStatsCache {
+    written_rows: Arc<ModifiedRowCounts>,
     tables: Mutex<AHashMap<TableId, Entry>>,
 }
 
@@ -37,7 +58,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Returns how long the row count remains valid. Counting thousands of partitions is slow, so the
+    /// Returns how long the row count remains valid. Counting rows or many partitions is slow, so the
     /// lifetime is extended to keep counting below 1% of the time.
     fn age(&self) -> Duration {
         let age = match self.known.rows < SMALL_ROWS {
@@ -46,7 +67,7 @@ impl Entry {
         };
         match self.known.partition_rows {
             Some(_) => age.max(self.took * 100),
-            None => age,
+            None => (self.took * 100).clamp(age, AGE),
         }
     }
 }
@@ -63,17 +84,22 @@ const AGE_SMALL: Duration = Duration::from_millis(500);
 const SMALL_ROWS: f64 = 10_000.0;
 /// The maximum number of cached tables. The whole cache is cleared when it is full.
 const MAX_TABLES: usize = 10_000;
+/// The estimate of a table with more partitions expires only by age, because it takes long.
+const MANY_PARTITIONS: usize = 64;
 
-/// The number of partitions counted concurrently. Each count is a round trip to a remote store.
-const CONCURRENT_COUNTS: usize = 64;
-
-async fn stored_rows(store: &StoreRef, physical: TableId) -> Result<f64> {
-    let (start, end) = ilmenite_codec::record_range(physical);
-    let regions = store.regions(&KeyRange::new(start, end)).await?;
-    Ok(regions.iter().map(|region| region.approximate_keys as f64).sum())
-}
+/// An estimate expires when this node has written 1/4 as many rows.
+const CHANGED_SHARE: u64 = 4;
+/// A small table that is written constantly is estimated less and less often, down to once in this many writes.
+const BUSY_TABLE_WRITES: u64 = 1_000;
 
 impl TableStatsCache {
+    pub(crate) fn new(written_rows: Arc<ModifiedRowCounts>) -> Self {
+        TableStatsCache {
+            written_rows,
+            tables: Mutex::default(),
+        }
+    }
+
     pub async fn get(&self, store: &StoreRef, table: &TableInfo) -> Result<CachedTableStats> {
         let now = Instant::now();
         let mut read = None;
@@ -81,7 +107,12 @@ impl TableStatsCache {
         if let Some(entry) = self.tables.lock().get(&table)
             && entry.version == version
         {
-            if now.duration_since(entry.counted) < entry.age() {
+            let has_changed = entry
+                .known
+                .expiry
+                .as_ref()
+                .is_some_and(EstimateExpiry::has_passed);
+            if !has_changed && now.duration_since(entry.counted) < entry.age() {
                 return Ok(entry.known.clone());
             }
             if now.duration_since(entry.read) < AGE {
@@ -96,19 +127,19 @@ impl TableStatsCache {
             }
         };
         let counting = Instant::now();
-        let counts = info.physical_ids().map(|id| stored_rows(store, id));
-        let stored: Vec<f64> = stream::iter(counts)
-            .buffered(CONCURRENT_COUNTS)
-            .try_collect()
-            .await?;
-        let all = stored.iter().sum();
-        let rows = match &statistics {
-            Some(statistics) => statistics.rows_now(all),
-            None => all,
-        };
+        let written = self.written_rows.watch(info);
+        let (before, unflushed) = (written.load(Ordering::Relaxed), self.written_rows.unflushed(info));
+        // The future is boxed so that it does not enlarge the future of every statement.
+        let estimate = Box::pin(RowEstimate::of(store, info, statistics.as_deref(), unflushed)).await?;
+        let tolerated =
+            (estimate.rows as u64 / CHANGED_SHARE).max(BUSY_TABLE_WRITES.min(before / CHANGED_SHARE));
         let known = CachedTableStats {
-            rows: rows.max(1.0),
-            partition_rows: info.partition.as_ref().map(|_| stored.into()),
+            rows: estimate.rows,
+            expiry: (estimate.partitions.len() <= MANY_PARTITIONS).then_some(EstimateExpiry {
+                written,
+                limit: before + tolerated,
+            }),
+            partition_rows: info.partition.as_ref().map(|_| estimate.partitions.into()),
             statistics,
         };
         let entry = Entry {
@@ -126,8 +157,11 @@ impl TableStatsCache {
         Ok(known)
     }
 
-    /// Invalidates a table's entry after its statistics have changed.
+    /// Invalidates a table's entry and cached plans after its statistics have changed.
     pub fn forget(&self, table: TableId) {
-        self.tables.lock().remove(&table);
+        let entry = self.tables.lock().remove(&table);
+        if let Some(expiry) = entry.and_then(|entry| entry.known.expiry) {
+            expiry.force();
+        }
     }
 }

@@ -139,7 +139,7 @@ impl Settings {
 }
 
 /// The maximum age of a cached plan. Plans expire because a plan that suits a small table may be poor after
-/// the table grows.
+/// other nodes have added rows. Writes on this node expire the plan immediately.
 const PLAN_AGE: Duration = Duration::from_secs(30);
 
 /// Returns a statement's result columns for `COM_STMT_PREPARE`. The statement is validated as far as possible
@@ -243,6 +243,7 @@ impl PreparedPlan {
                 && self.implicit_locks == ImplicitLocks::of(ctx)
                 && self.has_same_user_variables(ctx)
                 && self.made.elapsed() < PLAN_AGE
+                && !self.tables.estimates.iter().any(|expiry| expiry.has_passed())
                 && same_functions(ctx, &self.planned.planned)
                 && same_tables(ctx, &self.tables)?,
         )
@@ -320,7 +321,7 @@ async fn plan_again(
 async fn plan_to_keep(
     ctx: &SessionContext,
     statement: &Statement,
-    tables: StatementTables,
+    mut tables: StatementTables,
     eval: &EvalContext,
     read_ts: Timestamp,
 ) -> Result<PreparedPlan> {
@@ -336,6 +337,10 @@ async fn plan_to_keep(
         ..PlanMode::default()
     };
     let made = DigestedPlan::new(plan(ctx, statement, &tables, eval, read_ts, mode).await?);
+    // A lookup by a unique key is the best plan for a table of any size.
+    if made.planned.suits_any_values() {
+        tables.estimates.clear();
+    }
     let is_checked = made.planned.variables.user && ctx.program_state.frame.scope.is_some();
     let user_variables = is_checked.then(|| {
         let all = ctx.user_vars.iter();

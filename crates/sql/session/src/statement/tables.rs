@@ -20,12 +20,15 @@ use super::lock_wait::TableLockWait;
 use super::views::ViewSource;
 use crate::context::SessionContext;
 use crate::statement_variables::variable_type;
+use crate::table_stats_cache::EstimateExpiry;
 use crate::txn;
 
 /// The tables that a statement's names resolve to.
 #[derive(Debug, Default)]
 pub struct StatementTables {
     tables: Vec<NamedTable>,
+    /// The expiry of each row estimate that a cached plan depends on.
+    pub(super) estimates: Vec<EstimateExpiry>,
 }
 
 #[derive(Debug)]
@@ -208,6 +211,7 @@ impl StatementTables {
         if let Some(info) = ctx.temp_tables.find(database, table).filter(|_| !access.in_view) {
             ctx.temp_tables.check_whole(info.id, &ctx.engine.catalog).await?;
             let known = ctx.table_stats(info).await?;
+            self.estimates.extend(known.expiry);
             let found = ResolvedTable {
                 database: database.into(),
                 info: info.clone(),
@@ -261,6 +265,7 @@ impl StatementTables {
                         let known = ctx.table_stats(&found.info).await?;
                         (found.rows, found.statistics) = (known.rows, known.statistics);
                         found.partition_rows = known.partition_rows;
+                        self.estimates.extend(known.expiry);
                     }
                     self.put(database.to_owned(), table.to_owned(), access, found);
                     return Ok(behind);
