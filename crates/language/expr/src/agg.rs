@@ -2,6 +2,7 @@
 
 pub(crate) mod call;
 mod concat;
+mod input;
 pub(crate) mod key;
 pub(crate) mod state;
 mod two_phase;

@@ -26,6 +26,7 @@
 mod agg;
 mod build;
 pub mod declared_type;
+mod detach;
 mod display;
 mod equal;
 mod eval;
@@ -47,6 +48,7 @@ mod window;
 
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
 pub use build::{ExprBuilder, words_of_call};
+pub use detach::detach;
 pub use func::{function_names, hides_stored_function};
 pub use ilmenite_fulltext::SearchMode;
 pub use json_elements::RequiredElements;

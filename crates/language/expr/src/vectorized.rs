@@ -27,6 +27,9 @@ pub use aggregate::GroupedStates;
 pub use int_keys::NO_KEY;
 pub use keys::KeyTable;
 
+/// The size up to which the strings that are computed for a batch need no memory reservation.
+const UNRESERVED_TEXT_BYTES: u64 = 2 << 20;
+
 /// A batch of rows in columnar form. `columns` has one entry per row slot, and `None` means that the column
 /// is entirely NULL.
 #[derive(Debug, Clone, Default)]
@@ -227,7 +230,29 @@ impl Expr {
     }
 
     fn values_by_row<'a>(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<BatchValues<'a>> {
-        let datums = self.by_row(batch, rows, |row| self.eval_exact(row, ctx))?;
+        let (mut first, mut slots) = (None, Vec::new());
+        self.slots(&mut slots);
+        // Constant folding leaves expressions that depend on the statement, such as `CAST('…' AS DATE)` and
+        // `NOW() - INTERVAL ? DAY`. One evaluation serves all rows, unless each row must raise a warning.
+        if slots.is_empty() && !rows.is_empty() {
+            let warnings = ctx.warnings.count();
+            let value = self.eval_exact(&[], ctx)?;
+            if ctx.warnings.count() == warnings {
+                return Ok(BatchValues::One(Cow::Owned(value)));
+            }
+            first = Some(value);
+        }
+        let (mut memory, mut unreserved) = (ctx.memory.holder(), 0);
+        let datums = self.by_row(batch, rows, |row| {
+            let value = first.take().map_or_else(|| self.eval_exact(row, ctx), Ok)?;
+            if let Datum::Bytes(text) = &value {
+                unreserved += text.len() as u64;
+            }
+            if unreserved > UNRESERVED_TEXT_BYTES {
+                memory.grow(std::mem::take(&mut unreserved))?;
+            }
+            Ok(value)
+        })?;
         Ok(BatchValues::Each(Arc::new(Column::of_datums(datums))))
     }
 

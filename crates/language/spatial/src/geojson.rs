@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use geo::{BoundingRect, Coord, LineString, Point, Polygon};
+use geo::{BoundingRect, Coord, CoordsIter, LineString, Point, Polygon};
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{GeometryType, Json, JsonKind, JsonRef, JsonTree};
 
@@ -21,6 +21,8 @@ const TYPE_NAMES: [&str; 8] = [
     "MultiPolygon",
     "GeometryCollection",
 ];
+/// The size of one position in a JSON tree and in its encoding.
+const POSITION_BYTES: u64 = 160;
 const SHORT_CRS: &str = "EPSG:";
 const LONG_CRS: &str = "urn:ogc:def:crs:EPSG::";
 
@@ -63,6 +65,11 @@ impl Geometry {
         };
         let srid = options.srid.or(reader.crs).unwrap_or(WGS84);
         Geometry::import(Some(shape), srid, AxisOrder::LongLat, function).map(Some)
+    }
+
+    /// Returns the approximate memory that `to_geojson` needs.
+    pub fn geojson_memory_bytes(&self) -> u64 {
+        self.shape.coords_count() as u64 * POSITION_BYTES
     }
 
     pub fn to_geojson(&self, options: GeoJsonOutput) -> Result<Json> {

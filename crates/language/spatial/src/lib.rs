@@ -7,10 +7,12 @@
 //! - `wkb`, `wkt` and `geojson`: the stored form and the three exchange formats
 //! - `srs`: the spatial reference systems, and the axis order of their coordinates
 //! - `relate`, `envelope` and `distance`: predicates and distances, built on the `geo` crate
+//! - `edge_index`: finds the edges that meet, in memory proportional to the number of edges
 //! - `geodesic`: maps geometries in SRID 4326 onto a plane, where `geo`'s predicates apply
 //! - [`vector`]: VECTOR values and their distances
 
 mod distance;
+mod edge_index;
 mod envelope;
 mod geodesic;
 mod geojson;

@@ -2,16 +2,25 @@
 //!
 //! `geo` relates two shapes that are not collections. A predicate therefore splits one operand into its
 //! connected *parts* and the other into the *members* of its collections, and relates each part to each member.
+//!
+//! `geo` builds a graph with a node for every crossing of two edges, so its memory can be quadratic in their
+//! number. `contact` decides most cases without that graph, and `reserve_graph` accounts for it in the others.
 
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use geo::coordinate_position::CoordPos;
-use geo::{Coord, CoordinatePosition, HasDimensions, Relate};
+use geo::line_intersection::line_intersection;
+use geo::{BoundingRect, Coord, CoordinatePosition, CoordsIter, HasDimensions, Intersects, Line, Relate};
 use ilmenite_error::{Error, Result};
 
+use crate::edge_index::{Edge, EdgeIndex, paths};
 use crate::geodesic;
 use crate::geometry::{Geometry, Shape, check_operands, into_parts, operand_types};
+
+/// The approximate memory that `geo`'s graph takes for a vertex, and for a node at which two edges meet.
+const VERTEX_BYTES: u64 = 200;
+const NODE_BYTES: u64 = 3 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Predicate {
@@ -39,12 +48,14 @@ pub(crate) fn guarded<T>(function: &dyn Display, algorithm: impl FnOnce() -> T) 
 
 impl Predicate {
     /// Evaluates the predicate. Returns `None` for an empty geometry, except in a test for equality.
+    ///
+    /// `reserve` is called regularly with the number of bytes that the evaluation needs, and stops it by failing.
     pub fn holds(
         self,
         mut a: Geometry,
         mut b: Geometry,
         function: &dyn Display,
-        check_cancelled: &dyn Fn() -> Result<()>,
+        reserve: &mut dyn FnMut(u64) -> Result<()>,
     ) -> Result<Option<bool>> {
         if check_operands(&mut a, &mut b, function)?
             && geodesic::flatten(&mut a.shape, &mut b.shape).is_none()
@@ -65,10 +76,7 @@ impl Predicate {
         {
             std::mem::swap(&mut a, &mut b);
         }
-        let relater = Relater {
-            function,
-            check_cancelled,
-        };
+        let mut relater = Relater { function, reserve };
         let holds = match self {
             Predicate::Intersects => Some(relater.intersects(&a, b)?),
             Predicate::Disjoint => Some(!relater.intersects(&a, b)?),
@@ -126,31 +134,147 @@ fn locate(member: &Shape, coord: &Coord) -> Position {
     }
 }
 
+/// The way in which a member and a part share points.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Contact {
+    None,
+    /// No edges meet, and the part's first vertex is in the member.
+    PartInMember,
+    /// Two edges cross in their interiors. Only the first edges that are found to meet are examined.
+    Crossing,
+    Other,
+}
+
+fn is_area(shape: &Shape) -> bool {
+    matches!(shape, Shape::Polygon(_) | Shape::MultiPolygon(_))
+}
+
+fn share_vertex(a: Line, b: Line) -> bool {
+    [a.start, a.end]
+        .iter()
+        .any(|vertex| [b.start, b.end].contains(vertex))
+}
+
 struct Relater<'a> {
     function: &'a dyn Display,
-    check_cancelled: &'a dyn Fn() -> Result<()>,
+    reserve: &'a mut dyn FnMut(u64) -> Result<()>,
 }
 
 impl Relater<'_> {
-    fn position(&self, member: &Shape, part: &Shape) -> Result<Position> {
-        (self.check_cancelled)()?;
-        guarded(self.function, || {
-            if let Shape::Point(point) = part {
-                return locate(member, &point.0);
+    fn contact(&mut self, member: &Shape, part: &Shape) -> Result<Contact> {
+        (self.reserve)(0)?;
+        if let Shape::Point(point) = part {
+            let is_outside = locate(member, &point.0) == Position::Outside;
+            return Ok(if is_outside {
+                Contact::None
+            } else {
+                Contact::PartInMember
+            });
+        }
+        let bounds = member.bounding_rect().zip(part.bounding_rect());
+        if !bounds.is_some_and(|(member, part)| member.intersects(&part)) {
+            return Ok(Contact::None);
+        }
+        (self.reserve)((part.coords_count() * size_of::<Edge>()) as u64)?;
+        let (index, of_member) = (EdgeIndex::new(&paths(part)), paths(member));
+        for line in of_member.iter().flat_map(|path| path.lines()) {
+            (self.reserve)(0)?;
+            let mut contact = Contact::None;
+            index.any_meeting(line, &mut |edge| {
+                let crosses = line_intersection(line, edge.line).is_some_and(|meeting| meeting.is_proper());
+                contact = if crosses {
+                    Contact::Crossing
+                } else {
+                    Contact::Other
+                };
+                crosses
+            });
+            if contact != Contact::None {
+                return Ok(contact);
             }
-            match member.relate(part) {
-                matrix if matrix.is_contains() => Position::Inside,
-                matrix if matrix.is_covers() => Position::OnBoundary,
-                matrix if matrix.is_intersects() => Position::PartlyCovered,
-                _ => Position::Outside,
+        }
+        // No edges meet, so one vertex decides for its whole line or ring.
+        if part
+            .coords_iter()
+            .take(1)
+            .any(|first| locate(member, &first) != Position::Outside)
+        {
+            return Ok(Contact::PartInMember);
+        }
+        let points = member.coords_iter().take_while(|_| of_member.is_empty());
+        for vertex in of_member
+            .iter()
+            .filter_map(|path| path.0.first().copied())
+            .chain(points)
+        {
+            (self.reserve)(0)?;
+            if locate(part, &vertex) != Position::Outside {
+                return Ok(Contact::Other);
+            }
+        }
+        Ok(Contact::None)
+    }
+
+    /// Reserves the memory for relating two shapes, by counting the nodes of their graph.
+    fn reserve_graph(&mut self, member: &Shape, part: &Shape) -> Result<()> {
+        let vertices = (member.coords_count() + part.coords_count()) as u64;
+        (self.reserve)(vertices * VERTEX_BYTES)?;
+        let shapes = [paths(member), paths(part)];
+        // `geo` assumes that rings do not cross themselves.
+        let are_rings = shapes
+            .each_ref()
+            .map(|paths| paths.iter().all(|path| path.is_closed()));
+        let index = EdgeIndex::new(&shapes.concat());
+        let mut nodes = 0;
+        for edge in index.edges() {
+            let is_ring = are_rings[usize::from(edge.path >= shapes[0].len())];
+            let mut shares_vertex = false;
+            index.any_meeting(edge.line, &mut |other| {
+                match share_vertex(edge.line, other.line) {
+                    true => shares_vertex |= edge.path != other.path,
+                    false => nodes += u64::from(edge.path != other.path || !is_ring),
+                }
+                false
+            });
+            nodes += u64::from(shares_vertex);
+            // Each node is counted from both of its edges.
+            (self.reserve)(vertices * VERTEX_BYTES + nodes / 2 * NODE_BYTES)?;
+        }
+        Ok(())
+    }
+
+    fn position(&mut self, member: &Shape, part: &Shape) -> Result<Position> {
+        if let Shape::Point(point) = part {
+            (self.reserve)(0)?;
+            return Ok(locate(member, &point.0));
+        }
+        let exceeds_bounds = || {
+            let bounds = member.bounding_rect();
+            bounds.is_some_and(|bounds| part.coords_iter().any(|vertex| !bounds.intersects(&vertex)))
+        };
+        Ok(match self.contact(member, part)? {
+            Contact::None => Position::Outside,
+            Contact::PartInMember if is_area(member) && !is_area(part) => Position::Inside,
+            Contact::Crossing if matches!(member, Shape::Polygon(_)) && !is_area(part) => {
+                Position::PartlyCovered
+            }
+            _ if member == part => Position::Inside,
+            _ if exceeds_bounds() => Position::PartlyCovered,
+            _ => {
+                self.reserve_graph(member, part)?;
+                match member.relate(part) {
+                    matrix if matrix.is_contains() => Position::Inside,
+                    matrix if matrix.is_covers() => Position::OnBoundary,
+                    _ => Position::PartlyCovered,
+                }
             }
         })
     }
 
-    fn intersects(&self, members: &[Shape], other: Vec<Shape>) -> Result<bool> {
+    fn intersects(&mut self, members: &[Shape], other: Vec<Shape>) -> Result<bool> {
         for part in other.into_iter().flat_map(into_parts) {
             for member in members {
-                if self.position(member, &part)? != Position::Outside {
+                if guarded(self.function, || self.contact(member, &part))?? != Contact::None {
                     return Ok(true);
                 }
             }
@@ -160,14 +284,14 @@ impl Relater<'_> {
 
     /// Returns the least and the greatest position that a part can have in the union of `members`. They differ
     /// if the part meets several members, because the union is not computed.
-    fn position_in_union(&self, members: &[Shape], part: &Shape) -> Result<(Position, Position)> {
+    fn position_in_union(&mut self, members: &[Shape], part: &Shape) -> Result<(Position, Position)> {
         let (mut met, mut least, mut greatest) = (0, Position::Inside, Position::Outside);
         for member in members {
-            match self.position(member, part)? {
+            match guarded(self.function, || self.position(member, part))?? {
                 Position::Outside => {}
                 // Points do not help to cover a line, and neither do lines to cover a polygon.
                 Position::PartlyCovered if member.dimensions() < part.dimensions() => {}
-                Position::Inside if matches!(member, Shape::Polygon(_) | Shape::MultiPolygon(_)) => {
+                Position::Inside if is_area(member) => {
                     return Ok((Position::Inside, Position::Inside));
                 }
                 position => (met, least, greatest) = (met + 1, least.min(position), greatest.max(position)),
@@ -181,7 +305,7 @@ impl Relater<'_> {
 
     /// Returns whether the union of `members` covers `other`. With `needs_interior`, `other` must also not lie
     /// entirely on the union's boundary. Returns `None` if only the union itself could tell.
-    fn covers(&self, members: &[Shape], other: Vec<Shape>, needs_interior: bool) -> Result<Option<bool>> {
+    fn covers(&mut self, members: &[Shape], other: Vec<Shape>, needs_interior: bool) -> Result<Option<bool>> {
         let mut is_surely_covered = true;
         let (mut is_surely_inside, mut may_be_inside) = (!needs_interior, !needs_interior);
         for part in other.into_iter().flat_map(into_parts) {

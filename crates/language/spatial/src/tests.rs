@@ -1,6 +1,7 @@
 //! Tests the limits and the malformed input that SQL scripts cannot cover. The results of the functions are
 //! tested in the `spatial_*.slt` scripts of `frontend`.
 
+use geo::{Relate, Validation};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_types::GeometryType;
 
@@ -18,7 +19,7 @@ fn parse(text: &str, srid: u32) -> Result<Geometry> {
 }
 
 fn holds(predicate: Predicate, a: &str, b: &str) -> Result<Option<bool>> {
-    predicate.holds(parse(a, 4326)?, parse(b, 4326)?, &"test", &|| Ok(()))
+    predicate.holds(parse(a, 4326)?, parse(b, 4326)?, &"test", &mut |_| Ok(()))
 }
 
 #[test]
@@ -57,7 +58,8 @@ fn truncated_and_damaged_values_are_rejected_or_usable() {
                 assert_eq!(decoded.encode(), damaged);
                 // Changing the last byte of a coordinate gives the most extreme shapes.
                 if byte == 0x7f && stored[at] & 0xc0 == 0x40 {
-                    let _ = Predicate::Equals.holds(decoded.clone(), geometry.clone(), &"test", &|| Ok(()));
+                    let _ =
+                        Predicate::Equals.holds(decoded.clone(), geometry.clone(), &"test", &mut |_| Ok(()));
                 }
                 let _ = MbrPredicate::Touches.holds(decoded, geometry.clone(), &"test");
             }
@@ -130,8 +132,73 @@ fn geographic_edges_are_geodesics() {
 fn predicates_and_distances_can_be_cancelled() {
     let geometry = || parse(EVERY_TYPE, 0).unwrap();
     let cancelled = || Err(Error::wrong_arguments("cancelled"));
-    let predicate = Predicate::Intersects.holds(geometry(), geometry(), &"test", &cancelled);
+    let predicate = Predicate::Intersects.holds(geometry(), geometry(), &"test", &mut |_| cancelled());
     assert_eq!(predicate.unwrap_err().code, code::wrong_arguments);
     let distance = geometry().distance(geometry(), None, &"test", &cancelled);
     assert_eq!(distance.unwrap_err().code, code::wrong_arguments);
+}
+
+/// Returns `count` pseudo-random vertices with coordinates below `extent`.
+fn vertices(state: &mut u64, count: usize, extent: u64) -> Vec<String> {
+    let mut next = || {
+        *state = *state * 48_271 % 0x7fff_ffff;
+        *state % extent
+    };
+    (0..count).map(|_| format!("{} {}", next(), next())).collect()
+}
+
+#[test]
+fn predicates_agree_with_the_intersection_matrix() {
+    let (mut state, mut shapes) = (1, Vec::new());
+    for _ in 0..20 {
+        let v = vertices(&mut state, 6, 7);
+        let ring = |first: usize| format!("({},{})", v[first..first + 3].join(","), v[first]);
+        let texts = [
+            format!("MULTIPOINT({},{})", v[0], v[5]),
+            format!("LINESTRING({})", v[1..4].join(",")),
+            format!("POLYGON({})", ring(0)),
+            format!("POLYGON((-1 -1,7 -1,7 7,-1 7,-1 -1),{})", ring(3)),
+            format!("MULTIPOLYGON(({}),({}))", ring(0), ring(3)),
+        ];
+        shapes.extend(texts.map(|text| parse(&text, 0).unwrap()));
+    }
+    shapes.retain(|geometry| geometry.shape.is_valid());
+    assert!(shapes.len() > 60);
+    for (a, b) in shapes.iter().flat_map(|a| shapes.iter().map(move |b| (a, b))) {
+        let matrix = a.shape.relate(&b.shape);
+        for (predicate, expected) in [
+            (Predicate::Intersects, matrix.is_intersects()),
+            (Predicate::Contains, matrix.is_contains()),
+        ] {
+            let holds = predicate.holds(a.clone(), b.clone(), &"test", &mut |_| Ok(()));
+            assert_eq!(holds.unwrap(), Some(expected), "{predicate:?} {a:?} {b:?}");
+        }
+    }
+}
+
+#[test]
+fn a_line_that_often_crosses_itself_needs_little_memory_or_is_refused() {
+    let vertices = vertices(&mut 1, 1_000, 1_000);
+    let tangle = format!("LINESTRING({})", vertices.join(","));
+    let holds = |predicate: Predicate, other: &str| {
+        let mut reserve = |bytes: u64| match bytes < 1 << 20 {
+            true => Ok(()),
+            false => Err(Error::query_memory_exceeded(0)),
+        };
+        predicate.holds(parse(&tangle, 0)?, parse(other, 0)?, &"test", &mut reserve)
+    };
+    for (predicate, other, expected) in [
+        (Predicate::Intersects, "LINESTRING(0 0,999 999)", true),
+        (Predicate::Disjoint, "LINESTRING(-9 8,8 -9)", true),
+        (Predicate::Within, "POLYGON((-1 -1,3000 -1,-1 3000,-1 -1))", true),
+        (Predicate::Within, "POLYGON((-1 -1,1000 -1,-1 1000,-1 -1))", false),
+        (Predicate::Equals, &tangle, true),
+    ] {
+        assert_eq!(holds(predicate, other).unwrap(), Some(expected), "{predicate:?}");
+    }
+    let refused = holds(
+        Predicate::Contains,
+        &format!("LINESTRING({})", vertices[..2].join(",")),
+    );
+    assert_eq!(refused.unwrap_err().code, code::query_memory_exceeded);
 }

@@ -2,7 +2,6 @@
 
 use std::cmp::Ordering;
 
-use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::arith::divide;
@@ -15,7 +14,9 @@ use ilmenite_types::{Datum, Decimal, Json, JsonRef};
 
 use super::call::{AggregateCall, AggregateKind};
 use super::concat;
+use super::input::{AggregateInput, DistinctInputs};
 use super::key::append_group_key;
+use crate::detach::{detach, detached};
 use crate::node::Expr;
 
 /// The accumulator of one aggregate for one group.
@@ -23,21 +24,6 @@ use crate::node::Expr;
 pub struct AggregateState {
     distinct: Option<DistinctInputs>,
     plain: Accumulator,
-}
-
-#[derive(Debug, Clone, Default)]
-struct DistinctInputs {
-    seen: AHashSet<Vec<u8>>,
-    /// The distinct argument values with their sort keys, in arrival order.
-    rows: Vec<AggregateInput>,
-    bytes: usize,
-}
-
-/// The evaluated arguments of one row, and its `ORDER BY` keys for `GROUP_CONCAT`.
-#[derive(Debug, Clone)]
-struct AggregateInput {
-    args: Vec<Datum>,
-    keys: Vec<Datum>,
 }
 
 #[derive(Debug, Clone)]
@@ -123,7 +109,7 @@ impl AggregateState {
         self.add(call, input, ctx)
     }
 
-    fn add(&mut self, call: &AggregateCall, input: AggregateInput, ctx: &EvalContext) -> Result<()> {
+    fn add(&mut self, call: &AggregateCall, mut input: AggregateInput, ctx: &EvalContext) -> Result<()> {
         let Some(distinct) = &mut self.distinct else {
             return self.plain.add(call, &input, ctx);
         };
@@ -136,7 +122,9 @@ impl AggregateState {
         }
         let key_bytes = key.len();
         if distinct.seen.insert(key) {
-            distinct.bytes += 2 * key_bytes + 64 * (input.args.len() + input.keys.len());
+            distinct.bytes += 2 * key_bytes + 64 * input.args.len() + input.key_bytes();
+            detach(&mut input.args);
+            detach(&mut input.keys);
             distinct.rows.push(input);
         }
         Ok(())
@@ -273,6 +261,7 @@ impl AggregateState {
             Accumulator::Concat { bytes, .. }
             | Accumulator::JsonArray { bytes, .. }
             | Accumulator::JsonObject { bytes, .. } => *bytes,
+            Accumulator::Value(Some(value)) => value.memory_bytes().saturating_sub(size_of::<Self>()),
             _ => 0,
         };
         plain + self.distinct.as_ref().map_or(0, |d| d.bytes)
@@ -369,8 +358,8 @@ impl Accumulator {
                 if call.order_by.is_empty() && shown > ctx.group_concat_max_len {
                     return Ok(());
                 }
-                *bytes += concat::length(&text, call) + separator + 64 * input.keys.len();
-                pieces.push((input.keys.clone(), text.into()));
+                *bytes += concat::length(&text, call) + separator + input.key_bytes();
+                pieces.push((input.keys.iter().map(detached).collect(), text.into()));
                 Ok(())
             }
             Accumulator::JsonObject { members, bytes } => {
@@ -444,7 +433,7 @@ impl Accumulator {
                     }
                 };
                 if better {
-                    *best = Some(value.clone());
+                    *best = Some(detached(value));
                 }
             }
             Accumulator::Bits(bits) => {
@@ -618,6 +607,7 @@ fn element(value: &Datum, of: &Expr, ctx: &EvalContext) -> Result<Json> {
     match value {
         Datum::Null => Ok(Json::null()),
         _ if of.is_condition() => Ok(Json::bool(value::truth(value, ctx)? == Some(true))),
+        Datum::Json(_) => json::of_type(&detached(value), &of.ty),
         other => json::of_type(other, &of.ty),
     }
 }

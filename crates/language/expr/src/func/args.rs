@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::context::EvalContext;
 use ilmenite_kernel::{types, value};
 use ilmenite_types::{Datum, Decimal, Duration, FieldType, Time, TypeCode};
 
@@ -140,11 +142,12 @@ impl<'a> Args<'a> {
 
     /// Builds a result of `len` bytes with `make`. Returns NULL with a warning instead if `len` exceeds
     /// `max_allowed_packet`.
-    pub(super) fn bounded(&self, len: u64, make: impl FnOnce() -> Vec<u8>) -> Datum {
+    pub(super) fn bounded(&self, len: u64, make: impl FnOnce() -> Vec<u8>) -> Result<Datum> {
         if len > self.ctx.max_allowed_packet {
-            return self.too_long();
+            return Ok(self.too_long());
         }
-        Datum::Bytes(make().into())
+        check_quota(len, self.ctx)?;
+        Ok(Datum::Bytes(make().into()))
     }
 
     pub(super) fn too_long(&self) -> Datum {
@@ -184,4 +187,14 @@ pub(super) fn text(s: impl Into<Bytes>) -> Result<Datum> {
 
 pub(super) fn int(n: i64) -> Result<Datum> {
     Ok(Datum::Int(n))
+}
+
+/// Fails if a result of `bytes` bytes would exceed the memory quota. A finished result is charged anyway, but a
+/// function whose result can be far larger than its arguments must fail before it has built it.
+pub(super) fn check_quota(bytes: u64, ctx: &EvalContext) -> Result<()> {
+    let memory = &ctx.memory;
+    if bytes >= LARGE_VALUE_BYTES as u64 && memory.used_bytes() + bytes > memory.quota_bytes() {
+        memory.hold(bytes)?;
+    }
+    Ok(())
 }

@@ -13,7 +13,7 @@ use md5::Md5;
 use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-use super::args::{arg, text};
+use super::args::{arg, check_quota, text};
 use super::define::{ResultType, count_of, of_bytes, of_connection, pure, t_ascii, t_binary, t_uint};
 use super::locale::NumberLocale;
 use super::math::round_real;
@@ -81,7 +81,7 @@ fn hex_of(a: &Args<'_>) -> Result<Datum> {
         | Datum::Decimal(_) => text(format!("{:X}", value::to_bits(&datum, a.ctx)?)),
         _ => {
             let bytes = value::bytes_of(&datum, a.ty(0));
-            Ok(a.bounded(2 * bytes.len() as u64, || hex::encode_upper(bytes).into_bytes()))
+            a.bounded(2 * bytes.len() as u64, || hex::encode_upper(bytes).into_bytes())
         }
     }
 }
@@ -177,7 +177,7 @@ fn to_base64(a: &Args<'_>) -> Result<Datum> {
     let encoded = STANDARD.encode(arg!(a.bytes(0)));
     // MySQL breaks the output into lines of 76 characters.
     let lines: Vec<&[u8]> = encoded.as_bytes().chunks(76).collect();
-    Ok(a.bounded(encoded.len() as u64, || lines.join(&b"\n"[..])))
+    a.bounded(encoded.len() as u64, || lines.join(&b"\n"[..]))
 }
 
 fn from_base64(a: &Args<'_>) -> Result<Datum> {
@@ -359,6 +359,7 @@ fn uncompress(a: &Args<'_>) -> Result<Datum> {
         a.ctx.warn(Error::zlib_too_big(max));
         return Ok(Datum::Null);
     }
+    check_quota(length.into(), a.ctx)?;
     // The length in the header is untrusted, so the buffer grows with the actual output instead of being
     // preallocated.
     let mut plain = Vec::new();

@@ -8,7 +8,7 @@ use ilmenite_kernel::types;
 use ilmenite_kernel::value::{self, json};
 use ilmenite_types::{ArrayIndex, Datum, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg, TypeCode};
 
-use super::args::{arg, int, text};
+use super::args::{arg, check_quota, int, text};
 use super::define::{MANY, ResultType, pure, t_bool, t_int, t_json};
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
@@ -132,6 +132,9 @@ fn extract(a: &Args<'_>) -> Result<Datum> {
             .sum::<u64>();
         if many && bytes > a.ctx.max_allowed_packet {
             return Ok(a.too_long());
+        }
+        if many {
+            check_quota(bytes, a.ctx)?;
         }
     }
     Ok(match (&found[..], many) {

@@ -9,7 +9,7 @@ use ilmenite_kernel::like::LikePattern;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{Collation, Datum, Json, JsonKind, JsonRef};
 
-use super::args::{arg, int, text};
+use super::args::{arg, check_quota, int, text};
 use super::define::{MANY, pure, t_bool, t_json, t_uint};
 use super::json::{document, element, one_or_all, path, t_text};
 use crate::node::{Args, Coercibility, FuncDef};
@@ -58,6 +58,7 @@ impl JsonStringSearch<'_> {
                 if inside && self.pattern.matches(text.as_bytes(), self.collation, self.ctx)? =>
             {
                 self.found_bytes += path.len() as u64;
+                check_quota(self.found_bytes, self.ctx)?;
                 self.found.push(Json::string(path));
             }
             JsonKind::Array => {
@@ -227,6 +228,7 @@ fn write_pretty(value: JsonRef<'_>, depth: usize, out: &mut String, a: &Args<'_>
     if out.len() as u64 > a.ctx.max_allowed_packet {
         return Ok(());
     }
+    check_quota(out.len() as u64, a.ctx)?;
     a.ctx.check_cancelled()?;
     let indent = |out: &mut String, depth: usize| {
         out.push('\n');

@@ -40,7 +40,7 @@ fn export_set(a: &Args<'_>) -> Result<Datum> {
         .iter()
         .map(|part| part.len() + separator.len())
         .sum::<usize>();
-    Ok(a.bounded(length as u64, || parts.join(&separator[..])))
+    a.bounded(length as u64, || parts.join(&separator[..]))
 }
 
 /// Implements `INTERVAL(n, n1, n2, …)`, which returns how many of the ascending bounds are at most `n`.

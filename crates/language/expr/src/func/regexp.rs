@@ -9,7 +9,7 @@ use ilmenite_kernel::regex::{CaptureRanges, Regex, RegexFlags};
 use ilmenite_kernel::value;
 use ilmenite_types::Datum;
 
-use super::args::{arg, int, text};
+use super::args::{arg, check_quota, int, text};
 use super::define::{ResultType, pure, t_bool, t_first, t_int, t_long_first};
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
@@ -192,6 +192,7 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
             if out.len() as u64 > a.ctx.max_allowed_packet {
                 return Ok(a.too_long());
             }
+            check_quota(out.len() as u64, a.ctx)?;
         }
         if occurrence != 0 {
             break;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::types;
 use ilmenite_spatial::{
@@ -12,7 +13,7 @@ use ilmenite_types::GeometryType::{
 };
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-use super::args::{arg, text};
+use super::args::{arg, check_quota, text};
 use super::define::{MANY, ResultType, of_bytes, of_connection, pure, t_ascii, t_bool, t_double, t_json};
 use super::json::document;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
@@ -289,6 +290,7 @@ fn as_geojson(a: &Args<'_>) -> Result<Datum> {
         max_digits: digits.map(|digits| digits as i32),
         flags: flags as u8,
     };
+    check_quota(value.geojson_memory_bytes(), a.ctx)?;
     Ok(Datum::Json(value.to_geojson(options)?))
 }
 
@@ -331,7 +333,15 @@ fn distance_sphere(a: &Args<'_>) -> Result<Datum> {
 
 fn exact(a: &Args<'_>, predicate: Predicate) -> Result<Datum> {
     let (first, second) = (arg!(geometry(a, 0)), arg!(geometry(a, 1)));
-    let holds = arg!(predicate.holds(first, second, &Name(a), &|| a.ctx.check_cancelled()));
+    let mut memory = a.ctx.memory.holder();
+    let mut reserve = |bytes: u64| {
+        a.ctx.check_cancelled()?;
+        if bytes > memory.bytes() + LARGE_VALUE_BYTES as u64 {
+            memory.grow(bytes - memory.bytes())?;
+        }
+        Ok(())
+    };
+    let holds = arg!(predicate.holds(first, second, &Name(a), &mut reserve));
     Ok(Datum::Int(holds.into()))
 }
 

@@ -9,7 +9,7 @@ use ilmenite_kernel::search::{find, find_chars, places, places_from_end};
 use ilmenite_kernel::{types, value};
 use ilmenite_types::{Collation, Datum, TypeCode};
 
-use super::args::{arg, int, text};
+use super::args::{arg, check_quota, int, text};
 use super::define::{MANY, pure, t_first, t_short_int, t_sum};
 use super::string_types::{
     t_char, t_concat_ws, t_elt, t_field, t_find_in_set, t_insert, t_make_set, t_pad, t_part, t_quote,
@@ -70,7 +70,7 @@ fn concat(a: &Args<'_>) -> Result<Datum> {
     if let [only] = &parts[..] {
         return text(only.clone());
     }
-    Ok(a.bounded(len, || parts.concat()))
+    a.bounded(len, || parts.concat())
 }
 
 fn concat_ws(a: &Args<'_>) -> Result<Datum> {
@@ -80,7 +80,7 @@ fn concat_ws(a: &Args<'_>) -> Result<Datum> {
         parts.extend(a.text(at)?);
     }
     let len: u64 = parts.iter().map(|p| (p.len() + separator.len()) as u64).sum();
-    Ok(a.bounded(len, || parts.join(&separator[..])))
+    a.bounded(len, || parts.join(&separator[..]))
 }
 
 fn length(a: &Args<'_>) -> Result<Datum> {
@@ -267,6 +267,7 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
     if missing.saturating_mul(per_char).saturating_add(s.len() as u64) > a.ctx.max_allowed_packet {
         return Ok(a.too_long());
     }
+    check_quota(missing, a.ctx)?;
     let chars_of_fill = CharView::of(&fill, binary);
     let fill_chars = chars_of_fill.count() as u64;
     if fill_chars == 0 {
@@ -300,7 +301,7 @@ fn replace(a: &Args<'_>) -> Result<Datum> {
         return text(s);
     }
     let len = (s.len() - count * from.len()) as u64 + (count as u64).saturating_mul(to.len() as u64);
-    Ok(a.bounded(len, || {
+    a.bounded(len, || {
         let mut out = Vec::with_capacity(len as usize);
         let mut done = 0;
         for place in places(&s, &from) {
@@ -310,14 +311,14 @@ fn replace(a: &Args<'_>) -> Result<Datum> {
         }
         out.extend_from_slice(&s[done..]);
         out
-    }))
+    })
 }
 
 fn repeat(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(a.text(0));
     let count = arg!(a.int(1)).max(0) as u64;
     let len = count.saturating_mul(s.len() as u64);
-    Ok(a.bounded(len, || s.repeat(count as usize)))
+    a.bounded(len, || s.repeat(count as usize))
 }
 
 fn reverse(a: &Args<'_>) -> Result<Datum> {
@@ -393,7 +394,7 @@ fn insert(a: &Args<'_>) -> Result<Datum> {
     };
     let (from, to) = (chars.start(from as usize), chars.start(to as usize));
     let len = (s.len() - (to - from) + new.len()) as u64;
-    Ok(a.bounded(len, || [&s[..from], &new[..], &s[to..]].concat()))
+    a.bounded(len, || [&s[..from], &new[..], &s[to..]].concat())
 }
 
 fn substring_index(a: &Args<'_>) -> Result<Datum> {
@@ -512,7 +513,7 @@ fn make_set(a: &Args<'_>) -> Result<Datum> {
         }
     }
     let len = members.iter().map(|member| member.len() as u64 + 1).sum();
-    Ok(a.bounded(len, || members.join(&b","[..])))
+    a.bounded(len, || members.join(&b","[..]))
 }
 
 fn elt(a: &Args<'_>) -> Result<Datum> {
@@ -525,7 +526,7 @@ fn elt(a: &Args<'_>) -> Result<Datum> {
 
 fn space(a: &Args<'_>) -> Result<Datum> {
     let count = arg!(a.int(0)).max(0) as u64;
-    Ok(a.bounded(count, || vec![b' '; count as usize]))
+    a.bounded(count, || vec![b' '; count as usize])
 }
 
 fn strcmp(a: &Args<'_>) -> Result<Datum> {
@@ -540,7 +541,7 @@ fn quote(a: &Args<'_>) -> Result<Datum> {
     };
     let escaped = s.iter().filter(|b| matches!(b, b'\'' | b'\\' | 0 | 0x1A)).count();
     let len = s.len() + escaped + 2;
-    Ok(a.bounded(len as u64, || {
+    a.bounded(len as u64, || {
         let mut out = Vec::with_capacity(len);
         out.push(b'\'');
         for b in s.iter() {
@@ -553,5 +554,5 @@ fn quote(a: &Args<'_>) -> Result<Datum> {
         }
         out.push(b'\'');
         out
-    }))
+    })
 }

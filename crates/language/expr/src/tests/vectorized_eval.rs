@@ -274,3 +274,19 @@ fn equal_values_of_different_types_share_a_key() {
     let others = column(vec![Datum::UInt(5), Datum::UInt(u64::MAX), Datum::Null]);
     assert_eq!(table.find(&[&others], 3, &ctx).unwrap(), [2, u32::MAX, u32::MAX]);
 }
+
+#[test]
+fn an_expression_without_columns_is_evaluated_once_unless_it_warns() {
+    for (date, warnings) in [("1994-01-01", 0), ("1994-13-01", 3)] {
+        let (expr, ctx) = (
+            super::build(&format!("CAST('{date}' AS DATE)")).unwrap(),
+            super::context(),
+        );
+        let values = expr.values(&Batch::new(3, 0), &[0, 1, 2], &ctx).unwrap();
+        assert_eq!(
+            matches!(values, crate::vectorized::BatchValues::One(_)),
+            warnings == 0
+        );
+        assert_eq!(ctx.warnings.count(), warnings);
+    }
+}
