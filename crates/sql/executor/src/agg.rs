@@ -17,7 +17,7 @@ use ilmenite_expr::{AggregateCall, AggregateState, Comparer, EvalContext, Expr, 
 use ilmenite_plan::{Aggregate, AggregatePushdown, EvalRequirements, Node};
 use ilmenite_types::Datum;
 
-use super::runtime::{Executor, MemoryGuard, Runtime, row_bytes};
+use super::runtime::{BatchLimit, Executor, MemoryGuard, Runtime, row_bytes};
 use super::spill::{SpillReader, SpillWriter};
 use crate::build::build;
 use crate::profile::profiled;
@@ -60,7 +60,8 @@ struct AggregationPass {
     parts: Option<Vec<SpillWriter>>,
     depth: u32,
     hasher: RandomState,
-    states_bytes: u64,
+    /// The growth of the aggregate states that is not reserved yet. The value of MIN or MAX can also shrink.
+    states_bytes: i64,
     /// The spillable set of DISTINCT values. It is created when the aggregate states can no longer hold their
     /// values in memory.
     values: Option<distinct::SpilledDistinctValues>,
@@ -132,7 +133,7 @@ impl<'p> AggregateExecutor<'p> {
                     let part = part_of(&round.hasher, &key);
                     return parts[part].write(&row);
                 }
-                let firsts = super::basic_operators::values(&self.node.firsts, &row, eval)?;
+                let mut firsts = super::basic_operators::values(&self.node.firsts, &row, eval)?;
                 let bytes = key.len() as u64
                     + GROUP_BYTES
                     + row_bytes(&values)
@@ -150,6 +151,7 @@ impl<'p> AggregateExecutor<'p> {
                     round.parts = Some(parts);
                     return written;
                 }
+                rt.env.statement.detach_retained(&mut [&mut values, &mut firsts]);
                 let states = self.node.calls.iter().map(|call| call.new_state()).collect();
                 round.groups.push(Group {
                     keys: values,
@@ -174,21 +176,21 @@ impl<'p> AggregateExecutor<'p> {
             }
             let before = state.memory_bytes();
             state.update(call, &row, eval)?;
-            round.states_bytes += state.memory_bytes().saturating_sub(before) as u64;
+            round.states_bytes += state.memory_bytes() as i64 - before as i64;
         }
         if round.states_bytes > 64 << 10 {
+            let grown = std::mem::take(&mut round.states_bytes) as u64;
             let may_spill = round.values.is_none() && calls.iter().any(distinct::may_spill);
             if !may_spill {
-                memory.grow(round.states_bytes)?;
-            } else if !memory.take(round.states_bytes) {
+                memory.grow(grown)?;
+            } else if !memory.take(grown) {
                 let freed = distinct::held_bytes(&round.groups, calls);
-                let kept = (memory.bytes() + round.states_bytes).saturating_sub(freed);
+                let kept = (memory.bytes() + grown).saturating_sub(freed);
                 memory.shrink_to(kept);
                 let uncounted = kept - memory.bytes();
                 memory.grow(uncounted)?;
                 round.values = Some(distinct::SpilledDistinctValues::of(&mut round.groups, calls, rt).await?);
             }
-            round.states_bytes = 0;
         }
         Ok(())
     }
@@ -344,8 +346,8 @@ impl Executor for AggregateExecutor<'_> {
         }
         loop {
             rt.env.statement.turn().await?;
-            let end = rt.batch_end();
-            while rt.has_room(out, end) {
+            let mut limit = BatchLimit::new(rt.env.statement);
+            while limit.has_room(out) {
                 let Some(group) = self.done.next() else { break };
                 rt.env.statement.turn_at(out.len()).await?;
                 let long = group.states.iter().any(|s| s.memory_bytes() > LONG_BYTES);

@@ -7,12 +7,11 @@ use async_trait::async_trait;
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, Op, append_group_key};
 use ilmenite_plan::expr_analysis::walk;
-use ilmenite_plan::{DerivedScan, EvalRequirements, Limit, Slot, VirtualScan, limit_number};
+use ilmenite_plan::{DerivedScan, EvalRequirements, Limit, Slot, limit_number};
 use ilmenite_types::{Datum, TypeCode};
 
-use super::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, holds};
+use super::runtime::{BATCH_ROWS, BatchLimit, Executor, MemoryGuard, Runtime, holds};
 use crate::build::build;
-use crate::env::VirtualFilter;
 use crate::result::Row;
 use crate::statement::compute_blocking;
 
@@ -47,60 +46,8 @@ impl Executor for Empty {
     }
 }
 
-/// Scans a virtual table, such as a table of `information_schema`.
-pub(crate) struct VirtualTableExecutor<'p> {
-    scan: &'p VirtualScan,
-    needs: EvalRequirements,
-    rows: Option<VecDeque<Row>>,
-}
-
-impl<'p> VirtualTableExecutor<'p> {
-    pub(crate) fn new(scan: &'p VirtualScan) -> Self {
-        VirtualTableExecutor {
-            scan,
-            needs: EvalRequirements::of(&scan.filter),
-            rows: None,
-        }
-    }
-}
-
-#[async_trait]
-impl Executor for VirtualTableExecutor<'_> {
-    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
-        out.clear();
-        if self.rows.is_none() {
-            let mut filter = VirtualFilter::default();
-            for (at, column) in self.scan.table.columns().iter().enumerate() {
-                if self.scan.columns.iter().all(|(read, _)| *read != at) {
-                    filter.unread.push(column.name.to_string());
-                }
-            }
-            for (column, values) in &self.scan.equals {
-                let values = values
-                    .iter()
-                    .map(|value| value.eval(&[], &rt.eval))
-                    .collect::<Result<Vec<_>>>()?;
-                filter.equals.push((column.clone(), values));
-            }
-            self.rows = Some(rt.env.virtual_rows.rows(&self.scan.table, &filter).await?.into());
-        }
-        let Some(rows) = &mut self.rows else {
-            return Ok(false);
-        };
-        while out.len() < BATCH_ROWS {
-            let Some(mut stored) = rows.pop_front() else { break };
-            rt.env.statement.turn_at(rows.len()).await?;
-            let row = spread(&mut stored, &self.scan.columns, self.scan.width);
-            if holds(&self.scan.filter, &self.needs, &row, rt).await? {
-                out.push(row);
-            }
-        }
-        Ok(!out.is_empty())
-    }
-}
-
 /// Moves columns of `from` into their slots in a new row of the given width.
-fn spread(from: &mut Row, columns: &[(usize, Slot)], width: usize) -> Row {
+pub(crate) fn spread(from: &mut Row, columns: &[(usize, Slot)], width: usize) -> Row {
     let mut row = vec![Datum::Null; width];
     for (column, slot) in columns {
         if let Some(value) = from.get_mut(*column) {
@@ -327,13 +274,17 @@ impl Executor for Project<'_> {
             }
         }
         out.reserve(self.batch.len().saturating_sub(self.at).min(BATCH_ROWS));
-        let end = rt.batch_end();
+        // A single row, and rows that only lose columns, need no limit.
+        let mut limit = (self.batch.len() > self.to_reuse.max(1)).then(|| BatchLimit::new(rt.env.statement));
         let most = if rt.view.shared.is_some() && self.exprs.iter().any(depends_on_earlier_rows) {
             1
         } else {
             BATCH_ROWS
         };
-        while self.at < self.batch.len() && out.len() < most && rt.has_room(out, end) {
+        while self.at < self.batch.len()
+            && out.len() < most
+            && limit.as_mut().is_none_or(|limit| limit.has_room(out))
+        {
             rt.env.statement.turn_at(self.at).await?;
             let mut row = std::mem::take(&mut self.batch[self.at]);
             self.at += 1;

@@ -10,6 +10,7 @@ use crate::pushdown::PushedScan;
 use crate::recursive_cte::{RecursiveExecutor, WorkingTableScan};
 use crate::result::Row;
 use crate::runtime::{Executor, Runtime};
+use crate::virtual_scan::VirtualTableExecutor;
 use crate::{agg, basic_operators, cte, deduplication, join, scan, set_operations, sort, vectorized, window};
 
 /// Builds the executor for `node`, using vectorized execution if the node is eligible.
@@ -33,7 +34,7 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
             Some(driver) => Box::new(scan::SearchExecutor::new(table, driver)),
             None => Box::new(scan::TableExecutor::new(table)),
         },
-        NodeKind::Virtual(table) => Box::new(basic_operators::VirtualTableExecutor::new(table)),
+        NodeKind::Virtual(table) => Box::new(VirtualTableExecutor::new(table)),
         NodeKind::Derived(derived) => Box::new(basic_operators::DerivedTableExecutor::new(derived)?),
         NodeKind::Cte(scan) => Box::new(cte::CteExecutor::new(scan.subquery)),
         NodeKind::Recursive(node) => Box::new(RecursiveExecutor::new(node)?),

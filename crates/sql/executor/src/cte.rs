@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use ilmenite_error::Result;
 use ilmenite_plan::Node;
 
-use super::runtime::{BATCH_BYTES, BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
+use super::runtime::{BATCH_ROWS, BatchLimit, Executor, MemoryGuard, Runtime, row_bytes};
 use super::spill::{SpillReader, SpillWriter, SpilledRows};
 use crate::build::build;
 use crate::result::Row;
@@ -46,11 +46,12 @@ impl RowMaterializer {
         }
     }
 
-    pub(crate) async fn keep(&mut self, batch: Vec<Row>, rt: &Runtime<'_>) -> Result<()> {
+    pub(crate) async fn keep(&mut self, mut batch: Vec<Row>, rt: &Runtime<'_>) -> Result<()> {
         if self.file.is_none() && !self.memory.take(batch.iter().map(|row| row_bytes(row)).sum()) {
             self.file = Some(SpillWriter::new(rt.env.spill_dir)?);
         }
         let Some(writer) = &mut self.file else {
+            rt.env.statement.detach_retained(&mut batch);
             self.rows.extend(batch);
             return Ok(());
         };
@@ -99,11 +100,10 @@ impl MaterializedRowReader {
             }
             MaterializedRows::File(rows) => {
                 let reader = self.file.get_or_insert_with(|| rows.read());
-                let mut bytes = 0;
-                while out.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+                let mut limit = BatchLimit::new(rt.env.statement);
+                while limit.has_room(out) {
                     rt.env.statement.turn_at(out.len()).await?;
                     let Some(row) = reader.next()? else { break };
-                    bytes += row_bytes(&row);
                     out.push(row);
                 }
             }

@@ -1,5 +1,6 @@
 //! Defines everything that a running statement may use from its node and session.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use ilmenite_error::Result;
 use ilmenite_plan::VirtualTable;
 use ilmenite_store::StoreRef;
 use ilmenite_types::Datum;
+use parking_lot::Mutex;
 
 use crate::result::Row;
 use crate::spill::SpillDir;
@@ -90,6 +92,27 @@ pub struct VirtualFilter {
     /// Whether a SHOW statement is reading the virtual table, in which case the result includes the session's
     /// temporary tables.
     pub of_session: bool,
+    /// Set if the reader accepts the rows in pages. A table may still return all rows at once.
+    pub cursor: Option<VirtualCursor>,
+}
+
+/// The position of a paged read of a virtual table. The reader asks again as long as the table saves one.
+#[derive(Debug, Clone, Default)]
+pub struct VirtualCursor(Arc<Mutex<Option<Box<dyn Any + Send>>>>);
+
+impl VirtualCursor {
+    pub fn save(&self, position: impl Any + Send) {
+        *self.0.lock() = Some(Box::new(position));
+    }
+
+    /// Removes and returns the saved position. There is none before the first page.
+    pub fn take<T: Any>(&self) -> Option<T> {
+        Some(*self.0.lock().take()?.downcast().ok()?)
+    }
+
+    pub(crate) fn has_more(&self) -> bool {
+        self.0.lock().is_some()
+    }
 }
 
 impl VirtualFilter {

@@ -20,7 +20,7 @@ use ilmenite_plan::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot
 use ilmenite_types::Datum;
 
 use super::basic_operators::{group_key, values};
-use super::runtime::{BATCH_ROWS, Executor, Runtime, holds};
+use super::runtime::{BATCH_ROWS, BatchLimit, Executor, Runtime, holds};
 use crate::build::build as build_node;
 use crate::cte::CteExecutor;
 use crate::deduplication::Distinct;
@@ -101,7 +101,8 @@ impl Executor for ApplyExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
         let pairs = self.matching.kind.gives_pairs();
-        while out.len() < self.enough {
+        let mut limit = BatchLimit::new(rt.env.statement);
+        while out.len() < self.enough && limit.has_room(out) {
             let Some(left) = self.lefts.next() else {
                 if !out.is_empty() {
                     break;

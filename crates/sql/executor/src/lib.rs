@@ -61,6 +61,7 @@ mod statement_locks;
 mod table_cache;
 mod value_set;
 mod vectorized;
+mod virtual_scan;
 mod window;
 mod window_partition;
 
@@ -68,7 +69,7 @@ pub use attempt::{AttemptResult, CurrentReadOptions, attempt};
 pub use dml::auto_increment::RowNumbering;
 pub use dml::summary::InsertSummary;
 pub use dml::visibility::{insert_fires_triggers, scans_of, shares_transaction};
-pub use env::{PinnedTables, Settings, StatementEnv, VirtualFilter, VirtualRows};
+pub use env::{PinnedTables, Settings, StatementEnv, VirtualCursor, VirtualFilter, VirtualRows};
 pub use load::{
     EncodedRowReader, FieldRules, LoadDataSummary, LoadInput, StoredRows, encode_row, load, syntax_of,
 };

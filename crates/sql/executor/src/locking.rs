@@ -24,7 +24,7 @@ use ilmenite_store::{
 use crate::runtime::{ReadView, Runtime};
 use crate::statement_locks::{StatementLocks, has_node};
 
-pub(crate) use range::{Entry, EntryRules, LockingCursor};
+pub(crate) use range::{Entry, EntryRules, LockingCursor, record_size};
 
 /// The number of keys that a statement locks one by one for reading, before it tries to lock their whole
 /// table or index instead. This bounds the memory of a large join or index scan.

@@ -17,7 +17,8 @@ use ilmenite_types::Datum;
 use crate::env::StatementEnv;
 use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, Executor, Runtime, holds, holds_now};
-use crate::scan::{FIRST_FETCH, MAX_FETCH, TableAccess};
+use crate::scan::{FIRST_FETCH, FetchSize, MAX_FETCH, TableAccess, first_rows};
+use crate::statement::StatementContext;
 
 impl StatementEnv<'_> {
     /// Returns whether the coprocessor may read `table` for a non-locking query in `txn`. The coprocessor
@@ -87,6 +88,9 @@ pub(crate) struct PushedScan {
     remaining: u64,
     /// The number of rows to fetch for the next index entries.
     fetch: usize,
+    /// The keys of the rows that are fetched next.
+    unfetched: Vec<Bytes>,
+    fetch_size: FetchSize,
 }
 
 impl PushedScan {
@@ -102,6 +106,8 @@ impl PushedScan {
             values: Vec::new(),
             rows: Vec::new().into_iter(),
             fetch: FIRST_FETCH,
+            unfetched: Vec::new(),
+            fetch_size: FetchSize::default(),
         }
     }
 
@@ -119,7 +125,7 @@ impl PushedScan {
             .first()
             .map(|range| range.start.clone())
             .unwrap_or_default();
-        let mut options = run_options(&rt.eval);
+        let mut options = run_options(&self.pushdown, &rt.eval, rt.env.statement);
         // Do not read ahead if the consumer is likely to stop early, or takes much longer than the scan.
         if matches!(
             self.pushdown.reduction,
@@ -148,6 +154,7 @@ impl PushedScan {
             return Ok(true);
         };
         rt.env.statement.count_rows_read(page.scanned_rows as usize);
+        rt.env.statement.count_bytes_read(page.received_bytes as usize);
         let count = self.remaining.min(page.rows as u64);
         self.remaining -= count;
         let mut values = self.values.drain(..);
@@ -167,6 +174,14 @@ impl Executor for PushedScan {
         out.clear();
         while out.is_empty() {
             rt.env.statement.turn().await?;
+            if !self.unfetched.is_empty() {
+                let mut access = TableAccess::reading(&self.pushdown.scan);
+                access.fetch_size = std::mem::take(&mut self.fetch_size);
+                let processed = access.fetch(&self.unfetched, None, rt, out).await?;
+                self.fetch_size = access.fetch_size;
+                self.unfetched.drain(..processed);
+                continue;
+            }
             if self.rows.len() == 0 {
                 if !self.next_page(rt).await? {
                     return Ok(false);
@@ -178,9 +193,8 @@ impl Executor for PushedScan {
                 && matches!(self.pushdown.reduction, Reduction::Lookup(_))
             {
                 let entries = self.rows.by_ref().take(self.fetch);
-                let keys = row_keys(&self.pushdown, entries, index_key, &rt.eval)?;
+                self.unfetched = row_keys(&self.pushdown, entries, index_key, &rt.eval)?;
                 self.fetch = (self.fetch * 4).min(MAX_FETCH);
-                TableAccess::reading(scan).fetch(&keys, None, rt, out).await?;
                 continue;
             }
             for (at, row) in self.rows.by_ref().take(BATCH_ROWS).enumerate() {
@@ -194,8 +208,18 @@ impl Executor for PushedScan {
     }
 }
 
-pub(crate) fn run_options(eval: &EvalContext) -> RunOptions {
+pub(crate) fn run_options(
+    pushdown: &Pushdown,
+    eval: &EvalContext,
+    statement: &StatementContext,
+) -> RunOptions {
+    let returns_rows =
+        pushdown.scan.readers.entries.is_none() && !matches!(pushdown.reduction, Reduction::Groups { .. });
     RunOptions {
+        max_first_rows: match returns_rows {
+            true => first_rows(&pushdown.scan.table, statement) as u64,
+            false => u64::MAX,
+        },
         zone: Some(eval.time_zone.clone()),
         ..RunOptions::default()
     }

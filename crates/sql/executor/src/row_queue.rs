@@ -39,10 +39,11 @@ impl<'a> RowQueue<'a> {
         }
     }
 
-    pub(crate) fn push(&mut self, row: Row) -> Result<()> {
+    pub(crate) fn push(&mut self, mut row: Row) -> Result<()> {
         let bytes = row_bytes(&row);
         let fits = self.memory.bytes() + bytes <= self.env.statement.memory.quota_bytes() / QUOTA_SHARE;
         if self.writer.is_none() && fits && self.memory.take(bytes) {
+            self.env.statement.detach_retained(&mut [&mut row]);
             self.head.push_back(row);
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! The infrastructure that all operators share: the `Executor` trait, the read snapshot, expression
 //! evaluation and subquery execution.
 
+mod batch_limit;
 mod memory_guard;
 mod subquery_results;
 
@@ -32,6 +33,8 @@ use crate::statement_locks::StatementLocks;
 use crate::value_set::{SubqueryValueSet, extremes};
 use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
+pub(crate) use batch_limit::BatchLimit;
+pub(crate) use ilmenite_expr::detach;
 pub(crate) use memory_guard::MemoryGuard;
 pub use subquery_results::SubqueryRows;
 
@@ -196,21 +199,6 @@ impl Runtime<'_> {
     }
 }
 
-impl Runtime<'_> {
-    /// Returns the level of session memory usage at which an operator should end its current batch, so that a
-    /// batch does not accumulate too many large values.
-    pub(crate) fn batch_end(&self) -> u64 {
-        let memory = &self.env.statement.memory;
-        memory.used_bytes() + BATCH_BYTES.min(memory.quota_bytes() / 8).max(1)
-    }
-
-    /// Returns whether `batch` can take another row, given the memory limit `end` from `batch_end`. An empty
-    /// batch always can, because an empty result would signal the end of the rows.
-    pub(crate) fn has_room(&self, batch: &[Row], end: u64) -> bool {
-        batch.is_empty() || (batch.len() < BATCH_ROWS && self.env.statement.memory.used_bytes() < end)
-    }
-}
-
 /// A running row-based operator. Its parent pulls rows from it in batches.
 #[async_trait]
 pub(crate) trait Executor: Send {
@@ -239,6 +227,7 @@ pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Resu
     while rows.len() < limit && executor.next(rt, &mut batch).await? {
         rt.env.statement.turn().await?;
         batch.truncate(limit - rows.len());
+        rt.env.statement.detach_retained(&mut batch);
         memory.grow(batch.iter().map(|row| row_bytes(row)).sum())?;
         rows.append(&mut batch);
     }
@@ -248,15 +237,6 @@ pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Resu
 /// Returns the approximate memory size of a row, in bytes.
 pub(crate) fn row_bytes(row: &[Datum]) -> u64 {
     (std::mem::size_of::<Row>() + row.iter().map(Datum::memory_bytes).sum::<usize>()) as u64
-}
-
-/// Copies the row's strings into their own allocations, so that they do not keep a large shared buffer alive.
-pub(crate) fn detach(row: &mut [Datum]) {
-    for datum in row {
-        if let Datum::Bytes(bytes) = datum {
-            *bytes = Bytes::copy_from_slice(bytes);
-        }
-    }
 }
 
 impl MemoryGuard {
@@ -342,7 +322,7 @@ impl<'a> SubqueryRunner<'a> {
                 self.keep(id, MaterializedRows::File(file.keep()?))?;
                 return Ok(None);
             }
-            self.caches.lock()[id].keep(Vec::new(), run);
+            self.caches.lock()[id].keep(Vec::new(), run, rt.env.statement);
         }
         self.members(rt, id).await.map(Some)
     }
@@ -445,7 +425,7 @@ impl<'a> SubqueryRunner<'a> {
                     && (small || outer.is_empty())
                     && !plan.volatile
                 {
-                    cache.keep(key, run.clone());
+                    cache.keep(key, run.clone(), rt.env.statement);
                 }
                 run
             }

@@ -1,6 +1,7 @@
 //! Row-based table access: point lookups, range scans and index scans.
 
 mod cursor;
+mod fetch_size;
 mod locked;
 mod operators;
 mod search;
@@ -19,6 +20,7 @@ use crate::fulltext::SearchResult;
 use crate::index_intersection::IntersectedRowKeys;
 use crate::result::Row;
 pub(crate) use cursor::TableScanCursor;
+pub(crate) use fetch_size::{FetchSize, first_pairs, first_rows};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
 use ilmenite_plan::{AccessPath, BytesRange, EntryReader, TableScan};
@@ -52,6 +54,7 @@ pub(crate) struct TableAccess<'p> {
     outer_row: Option<Row>,
     /// The result of each of the scan's full-text searches, once they have run.
     searches: Vec<Arc<SearchResult>>,
+    pub fetch_size: FetchSize,
 }
 
 impl<'p> TableAccess<'p> {
@@ -73,6 +76,7 @@ impl<'p> TableAccess<'p> {
             predicate: None,
             outer_row: None,
             searches: Vec::new(),
+            fetch_size: FetchSize::default(),
             scratch: Vec::new(),
             candidates: None,
             extension: scan.readers.extension.clone(),
@@ -96,16 +100,43 @@ impl<'p> TableAccess<'p> {
         Ok(recorder.as_ref())
     }
 
-    async fn read_keys(&self, keys: &[Bytes], rt: &Runtime<'_>) -> Result<Vec<Option<Bytes>>> {
-        let values = rt.snapshot().batch_get(keys).await?;
+    /// Returns the values of all `keys` of an index, or of the leading `keys` of rows that fit in a batch.
+    async fn read_keys(
+        &self,
+        keys: &[Bytes],
+        are_rows: bool,
+        rt: &Runtime<'_>,
+    ) -> Result<Vec<Option<Bytes>>> {
+        let (table, view) = (&self.scan.table, rt.snapshot());
+        let values = match are_rows {
+            true => {
+                self.fetch_size
+                    .read_leading(keys, table, view, rt.env.statement)
+                    .await?
+            }
+            false => view.batch_get(keys).await?,
+        };
         if let Some(recorder) = self.recorder(rt)? {
             let is_own = |key: &Bytes| rt.view.inspect(|txn| txn.owns(key)) == Some(true);
-            recorder.record_keys(keys.iter().filter(|key| !is_own(key)).map(|key| &key[..]));
+            recorder.record_keys(
+                keys[..values.len()]
+                    .iter()
+                    .filter(|key| !is_own(key))
+                    .map(|key| &key[..]),
+            );
         }
         Ok(values)
     }
 
-    fn read_range(&self, range: KeyRange, options: ScanOptions, rt: &Runtime<'_>) -> Result<Box<dyn Scan>> {
+    fn read_range(
+        &self,
+        range: KeyRange,
+        mut options: ScanOptions,
+        rt: &Runtime<'_>,
+    ) -> Result<Box<dyn Scan>> {
+        if !rt.view.store.exclusive() && self.entries().is_none() && !options.key_only {
+            options.first_pairs = first_pairs(&self.scan.table, rt.env.statement);
+        }
         let Some(recorder) = self.recorder(rt)? else {
             return rt.snapshot().scan(range, options);
         };
@@ -247,6 +278,8 @@ impl<'p> TableAccess<'p> {
 
     /// Appends the rows for `keys` to `out`, each joined with its row in `lefts` if that is given. Keys that
     /// do not exist are skipped. `origins` receives the index of each output row's key.
+    ///
+    /// Stops when the rows fill a batch, and returns the number of keys that it has processed.
     pub(crate) async fn get_rows(
         &mut self,
         keys: &[Bytes],
@@ -254,16 +287,17 @@ impl<'p> TableAccess<'p> {
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
         origins: Option<&mut Vec<usize>>,
-    ) -> Result<()> {
+    ) -> Result<usize> {
         if self.awaits_searches() {
             Box::pin(self.run_searches(rt)).await?;
         }
         if let Some(lock) = rt.scan_lock(self.scan) {
             return self.get_locked_rows(keys, lefts, lock, out, origins).await;
         }
-        let found = self.read_keys(keys, rt).await?;
+        let keys = self.leading(keys, rt);
+        let found = self.read_keys(keys, self.entries().is_none(), rt).await?;
         rt.env.statement.count_rows_read(found.iter().flatten().count());
-        let zone = rt.eval.time_zone.clone();
+        let zone = &rt.eval.time_zone;
         let mut origins = origins;
         if !self.covering()
             && let Some(entries) = self.entries()
@@ -280,25 +314,38 @@ impl<'p> TableAccess<'p> {
                     whose.push(at);
                 }
             }
-            let rows = self.read_keys(&row_keys, rt).await?;
+            let rows = self.read_keys(&row_keys, true, rt).await?;
+            let processed = whose.get(rows.len()).copied().unwrap_or(keys.len());
             for ((key, value), at) in row_keys.iter().zip(rows).zip(whose) {
                 let value = value.ok_or_else(|| self.dangling(key))?;
-                let row = self.read_row(lefts.map(|lefts| lefts[at]), key, &value, &zone)?;
+                let row = self.read_row(lefts.map(|lefts| lefts[at]), key, &value, zone)?;
                 self.keep_from(row, at, rt, out, &mut origins).await?;
             }
-            return Ok(());
+            return Ok(processed);
         }
         for (at, value) in found.iter().enumerate() {
             let Some(value) = value else { continue };
             let left = lefts.map(|lefts| lefts[at]);
             let row = match self.entries() {
                 Some(entries) if !entries.is_read(&keys[at], value)? => continue,
-                Some(entries) => self.read_entry(entries, left, &keys[at], value, &zone)?.0,
-                None => self.read_row(left, &keys[at], value, &zone)?,
+                Some(entries) => self.read_entry(entries, left, &keys[at], value, zone)?.0,
+                None => self.read_row(left, &keys[at], value, zone)?,
             };
             self.keep_from(row, at, rt, out, &mut origins).await?;
         }
-        Ok(())
+        Ok(found.len())
+    }
+
+    /// Returns the leading `keys` whose rows are expected to fit in a batch.
+    fn leading<'k>(&self, keys: &'k [Bytes], rt: &Runtime<'_>) -> &'k [Bytes] {
+        match self.covering() && self.scan.lock.is_none() {
+            true => keys,
+            false => {
+                &keys[..self
+                    .fetch_size
+                    .limit(keys.len(), &self.scan.table, rt.env.statement)]
+            }
+        }
     }
 
     async fn keep_from(
@@ -347,11 +394,12 @@ impl<'p> TableAccess<'p> {
         pending: &mut VecDeque<Bytes>,
         out: &mut Vec<Row>,
     ) -> Result<()> {
-        let zone = rt.eval.time_zone.clone();
+        let zone = &rt.eval.time_zone;
         let before = out.len();
         let (data, entries) = batch.into_parts();
         let (count, named) = (entries.len(), pending.len());
         rt.env.statement.count_rows_read(count);
+        rt.env.statement.count_bytes_read(data.len());
         if self.scan.filter.is_empty() && (self.entries().is_none() || self.covering()) {
             out.reserve(count);
         }
@@ -360,19 +408,19 @@ impl<'p> TableAccess<'p> {
             let value = data.slice(mid as usize..end as usize);
             match self.entries() {
                 None => {
-                    let row = self.read_row(left, &key, &value, &zone)?;
+                    let row = self.read_row(left, &key, &value, zone)?;
                     self.keep(row, rt, out).await?;
                 }
                 Some(reader) if !reader.is_read(&key, &value)? => {}
                 Some(reader) if matches!(self.scan.path, AccessPath::Index { covering: true, .. }) => {
-                    let (row, _) = self.read_entry(reader, left, &key, &value, &zone)?;
+                    let (row, _) = self.read_entry(reader, left, &key, &value, zone)?;
                     self.keep(row, rt, out).await?;
                 }
                 Some(reader) if self.scan.index_filter.is_empty() => {
                     pending.push_back(reader.row_key(&key, &value)?.into());
                 }
                 Some(reader) => {
-                    let (row, row_key) = self.read_entry(reader, left, &key, &value, &zone)?;
+                    let (row, row_key) = self.read_entry(reader, left, &key, &value, zone)?;
                     if super::runtime::holds_now(&self.scan.index_filter, &row, &rt.eval)? {
                         pending.push_back(row_key);
                     }
@@ -392,22 +440,23 @@ impl<'p> TableAccess<'p> {
         Ok(())
     }
 
-    /// Fetches the table rows for record keys that were found in an index.
+    /// Fetches the table rows for record keys that were found in an index. Stops when the rows fill a batch, and
+    /// returns the number of keys that it has processed.
     pub(crate) async fn fetch(
         &mut self,
         keys: &[Bytes],
         left: Option<&[Datum]>,
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
-    ) -> Result<()> {
-        let zone = rt.eval.time_zone.clone();
-        let values = self.read_keys(keys, rt).await?;
+    ) -> Result<usize> {
+        let values = self.read_keys(keys, true, rt).await?;
+        let processed = values.len();
         for (key, value) in keys.iter().zip(values) {
             let value = value.ok_or_else(|| self.dangling(key))?;
-            let row = self.read_row(left, key, &value, &zone)?;
+            let row = self.read_row(left, key, &value, &rt.eval.time_zone)?;
             self.keep(row, rt, out).await?;
         }
-        Ok(())
+        Ok(processed)
     }
 }
 

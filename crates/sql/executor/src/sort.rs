@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use async_trait::async_trait;
 
 use super::basic_operators::limit_values;
-use super::runtime::{BATCH_BYTES, BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
-use super::spill::{SpillReader, SpillWriter};
+use super::runtime::{BATCH_ROWS, BatchLimit, Executor, MemoryGuard, Runtime, row_bytes};
+use super::spill::{BUFFER_BYTES, SpillReader, SpillWriter};
 use crate::result::Row;
 use ilmenite_error::Result;
 use ilmenite_expr::EvalContext;
@@ -16,8 +16,9 @@ use ilmenite_plan::{Limit, SortKey};
 const TOP_ROWS: u64 = 100_000;
 /// The maximum number of runs merged in one pass.
 const MERGE_RUNS: usize = 64;
-/// The memory budget in bytes for a merge, which holds one row of each run.
-const MERGE_BYTES: usize = 64 << 20;
+/// The limits of the memory for a merge, which holds one row and one file buffer for each run. Within them, it
+/// gets a quarter of the quota.
+const MERGE_BYTES: std::ops::Range<u64> = 4 << 20..64 << 20;
 /// The number of sorted runs that triggers a merge before the input ends. It is limited because each run
 /// holds an open file.
 const OPEN_RUNS: usize = 512;
@@ -58,6 +59,7 @@ impl<'p> SortExecutor<'p> {
         let mut batch = Vec::new();
         while self.input.next(rt, &mut batch).await? {
             rt.env.statement.turn().await?;
+            rt.env.statement.detach_retained(&mut batch);
             for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
                 let bytes = row_bytes(&row);
@@ -104,7 +106,8 @@ async fn merge_down(
     rt: &Runtime<'_>,
 ) -> Result<Vec<SpillReader>> {
     let longest = runs.iter().map(|run| run.longest).max().unwrap_or(0);
-    let fan_in = (MERGE_BYTES / longest.max(1)).clamp(2, MERGE_RUNS);
+    let budget = (rt.env.statement.memory.quota_bytes() / 4).clamp(MERGE_BYTES.start, MERGE_BYTES.end);
+    let fan_in = (budget as usize / (longest + BUFFER_BYTES)).clamp(2, MERGE_RUNS);
     while runs.len() > fan_in {
         // Merge adjacent runs to keep the sort stable.
         let mut left = runs.into_iter().peekable();
@@ -279,13 +282,12 @@ impl Executor for SortExecutor<'_> {
         match &mut self.sorted {
             Some(SortedOutput::Memory(rows, _)) => out.extend(rows.take(BATCH_ROWS)),
             Some(SortedOutput::Runs(merge)) => {
-                let mut bytes = 0;
-                while out.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+                let mut limit = BatchLimit::new(rt.env.statement);
+                while limit.has_room(out) {
                     rt.env.statement.turn_at(out.len()).await?;
                     let Some(row) = merge.next(self.keys, &rt.eval)? else {
                         break;
                     };
-                    bytes += row_bytes(&row);
                     out.push(row);
                 }
             }

@@ -11,7 +11,7 @@ use std::hash::{BuildHasher, Hasher};
 use ahash::RandomState;
 use ilmenite_types::Datum;
 
-use super::runtime::{BATCH_BYTES, BATCH_ROWS, Runtime, row_bytes};
+use super::runtime::{BatchLimit, Runtime};
 use super::spill::{SpillReader, SpillWriter};
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
@@ -163,14 +163,13 @@ impl PartitionMerger {
 
     /// Appends the next batch of rows to `out`. Returns `false` when no rows remain.
     pub(crate) async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
-        let mut bytes = 0;
-        while out.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+        let mut limit = BatchLimit::new(rt.env.statement);
+        while limit.has_room(out) {
             rt.env.statement.turn_at(out.len()).await?;
             let Some(Reverse((_, part))) = self.order.pop() else {
                 break;
             };
             let row = std::mem::take(&mut self.next[part]);
-            bytes += row_bytes(&row);
             out.push(row);
             self.read(part)?;
         }

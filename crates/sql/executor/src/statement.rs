@@ -47,9 +47,8 @@ pub struct StatementContext {
     pub memory: Arc<MemoryTracker>,
     /// The progress of a writing statement.
     pub progress: Progress,
-    /// The number of rows and index entries read from the store. It is shared with worker tasks, and
-    /// allocated on first use.
-    rows_read: OnceLock<Arc<AtomicU64>>,
+    /// The amount of data read from the store. It is shared with worker tasks, and allocated on first use.
+    read: OnceLock<Arc<ReadCounts>>,
     plan: OnceLock<Weak<RunningPlan>>,
     /// The tables for which push-down was allowed when their scans started, for EXPLAIN FOR CONNECTION.
     pushdown_tables: Mutex<Vec<TableId>>,
@@ -136,6 +135,13 @@ pub struct RunningPlan {
     pub params: Vec<Datum>,
 }
 
+#[derive(Debug, Default)]
+struct ReadCounts {
+    /// The number of rows and index entries.
+    rows: AtomicU64,
+    bytes: AtomicU64,
+}
+
 impl StatementContext {
     /// Makes the plan visible to other sessions for as long as the returned handle lives. Single-key reads
     /// are skipped, because they finish before they could be inspected.
@@ -179,7 +185,7 @@ impl StatementContext {
             outermost: None,
             memory,
             progress: Progress::default(),
-            rows_read: OnceLock::new(),
+            read: OnceLock::new(),
             plan: OnceLock::new(),
             pushdown_tables: Mutex::default(),
             began: Instant::now(),
@@ -195,7 +201,7 @@ impl StatementContext {
     pub(crate) fn of_worker(&self) -> StatementContext {
         StatementContext {
             cancel: self.cancel.clone(),
-            rows_read: self.rows_read.get_or_init(Arc::default).clone().into(),
+            read: self.read.get_or_init(Arc::default).clone().into(),
             ..StatementContext::new(self.text.clone(), self.memory.clone())
         }
     }
@@ -220,13 +226,25 @@ impl StatementContext {
     }
 
     pub(crate) fn count_rows_read(&self, rows: usize) {
-        let count = self.rows_read.get_or_init(Arc::default);
-        count.fetch_add(rows as u64, Ordering::Relaxed);
+        let read = self.read.get_or_init(Arc::default);
+        read.rows.fetch_add(rows as u64, Ordering::Relaxed);
     }
 
     pub fn rows_read(&self) -> u64 {
-        let count = self.rows_read.get();
-        count.map_or(0, |count| count.load(Ordering::Relaxed))
+        self.read
+            .get()
+            .map_or(0, |read| read.rows.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn count_bytes_read(&self, bytes: usize) {
+        let read = self.read.get_or_init(Arc::default);
+        read.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn bytes_read(&self) -> u64 {
+        self.read
+            .get()
+            .map_or(0, |read| read.bytes.load(Ordering::Relaxed))
     }
 
     pub fn began(&self) -> Instant {

@@ -14,7 +14,7 @@ use ilmenite_expr::{
 use ilmenite_plan::{SortKey, Window};
 use ilmenite_types::Datum;
 
-use super::runtime::{Executor, MemoryGuard, Runtime};
+use super::runtime::{BatchLimit, Executor, MemoryGuard, Runtime, detach};
 use super::window_partition::{Partition, WindowPartitionBuilder};
 use crate::build::build;
 use crate::result::Row;
@@ -62,7 +62,8 @@ struct WindowFunctionState<'p> {
 enum FrameAggregate {
     State(AggregateState),
     /// The monotonic queue for MIN and MAX: each value that no later value supersedes, with its row index.
-    Extremes(VecDeque<(usize, Datum)>),
+    /// The second field is the size of the values in bytes.
+    Extremes(VecDeque<(usize, Datum)>, usize),
     Nothing,
 }
 
@@ -88,6 +89,7 @@ impl<'p> WindowExecutor<'p> {
                 if self.ended {
                     break;
                 }
+                rt.env.statement.detach_retained(&mut batch);
                 self.ahead.extend(batch.drain(..));
             }
             rt.env.statement.turn().await?;
@@ -129,8 +131,8 @@ impl<'p> WindowExecutor<'p> {
 impl Executor for WindowExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        let end = rt.batch_end();
-        while rt.has_room(out, end) {
+        let mut limit = BatchLimit::new(rt.env.statement);
+        while limit.has_room(out) {
             match &mut self.open {
                 Some(open) if open.next < open.rows.len() => {
                     rt.env.statement.turn_at(out.len()).await?;
@@ -311,8 +313,9 @@ impl<'p> WindowFunctionState<'p> {
             kept.start += 1;
             rt.env.statement.turn_at(kept.start).await?;
         }
+        let may_retract = !matches!(self.call.frame.start, FrameBound::Unbounded);
         for at in kept.end.max(frame.0)..frame.1 {
-            self.over.add(call, at, rows, eval)?;
+            self.over.add(call, at, may_retract, rows, eval)?;
             let (bytes, counted) = (self.over.memory_bytes(), self.memory.bytes());
             if bytes > counted + UNCOUNTED_BYTES {
                 self.memory.grow(bytes - counted)?;
@@ -322,7 +325,7 @@ impl<'p> WindowFunctionState<'p> {
         self.frame = frame;
         let result = match &self.over {
             FrameAggregate::State(state) => state.clone().finish_over_window(call, eval)?,
-            FrameAggregate::Extremes(values) => {
+            FrameAggregate::Extremes(values, _) => {
                 values.front().map_or(Datum::Null, |(_, value)| value.clone())
             }
             FrameAggregate::Nothing => Datum::Null,
@@ -398,7 +401,7 @@ impl FrameAggregate {
     fn memory_bytes(&self) -> u64 {
         let bytes = match self {
             FrameAggregate::State(state) => state.memory_bytes(),
-            FrameAggregate::Extremes(values) => values.len() * std::mem::size_of::<(usize, Datum)>(),
+            FrameAggregate::Extremes(_, bytes) => *bytes,
             FrameAggregate::Nothing => 0,
         };
         bytes as u64
@@ -407,7 +410,7 @@ impl FrameAggregate {
     fn new(call: &AggregateCall) -> FrameAggregate {
         match call.kind {
             AggregateKind::Min | AggregateKind::Max if call.args[0].is_ordered_as_key() => {
-                FrameAggregate::Extremes(VecDeque::new())
+                FrameAggregate::Extremes(VecDeque::new(), 0)
             }
             _ => FrameAggregate::State(call.new_state()),
         }
@@ -417,14 +420,15 @@ impl FrameAggregate {
         &mut self,
         call: &AggregateCall,
         at: usize,
+        may_retract: bool,
         rows: &mut Partition,
         eval: &EvalContext,
     ) -> Result<()> {
         let row = rows.row(at)?;
         match self {
             FrameAggregate::State(state) => state.update(call, row, eval)?,
-            FrameAggregate::Extremes(values) => {
-                let value = call.args[0].eval(row, eval)?;
+            FrameAggregate::Extremes(values, bytes) => {
+                let mut value = call.args[0].eval(row, eval)?;
                 if value == Datum::Null {
                     return Ok(());
                 }
@@ -436,9 +440,15 @@ impl FrameAggregate {
                 while let Some((_, last)) = values.back()
                     && comparer.order(&value, last, eval)? == better
                 {
+                    *bytes -= last.memory_bytes();
                     values.pop_back();
                 }
-                values.push_back((at, value));
+                // If no row ever leaves the frame, only the best value can become a result.
+                if may_retract || values.is_empty() {
+                    detach(std::slice::from_mut(&mut value));
+                    *bytes += value.memory_bytes();
+                    values.push_back((at, value));
+                }
             }
             FrameAggregate::Nothing => {}
         }
@@ -456,8 +466,11 @@ impl FrameAggregate {
     ) -> Result<bool> {
         match self {
             FrameAggregate::State(state) => state.retract(call, rows.row(at)?, eval),
-            FrameAggregate::Extremes(values) => {
-                if values.front().is_some_and(|(first, _)| *first == at) {
+            FrameAggregate::Extremes(values, bytes) => {
+                if let Some((first, value)) = values.front()
+                    && *first == at
+                {
+                    *bytes -= value.memory_bytes();
                     values.pop_front();
                 }
                 Ok(true)

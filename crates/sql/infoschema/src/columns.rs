@@ -189,9 +189,15 @@ fn privileges(ctx: &SessionContext, schema: &str, table: &str, column: Option<&s
     granted.collect::<Vec<_>>().join(",")
 }
 
+/// The number of rows after which a page of COLUMNS ends with the current table.
+const PAGE_ROWS: usize = 256;
+
 fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for table in table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME") {
+    let remaining = filter.cursor.as_ref().and_then(|cursor| cursor.take());
+    let mut tables =
+        remaining.unwrap_or_else(|| table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME").into_iter());
+    while let Some(table) = tables.next() {
         // Skip a view whose base tables are missing. A statement that asks about that specific view reports
         // the error.
         let Ok(info) = table.info(ctx) else {
@@ -255,6 +261,10 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
                 Datum::text(quotes_escaped(&column.generated.expression)),
                 ty.srid.map_or(Datum::Null, |srid| Datum::UInt(srid.into())),
             ]);
+        }
+        if let Some(cursor) = filter.cursor.as_ref().filter(|_| rows.len() >= PAGE_ROWS) {
+            cursor.save(tables);
+            break;
         }
     }
     Ok(rows)

@@ -21,14 +21,15 @@ use ilmenite_types::Datum;
 
 use super::{Documents, SearchKey, SearchResult};
 use crate::runtime::{MemoryGuard, Runtime};
+use crate::scan::FetchSize;
 use crate::statement::{LONG_BYTES, compute_blocking};
 
 /// The number of rows up to which a search counts the table. A larger table uses the planner's estimate.
 const COUNTED_ROWS: usize = 2_000;
-/// The estimate above which the rows are not counted. The estimate of a small table can be several times too
-/// high, because it includes deleted rows.
+/// The estimate above which the rows are not counted. The margin covers a table that has shrunk since the
+/// statement was planned.
 const MAX_ESTIMATE_TO_COUNT: f64 = 20_000.0;
-/// The number of rows whose text is fetched in one request.
+/// The maximum number of rows whose text is fetched in one request.
 const ROWS_PER_FETCH: usize = 256;
 /// The number of postings above which computations on them leave the async runtime.
 const MANY_POSTINGS: usize = 1 << 15;
@@ -49,6 +50,7 @@ struct Search<'a> {
     /// The number of postings in `input`.
     postings: usize,
     memory: MemoryGuard,
+    fetch_size: FetchSize,
 }
 
 pub(super) async fn run(scan: &TableScan, key: &SearchKey, rt: &Runtime<'_>) -> Result<SearchResult> {
@@ -78,6 +80,7 @@ pub(super) async fn run(scan: &TableScan, key: &SearchKey, rt: &Runtime<'_>) -> 
         fetched: Vec::new(),
         postings: 0,
         memory: MemoryGuard::new(rt),
+        fetch_size: FetchSize::default(),
     };
     search.read_terms().await?;
     search.find_phrases().await?;
@@ -190,14 +193,16 @@ impl Search<'_> {
             let mut found = compute(self.postings > MANY_POSTINGS, || phrase.candidates(postings)).await;
             if phrase.needs_text() {
                 let (candidates, tokenizer) = (std::mem::take(&mut found), &self.tokenizer);
-                for chunk in candidates.chunks(ROWS_PER_FETCH) {
-                    let (rows, bytes) = self.texts(chunk).await?;
+                let mut unread = &candidates[..];
+                while !unread.is_empty() {
+                    let (rows, bytes) = self.texts(unread).await?;
                     let check = || {
                         let has_phrase = |row: &[Datum]| phrase.occurs_in(strings(row), tokenizer);
-                        let matching = chunk.iter().zip(&rows).filter(|(_, row)| has_phrase(row));
+                        let matching = unread.iter().zip(&rows).filter(|(_, row)| has_phrase(row));
                         found.extend(matching.map(|(document, _)| *document));
                     };
                     compute(bytes > LONG_BYTES, check).await;
+                    unread = &unread[rows.len()..];
                 }
                 self.fetched.extend(candidates);
             }
@@ -208,12 +213,18 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Fetches the indexed columns of rows. Also returns the stored size of the rows in bytes.
+    /// Fetches the indexed columns of the leading rows that fit in a batch. Also returns their stored size in bytes.
     async fn texts(&self, documents: &[DocumentId]) -> Result<(Vec<Vec<Datum>>, usize)> {
         self.rt.env.statement.turn().await?;
-        let keys = documents.iter().map(|row| self.documents.record_key(*row));
+        let keys = documents
+            .iter()
+            .take(ROWS_PER_FETCH)
+            .map(|row| self.documents.record_key(*row));
         let keys: Vec<Bytes> = keys.collect();
-        let values = self.rt.snapshot().batch_get(&keys).await?;
+        let values = self
+            .fetch_size
+            .read_leading(&keys, &self.scan.table, self.rt.snapshot(), self.rt.env.statement)
+            .await?;
         let (table, mut rows, mut bytes) = (&self.scan.table, Vec::with_capacity(keys.len()), 0);
         for (document, value) in documents.iter().zip(values) {
             let handle = self.documents.handle(*document);
@@ -272,9 +283,11 @@ impl Search<'_> {
             hits,
             mut matched_terms,
         } = first_pass;
-        for chunk in hits.chunks(ROWS_PER_FETCH) {
-            let documents: Vec<DocumentId> = chunk.iter().map(|hit| hit.document).collect();
-            let (rows, bytes) = self.texts(&documents).await?;
+        let mut next = self.fetched.len();
+        self.fetched.extend(hits.into_iter().map(|hit| hit.document));
+        while next < self.fetched.len() {
+            let (rows, bytes) = self.texts(&self.fetched[next..]).await?;
+            next += rows.len();
             let (query, tokenizer) = (&mut self.query, &self.tokenizer);
             let add = || {
                 query.expand(
@@ -284,8 +297,7 @@ impl Search<'_> {
                 )
             };
             compute(bytes > LONG_BYTES, add).await?;
-            self.fetched.extend(documents);
-            self.reserve(size_of_val(&hits[..]))?;
+            self.reserve(0)?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use super::JoinMatcher;
 use super::grace_hash::GraceJoinPartitioner;
 use crate::build::build as build_node;
 use crate::result::Row;
-use crate::runtime::{BATCH_ROWS, Executor, MemoryGuard, Runtime, row_bytes};
+use crate::runtime::{BATCH_ROWS, BatchLimit, Executor, MemoryGuard, Runtime, row_bytes};
 use crate::spill_partitions::PartitionMerger;
 
 /// The join key expressions of one side of a hash join. Their values are encoded so that rows with equal keys
@@ -189,6 +189,7 @@ impl<'p> HashJoin<'p> {
         let mut batch = Vec::new();
         while right.next(rt, &mut batch).await? {
             rt.env.statement.turn().await?;
+            rt.env.statement.detach_retained(&mut batch);
             for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
                 let Some(key) = self.right_keys.of(&row, rt).await? else {
@@ -259,7 +260,8 @@ impl Executor for HashJoin<'_> {
         if kept.rows.is_empty() && !self.join.kind.gives_left(false) {
             return Ok(false);
         }
-        while out.len() < BATCH_ROWS {
+        let mut limit = BatchLimit::new(rt.env.statement);
+        while limit.has_room(out) {
             if let Some(trial) = &mut self.current {
                 if trial.resume(kept, &self.matching, rt, out).await? {
                     break;

@@ -13,11 +13,13 @@ use super::JoinMatcher;
 use crate::build::build;
 use crate::profile::{OperatorCounters, operator_of};
 use crate::result::Row;
-use crate::runtime::{BATCH_ROWS, Executor, Runtime};
-use crate::scan::{TableAccess, TableScanCursor};
+use crate::runtime::{BATCH_ROWS, BatchLimit, Executor, Runtime};
+use crate::scan::{MAX_FETCH, TableAccess, TableScanCursor};
 
 /// The size of the first batch of left rows when the query has a small LIMIT.
 const FIRST_ROWS: usize = 32;
+/// The maximum number of keys for one batch of left rows. An IN list yields many keys for each row.
+const MAX_KEYS: usize = 32 * BATCH_ROWS;
 
 pub(super) struct IndexJoin<'p> {
     left: Box<dyn Executor + 'p>,
@@ -34,6 +36,19 @@ pub(super) struct IndexJoin<'p> {
     current: Option<(Row, bool)>,
     /// The number of output rows after which a batch is returned.
     enough: usize,
+    points: Option<PointLookups>,
+}
+
+/// The point lookups for the rows in `IndexJoin::taken`.
+#[derive(Default)]
+struct PointLookups {
+    keys: Vec<Bytes>,
+    /// The number of each key's left row.
+    lefts: Vec<usize>,
+    next_key: usize,
+    /// The number of the first left row that is not finished, and whether it has matched.
+    next_left: usize,
+    matched: bool,
 }
 
 /// One table of the join's right side.
@@ -135,61 +150,81 @@ impl<'p> IndexJoin<'p> {
             rows_per_batch: if join.few_wanted { FIRST_ROWS } else { BATCH_ROWS },
             taken: Vec::new().into_iter(),
             current: None,
+            points: None,
             enough: if join.few_wanted { 1 } else { BATCH_ROWS },
         })
     }
 
-    /// Joins the current batch with a single request to the store if every lookup is a point lookup.
-    /// Otherwise leaves the rows to be looked up one at a time.
-    async fn join_points(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<()> {
+    /// Returns the keys for the current batch if every lookup is a point lookup. Otherwise the rows are looked up
+    /// one at a time.
+    async fn point_lookups(&mut self, rt: &Runtime<'_>) -> Result<Option<PointLookups>> {
         let [Step { ways, counted, .. }] = &mut self.steps[..] else {
-            return Ok(());
+            return Ok(None);
         };
-        let access = match &mut ways[..] {
+        let access = match &ways[..] {
             [access] if access.is_point() => access,
-            _ => return Ok(()),
+            _ => return Ok(None),
         };
-        let (began, batch) = (counted.is_some().then(Instant::now), self.taken.as_slice());
-        let mut keys: Vec<Bytes> = Vec::with_capacity(batch.len());
-        let mut whose: Vec<usize> = Vec::with_capacity(batch.len());
-        for (at, row) in batch.iter().enumerate() {
+        let mut points = PointLookups::default();
+        for (at, row) in self.taken.as_slice().iter().enumerate() {
             for range in access.ranges_for(row, rt).await? {
-                if !range.point {
-                    return Ok(());
+                if !range.point || points.keys.len() == MAX_KEYS {
+                    return Ok(None);
                 }
-                keys.push(access.point_key(range));
-                whose.push(at);
+                points.keys.push(access.point_key(range));
+                points.lefts.push(at);
             }
         }
-        let lefts: Vec<_> = whose.iter().map(|at| &batch[*at][..]).collect();
+        counted.iter().for_each(|counted| counted.begin(self.taken.len()));
+        Ok(Some(points))
+    }
+
+    /// Joins as many of the remaining point lookups as one request to the store returns.
+    async fn join_points(
+        &mut self,
+        mut points: PointLookups,
+        rt: &Runtime<'_>,
+        out: &mut Vec<Row>,
+    ) -> Result<()> {
+        rt.env.statement.turn().await?;
+        let Step { ways, counted, .. } = &mut self.steps[0];
+        let (began, batch) = (counted.is_some().then(Instant::now), self.taken.as_slice());
+        let request = points.next_key..points.keys.len().min(points.next_key + MAX_FETCH);
+        let (keys, numbers) = (&points.keys[request.clone()], &points.lefts[request]);
+        let lefts: Vec<_> = numbers
+            .iter()
+            .map(|at| &batch[at - points.next_left][..])
+            .collect();
         let (mut rows, mut origins) = (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
-        access
-            .get_rows(&keys, Some(&lefts), rt, &mut rows, Some(&mut origins))
+        points.next_key += ways[0]
+            .get_rows(keys, Some(&lefts), rt, &mut rows, Some(&mut origins))
             .await?;
         if let (Some(counted), Some(began)) = (counted, began) {
-            counted.begin(batch.len());
             counted.add(rows.len(), began);
         }
-        let mut found = rows
-            .into_iter()
-            .zip(origins.into_iter().map(|at| whose[at]))
-            .peekable();
+        let mut found = rows.into_iter().zip(origins).peekable();
         let pairs = self.matching.kind.gives_pairs();
-        for (at, left) in self.taken.by_ref().enumerate() {
-            rt.env.statement.turn_at(at).await?;
-            let mut matched = false;
-            while let Some((row, _)) = found.next_if(|(_, origin)| *origin == at) {
-                if (matched && !pairs) || !self.matching.fits(&row, rt).await? {
+        while self.taken.len() > 0 {
+            rt.env.statement.turn_at(points.next_left).await?;
+            while let Some((row, _)) = found.next_if(|(_, origin)| numbers[*origin] == points.next_left) {
+                if (points.matched && !pairs) || !self.matching.fits(&row, rt).await? {
                     continue;
                 }
-                matched = true;
+                points.matched = true;
                 if pairs {
                     out.push(row);
                 }
             }
-            if self.matching.kind.gives_left(matched) {
-                out.push(left);
+            if points.lefts.get(points.next_key) == Some(&points.next_left) {
+                self.points = Some(points);
+                break;
             }
+            out.extend(
+                self.taken
+                    .next()
+                    .filter(|_| self.matching.kind.gives_left(points.matched)),
+            );
+            (points.next_left, points.matched) = (points.next_left + 1, false);
         }
         Ok(())
     }
@@ -241,8 +276,11 @@ impl Executor for IndexJoin<'_> {
 
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        while out.len() < self.enough {
-            if self.current.is_some() {
+        let mut limit = BatchLimit::new(rt.env.statement);
+        while out.len() < self.enough && limit.has_room(out) {
+            if let Some(points) = self.points.take() {
+                self.join_points(points, rt, out).await?;
+            } else if self.current.is_some() {
                 self.resume(rt, out).await?;
             } else if let Some(left) = self.taken.next() {
                 self.steps[0].begin(vec![left.clone()]);
@@ -259,7 +297,7 @@ impl Executor for IndexJoin<'_> {
                 rt.env.statement.turn().await?;
                 self.taken = Vec::from_iter(self.rows.by_ref().take(self.rows_per_batch)).into_iter();
                 self.rows_per_batch = (4 * self.rows_per_batch).min(BATCH_ROWS);
-                self.join_points(rt, out).await?;
+                self.points = self.point_lookups(rt).await?;
             }
         }
         Ok(true)

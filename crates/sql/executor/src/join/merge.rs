@@ -13,7 +13,7 @@ use super::JoinMatcher;
 use super::hash::{JoinHashTable, RowProbe};
 use crate::build::build;
 use crate::result::Row;
-use crate::runtime::{BATCH_ROWS, Executor, Runtime};
+use crate::runtime::{BatchLimit, Executor, Runtime};
 
 /// One join input, read one row at a time.
 struct MergeJoinInput<'p> {
@@ -89,11 +89,12 @@ impl<'p> MergeJoin<'p> {
         }
         self.group = None;
         let is_one_enough = !self.matching.kind.gives_pairs() && self.matching.conditions.is_empty();
-        while let Some(right) = self.right.next(rt).await? {
+        while let Some(mut right) = self.right.next(rt).await? {
             match self.order(left, &right, rt)? {
                 Ordering::Greater => {}
                 Ordering::Equal if is_one_enough && self.group.is_some() => {}
                 Ordering::Equal => {
+                    rt.env.statement.detach_retained(&mut [&mut right]);
                     let (_, kept) = self
                         .group
                         .get_or_insert_with(|| (right.clone(), JoinHashTable::new(rt)));
@@ -115,7 +116,8 @@ impl<'p> MergeJoin<'p> {
 impl Executor for MergeJoin<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
-        while out.len() < BATCH_ROWS {
+        let mut limit = BatchLimit::new(rt.env.statement);
+        while limit.has_room(out) {
             if let (Some(trial), Some((_, kept))) = (&mut self.current, &self.group)
                 && trial.resume(kept, &self.matching, rt, out).await?
             {

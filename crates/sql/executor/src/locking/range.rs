@@ -20,6 +20,7 @@ use ilmenite_table::is_record_key;
 
 use super::ScanLock;
 use crate::runtime::{BATCH_ROWS, ReadView};
+use crate::scan::{FetchSize, first_pairs};
 
 /// The size at which the preview stops reading ahead.
 const PREVIEW_BYTES: usize = 256 << 10;
@@ -66,6 +67,8 @@ pub(crate) struct LockingCursor {
     preview_limit: usize,
     /// The most entries in the next step. It shrinks after a conflict, because more are likely to follow.
     max_step: usize,
+    /// Limits a step whose index entries are locked with their rows.
+    fetch_size: FetchSize,
     is_preview_complete: bool,
     /// The locks that were acquired by waiting, and that are released unless the next step needs them.
     awaited: Vec<Bytes>,
@@ -80,6 +83,7 @@ impl LockingCursor {
             source: None,
             preview_limit: 0,
             max_step: BATCH_ROWS,
+            fetch_size: FetchSize::default(),
             is_preview_complete: false,
             awaited: Vec::new(),
         }
@@ -99,8 +103,14 @@ impl LockingCursor {
                 if self.preview.is_empty() {
                     self.fill_preview(lock, rules, wanted).await?;
                 }
+                if lock.scan.readers.entries.is_some() {
+                    self.max_step =
+                        self.fetch_size
+                            .limit(self.max_step, &lock.scan.table, lock.rt.env.statement);
+                }
                 match self.step(lock, rules, wanted).await? {
                     Ok(locked) => {
+                        record_size(&locked.0, &self.fetch_size, lock);
                         self.max_step = BATCH_ROWS.min(4 * self.max_step);
                         return Ok(Some(locked));
                     }
@@ -153,6 +163,7 @@ impl LockingCursor {
             let options = ScanOptions {
                 reverse: self.reverse,
                 limit: self.preview_limit,
+                first_pairs: first_pairs(&lock.scan.table, lock.rt.env.statement),
                 ..ScanOptions::default()
             };
             self.source = Some((view.scan(self.rest.clone(), options)?, self.preview_limit));
@@ -174,7 +185,7 @@ impl LockingCursor {
         if wanted < usize::MAX
             && let Some(predicate) = rules.predicate(lock)
         {
-            predict_filter(&mut entries, &*predicate, view).await?;
+            predict_filter(&mut entries, &*predicate, view, lock).await?;
         }
         self.preview = entries.into();
         // An awaited key that no longer exists gets a step of its own, so that it cannot block the scan again.
@@ -394,19 +405,35 @@ async fn predict_filter(
     entries: &mut [Entry],
     predicate: &dyn RowPredicate,
     view: ReadView<'_>,
+    lock: &ScanLock<'_>,
 ) -> Result<()> {
-    for entries in entries.chunks_mut(BATCH_ROWS) {
-        let keys: Vec<Bytes> = entries.iter().filter_map(|entry| entry.row_key.clone()).collect();
-        let mut rows = view.batch_get(&keys).await?.into_iter();
-        for entry in entries {
-            entry.is_rejected |= match &entry.row_key {
-                Some(key) => rows
-                    .next()
-                    .flatten()
-                    .is_none_or(|row| !predicate.selects(key, &row)),
-                None => !predicate.selects(&entry.key, &entry.value),
-            };
+    let keys: Vec<Bytes> = entries.iter().filter_map(|entry| entry.row_key.clone()).collect();
+    let (size, mut unread, mut rows) = (FetchSize::default(), &keys[..], Vec::new().into_iter());
+    for entry in entries {
+        let Some(key) = &entry.row_key else {
+            entry.is_rejected |= !predicate.selects(&entry.key, &entry.value);
+            continue;
+        };
+        if rows.len() == 0 {
+            let (keys, statement) = (&unread[..unread.len().min(BATCH_ROWS)], lock.rt.env.statement);
+            rows = size
+                .read_leading(keys, &lock.scan.table, view, statement)
+                .await?
+                .into_iter();
+            unread = &unread[rows.len()..];
         }
+        entry.is_rejected |= rows
+            .next()
+            .flatten()
+            .is_none_or(|row| !predicate.selects(key, &row));
     }
     Ok(())
+}
+
+/// Records the size of locked entries and their rows.
+pub(crate) fn record_size(entries: &[Entry], size: &FetchSize, lock: &ScanLock<'_>) {
+    let bytes = |entry: &Entry| entry.value.len() + entry.row.as_ref().map_or(0, Bytes::len);
+    let (bytes, statement) = (entries.iter().map(bytes).sum(), lock.rt.env.statement);
+    statement.count_bytes_read(bytes);
+    size.record(entries.len(), bytes, statement);
 }

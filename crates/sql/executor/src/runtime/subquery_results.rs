@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::memory_guard::MemoryGuard;
 use crate::result::Row;
+use crate::statement::StatementContext;
 use crate::value_set::SubqueryValueSet;
 
 /// The result of each subquery for the row being evaluated. Subqueries run before the expression that uses
@@ -101,8 +102,8 @@ impl Subqueries for SubqueryRows {
 const CACHED_RUNS: usize = 1024;
 /// Results with more rows than this are not cached.
 pub(super) const CACHED_ROWS: usize = 1024;
-/// The maximum total size of one subquery's cached results, in bytes.
-const CACHED_BYTES: u64 = 16 << 20;
+/// The size up to which a cache is retained even if half of the memory quota is in use.
+const SMALL_CACHE_BYTES: u64 = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct SubqueryResultCache {
@@ -111,10 +112,15 @@ pub(super) struct SubqueryResultCache {
 }
 
 impl SubqueryResultCache {
-    pub(super) fn keep(&mut self, key: Vec<u8>, run: SubqueryResult) {
-        if self.runs.len() >= CACHED_RUNS || self.bytes >= CACHED_BYTES {
+    pub(super) fn keep(&mut self, key: Vec<u8>, run: SubqueryResult, statement: &StatementContext) {
+        let max_bytes = match statement.memory.used_bytes() > statement.memory.quota_bytes() / 2 {
+            true => SMALL_CACHE_BYTES,
+            false => statement.batch_bytes(),
+        };
+        if self.runs.len() >= CACHED_RUNS || self.bytes >= max_bytes {
             *self = SubqueryResultCache::default();
         }
+        self.bytes += key.capacity() as u64;
         self.bytes += run.memory.as_ref().map_or(0, |memory| memory.bytes());
         self.bytes += run.warnings.as_ref().map_or(0, |warnings| warnings.bytes());
         self.runs.insert(key, run);

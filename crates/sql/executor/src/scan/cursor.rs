@@ -47,6 +47,8 @@ pub(crate) struct TableScanCursor {
     /// The record keys already fetched, if the index can return a row more than once.
     pub(super) seen: Option<FetchedRowKeys>,
     pub(super) fetch: usize,
+    /// The keys of the current lookup whose rows did not fit in the last batch.
+    pub(super) unfetched: Vec<Bytes>,
     /// The number of key-value pairs that the scan may still read under a pushed-down LIMIT. A LIMIT is
     /// pushed down only if no filter discards rows.
     pub(super) remaining: u64,
@@ -90,6 +92,7 @@ impl TableScanCursor {
             pending: VecDeque::new(),
             seen,
             fetch: FIRST_FETCH,
+            unfetched: Vec::new(),
             remaining,
             is_budgeted: false,
             left,
@@ -144,31 +147,30 @@ impl TableScanCursor {
         out.clear();
         while out.is_empty() {
             rt.env.statement.turn().await?;
-            if self.remaining == 0 && (self.pending.is_empty() || self.is_budgeted) {
+            if self.remaining == 0
+                && (self.pending.is_empty() && self.unfetched.is_empty() || self.is_budgeted)
+            {
                 return Ok(false);
             }
             let lock = rt.scan_lock(access.scan);
             if self.points {
-                if self.ranges.is_empty() {
-                    return Ok(false);
+                if self.unfetched.is_empty() {
+                    if self.ranges.is_empty() {
+                        return Ok(false);
+                    }
+                    let ranges = self.ranges.drain(..self.ranges.len().min(POINTS_PER_BATCH));
+                    self.unfetched = ranges.map(|range| access.point_key(range)).collect();
                 }
                 let count = self
-                    .ranges
+                    .unfetched
                     .len()
-                    .min(POINTS_PER_BATCH)
                     .min(lock.map_or(usize::MAX, |_| access.wanted));
-                let keys: Vec<Bytes> = self
-                    .ranges
-                    .drain(..count)
-                    .map(|range| access.point_key(range))
-                    .collect();
-                match &self.left {
-                    None => access.get_rows(&keys, None, rt, out, None).await?,
-                    Some(left) => {
-                        let lefts = vec![&left[..]; keys.len()];
-                        access.get_rows(&keys, Some(&lefts), rt, out, None).await?;
-                    }
-                }
+                let (keys, lefts) = (
+                    &self.unfetched[..count],
+                    self.left.as_deref().map(|left| vec![left; count]),
+                );
+                let processed = access.get_rows(keys, lefts.as_deref(), rt, out, None).await?;
+                self.unfetched.drain(..processed);
                 continue;
             }
             if let Some(lock) = lock {
@@ -177,16 +179,22 @@ impl TableScanCursor {
                     false => return Ok(false),
                 }
             }
+            if !self.unfetched.is_empty() {
+                let processed = access
+                    .fetch(&self.unfetched, self.left.as_deref(), rt, out)
+                    .await?;
+                self.unfetched.drain(..processed);
+                continue;
+            }
             if self.pending.len() >= self.fetch
                 || (self.open.is_none() && self.ranges.is_empty() && !self.pending.is_empty())
             {
                 let count = self.pending.len().min(self.fetch);
-                let mut keys: Vec<Bytes> = self.pending.drain(..count).collect();
+                self.unfetched = self.pending.drain(..count).collect();
                 if let Some(seen) = &mut self.seen {
-                    seen.leave_new(&mut keys, rt)?;
+                    seen.leave_new(&mut self.unfetched, rt)?;
                 }
                 self.fetch = (self.fetch * 4).min(MAX_FETCH);
-                access.fetch(&keys, self.left.as_deref(), rt, out).await?;
                 continue;
             }
             if self.open.is_none() {

@@ -9,7 +9,7 @@ use ilmenite_store::{self as store, KeyRange, LockKind, RangeRead, RowPredicate,
 use ilmenite_types::Datum;
 
 use super::{TableAccess, TableScanCursor};
-use crate::locking::{Entry, EntryRules, LockingCursor, ScanLock};
+use crate::locking::{Entry, EntryRules, LockingCursor, ScanLock, record_size};
 use crate::read_tracking::ScanPredicate;
 use crate::result::Row;
 use crate::runtime::{detach, holds_now};
@@ -96,8 +96,9 @@ impl TableAccess<'_> {
         lock: ScanLock<'f>,
         out: &'f mut Vec<Row>,
         mut origins: Option<&'f mut Vec<usize>>,
-    ) -> BoxFuture<'f, Result<()>> {
+    ) -> BoxFuture<'f, Result<usize>> {
         Box::pin(async move {
+            let keys = self.leading(keys, lock.rt);
             let mut locked = lock.lock_keys(keys).await?;
             lock.rt
                 .env
@@ -133,6 +134,7 @@ impl TableAccess<'_> {
                 }
                 lock.unlock(&skipped).await?;
             }
+            record_size(&entries, &self.fetch_size, &lock);
             self.emit(
                 &mut entries,
                 locked.acquired,
@@ -144,7 +146,7 @@ impl TableAccess<'_> {
             if let Some(origins) = &mut origins {
                 origins.extend((0..entries.len()).filter(|at| !entries[*at].is_rejected));
             }
-            Ok(())
+            Ok(keys.len())
         })
     }
 

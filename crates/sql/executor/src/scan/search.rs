@@ -102,17 +102,18 @@ impl<'p> SearchExecutor<'p> {
         let lock = rt.scan_lock(self.access.scan);
         let count = self.fetch.min(self.access.wanted);
         let hits = &self.hits[self.position..end.min(self.position + count)];
-        self.position += hits.len();
         self.fetch = (self.fetch * 4).min(MAX_FETCH);
         let (scan, result) = (self.access.scan, self.access.searches[self.driver.search].clone());
         if !self.access.covering() || lock.is_some() {
             let keys = hits.iter().map(|hit| result.documents.record_key(hit.document));
             let keys: Vec<Bytes> = keys.collect();
-            return match lock {
-                Some(lock) => self.access.get_locked_rows(&keys, None, lock, out, None).await,
-                None => self.access.fetch(&keys, None, rt, out).await,
+            self.position += match lock {
+                Some(lock) => self.access.get_locked_rows(&keys, None, lock, out, None).await?,
+                None => self.access.fetch(&keys, None, rt, out).await?,
             };
+            return Ok(());
         }
+        self.position += hits.len();
         for hit in hits {
             let handle = result.documents.handle(hit.document);
             let mut row = vec![Datum::Null; scan.width];

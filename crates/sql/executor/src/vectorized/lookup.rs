@@ -17,7 +17,7 @@ use ilmenite_types::column::ChunkRowIndex;
 use super::column_pruning::NeededSlots;
 use super::join::{JoinMatches, JoinOutputSpec, Probe};
 use super::runtime_filter::RuntimeFilter;
-use super::scan::{ScanReadContext, TableSource, batch_for};
+use super::scan::{ScanReadContext, TableSource};
 use crate::profile::{OperatorCounters, operator_of};
 use crate::runtime::MemoryGuard;
 use crate::scan::TableAccess;
@@ -29,8 +29,6 @@ const MATCHES: usize = 32 << 10;
 pub(super) const LEFTS: std::ops::RangeInclusive<usize> = 16..=8192;
 /// The approximate memory size of one key range, in bytes.
 const RANGE_BYTES: usize = 128;
-/// The number of bytes to read from the store per request.
-const READ_BYTES: usize = 1 << 20;
 
 pub(super) struct LookupStep {
     source: TableSource,
@@ -227,14 +225,16 @@ impl<'s> LookupRowReader<'s> {
 
     /// Reads the `ranges` at the indexes in `numbers`. These ranges must be ascending and disjoint.
     async fn read(&mut self, ranges: &[&KeyRange], numbers: Vec<u32>) -> Result<()> {
-        let ScanReadContext { store, ts, .. } = self.reading;
+        let LookupStep {
+            source, first_only, ..
+        } = self.step;
+        let are_rows = source.scan.readers.entries.is_none();
         let mut left: VecDeque<KeyRange> = numbers.iter().map(|at| ranges[*at as usize].clone()).collect();
         self.reading.record(&self.step.source.scan, left.iter().cloned());
         let mut numbers = numbers.into_iter().peekable();
         while !left.is_empty() {
-            let mut stored = batch_for(left.len(), READ_BYTES);
-            store
-                .read_ranges(&mut left, *ts, &mut stored, READ_BYTES, self.step.first_only)
+            let stored = source
+                .read_ranges(&mut left, are_rows, *first_only, self.reading, self.statement)
                 .await?;
             self.statement.turn().await?;
             let mut whose = Vec::with_capacity(stored.len());

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use ilmenite_base::memory::MemoryReservation;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::vectorized::Batch;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -20,8 +21,8 @@ const PART_BYTES: usize = 1 << 10;
 
 pub(super) enum MorselOutput {
     Batch(Batch),
-    /// The partial aggregation of all the morsel's rows.
-    Groups(Groups),
+    /// The partial aggregation of all the morsel's rows, and its reservation.
+    Groups(Box<Groups>, MemoryReservation),
     /// Marks the end of the morsel. If the queue closes without this marker, the worker has failed.
     End,
 }

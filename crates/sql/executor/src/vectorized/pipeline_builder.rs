@@ -195,8 +195,9 @@ async fn groups(aggregate: &Aggregate, rt: &Runtime<'_>) -> Result<Batch> {
     let mut groups = Groups::new(&grouping);
     while let Some(part) = stream.next(rt).await? {
         rt.env.statement.turn().await?;
-        if let MorselOutput::Groups(part) = part {
-            groups.merge(&grouping, part, &rt.eval)?;
+        if let MorselOutput::Groups(part, reserved) = part {
+            groups.merge(&grouping, *part, &rt.eval)?;
+            drop(reserved);
             let more = (groups.memory_bytes() as u64).saturating_sub(memory.bytes());
             keep(&mut memory, more, rt)?;
         }

@@ -22,7 +22,7 @@ use crate::profile::{OperatorCounters, operator_of};
 use crate::pushdown::row_keys;
 use crate::read_tracking::ReadTracker;
 use crate::runtime::{ReadView, Runtime};
-use crate::scan::TableAccess;
+use crate::scan::{FetchSize, TableAccess, first_pairs};
 use crate::statement::StatementContext;
 
 /// The target number of keys in a morsel (a unit of parallel work). Smaller tables get smaller morsels so
@@ -31,7 +31,7 @@ const MORSEL_KEYS: u64 = 64 << 10;
 const FEWEST_MORSEL_KEYS: u64 = 4 << 10;
 const MORSELS: u64 = 4;
 
-/// The number of bytes per request when fetching the table rows that index entries point to.
+/// The number of bytes per request of a lookup.
 const FETCH_BYTES: usize = 1 << 20;
 /// The expected size, in bytes, of the rows in one looked-up key range.
 const RANGE_ROWS_BYTES: usize = 256;
@@ -55,6 +55,7 @@ pub(super) struct TableSource {
     operator: Option<Arc<OperatorCounters>>,
     /// The scan's pushed-down form. If it is set, morsels are read through the coprocessor.
     pub(super) pushdown: Option<Pushdown>,
+    fetch_size: FetchSize,
 }
 
 /// The store, snapshot timestamp and evaluation context for reading rows.
@@ -92,6 +93,7 @@ impl TableSource {
             runtime_filters: Vec::new(),
             operator: None,
             pushdown: None,
+            fetch_size: FetchSize::default(),
         }
     }
 
@@ -155,11 +157,12 @@ impl TableSource {
 
     /// Returns the scan options. Index entries that require row lookups are read in small batches, because
     /// the rows may be many times larger.
-    pub(super) fn scan_options(&self) -> ScanOptions {
+    pub(super) fn scan_options(&self, statement: &StatementContext) -> ScanOptions {
         let options = stored_scan_options();
         let fetches = self.scan.readers.entries.is_some() && !self.is_covering();
         ScanOptions {
             batch_bytes: if fetches { 64 << 10 } else { options.batch_bytes },
+            first_pairs: first_pairs(&self.scan.table, statement),
             ..options
         }
     }
@@ -202,6 +205,7 @@ impl TableSource {
         statement: &StatementContext,
     ) -> Result<(Batch, Vec<u32>)> {
         statement.count_rows_read(stored.len());
+        statement.count_bytes_read(stored.bytes());
         match &self.scan.readers.entries {
             None => self.decode_rows(stored, &reading.eval),
             Some(reader) if self.is_covering() => {
@@ -291,11 +295,10 @@ impl TableSource {
         let mut pieces = Vec::new();
         let mut memory = statement.memory.holder();
         while !ranges.is_empty() {
-            let mut stored = batch_for(ranges.len(), FETCH_BYTES);
-            reading
-                .store
-                .read_ranges(&mut ranges, reading.ts, &mut stored, FETCH_BYTES, false)
+            let stored = self
+                .read_ranges(&mut ranges, true, false, reading, statement)
                 .await?;
+            statement.count_bytes_read(stored.bytes());
             statement.turn().await?;
             let mut whose = Vec::with_capacity(stored.len());
             for (key, _) in stored.iter() {
@@ -330,6 +333,33 @@ impl TableSource {
             }
         }
         Ok((batch, named))
+    }
+
+    /// Works like `Store::read_ranges`. A remote store returns the rows of all requested keys, whatever their size,
+    /// so it gets only as many as are expected to fit in a batch.
+    pub(super) async fn read_ranges(
+        &self,
+        ranges: &mut VecDeque<KeyRange>,
+        are_rows: bool,
+        first_only: bool,
+        reading: &ScanReadContext,
+        statement: &StatementContext,
+    ) -> Result<KvBatch> {
+        let (ScanReadContext { store, ts, .. }, size) = (reading, &self.fetch_size);
+        let is_limited = are_rows && !store.exclusive();
+        let count = match is_limited {
+            true => size.limit(ranges.len(), &self.scan.table, statement),
+            false => ranges.len(),
+        };
+        let (mut later, mut stored) = (ranges.split_off(count), batch_for(count, FETCH_BYTES));
+        store
+            .read_ranges(ranges, *ts, &mut stored, FETCH_BYTES, first_only)
+            .await?;
+        if is_limited {
+            size.record(count - ranges.len(), stored.bytes(), statement);
+        }
+        ranges.append(&mut later);
+        Ok(stored)
     }
 
     fn dangling(&self, entry: Option<(KeyRange, u32)>) -> Error {
@@ -474,7 +504,7 @@ fn entries_read(reader: &EntryReader, entries: &KvBatch) -> Result<Vec<u32>> {
 
 /// Preallocates a batch for the rows of `ranges` key ranges, up to about `bytes`, to avoid repeated copying
 /// as it grows.
-pub(super) fn batch_for(ranges: usize, bytes: usize) -> KvBatch {
+fn batch_for(ranges: usize, bytes: usize) -> KvBatch {
     let bytes = (ranges * RANGE_ROWS_BYTES).min(bytes + bytes / 8);
     KvBatch::with_capacity(bytes / RANGE_ROWS_BYTES, bytes)
 }

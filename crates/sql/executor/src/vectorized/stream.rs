@@ -305,13 +305,17 @@ impl SharedPipelineState {
             _ => return Err(Error::bug("a morsel does not match its pipeline's source")),
         }
         match out.groups {
-            Some(groups) => parts.give(Ok(MorselOutput::Groups(groups))).await,
+            Some(groups) => {
+                parts
+                    .give(Ok(MorselOutput::Groups(Box::new(groups), out.memory)))
+                    .await
+            }
             None => Ok(()),
         }
     }
 
     async fn scan(&self, table: &TableSource, range: KeyRange, out: &mut MorselSink<'_>) -> Result<()> {
-        let options = table.scan_options();
+        let options = table.scan_options(out.statement);
         let ScanReadContext { store, ts, .. } = &self.reading;
         self.reading.record(&table.scan, [range.clone()]);
         let mut scan = store.scan(range, *ts, options)?;
@@ -342,10 +346,16 @@ impl SharedPipelineState {
         }
         let ScanReadContext { store, ts, eval, .. } = &self.reading;
         let start = range.start.clone();
-        let mut stream = pushdown.program.run(store, vec![range], *ts, run_options(eval));
+        let mut stream = pushdown.program.run(
+            store,
+            vec![range],
+            *ts,
+            run_options(pushdown, eval, out.statement),
+        );
         let mut values = Vec::new();
         while let Some(page) = stream.next(&mut values).await? {
             out.statement.count_rows_read(page.scanned_rows as usize);
+            out.statement.count_bytes_read(page.received_bytes as usize);
             out.statement.turn().await?;
             let mut values = values.drain(..);
             for first in (0..page.rows).step_by(PUSHED_ROWS) {
@@ -495,7 +505,7 @@ fn count(operator: &Option<Arc<OperatorCounters>>, rows: usize, began: Instant) 
 /// The destination of a morsel's output rows.
 struct MorselSink<'w> {
     groups: Option<Groups>,
-    /// The memory reserved for `groups` until they are sent to the consumer.
+    /// The memory reserved for `groups`.
     memory: MemoryReservation,
     /// Whether the pipeline has delivered no rows yet, so that it can still fall back to row-based execution
     /// if memory runs out.
