@@ -15,6 +15,7 @@ mod nodes;
 mod privilege_escalation;
 mod privileges;
 mod protocol;
+mod quota;
 mod roles;
 mod storage;
 mod table_locks;

@@ -1,4 +1,4 @@
-//! Compares the planner's cardinality estimates after ANALYZE TABLE with actual row counts.
+//! Compares the planner's cardinality estimates with actual row counts.
 
 use ilmenite_session::SessionContext;
 use ilmenite_session::auto_analyze::{analyze_next, minute_of_day};
@@ -137,7 +137,6 @@ async fn estimates_include_new_rows_beyond_the_histogram() {
     ok(s, &numbers(0, 4_000)).await;
     ok(s, "ANALYZE TABLE t").await;
     ok(s, &numbers(4_000, 8_000)).await;
-    tokio::time::sleep(std::time::Duration::from_millis(600)).await;
     for from in [
         "t WHERE n >= 4000",
         "t WHERE n BETWEEN 5000 AND 5999",
@@ -311,4 +310,66 @@ async fn an_index_becomes_public_with_its_statistics() {
         assert!(error < 1.5, "{from}: {error}");
     }
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn estimates_and_cached_plans_follow_a_growing_table() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    super::numbers(s).await;
+    for (table, options) in [("t", ""), ("p", "PARTITION BY HASH (id) PARTITIONS 3")] {
+        ok(
+            s,
+            &format!("CREATE TABLE {table} (id INT PRIMARY KEY, k INT, v INT, KEY (k)) {options}"),
+        )
+        .await;
+        ok(
+            s,
+            &format!("CREATE FUNCTION read_{table}() RETURNS INT RETURN (SELECT SUM(v) FROM {table})"),
+        )
+        .await;
+        // SET does not count the time for planning its own expression.
+        let plans = async |s: &mut SessionContext| {
+            ok(s, &format!("SET @sum = read_{table}()")).await;
+            s.planning_nanos.load(std::sync::atomic::Ordering::Relaxed) > 0
+        };
+        for (first, last) in [(1, 9), (10, 90), (91, 900)] {
+            ok(
+                s,
+                &format!(
+                    "INSERT INTO {table} SELECT n, n, n FROM numbers WHERE n BETWEEN {first} AND {last}"
+                ),
+            )
+            .await;
+            assert_eq!(error_of(s, table).await, 1.0, "{table}: {last}");
+            assert!(plans(s).await && !plans(s).await, "{table}: {last}");
+        }
+        ok(s, &format!("INSERT INTO {table} VALUES (-1, 1, 1)")).await;
+        assert!(!plans(s).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_part_of_a_large_table_is_not_fetched_through_an_index() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    super::numbers(s).await;
+    ok(s, "CREATE TABLE t (k INT, v INT, KEY (k))").await;
+    ok(
+        s,
+        "INSERT INTO t SELECT a.n, b.n FROM numbers a, numbers b WHERE a.n BETWEEN 1 AND 100 AND b.n < 250",
+    )
+    .await;
+    ok(s, "ANALYZE TABLE t").await;
+    for (rest, uses_index) in [
+        ("k <= 26", false),
+        ("k <= 5", true),
+        ("k <= 26 ORDER BY k", true),
+        ("k <= 26 FOR UPDATE", true),
+    ] {
+        let plan = rows(s, &format!("EXPLAIN SELECT v FROM t WHERE {rest}"))
+            .await
+            .concat();
+        assert_eq!(plan.contains("IndexRangeScan"), uses_index, "{rest}: {plan}");
+    }
 }

@@ -473,3 +473,16 @@ async fn vectorized_grouping_by_short_keys_matches_row_execution() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_column_list_is_read_in_pages() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let columns = Vec::from_iter((1..=200).map(|n| format!("c{n} INT"))).join(",");
+    for table in 0..9 {
+        ok(s, &format!("CREATE TABLE paged{table} ({columns})")).await;
+    }
+    ok(s, "SET tidb_mem_quota_query = 1048576").await;
+    let count = "SELECT COUNT(*) FROM information_schema.COLUMNS WHERE TABLE_NAME LIKE 'paged%'";
+    assert_eq!(rows(s, count).await, ["1800"]);
+}
