@@ -160,6 +160,7 @@ impl<'a> RowBuilder<'a> {
         let id_position = plan.columns.iter().position(|column| Some(*column) == id_column);
         let (mut input, mut rows) = (Input::new(cx, &query.root, mode)?, Vec::new());
         while input.next(cx, &mut rows).await? {
+            cx.env().statement.detach_retained(&mut rows);
             self.inserter
                 .expect_ids(count_missing_ids(rows.iter(), id_position, self.eval));
             let computed = async {
