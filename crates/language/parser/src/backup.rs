@@ -161,7 +161,7 @@ pub(crate) fn export(c: &mut Cursor) -> Parse<Statement> {
 /// Parses the query in the string after EXPORT QUERY.
 fn exported_query(c: &mut Cursor) -> Parse<QueryText> {
     let refused = || Error::export_failed("the exported query must be a SELECT without parameter markers");
-    Ok(crate::parse_with(&c.string()?, c.mode, |c| {
+    Ok(crate::syntax_error::parse_with(&c.string()?, c.mode, |c| {
         if !starts_query(c) {
             return Err(refused().into());
         }

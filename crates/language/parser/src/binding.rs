@@ -47,7 +47,9 @@ fn piece(c: &mut Cursor) -> Parse<BoundStatement> {
     let verbs = ["SELECT", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
     let mut pairs = c.remaining().windows(2);
     let end = pairs.position(|pair| pair[0].token.is_word("USING") && pair[1].token.is_any_word(&verbs));
-    let parsed = Box::new(c.within(end.unwrap_or(c.remaining().len()), crate::parsed::standalone)?);
+    let parsed = Box::new(c.within(end.unwrap_or(c.remaining().len()), |c| {
+        crate::parsed::standalone(c, |c| crate::grammar::statement(c).map(Statement::Query))
+    })?);
     let text = lossy(&c.lexed.excerpt(c.text, c.span_from(start))).into_owned();
     Ok(BoundStatement { text, parsed })
 }

@@ -1,14 +1,16 @@
 //! The token cursor, with the parsing primitives that the whole grammar uses. It only moves forward.
 
+use std::cell::OnceCell;
+use std::collections::HashMap;
 use std::ops::Range;
 
 use ilmenite_error::Error;
 
 use crate::ast::{TableName, VariableName};
+use crate::features;
 use crate::lexer::{LexMode, Lexed};
 use crate::sql::{self, Span};
 use crate::token::{Lexeme, Symbol, Token};
-use crate::{features, grammar};
 
 /// The reason why parsing failed. `At` is a syntax error at a byte offset in the text. Like MySQL, the parser
 /// does not report the expected tokens.
@@ -54,6 +56,8 @@ pub(crate) struct Cursor<'t> {
     pub mode: LexMode,
     pub lexed: &'t Lexed<'t>,
     pub facts: StatementFacts,
+    /// The column names in a stored text, which `grammar::legacy` collects on first use.
+    pub legacy_names: OnceCell<HashMap<String, Option<String>>>,
     /// The tokens from the start of the text to the next semicolon.
     visible: &'t [Lexeme<'t>],
     at: usize,
@@ -69,6 +73,7 @@ impl<'t> Cursor<'t> {
             mode,
             lexed,
             facts: StatementFacts::default(),
+            legacy_names: OnceCell::new(),
             visible: &[],
             at: 0,
             nesting: 0,
@@ -172,10 +177,6 @@ impl<'t> Cursor<'t> {
     /// Fails with a syntax error at the next token unless `is_valid`.
     pub(crate) fn require(&self, is_valid: bool) -> Parse<()> {
         if is_valid { Ok(()) } else { self.stop() }
-    }
-
-    pub(crate) fn expr(&mut self) -> Parse<sql::Expr> {
-        grammar::expr(self)
     }
 
     #[inline]

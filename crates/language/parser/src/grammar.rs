@@ -34,7 +34,6 @@ use crate::cursor::Parse;
 pub(crate) use dml::{starts_statement, statement};
 pub(crate) use name::{alias, column_ref, variable_name};
 pub(crate) use operand::{operand, value};
-pub(crate) use operator::expr;
 pub(crate) use query::{QueryOwner, query_text, starts_query};
 
 fn unsupported<T>(what: &str) -> Parse<T> {

@@ -24,7 +24,7 @@
 //!   literal expression.
 //!
 //! A syntax error is reported as error 1064, which quotes the text from the position of the failure
-//! (`cursor::ParseFailure`).
+//! (`syntax_error`).
 //!
 //! The tests are golden files of SQL texts and their trees in `tests/golden`, and random mutations of them.
 //! See `tests/statements/main.rs`. `scripts/fuzz-parser` runs a coverage-guided fuzzer.
@@ -70,6 +70,7 @@ mod source_tokens;
 pub mod sql;
 mod statement;
 mod stored_programs;
+mod syntax_error;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -86,7 +87,7 @@ pub use ast::{
 pub use binding::Hints;
 pub use cache::{ParseCache, Statements};
 pub use canonical::expression_text;
-use cursor::{Cursor, Parse, ParseFailure};
+use cursor::{Cursor, Parse};
 pub use digest::Digest;
 pub use features::{Feature, FeatureKind, Support, all_features};
 pub use hint::{Hint, hints};
@@ -97,10 +98,8 @@ pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use parsed::bare;
 pub use source_tokens::{SourceToken, SourceTokenKind, own_function_in, source_tokens};
+use syntax_error::{failure_error, parse_with, syntax_error};
 pub use template::Template;
-
-/// The maximum number of characters that a syntax error quotes, as in MySQL.
-const MAX_QUOTED_CHARS: usize = 80;
 
 /// The estimated memory per token in bytes, including its share of the syntax tree and the plan.
 const TOKEN_BYTES: u64 = 400;
@@ -160,17 +159,8 @@ fn parse_next(c: &mut Cursor) -> Parse<Option<ParsedStatement>> {
     } else if stored_programs::starts_definition(c) {
         stored_programs::parse_definition(c, false).map(Some)
     } else {
-        parsed::standalone(c).map(Some)
+        parsed::standalone(c, statement::parse).map(Some)
     }
-}
-
-/// Parses the whole of `text` with one rule of the grammar.
-fn parse_with<T>(text: &str, mode: LexMode, rule: impl FnOnce(&mut Cursor) -> Parse<T>) -> Result<T> {
-    let text = text.as_bytes();
-    let lexed = lexer::tokenize(text, mode, &mut || true).map_err(|e| syntax_error(text, e.offset))?;
-    let c = &mut Cursor::new(text, &lexed, mode);
-    let parsed = rule(c).and_then(|parsed| c.require(c.index() == lexed.tokens.len()).map(|()| parsed));
-    parsed.map_err(|failure| failure_error(failure, text))
 }
 
 /// Parses a comma-separated list of role names, as in `mandatory_roles`.
@@ -208,26 +198,6 @@ pub fn parse_single(text: &[u8], mode: LexMode) -> Result<ParsedStatement> {
         }
         (None, _) => Err(Error::empty_query()),
     }
-}
-
-fn failure_error(failure: ParseFailure, text: &[u8]) -> Error {
-    match failure {
-        ParseFailure::At(offset) => syntax_error(text, offset),
-        ParseFailure::TooDeep => Error::stack_overrun(),
-        ParseFailure::Error(error) => error,
-    }
-}
-
-/// Creates syntax error 1064, which quotes the text from `offset` on.
-fn syntax_error(text: &[u8], offset: usize) -> Error {
-    let offset = offset.min(text.len());
-    let line = 1 + text[..offset].iter().filter(|b| **b == b'\n').count();
-    // The rest can contain a storage URI with credentials. A character has at most four bytes.
-    let end = text.len().min(offset + 4 * MAX_QUOTED_CHARS);
-    let rest = secrets::quote_without_source_password(text, offset)
-        .unwrap_or_else(|| ilmenite_base::redact::redact_text(&lexer::lossy(&text[offset..end])));
-    let near: String = rest.chars().take(MAX_QUOTED_CHARS).collect();
-    Error::syntax(format!("near '{near}' at line {line}"))
 }
 
 /// Returns all reserved words, for `information_schema.keywords`.

@@ -38,8 +38,11 @@ pub(crate) fn unreadable(error: Error) -> ParsedStatement {
 }
 
 /// Parses a statement outside a stored program, where INTO can name only user variables.
-pub(crate) fn standalone(c: &mut Cursor) -> Parse<ParsedStatement> {
-    let (mut parsed, into) = with_metadata(c, crate::statement::parse)?;
+pub(crate) fn standalone(
+    c: &mut Cursor,
+    rule: fn(&mut Cursor) -> Parse<Statement>,
+) -> Parse<ParsedStatement> {
+    let (mut parsed, into) = with_metadata(c, rule)?;
     if into.is_empty() {
         return Ok(parsed);
     }

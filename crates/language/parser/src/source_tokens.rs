@@ -72,14 +72,15 @@ pub fn source_tokens(text: &[u8], mode: LexMode) -> Vec<SourceToken> {
     tokens.unwrap_or_default()
 }
 
-/// Returns the first function in an expression or query that MySQL does not have.
-pub fn own_function_in(text: &str) -> Option<&'static str> {
+/// Returns the first function in an expression or query that MySQL does not have. `is_stored` returns whether
+/// a name refers to a stored function instead.
+pub fn own_function_in(text: &str, is_stored: &dyn Fn(&str) -> bool) -> Option<&'static str> {
     let tokens = source_tokens(text.as_bytes(), LexMode::default());
     tokens.windows(3).find_map(|next| {
         if next[0].is("NEXT") && next[1].is("VALUE") && next[2].is("FOR") {
             return Some("NEXTVAL");
         }
         let mut functions = ["NEXTVAL", "LASTVAL", "SETVAL", "TIDB_VERSION"].into_iter();
-        functions.find(|function| next[0].is(function) && next[1].is("("))
+        functions.find(|function| next[0].is(function) && next[1].is("(") && !is_stored(function))
     })
 }

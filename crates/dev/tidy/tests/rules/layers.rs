@@ -26,11 +26,23 @@ const LAYERS: &[&str] = &[
 
 /// The modules that dispatch to many others and are called back by them, as (crate, module, reason). Cycles
 /// through these modules are allowed. All other cycles in their crates are still limited.
-const DISPATCHERS: &[(&str, &str, &str)] = &[(
-    "ilmenite-executor",
-    "build",
-    "creates the operator for each plan node, and operators call it to create their inputs",
-)];
+const DISPATCHERS: &[(&str, &str, &str)] = &[
+    (
+        "ilmenite-executor",
+        "build",
+        "creates the operator for each plan node, and operators call it to create their inputs",
+    ),
+    (
+        "ilmenite-parser",
+        "grammar::operand",
+        "parses each kind of operand, and their arguments contain operands",
+    ),
+    (
+        "ilmenite-parser",
+        "grammar::query",
+        "parses each clause of a query, and the clauses contain subqueries",
+    ),
+];
 
 /// A row of the crate table in `ARCHITECTURE.md`.
 struct Row {

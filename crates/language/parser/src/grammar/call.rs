@@ -7,6 +7,7 @@ use super::name::{any_name, name};
 use super::operand::{is_string_literal, literal, time_unit};
 use super::operator::{Precedence, expr, interval_or_expr, tighter_than};
 use super::query::order_by;
+use super::select::star;
 use super::window::over;
 use super::{json, legacy, unsupported};
 use crate::cursor::{Cursor, Parse};
@@ -192,9 +193,10 @@ fn aggregate_arguments(
 ) -> Parse<()> {
     // As an extension, every aggregate function takes DISTINCT and ALL.
     function.distinct = c.any_word(&["DISTINCT", "DISTINCTROW"]).is_some();
-    c.word("ALL");
+    let has_all = c.word("ALL");
+    c.require(!has_all || !c.peek_symbol(Symbol::RParen))?;
     function.args = match name {
-        "COUNT" if (!function.distinct || c.mode.stored) && c.symbol(Symbol::Star) => Vec::new(),
+        "COUNT" if (!function.distinct || c.mode.stored) && star(c) => Vec::new(),
         "COUNT" if function.distinct => c.list(expr)?,
         "JSON_OBJECTAGG" => {
             let key = expr(c)?;
@@ -218,8 +220,8 @@ fn window_options(c: &mut Cursor, name: &str) -> Parse<()> {
     if name == "NTH_VALUE" && c.word("FROM") && c.expect_any_word(&["FIRST", "LAST"])? == "LAST" {
         return unsupported("FROM LAST");
     }
-    let takes_nulls = matches!(name, "FIRST_VALUE" | "LAST_VALUE" | "NTH_VALUE" | "LAG" | "LEAD");
-    if (takes_nulls || c.mode.stored) && !c.words(&["RESPECT", "NULLS"]) && c.words(&["IGNORE", "NULLS"]) {
+    // As an extension, every window function takes RESPECT NULLS.
+    if c.peek_word_at(2, "OVER") && !c.words(&["RESPECT", "NULLS"]) && c.words(&["IGNORE", "NULLS"]) {
         return unsupported("IGNORE NULLS");
     }
     Ok(())
@@ -240,7 +242,11 @@ fn get_format(c: &mut Cursor) -> Parse<Expr> {
     if c.peek_string() {
         return Ok(Expr::call("GET_FORMAT", arguments(c, 2..=2)?));
     }
-    let kind = c.expect_any_word(&["DATE", "TIME", "DATETIME", "TIMESTAMP"])?;
+    let kind = match c.any_word(&["DATE", "TIME", "DATETIME", "TIMESTAMP"]) {
+        Some(kind) => kind,
+        None if c.mode.stored => any_name(c).map(|_| "DATETIME")?,
+        None => return c.stop(),
+    };
     Ok(Expr::GetFormat {
         kind,
         standard: next_argument(c)?,

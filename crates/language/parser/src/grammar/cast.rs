@@ -158,11 +158,7 @@ pub(super) fn cast_type(c: &mut Cursor) -> Parse<CastType> {
 fn char_type(c: &mut Cursor) -> Parse<CastType> {
     let length = length(c)?;
     if c.word("BYTE") {
-        return Ok(CastType::Char {
-            length,
-            charset: Some("binary".into()),
-            binary: false,
-        });
+        return Ok(CastType::Binary(length));
     }
     let binary = c.word("BINARY");
     let charset = match c.any_word(&["ASCII", "UNICODE"]) {

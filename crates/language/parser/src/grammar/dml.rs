@@ -1,10 +1,10 @@
 //! Parses INSERT, REPLACE, UPDATE and DELETE.
 
 use super::legacy;
-use super::name::{column_list, column_ref, name, starred_table_name};
+use super::name::{column_list, column_ref, listed_column, name, starred_table_name};
 use super::operand::value;
 use super::operator::expr;
-use super::query::{QueryOwner, order_by, query, query_with, row_limit, starts_query, with};
+use super::query::{QueryOwner, limit_value, order_by, query, query_with, row_limit, starts_query, with};
 use super::rows::insert_rows;
 use super::select::hints;
 use super::table::{named_table, partitions, table_ref};
@@ -83,7 +83,7 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
     } else {
         let has_columns = c.peek_symbol(Symbol::LParen) && !starts_query(c);
         let columns = if has_columns {
-            c.parenthesized_list(true, column_ref)?
+            c.parenthesized_list(true, listed_column)?
         } else {
             Vec::new()
         };
@@ -93,7 +93,7 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
         }
         match c.any_word(&["VALUES", "VALUE"]) {
             Some(_) => (columns, insert_rows(c)?),
-            None => (columns, InsertSource::Query(query(c, QueryOwner::Other)?)),
+            None => (columns, InsertSource::Query(query(c, QueryOwner::Insert)?)),
         }
     };
     let (mut row_alias, mut on_duplicate) = (None, Vec::new());
@@ -135,7 +135,7 @@ fn update(c: &mut Cursor, with: Option<With>) -> Parse<Box<Update>> {
         assignments: c.list(assignment)?,
         filter: c.after("WHERE", expr)?,
         order_by: order_by(c)?,
-        limit: row_limit(c)?,
+        limit: c.after("LIMIT", limit_value)?,
     }))
 }
 

@@ -1,11 +1,14 @@
 //! Skips the clauses of other dialects that released versions accepted and ignored. Stored views and programs
 //! may contain them. Without `LexMode::stored` these functions consume nothing, so new statements are rejected.
 
+use std::collections::HashMap;
+
 use super::name::column_list;
 use super::query::order_by;
 use crate::column::data_type;
 use crate::cursor::{Cursor, Parse};
-use crate::token::{Symbol, Token};
+use crate::sql::SelectItem;
+use crate::token::{Lexeme, Symbol, Token};
 
 /// Skips the type in `alias (column type)`.
 pub(super) fn column_type(c: &mut Cursor) -> Parse<()> {
@@ -68,4 +71,59 @@ pub(super) fn conflict_action(c: &mut Cursor) -> Parse<()> {
         c.expect_any_word(&["REPLACE", "ROLLBACK", "ABORT", "FAIL"])?;
     }
     Ok(())
+}
+
+/// Restores the names by which a stored view refers to the expressions of a select list, which starts at the
+/// token `first`. If the list contained a word that can end one, as in `t.order` or IS DISTINCT FROM, released
+/// versions changed the spacing and the case of those names.
+pub(super) fn column_names(c: &Cursor, first: usize, items: &mut [SelectItem]) {
+    const ENDS: [&str; 12] = [
+        "FROM",
+        "WHERE",
+        "UNION",
+        "EXCEPT",
+        "INTERSECT",
+        "ORDER",
+        "GROUP",
+        "HAVING",
+        "LIMIT",
+        "INTO",
+        "FOR",
+        "WINDOW",
+    ];
+    let tokens = &c.lexed.tokens;
+    let mut words = tokens[first..c.index()]
+        .iter()
+        .filter_map(|next| next.token.name());
+    if !c.mode.stored || !words.any(|word| ENDS.iter().any(|end| end.eq_ignore_ascii_case(word))) {
+        return;
+    }
+    let references = c.legacy_names.get_or_init(|| quoted_columns(tokens));
+    for item in items {
+        if let SelectItem::Expr {
+            alias: Some(name), ..
+        } = item
+            && let Some(Some(only)) = references.get(&folded(name))
+        {
+            name.clone_from(only);
+        }
+    }
+}
+
+fn folded(name: &str) -> String {
+    name.to_lowercase().split_whitespace().collect()
+}
+
+/// Maps the folded form of each name to its spelling, or to `None` if it has several or is not always
+/// qualified and quoted.
+fn quoted_columns(tokens: &[Lexeme]) -> HashMap<String, Option<String>> {
+    let mut names = HashMap::new();
+    for pair in tokens.windows(2) {
+        if let Some(name) = pair[1].token.name() {
+            let is_reference = pair[0].token.is(Symbol::Dot) && matches!(pair[1].token, Token::QuotedName(_));
+            let spelling = names.entry(folded(name)).or_insert_with(|| Some(name.to_owned()));
+            spelling.take_if(|known| !is_reference || known != name);
+        }
+    }
+    names
 }

@@ -11,7 +11,7 @@ pub(super) fn is_at_name(c: &Cursor) -> bool {
     let next = c.peek_at(1);
     match c.peek().reserved() {
         "" => c.peek().name().is_some(),
-        _ if c.mode.stored => true,
+        _ if c.mode.stored || next.is(Symbol::Eq) => true,
         "ORDER" | "GROUP" | "PARTITION" => !next.is_word("BY"),
         "LIMIT" => !matches!(
             next,
@@ -60,6 +60,18 @@ pub(crate) fn column_ref(c: &mut Cursor) -> Parse<ColumnRef> {
         column.database = column.table.replace(qualifier);
     }
     Ok(column)
+}
+
+/// Parses a column in the list of an INSERT. As an extension, it may be any reserved word.
+pub(super) fn listed_column(c: &mut Cursor) -> Parse<ColumnRef> {
+    match c.peek_at(1) {
+        Token::Symbol(Symbol::Comma | Symbol::RParen)
+            if !matches!(c.peek().reserved(), "NULL" | "TRUE" | "FALSE") =>
+        {
+            any_name(c).map(ColumnRef::unqualified)
+        }
+        _ => column_ref(c),
+    }
 }
 
 /// Parses `[database.]table`, and stops before `.*`.

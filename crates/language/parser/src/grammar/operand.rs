@@ -2,7 +2,7 @@
 
 use super::call::{call, is_at_call};
 use super::cast::cast_to;
-use super::name::{any_name, column_ref, name, table_name};
+use super::name::{any_name, column_ref, is_at_name, name, table_name};
 use super::operator::{Precedence, expr, operators, tighter_than};
 use super::query::{QueryOwner, continues_query, is_at_query_keyword, query, query_after, subquery};
 use crate::cursor::{Cursor, Parse};
@@ -16,7 +16,7 @@ const CHARSETS: &str = "binary utf8mb4 utf8mb3 utf8 latin1 ascii armscii8 big5 c
 
 /// Parses the value of an assignment or a row: an expression or DEFAULT.
 pub(crate) fn value(c: &mut Cursor) -> Parse<Expr> {
-    if !c.peek_at(1).is(Symbol::LParen) && c.word("DEFAULT") {
+    if !matches!(c.peek_at(1), Token::Symbol(Symbol::LParen | Symbol::Eq)) && c.word("DEFAULT") {
         return Ok(Expr::Default);
     }
     expr(c)
@@ -24,6 +24,10 @@ pub(crate) fn value(c: &mut Cursor) -> Parse<Expr> {
 
 pub(crate) fn operand(c: &mut Cursor) -> Parse<Expr> {
     match c.peek() {
+        // Outside IN, `(VALUES (` always begins the function.
+        Token::Symbol(Symbol::LParen) if c.peek_word_at(1, "VALUES") && c.peek_at(2).is(Symbol::LParen) => {
+            c.parenthesized(expr).map(Expr::parenthesized)
+        }
         Token::Symbol(Symbol::LParen) => group(c).map(Group::into_expr),
         Token::Symbol(Symbol::LBrace) => odbc_escape(c),
         Token::Symbol(Symbol::Minus) => unary(c, UnaryOp::Minus),
@@ -119,7 +123,7 @@ fn reserved_word(c: &mut Cursor, word: &str) -> Parse<Expr> {
                 query: subquery(c)?,
             })
         }
-        "DEFAULT" | "VALUES" if has_parenthesis || !c.mode.stored => {
+        "DEFAULT" | "VALUES" if has_parenthesis || !is_at_name(c) => {
             c.skip(1);
             let column = Box::new(c.parenthesized(column_ref)?);
             Ok(if word == "DEFAULT" {
@@ -167,13 +171,27 @@ pub(super) fn introducer(word: &str) -> Option<&'static str> {
     CHARSETS.split(' ').find(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// Consumes the type before the string of a temporal literal. DATETIME and `WITH[OUT] TIME ZONE` are extensions.
+/// Consumes the type before the string of a temporal literal. DATETIME, a precision and `WITH[OUT] TIME ZONE`
+/// are extensions.
 fn temporal_keyword(c: &mut Cursor) -> Option<TemporalKind> {
-    let has_zone = c.peek_word_at(3, "ZONE")
-        && c.peek_word_at(2, "TIME")
-        && c.peek_at(1).is_any_word(&["WITH", "WITHOUT"]);
-    let zone_words = if has_zone { 3 } else { 0 };
-    if !matches!(c.peek_at(1 + zone_words), Token::String(_)) {
+    let extra_tokens = match (c.peek_at(1), c.peek_at(2)) {
+        (Token::Symbol(Symbol::LParen), Token::Number(digits))
+            if digits.len() == 1
+                && c.peek_at(3).is(Symbol::RParen)
+                && matches!(c.peek_at(4), Token::String(text) if text.contains(':')) =>
+        {
+            3
+        }
+        (with, time)
+            if time.is_word("TIME")
+                && with.is_any_word(&["WITH", "WITHOUT"])
+                && c.peek_word_at(3, "ZONE") =>
+        {
+            3
+        }
+        _ => 0,
+    };
+    if !matches!(c.peek_at(1 + extra_tokens), Token::String(_)) {
         return None;
     }
     let kind = match c.any_word(&["DATE", "TIME", "TIMESTAMP", "DATETIME"])? {
@@ -181,7 +199,7 @@ fn temporal_keyword(c: &mut Cursor) -> Option<TemporalKind> {
         "TIME" => TemporalKind::Time,
         _ => TemporalKind::Timestamp,
     };
-    c.skip(zone_words);
+    c.skip(extra_tokens);
     Some(kind)
 }
 

@@ -44,7 +44,14 @@ enum Operator {
     Collate,
 }
 
-pub(crate) fn expr(c: &mut Cursor) -> Parse<Expr> {
+impl Cursor<'_> {
+    /// Parses an expression in a statement other than a query or DML.
+    pub(crate) fn expr(&mut self) -> Parse<Expr> {
+        expr(self)
+    }
+}
+
+pub(super) fn expr(c: &mut Cursor) -> Parse<Expr> {
     tighter_than(c, Precedence::Lowest)
 }
 

@@ -19,6 +19,7 @@ use crate::token::{Symbol, Token};
 pub(crate) enum QueryOwner {
     Statement,
     View,
+    Insert,
     Other,
 }
 
@@ -161,7 +162,12 @@ fn rest_of_query(c: &mut Cursor, first: QueryBody, owner: QueryOwner) -> Parse<B
         } else {
             SetOp::Except
         };
-        let (all, operand) = (keeps_duplicates(c), block(c, owner)?);
+        let all = keeps_duplicates(c);
+        // The rows of an INSERT cannot follow its query.
+        if owner == QueryOwner::Insert && !c.mode.stored && !c.peek_word_at(1, "ROW") && c.word("VALUES") {
+            return c.stop();
+        }
+        let operand = block(c, owner)?;
         rest.push(SetOperation {
             op,
             all,
@@ -194,7 +200,7 @@ pub(super) fn into(c: &mut Cursor, owner: QueryOwner) -> Parse<()> {
     let variables = c.list(variable_name)?;
     match owner {
         QueryOwner::View => Err(Error::view_select_clause("INTO").into()),
-        QueryOwner::Other => Err(Error::misplaced_into_clause().into()),
+        QueryOwner::Insert | QueryOwner::Other => Err(Error::misplaced_into_clause().into()),
         QueryOwner::Statement if !c.facts.into.is_empty() => Err(Error::multiple_into_clauses().into()),
         QueryOwner::Statement if is_file => unsupported("SELECT ... INTO a file"),
         QueryOwner::Statement => {
@@ -245,7 +251,7 @@ pub(super) fn row_limit(c: &mut Cursor) -> Parse<Option<Expr>> {
         .transpose()
 }
 
-fn limit_value(c: &mut Cursor) -> Parse<Expr> {
+pub(super) fn limit_value(c: &mut Cursor) -> Parse<Expr> {
     match c.peek() {
         Token::Number(_) => c.unsigned().map(Expr::number),
         Token::Symbol(Symbol::Question) => operand(c),

@@ -6,8 +6,8 @@ use super::name::{alias, name, starred_table_name};
 use super::operator::expr;
 use super::query::{QueryOwner, into};
 use super::table::table_ref;
-use super::unsupported;
 use super::window::window;
+use super::{legacy, unsupported};
 use crate::cursor::{Cursor, Parse};
 use crate::lexer::lossy;
 use crate::sql::{Expr, Literal, Select, SelectItem, TableRef, UnaryOp};
@@ -31,7 +31,11 @@ pub(super) fn select(c: &mut Cursor, owner: QueryOwner) -> Parse<Box<Select>> {
         select.hints = hints(c);
         modifiers(c, &mut select)?;
         into(c, owner)?;
+        let first = c.index();
         select.items = c.list(|c| item(c, owner))?;
+        if owner == QueryOwner::Other {
+            legacy::column_names(c, first, &mut select.items);
+        }
         into(c, owner)?;
         select.from = c.after("FROM", from)?.unwrap_or_default();
     }
@@ -113,10 +117,20 @@ fn group_by(c: &mut Cursor, select: &mut Select) -> Parse<()> {
     Ok(())
 }
 
+/// Consumes `*`, or as an extension `(*)`.
+pub(super) fn star(c: &mut Cursor) -> bool {
+    let is_enclosed =
+        c.peek_symbol(Symbol::LParen) && c.peek_at(1).is(Symbol::Star) && c.peek_at(2).is(Symbol::RParen);
+    if is_enclosed {
+        c.skip(3);
+    }
+    is_enclosed || c.symbol(Symbol::Star)
+}
+
 fn item(c: &mut Cursor, owner: QueryOwner) -> Parse<SelectItem> {
     let start = c.offset();
     // As an extension, `*` may follow other items.
-    if c.symbol(Symbol::Star) {
+    if star(c) {
         return Ok(SelectItem::Star {
             table: None,
             span: c.span_from(start),

@@ -120,7 +120,8 @@ fn factor(c: &mut Cursor) -> Parse<TableRef> {
         c.expect_word("OJ")?;
         let first = table_ref(c)?;
         let tables = cross_product(c, first)?;
-        c.expect(Symbol::RBrace).map(|()| tables)
+        c.expect(Symbol::RBrace)?;
+        aliased(c, TableGroup::Tables(tables))
     } else if let Some(query) = c.after("LATERAL", subquery)? {
         derived(c, query, true)
     } else if c.peek_at(1).is(Symbol::LParen) && c.word("JSON_TABLE") {

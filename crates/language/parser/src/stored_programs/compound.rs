@@ -10,6 +10,7 @@ use crate::ast::*;
 use crate::cursor::{Cursor, Parse, ParseFailure};
 use crate::parsed::{unreadable, with_metadata};
 use crate::sql;
+use crate::syntax_error::failure_error;
 use crate::token::Symbol;
 
 /// The maximum nesting depth of compound statements. It bounds the stack for traversing and dropping a body.
@@ -72,7 +73,7 @@ impl ProgramParser<'_, '_> {
         match parsed {
             Err(failure) if self.c.mode.stored => {
                 self.c.skip_rest();
-                Ok(BodyStatement::Sql(Arc::new(unreadable(crate::failure_error(
+                Ok(BodyStatement::Sql(Arc::new(unreadable(failure_error(
                     failure,
                     self.c.text,
                 )))))

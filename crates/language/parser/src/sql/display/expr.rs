@@ -151,13 +151,7 @@ fn expr(node: &Expr, f: &mut Formatter) -> Result {
         Row(values) => write!(f, "ROW({})", list(values)),
         Unary { op, operand } => write!(f, "{op}{}{operand}", flag(*op == UnaryOp::Not, " ")),
         Binary { op, left, right } => write!(f, "{left} {op} {right}"),
-        Logical { op, operands } => operands
-            .iter()
-            .enumerate()
-            .try_for_each(|(at, operand)| match at {
-                0 => operand.fmt(f),
-                _ => write!(f, " {op} {operand}"),
-            }),
+        Logical { op, operands } => chain(*op, operands, f),
         Compare { op, left, right } => write!(f, "{left} {op} {right}"),
         Quantified { op, all, left, query } => {
             write!(f, "{left} {op} {}({query})", if *all { "ALL" } else { "ANY" })
@@ -206,13 +200,7 @@ fn expr(node: &Expr, f: &mut Formatter) -> Result {
             operand,
             branches,
             otherwise,
-        } => {
-            write!(f, "CASE{}", clause(" ", operand))?;
-            for (test, result) in branches {
-                write!(f, " WHEN {test} THEN {result}")?;
-            }
-            write!(f, "{} END", clause(" ELSE ", otherwise))
-        }
+        } => case(operand.as_deref(), branches, otherwise.as_deref(), f),
         Collate { operand, collation } => write!(f, "{operand} COLLATE {}", name(collation)),
         Cast(cast) => cast.fmt(f),
         ConvertUsing { operand, charset: to } => write!(f, "CONVERT({operand} USING {})", charset(to)),
@@ -235,4 +223,27 @@ fn expr(node: &Expr, f: &mut Formatter) -> Result {
         JsonValue(call) => call.fmt(f),
         Function(call) => call.fmt(f),
     }
+}
+
+fn chain(op: LogicalOp, operands: &[Expr], f: &mut Formatter) -> Result {
+    operands
+        .iter()
+        .enumerate()
+        .try_for_each(|(at, operand)| match at {
+            0 => operand.fmt(f),
+            _ => write!(f, " {op} {operand}"),
+        })
+}
+
+fn case(
+    operand: Option<&Expr>,
+    branches: &[(Expr, Expr)],
+    otherwise: Option<&Expr>,
+    f: &mut Formatter,
+) -> Result {
+    write!(f, "CASE{}", clause(" ", operand))?;
+    for (test, result) in branches {
+        write!(f, " WHEN {test} THEN {result}")?;
+    }
+    write!(f, "{} END", clause(" ELSE ", otherwise))
 }
