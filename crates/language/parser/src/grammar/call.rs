@@ -142,7 +142,11 @@ pub(super) fn call(c: &mut Cursor) -> Parse<Expr> {
         return c.parenthesized(|c| rule(c, built_in));
     }
     let signature = signature(upper);
-    c.require(signature.is_some() || token.identifier().is_some() || c.mode.stored)?;
+    if signature.is_none() && token.identifier().is_none() {
+        // Released versions called a stored function with a reserved name even without quotes.
+        c.require(c.mode.stored)?;
+        function.quoted = function.database.is_none();
+    }
     function.name = any_name(c)?;
     function.span = c.span_from(start);
     let (kind, counts) = signature.unwrap_or((FunctionKind::Scalar, 0..=MANY));

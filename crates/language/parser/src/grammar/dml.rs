@@ -98,6 +98,11 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
     };
     let (mut row_alias, mut on_duplicate) = (None, Vec::new());
     if !replace || c.mode.stored {
+        let ends_with_rows = match &source {
+            InsertSource::Query(query) => matches!(query.body, QueryBody::Parenthesized(_)),
+            InsertSource::Rows { .. } => true,
+        };
+        c.require(ends_with_rows || !c.peek_word("AS"))?;
         row_alias = c.after("AS", |c| {
             Ok(RowAlias {
                 name: name(c)?,

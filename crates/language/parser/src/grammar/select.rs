@@ -25,7 +25,7 @@ pub(super) fn select(c: &mut Cursor, owner: QueryOwner) -> Parse<Box<Select>> {
             table: None,
             span: c.span_from(start),
         });
-        select.from = c.list(table_ref)?;
+        select.from = from(c)?;
     } else {
         c.expect_word("SELECT")?;
         select.hints = hints(c);

@@ -120,8 +120,13 @@ pub(super) fn fallbacks(on_empty: &JsonFallback, on_error: &JsonFallback, f: &mu
 }
 
 fn variable(name: &str) -> impl Display {
+    let is_scope = |(first, _): (&str, &str)| {
+        ["global", "session", "local"]
+            .iter()
+            .any(|scope| first.eq_ignore_ascii_case(scope))
+    };
     from_fn(move |f| {
-        if name.splitn(2, '.').all(is_word) {
+        if name.splitn(2, '.').all(is_word) && !name.split_once('.').is_some_and(is_scope) {
             f.write_str(name)
         } else {
             quoted(name).fmt(f)

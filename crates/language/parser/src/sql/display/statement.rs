@@ -159,6 +159,8 @@ impl Display for TableRef {
                 write!(f, "JSON_TABLE({}, {} ", table.document, string(&table.path))?;
                 write!(f, "COLUMNS({})) AS {}", list(&table.columns), name(&table.alias))
             }
+            // Without parentheses, a later ON DUPLICATE KEY would begin the condition.
+            TableRef::Join(join) if join.condition.is_none() => write!(f, "({join})"),
             TableRef::Join(join) => join.fmt(f),
         })
     }
@@ -190,7 +192,7 @@ impl Display for Join {
         let natural = flag(matches!(self.condition, Some(JoinCondition::Natural)), "NATURAL ");
         write!(f, "{} {natural}{} ", self.left, self.kind)?;
         match &self.right {
-            nested @ TableRef::Join(_) => write!(f, "({nested})")?,
+            TableRef::Join(nested) => write!(f, "({nested})")?,
             table => table.fmt(f)?,
         }
         match &self.condition {
