@@ -131,3 +131,18 @@ impl<T> ClosedBatch<T> {
         self.later_warnings.iter().for_each(DeferredWarnings::give);
     }
 }
+
+#[cfg(test)]
+#[test]
+fn wide_rows_end_a_batch_early_and_are_charged() {
+    let statement = StatementContext::new("".into(), Default::default());
+    statement.memory.set_quota(16 << 20);
+    let mut size = BatchSize::default();
+    assert_eq!(
+        (1..=WRITE_ROWS).find(|_| size.add(256 << 10, &statement)),
+        Some(4)
+    );
+    assert_eq!(statement.memory.used_bytes(), 1 << 20);
+    drop(size);
+    assert_eq!(statement.memory.used_bytes(), 0);
+}

@@ -10,7 +10,7 @@ use super::batch::WriteBatch;
 use super::context::DmlContext;
 use super::input::{Input, InputMode, SeenRows};
 use super::target::{StoredRow, Target};
-use super::visibility::is_self_joined;
+use super::visibility::{is_self_joined, may_write_first};
 use crate::attempt::AttemptResult;
 use crate::result::Row;
 use crate::row_queue::RowQueue;
@@ -20,7 +20,7 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
     let mut seen = SeenRows::new(&plan.targets, &plan.rows, cx.env());
     let (first, mode) = match plan.leading_target {
         _ if !cx.observes_writes => (0, InputMode::unobserved(cx, seen.may_repeat())?),
-        Some(at) if !is_self_joined(&plan.rows, &plan.targets[at]) => (
+        Some(at) if may_write_first(&plan.targets, at) && !is_self_joined(&plan.rows, &plan.targets[at]) => (
             at,
             InputMode::observing(&plan.rows, &plan.subqueries, &plan.targets[at], false),
         ),

@@ -50,7 +50,7 @@ impl InputMode {
             NodeKind::Limit { input, .. } => (&**input, true),
             _ => (rows, false),
         };
-        if !is_filter_with_effect(&filter.kind) || rereads_table(filter.exprs(), subqueries, table) {
+        if !is_filter_with_effect(&filter.kind) || rereads_table(filter.exprs(), subqueries, table, true) {
             return InputMode::Buffered;
         }
         let scans = scans_in(Some(rows), subqueries);

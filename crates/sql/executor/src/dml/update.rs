@@ -16,7 +16,7 @@ use super::batch::WriteBatch;
 use super::context::DmlContext;
 use super::input::{Input, InputMode, SeenRows};
 use super::target::{StoredRow, Target};
-use super::visibility::{is_self_joined, moves_rows, rereads_table, scans_of_target};
+use super::visibility::{is_self_joined, may_write_first, moves_rows, rereads_table, scans_of_target};
 use crate::attempt::AttemptResult;
 use crate::result::Row;
 use crate::row_queue::RowQueue;
@@ -82,13 +82,22 @@ fn write_order(
     let is_reread = |at: usize| {
         let values = plan.assignments.iter().map(|assignment| &assignment.value);
         let exprs = values.chain(plan.checks.iter().map(|check| &check.condition));
-        rereads_table(exprs, &plan.subqueries, &plan.targets[at].table.info)
+        // An outer join may have no row for another target at first.
+        rereads_table(
+            exprs,
+            &plan.subqueries,
+            &plan.targets[at].table.info,
+            plan.targets.len() == 1,
+        )
     };
     if !cx.observes_writes {
         let mode = InputMode::unobserved(cx, may_repeat_rows)?;
         return Ok(((mode == InputMode::Committed || !is_reread(0)).then_some(0), mode));
     }
-    let Some(at) = plan.leading_target.filter(|at| !is_reread(*at)) else {
+    let Some(at) = plan
+        .leading_target
+        .filter(|at| may_write_first(&plan.targets, *at) && !is_reread(*at))
+    else {
         return Ok((None, InputMode::Buffered));
     };
     let (target, table) = (&plan.targets[at], &plan.targets[at].table.info);

@@ -95,6 +95,12 @@ pub(super) fn is_affected(scan: &TableScan, table: &TableInfo) -> bool {
     scan.table.id == table.id || (has_cascades(table) && !scan.table.foreign_keys.own.is_empty())
 }
 
+/// Returns whether a target may be written before those that the statement lists earlier. A parent table may not,
+/// because the statement may rely on changing the children first.
+pub(super) fn may_write_first(targets: &[TargetTable], at: usize) -> bool {
+    at == 0 || targets[at].table.info.foreign_keys.referred_by.is_empty()
+}
+
 /// Returns the scans that supply the rows of a target.
 pub(super) fn scans_of_target<'p>(rows: &'p Node, target: &TargetTable) -> Vec<&'p TableScan> {
     let mut scans = scans_in(Some(rows), &[]);
@@ -134,12 +140,13 @@ pub(super) fn moves_rows(scan: &TableScan, is_assigned: impl Fn(usize) -> bool) 
         .any(|column| is_assigned(column.offset) || column.is_generated())
 }
 
-/// Returns whether a subquery of `exprs` would see writes to `table` if it ran after them. A subquery whose
-/// result is cached for the first row does not.
+/// Returns whether a subquery of `exprs` would see writes to `table` if it ran after them. If `is_run_first`,
+/// the expressions are evaluated before the first write, so a subquery with a cached result does not.
 pub(super) fn rereads_table<'e>(
     exprs: impl IntoIterator<Item = &'e Expr>,
     plans: &[SubqueryPlan],
     table: &TableInfo,
+    is_run_first: bool,
 ) -> bool {
     if !scans_in(None, plans).iter().any(|scan| is_affected(scan, table)) {
         return false;
@@ -148,7 +155,7 @@ pub(super) fn rereads_table<'e>(
     exprs
         .into_iter()
         .for_each(|expr| add_subqueries(expr, &mut pending));
-    pending.retain(|id| plans[id.0].volatile || !plans[id.0].outer.is_empty());
+    pending.retain(|id| !is_run_first || plans[id.0].volatile || !plans[id.0].outer.is_empty());
     let (mut is_visited, mut reads) = (vec![false; plans.len()], false);
     while let Some(SubqueryId(id)) = pending.pop() {
         if std::mem::replace(&mut is_visited[id], true) {
