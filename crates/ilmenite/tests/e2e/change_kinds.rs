@@ -197,3 +197,30 @@ async fn values_replaced_by_an_expression_return_after_a_later_type_change_is_un
     }
     assert_eq!(value(conn, "SELECT x FROM t").await, "91");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_does_not_move_a_later_default_to_or_from_a_timestamp() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, "SET time_zone = '+05:00'").await;
+    for (old, new, year) in [
+        ("TIMESTAMP", "DATETIME", 2050),
+        ("TIMESTAMP", "DATETIME", 2020),
+        ("DATETIME", "TIMESTAMP", 2020),
+    ] {
+        run(conn, &format!("CREATE TABLE t (c {old} NULL)")).await;
+        let mut undos = Vec::new();
+        for clause in [
+            format!("MODIFY c {new} NULL"),
+            format!("ALTER c SET DEFAULT '{year}-01-01'"),
+        ] {
+            run(conn, &format!("ALTER TABLE t {clause}")).await;
+            undos.push(format!("ADMIN UNDO DDL JOBS {}", newest_job(conn).await));
+        }
+        assert!(rows(conn, &undos[0]).await[0][1].contains("would be invalid"));
+        for undo in undos.iter().rev() {
+            assert_eq!(rows(conn, undo).await[0][1], "successful");
+        }
+        run(conn, "DROP TABLE t").await;
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::rows::Change;
 use super::schema::{Column, ColumnDefault, Id, Key, KeyKind, PRIMARY, Schema, Table, ensure, validate};
+use super::value::DataType;
 
 type Refusable<T = ()> = Result<T, &'static str>;
 
@@ -219,6 +220,14 @@ fn revert<T: PartialEq + Clone>(old: &T, new: &T, now: &mut T) -> Refusable {
 }
 
 fn revert_column(old: &Column, new: &Column, now: &mut Column) -> Refusable {
+    let meaning = |column: &Column| {
+        (
+            column.default.clone(),
+            matches!(column.data_type, DataType::Time("timestamp", _)),
+        )
+    };
+    let known_meanings = [meaning(old), meaning(now)];
+
     revert(&old.name, &new.name, &mut now.name)?;
     revert(&old.data_type, &new.data_type, &mut now.data_type)?;
     let regains_values = old.generated.is_none() && new.generated.is_some() && now.generated.is_some();
@@ -230,7 +239,10 @@ fn revert_column(old: &Column, new: &Column, now: &mut Column) -> Refusable {
     revert(&old.invisible, &new.invisible, &mut now.invisible)?;
     revert(&old.comment, &new.comment, &mut now.comment)?;
     now.not_null |= now.auto_increment;
+    let keeps_meaning = known_meanings.contains(&meaning(now));
     if let Some(ColumnDefault::Literal(text)) = &mut now.default {
+        ensure(keeps_meaning, "invalid default")?;
+
         *text = now.data_type.store(text).ok_or("invalid default")?;
     }
     ensure(

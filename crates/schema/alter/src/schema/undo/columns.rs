@@ -157,7 +157,15 @@ impl Merge<'_> {
             (&known.field_type, &known.default, &known.generated)
                 == (&column.field_type, &column.default, &column.generated)
         };
-        if !has_existed(all.before) && !has_existed(all.now) && reconcile(&mut column).is_none() {
+        // A TIMESTAMP's default is stored in UTC, so it denotes another time in a column of any other type.
+        let is_timestamp = |column: &ColumnInfo| column.field_type.tp == TypeCode::Timestamp;
+        let keeps_meaning = column.default.is_none()
+            || column.default_is_expr
+            || [all.before, all.now]
+                .into_iter()
+                .any(|known| known.default == column.default && is_timestamp(known) == is_timestamp(&column));
+        let is_known = has_existed(all.before) || has_existed(all.now);
+        if !is_known && (!keeps_meaning || reconcile(&mut column).is_none()) {
             let what = match data_type(all.now) == data_type(all.after) {
                 true => "definition",
                 false => "type",
@@ -182,9 +190,11 @@ pub(super) fn reconcile(column: &mut ColumnInfo) -> Option<()> {
     }
     match column.default.as_deref() {
         Some(text) if !column.default_is_expr => {
-            column.default = Datum::parse_default(text, ty, DateFlags::ANY)
-                .ok()?
-                .to_default(ty);
+            let value = Datum::parse_default(text, ty, DateFlags::ANY).ok()?;
+            if let (Datum::Time(time), TypeCode::Timestamp) = (&value, ty.tp) {
+                time.check_timestamp_range(&jiff::tz::TimeZone::UTC).ok()?;
+            }
+            column.default = value.to_default(ty);
         }
         Some(text) if text.starts_with("CURRENT_TIMESTAMP") => {
             column.default = Some(match ty.decimal {
