@@ -15,6 +15,12 @@ pub(crate) fn check_preparable(statements: &Statements) -> Result<()> {
         | Statement::Use(_)
         | Statement::LoadData(_)
         | Statement::ImportInto(_) => Err(Error::unsupported_in_prepare()),
+        Statement::Ddl(ddl)
+            if statements[0].params > 0 && matches!(**ddl, ilmenite_parser::Ddl::CreateTable(_)) =>
+        {
+            Err(Error::unsupported_in_prepare())
+        }
+        Statement::Export(_) if statements[0].params > 0 => Err(Error::unsupported_in_prepare()),
         _ => Ok(()),
     }
 }
