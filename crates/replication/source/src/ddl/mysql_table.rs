@@ -174,7 +174,10 @@ fn remove_introducers(expression: &mut String) {
 
 fn mysql_column(column: &ColumnInfo) -> ColumnInfo {
     let mut column = column.clone();
-    if column.default_is_expr && column.default.as_deref().and_then(own_function_in).is_some() {
+    if column.default_is_expr
+        && let Some(default) = &column.default
+        && own_function_in(default, &|_| false).is_some()
+    {
         (column.default, column.default_is_expr) = (None, false);
     }
     column

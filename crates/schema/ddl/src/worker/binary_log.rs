@@ -133,7 +133,9 @@ fn new_problem(names: &StepCatalog, schema: SchemaId, table: &TableInfo) -> Opti
         .schema_by_id(schema)
         .and_then(|schema| view.table(&schema.name.lower, &name.lower));
     if let Some(definition) = &table.view {
-        let function = ilmenite_parser::own_function_in(&definition.select)?;
+        let database = view.schema_by_id(schema).map_or("", |schema| &schema.name.lower);
+        let is_stored = |name: &str| references::has_function(view, database, name);
+        let function = ilmenite_parser::own_function_in(&definition.select, &is_stored)?;
         return Some(format!("call of {function} in view '{name}'"));
     }
     if row_bytes(table) > MAX_ROW_BYTES.max(old.map_or(0, |old| row_bytes(old))) {

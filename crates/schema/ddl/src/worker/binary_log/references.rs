@@ -1,7 +1,8 @@
 //! Finds the accounts, collations, functions and tables that a definition names and the old server lacks.
 
 use ilmenite_catalog::{
-    DatabaseProgram, Definer, ForeignKey, ProgramContext, ReverseStream, SchemaView, TableInfo, ViewSecurity,
+    DatabaseProgram, Definer, ForeignKey, ProgramContext, ReverseStream, RoutineKind, SchemaView, TableInfo,
+    ViewSecurity,
 };
 use ilmenite_parser::{LexMode, SourceToken, own_function_in, source_tokens};
 
@@ -17,6 +18,10 @@ pub(super) struct References<'a> {
     pub database: &'a str,
 }
 
+pub(super) fn has_function(view: &SchemaView, database: &str, name: &str) -> bool {
+    view.routine(database, RoutineKind::Function, name).is_some()
+}
+
 impl References<'_> {
     /// Returns the problems of a view, or of a table and its triggers.
     pub(super) fn of_table(&self, table: &TableInfo) -> Vec<String> {
@@ -28,7 +33,7 @@ impl References<'_> {
             );
             let tables = view.known_columns.keys().filter_map(|name| name.split_once('.'));
             problems.extend(tables.filter_map(|(database, name)| self.object(database, name)));
-            problems.extend(self.text(&view.select));
+            problems.extend(self.code(&view.select));
             problems.extend(self.connection_collation(&table.collate));
             return problems;
         }
@@ -36,14 +41,14 @@ impl References<'_> {
         for column in &table.columns {
             problems.extend(self.collation(column.field_type.collation.name()));
             let default = column.default.as_ref().filter(|_| column.default_is_expr);
-            problems.extend(self.text(default.unwrap_or(&column.generated.expression)));
+            problems.extend(self.text(default.unwrap_or(&column.generated.expression), &|_| false));
         }
         problems.extend(
             table
                 .checks
                 .list
                 .iter()
-                .flat_map(|check| self.text(&check.condition)),
+                .flat_map(|check| self.text(&check.condition, &|_| false)),
         );
         problems.extend(table.foreign_keys.own.iter().filter_map(|key| self.parent(key)));
         for trigger in &table.triggers {
@@ -64,7 +69,7 @@ impl References<'_> {
     }
 
     fn program(&self, context: &ProgramContext, body: &str, uses_definer: bool) -> Vec<String> {
-        let mut problems = self.text(body);
+        let mut problems = self.code(body);
         problems.extend(self.definer(&context.definer).filter(|_| uses_definer));
         problems.extend(self.connection_collation(&context.connection_collation));
         if self
@@ -153,9 +158,14 @@ impl References<'_> {
         Some(format!("the old server lacks the function {missing}"))
     }
 
-    fn text(&self, sql: &str) -> Vec<String> {
-        let own =
-            own_function_in(sql).map(|name| format!("the old server cannot repeat the function {name}"));
+    /// Checks a view or a program, in which a stored function replaces a built-in function that MySQL lacks.
+    fn code(&self, sql: &str) -> Vec<String> {
+        self.text(sql, &|name| has_function(self.view, self.database, name))
+    }
+
+    fn text(&self, sql: &str, is_stored: &dyn Fn(&str) -> bool) -> Vec<String> {
+        let own = own_function_in(sql, is_stored)
+            .map(|name| format!("the old server cannot repeat the function {name}"));
         let tokens = tokens(sql);
         let named = (0..tokens.len()).filter_map(|at| match &tokens[at..] {
             [database, dot, name, ..] if database.is_name() && dot.is(".") => {
@@ -163,7 +173,9 @@ impl References<'_> {
             }
             [word, name, ..] if word.is("COLLATE") => self.collation(&name.text),
             _ if at > 0 && [".", "INTO", "CALL"].iter().any(|word| tokens[at - 1].is(word)) => None,
-            [name, open, ..] if name.is_name() && open.is("(") => self.function(&name.text),
+            [name, open, ..] if name.is_name() && open.is("(") && !is_stored(&name.text) => {
+                self.function(&name.text)
+            }
             _ => None,
         });
         own.into_iter().chain(named).collect()
