@@ -5,7 +5,7 @@ use super::ast::*;
 use super::column::{self, charset_words};
 use super::cursor::{Cursor, Parse};
 use super::foreign_key::foreign_key;
-use super::index::{index_name, key, online_option, starts_key};
+use super::index::{index_name, invisibility, key, online_option, starts_key};
 use super::options::{database_options, table_options};
 use super::partition::{maintenance, partition_action};
 use super::sequence::sequence;
@@ -14,6 +14,8 @@ use crate::token::Symbol;
 
 pub(crate) fn alter(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("ALTER")?;
+    // Without IGNORE, the duplicates that the source deleted make the statement fail here.
+    while c.source_words(&["ONLINE"]) || c.source_words(&["IGNORE"]) {}
     if view::is_next(c) {
         return Ok(view::view(c, true)?.into());
     }
@@ -33,7 +35,9 @@ pub(crate) fn alter(c: &mut Cursor) -> Parse<Statement> {
         return Ok(sequence(c, true)?.into());
     }
     if c.word("TABLE") {
+        c.source_condition();
         let table = c.table_name()?;
+        c.source_lock_wait();
         if let Some(statement) = maintenance(c, &table)? {
             return Ok(statement);
         }
@@ -49,6 +53,7 @@ pub(crate) fn alter(c: &mut Cursor) -> Parse<Statement> {
                 break;
             }
             one_action(c, &mut actions, &mut online)?;
+            actions.extend(c.source.inline_keys.drain(..).map(AlterAction::AddForeignKey));
             more = c.comma();
         }
         if c.peek_word("PARTITION") || c.peek_word("REMOVE") {
@@ -87,6 +92,7 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         drop(c)?
     } else if c.word("MODIFY") {
         c.word("COLUMN");
+        c.source_condition();
         c.if_exists();
         let column = column::column_def(c)?;
         AlterAction::ModifyColumn {
@@ -96,6 +102,7 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         }
     } else if c.word("CHANGE") {
         c.word("COLUMN");
+        c.source_condition();
         c.if_exists();
         let name = c.identifier()?;
         let column = column::column_def(c)?;
@@ -177,6 +184,7 @@ fn add(c: &mut Cursor, actions: &mut Vec<AlterAction>) -> Parse<()> {
     }
     let mut constraint_name = None;
     if c.word("CONSTRAINT") {
+        c.source_condition();
         let named = !["PRIMARY", "UNIQUE", "FOREIGN", "CHECK"]
             .iter()
             .any(|w| c.peek_word(w));
@@ -238,16 +246,19 @@ fn drop(c: &mut Cursor) -> Parse<AlterAction> {
         });
     }
     if c.words(&["FOREIGN", "KEY"]) {
+        c.source_condition();
         return Ok(AlterAction::DropForeignKey {
             name: c.identifier()?,
         });
     }
     if c.word("CHECK") {
+        c.source_condition();
         return Ok(AlterAction::DropCheck {
             name: c.identifier()?,
         });
     }
     if c.word("CONSTRAINT") {
+        c.source_condition();
         return Ok(AlterAction::DropConstraint { name: index_name(c)? });
     }
     c.word("COLUMN");
@@ -259,6 +270,7 @@ fn drop(c: &mut Cursor) -> Parse<AlterAction> {
 
 fn rename(c: &mut Cursor) -> Parse<AlterAction> {
     if c.any_word(&["INDEX", "KEY"]).is_some() {
+        c.source_condition();
         let from = index_name(c)?;
         c.expect_word("TO")?;
         return Ok(AlterAction::RenameIndex {
@@ -267,6 +279,7 @@ fn rename(c: &mut Cursor) -> Parse<AlterAction> {
         });
     }
     if c.word("COLUMN") {
+        c.source_condition();
         let from = c.identifier()?;
         c.expect_word("TO")?;
         return Ok(AlterAction::RenameColumn {
@@ -281,11 +294,11 @@ fn rename(c: &mut Cursor) -> Parse<AlterAction> {
 }
 
 fn alter_part(c: &mut Cursor) -> Parse<AlterAction> {
-    if c.word("INDEX") {
+    if c.word("INDEX") || c.mariadb_words(&["KEY"]) {
+        c.source_condition();
         let name = index_name(c)?;
-        let invisible = match c.any_word(&["VISIBLE", "INVISIBLE"]) {
-            Some(word) => word == "INVISIBLE",
-            None => return c.stop(),
+        let Some(invisible) = invisibility(c) else {
+            return c.stop();
         };
         return Ok(AlterAction::IndexVisibility { name, invisible });
     }
@@ -300,6 +313,7 @@ fn alter_part(c: &mut Cursor) -> Parse<AlterAction> {
         });
     }
     c.word("COLUMN");
+    c.source_condition();
     let column = c.identifier()?;
     if c.words(&["DROP", "DEFAULT"]) {
         return Ok(AlterAction::DropDefault { column });

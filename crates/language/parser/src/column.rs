@@ -6,6 +6,7 @@ use super::ast::*;
 use super::canonical::expression_text;
 use super::cursor::{Cursor, Parse};
 use super::foreign_key::references;
+use crate::SourceDialect;
 use crate::sql;
 use crate::token::Symbol;
 
@@ -49,6 +50,7 @@ pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
 }
 
 fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
+    c.source_compression();
     if c.words(&["NOT", "NULL"]) {
         column.nullable = Some(false);
     } else if c.word("NULL") {
@@ -96,12 +98,18 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
     } else if c.words(&["GENERATED", "ALWAYS", "AS"]) || c.word("AS") {
         column.generated = Some(GeneratedDef {
             expression: in_parentheses(c)?,
-            stored: c.any_word(&["VIRTUAL", "STORED"]) == Some("STORED"),
+            stored: c.mariadb_words(&["PERSISTENT"]) || c.any_word(&["VIRTUAL", "STORED"]) == Some("STORED"),
         });
     } else if c.word("REFERENCES") {
-        // As in MySQL, an inline REFERENCES clause is ignored. A foreign key must be a table constraint.
-        references(c)?;
-        c.ignore("REFERENCES");
+        let key = ForeignKeyDef {
+            columns: vec![column.name.clone()],
+            ..references(c)?
+        };
+        match c.mode.source {
+            Some(SourceDialect::Mariadb | SourceDialect::Mysql9) => c.source.inline_keys.push(key),
+            // As in MySQL 8, a foreign key must be a table constraint.
+            _ => c.ignore("REFERENCES"),
+        }
     } else if c.peek_word("CONSTRAINT") || c.peek_word("CHECK") {
         let named = c.word("CONSTRAINT") && !c.peek_word("CHECK");
         let name = if named { Some(c.identifier()?) } else { None };
@@ -321,6 +329,7 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
             | TypeName::Set
     );
     loop {
+        c.source_compression();
         if numeric && c.word("UNSIGNED") {
             found.unsigned = true;
         } else if numeric && c.word("SIGNED") {

@@ -19,6 +19,7 @@ use ilmenite_error::Error;
 
 pub(crate) fn create(c: &mut Cursor) -> Parse<Statement> {
     c.expect_word("CREATE")?;
+    c.source.replaces = !view::is_next(c) && c.source_words(&["OR", "REPLACE"]);
     if c.any_word(&["DATABASE", "SCHEMA"]).is_some() {
         let if_not_exists = c.if_not_exists();
         let name = c.identifier()?;
@@ -39,6 +40,8 @@ pub(crate) fn create(c: &mut Cursor) -> Parse<Statement> {
     let temporary = c.word("TEMPORARY");
     if c.word("TABLE") {
         let mut table = create_table(c, temporary)?;
+        // MySQL logs the definition of CREATE TABLE … SELECT with this suffix, and then the rows.
+        c.source_words(&["START", "TRANSACTION"]);
         if global {
             ends_with_transaction(c, &table)?;
             table.global = true;
@@ -145,6 +148,13 @@ fn element(c: &mut Cursor, table: &mut CreateTable) -> Parse<()> {
         let mut column = column::column_def(c)?;
         table.checks.append(&mut column.checks);
         table.columns.push(column);
+        let keys_before = table.indexes.len();
+        table.foreign_keys.extend(
+            c.source
+                .inline_keys
+                .drain(..)
+                .map(|key| ForeignKeyDef { keys_before, ..key }),
+        );
         return Ok(());
     }
     if c.peek_word("FOREIGN") {
@@ -188,6 +198,7 @@ pub(crate) fn drop(c: &mut Cursor) -> Parse<Statement> {
     if c.any_word(&["TABLE", "TABLES"]).is_some() {
         let if_exists = c.if_exists();
         let tables = c.table_names()?;
+        c.source_lock_wait();
         c.any_word(&["RESTRICT", "CASCADE"]);
         return Ok(Ddl::DropTables {
             tables,

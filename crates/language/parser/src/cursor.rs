@@ -9,6 +9,7 @@ use ilmenite_error::Error;
 use crate::ast::{TableName, VariableName};
 use crate::features;
 use crate::lexer::{LexMode, Lexed};
+use crate::source_clauses::SourceClauses;
 use crate::sql::{self, Span};
 use crate::token::{Lexeme, Symbol, Token};
 
@@ -58,6 +59,7 @@ pub(crate) struct Cursor<'t> {
     pub facts: StatementFacts,
     /// The column names in a stored text, which `grammar::legacy` collects on first use.
     pub legacy_names: OnceCell<HashMap<String, Option<String>>>,
+    pub source: SourceClauses,
     /// The tokens from the start of the text to the next semicolon.
     visible: &'t [Lexeme<'t>],
     at: usize,
@@ -74,6 +76,7 @@ impl<'t> Cursor<'t> {
             lexed,
             facts: StatementFacts::default(),
             legacy_names: OnceCell::new(),
+            source: SourceClauses::default(),
             visible: &[],
             at: 0,
             nesting: 0,

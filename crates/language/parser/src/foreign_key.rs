@@ -7,6 +7,7 @@ use crate::token::Symbol;
 /// Parses `FOREIGN KEY [name] (columns) REFERENCES …`.
 pub(crate) fn foreign_key(c: &mut Cursor, name: Option<String>, keys_before: usize) -> Parse<ForeignKeyDef> {
     c.expect_words(&["FOREIGN", "KEY"])?;
+    c.source_condition();
     c.if_not_exists();
     let index_name = match c.peek_symbol(Symbol::LParen) {
         true => None,

@@ -35,6 +35,7 @@ pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
     refuse_vector_index(c)?;
     let kind = if c.word("PRIMARY") {
         c.expect_word("KEY")?;
+        c.source_condition();
         IndexKind::Primary
     } else if c.word("UNIQUE") {
         c.any_word(&["INDEX", "KEY"]);
@@ -113,14 +114,20 @@ fn index_parts(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
     c.expect(Symbol::RParen)
 }
 
+/// Parses an index's optional visibility, and returns whether it is invisible.
+pub(crate) fn invisibility(c: &mut Cursor) -> Option<bool> {
+    if c.word("VISIBLE") || c.mariadb_words(&["NOT", "IGNORED"]) {
+        return Some(false);
+    }
+    (c.word("INVISIBLE") || c.mariadb_words(&["IGNORED"])).then_some(true)
+}
+
 fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
     loop {
         if c.word("COMMENT") {
             index.comment = c.string()?;
-        } else if c.word("VISIBLE") {
-            index.invisible = false;
-        } else if c.word("INVISIBLE") {
-            index.invisible = true;
+        } else if let Some(invisible) = invisibility(c) {
+            index.invisible = invisible;
         } else if c.word("KEY_BLOCK_SIZE") {
             c.symbol(Symbol::Eq);
             c.unsigned()?;
@@ -178,6 +185,7 @@ pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
     c.expect_word("ON")?;
     let table = c.table_name()?;
     index_parts(c, &mut index)?;
+    c.source_lock_wait();
     index_options(c, &mut index)?;
     let online = online_options(c)?;
     Ok(Some(Ddl::CreateIndex { table, index, online }))
@@ -194,6 +202,7 @@ pub(crate) fn index_name(c: &mut Cursor) -> Parse<String> {
 /// Parses `ALGORITHM = …` and `LOCK = …` at the end of CREATE INDEX or DROP INDEX.
 pub(crate) fn online_options(c: &mut Cursor) -> Parse<OnlineOptions> {
     let mut options = OnlineOptions::default();
+    c.source_lock_wait();
     loop {
         c.comma();
         if !online_option(c, &mut options)? {
@@ -211,6 +220,9 @@ pub(crate) fn online_option(c: &mut Cursor, options: &mut OnlineOptions) -> Pars
         return Ok(false);
     };
     c.symbol(Symbol::Eq);
+    if algorithm && c.mariadb_words(&["NOCOPY"]) {
+        return Ok(true);
+    }
     let value = c.name_or_string()?.to_ascii_uppercase();
     let known: &[&str] = if algorithm {
         &["DEFAULT", "INSTANT", "INPLACE", "COPY"]

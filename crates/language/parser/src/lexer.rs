@@ -1,6 +1,7 @@
 //! Splits SQL text into tokens by MySQL's rules. They depend on `sql_mode`, execute version comments, and allow
 //! string literals with bytes that are not UTF-8, which drivers send in `_binary'…'`.
 
+mod executable_comment;
 mod output;
 mod quoted;
 
@@ -8,6 +9,7 @@ use std::borrow::Cow;
 
 use ilmenite_types::Charset;
 
+use crate::SourceDialect;
 use crate::reserved::Reserved;
 use crate::sql::Span;
 use crate::token::{Lexeme, Symbol, Token};
@@ -25,24 +27,13 @@ pub struct LexMode {
     pub high_not_precedence: bool,
     /// Whether the text comes from the catalog. It may then contain syntax that released versions accepted.
     pub stored: bool,
+    /// The replication source whose log has the text, if any.
+    pub source: Option<SourceDialect>,
     /// The client's character set, if statements in it need conversion to UTF-8. The text has already been
     /// converted ([`Charset::decode_statement`]). A literal that is not valid text, or that has an introducer
     /// as in `_binary'…'`, is converted back to the bytes that the client sent.
     pub charset: Option<&'static Charset>,
 }
-
-/// The MySQL version that the server reports. A versioned comment `/*!NNNNN … */` is executed if its version
-/// is not higher.
-const VERSION_NUMBER: u32 = 80036;
-/// The features for which TiDB's comments `/*T![feature] … */` are executed.
-const FEATURES: &[&[u8]] = &[
-    b"clustered_index",
-    b"auto_id_cache",
-    b"partial_index",
-    b"global_index",
-];
-/// An upper bound on the length of a feature name, including its brackets.
-const FEATURE_BYTES_MAX: usize = 64;
 
 /// A lexical error at a byte offset in the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,10 +92,6 @@ fn is_word_byte(b: u8) -> bool {
 impl<'a> Lexer<'a> {
     fn peek(&self, ahead: usize) -> u8 {
         self.text.get(self.at + ahead).copied().unwrap_or(0)
-    }
-
-    fn starts_with(&self, prefix: &[u8]) -> bool {
-        self.text[self.at..].starts_with(prefix)
     }
 
     fn push(&mut self, token: Token<'a>, start: usize) {
@@ -189,42 +176,13 @@ impl<'a> Lexer<'a> {
 
     fn comment(&mut self) -> Result<(), LexError> {
         let start = self.at;
-        if !self.in_comment {
-            if self.starts_with(b"/*!") {
-                let digits = self.text[self.at + 3..]
-                    .iter()
-                    .take(6)
-                    .take_while(|b| b.is_ascii_digit())
-                    .count();
-                // After `/*!`, five or six digits are a version number. Fewer digits are part of the
-                // comment's content.
-                let digits = if digits >= 5 { digits } else { 0 };
-                let version = self.text[self.at + 3..self.at + 3 + digits]
-                    .iter()
-                    .fold(0u32, |n, b| n * 10 + u32::from(b - b'0'));
-                if version <= VERSION_NUMBER {
-                    self.at += 3 + digits;
-                    self.out.markers.push(start..self.at);
-                    self.in_comment = true;
-                    return Ok(());
-                }
-            } else if self.starts_with(b"/*T!") {
-                let rest = &self.text[self.at + 4..];
-                let known = match (
-                    rest.first(),
-                    rest.iter().take(FEATURE_BYTES_MAX).position(|b| *b == b']'),
-                ) {
-                    (Some(b'['), Some(end)) => FEATURES.contains(&&rest[1..end]).then_some(end + 1),
-                    (Some(b'['), None) => None,
-                    _ => Some(0),
-                };
-                if let Some(skip) = known {
-                    self.at += 4 + skip;
-                    self.out.markers.push(start..self.at);
-                    self.in_comment = true;
-                    return Ok(());
-                }
-            }
+        if !self.in_comment
+            && let Some(len) = executable_comment::marker_len(&self.text[start..], self.mode.source)
+        {
+            self.at += len;
+            self.out.markers.push(start..self.at);
+            self.in_comment = true;
+            return Ok(());
         }
         let body = start + 2;
         let end = self.text[body..]
@@ -233,7 +191,7 @@ impl<'a> Lexer<'a> {
             .map(|n| body + n)
             .ok_or(LexError { offset: start })?;
         self.at = end + 2;
-        if self.text[body] == b'!' {
+        if self.text[body] == b'!' || (self.mode.source.is_some() && self.text[body..].starts_with(b"T!")) {
             self.out.markers.push(start..self.at);
         } else if self.text[body] == b'+' {
             self.out.hints.push(HintComment {

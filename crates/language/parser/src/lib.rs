@@ -19,7 +19,7 @@
 //! - `features` lists the parts of MySQL's grammar that are supported, rejected, or ignored with a warning.
 //! - `digest` fingerprints statements that differ only in their literals, and `template` replaces literals
 //!   with `?` without parsing.
-//! - `source_tokens` exposes the tokens to replication.
+//! - `source_tokens` exposes the tokens to replication, and `source_dialect` parses its sources' own clauses.
 //! - `secrets` masks passwords and credentials in statement text, and `literal` extracts the value of a
 //!   literal expression.
 //!
@@ -66,6 +66,8 @@ mod secrets;
 mod sequence;
 mod set;
 mod show;
+mod source_clauses;
+mod source_dialect;
 mod source_tokens;
 pub mod sql;
 mod statement;
@@ -97,6 +99,8 @@ pub use lexer::{LexMode, lossy};
 pub use literal::literal_value;
 pub use options::SHOWN_TABLE_OPTIONS;
 use parsed::bare;
+pub use source_clauses::{SourceClauses, SourceDialect};
+pub use source_dialect::parse_source;
 pub use source_tokens::{SourceToken, SourceTokenKind, own_function_in, source_tokens};
 use syntax_error::{failure_error, parse_with, syntax_error};
 pub use template::Template;

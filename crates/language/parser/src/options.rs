@@ -35,6 +35,9 @@ pub(crate) fn database_options(c: &mut Cursor) -> Parse<CharsetOptions> {
             options.collate = Some(c.name_or_string()?);
         } else if c.word("ENCRYPTION") {
             encryption(c)?;
+        } else if c.mariadb_words(&["COMMENT"]) {
+            c.symbol(Symbol::Eq);
+            c.string()?;
         } else {
             return Ok(options);
         }
@@ -69,7 +72,9 @@ fn option_name(c: &mut Cursor, name: &str) -> bool {
 /// their data is encrypted.
 fn encryption(c: &mut Cursor) -> Parse<()> {
     c.symbol(Symbol::Eq);
-    if c.string()?.eq_ignore_ascii_case("N") {
+    c.source.is_encrypted = !c.string()?.eq_ignore_ascii_case("N");
+    // A replica reports the option as skipped.
+    if !c.source.is_encrypted || c.mode.source.is_some() {
         return Ok(());
     }
     Err(ParseFailure::Error(Error::not_supported_yet("ENCRYPTION='Y'")))

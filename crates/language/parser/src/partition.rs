@@ -255,6 +255,7 @@ fn names_or_all(c: &mut Cursor) -> Parse<Vec<String>> {
 /// action.
 pub(crate) fn partition_action(c: &mut Cursor) -> Parse<Option<AlterAction>> {
     let change = if c.words(&["ADD", "PARTITION"]) {
+        c.source_condition();
         match c.word("PARTITIONS") {
             true => PartitionChange::Spread(c.unsigned()?),
             false => PartitionChange::Add(definitions(c)?),
@@ -291,6 +292,7 @@ pub(crate) fn partition_action(c: &mut Cursor) -> Parse<Option<AlterAction>> {
             }
         }
     } else if c.words(&["DROP", "PARTITION"]) {
+        c.source_condition();
         PartitionChange::Drop(c.list(Cursor::identifier)?)
     } else if c.words(&["TRUNCATE", "PARTITION"]) {
         PartitionChange::Truncate(names_or_all(c)?)

@@ -42,7 +42,9 @@ fn one(c: &mut Cursor) -> Parse<Statement> {
         "TRUNCATE" => {
             c.word("TRUNCATE");
             c.word("TABLE");
-            Ok(Ddl::Truncate(c.table_name()?).into())
+            let table = c.table_name()?;
+            c.source_lock_wait();
+            Ok(Ddl::Truncate(table).into())
         }
         "RECOVER" | "FLASHBACK" => recover(c),
         "BACKUP" | "RESTORE" => backup::backup(c),
@@ -224,8 +226,10 @@ fn rename(c: &mut Cursor) -> Parse<Statement> {
     if c.any_word(&["TABLE", "TABLES"]).is_none() {
         return c.stop();
     }
+    c.source_condition();
     let renames = c.list(|c| {
         let from = c.table_name()?;
+        c.source_lock_wait();
         c.expect_word("TO")?;
         Ok((from, c.table_name()?))
     })?;

@@ -51,6 +51,12 @@ pub(crate) fn starts_definition(c: &Cursor) -> bool {
     if !verb.token.is_any_word(&["CREATE", "ALTER"]) {
         return false;
     }
+    let (second, rest) = match rest {
+        [_replace, third, rest @ ..] if c.mode.source.is_some() && second.token.is_word("OR") => {
+            (third, rest)
+        }
+        _ => (second, rest),
+    };
     let is_keyword = |token: &&Lexeme| matches!(token.token, Token::Word(..));
     let object = match second.token.is_any_word(&["DEFINER"]) {
         // The `=` and the user name are skipped, because a user may be named like an object type.

@@ -1,7 +1,7 @@
 //! Follows the statements in a source's log, other than transaction control and DML.
 //!
 //! 1. `settings` recovers the session in which the source ran the statement.
-//! 2. `text` decodes the statement, and rewrites the syntax that the parser lacks.
+//! 2. `text` parses the statement in the source's dialect, and `collations` replaces unknown collations in its tree.
 //! 3. `classify` finds the statement's object. `programs` follows routines, triggers and events. Accounts are
 //!    recorded by `skipped`, and statements that change no data are ignored.
 //! 4. `steps` applies the filter, and splits the statement into steps that each need one job.
@@ -16,6 +16,7 @@
 
 mod adapt;
 mod classify;
+mod collations;
 mod conversion;
 mod engines;
 mod footprint;
@@ -39,7 +40,7 @@ use ilmenite_alter::JobRequest;
 use ilmenite_base::ErrorClass;
 pub use ilmenite_ddl::SkippedObject;
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{Ddl, Statement as Parsed, parse_single};
+use ilmenite_parser::Ddl;
 use ilmenite_session::{NodeServices, SessionContext};
 
 use crate::statement::Statement;
@@ -153,12 +154,9 @@ impl<'a> Follower<'a> {
                 "The statement failed on the source with error {code} and may have been partly applied"
             )));
         }
-        let parsed = parse_single(&self.text.parsable, self.settings.lex_mode());
-        let ddl = match parsed.map(|parsed| parsed.statement) {
-            Ok(Parsed::Ddl(ddl)) => *ddl,
-            // The maintenance of partitions changes no rows.
-            Ok(Parsed::Maintain { .. }) => return Ok(()),
-            Ok(_) => return Err(cannot_follow("The statement is not a schema change")),
+        let ddl = match self.text.ddl.clone() {
+            Ok(Some(ddl)) => ddl,
+            Ok(None) => return Ok(()),
             Err(error) => return self.skip_view(error).await,
         };
         let steps = steps::split(ddl, self.statement, &self.text, &self.settings)?;

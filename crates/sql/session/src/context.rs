@@ -388,6 +388,7 @@ pub fn stored_lex_mode(mode: SqlMode) -> LexMode {
         high_not_precedence: mode.has(SqlMode::HIGH_NOT_PRECEDENCE),
         stored: true,
         charset: None,
+        source: None,
     }
 }
 

@@ -151,6 +151,7 @@ impl Section {
             pipes_as_concat: mode.has(SqlMode::PIPES_AS_CONCAT),
             real_as_float: mode.has(SqlMode::REAL_AS_FLOAT),
             charset: None,
+            source: None,
         };
         let mut table = Table {
             columns: self.columns.clone(),

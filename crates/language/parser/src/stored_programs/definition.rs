@@ -14,6 +14,9 @@ impl ProgramParser<'_, '_> {
     pub(super) fn definition(&mut self) -> Parse<ProgramDdl> {
         let c = &mut *self.c;
         let creates = c.any_word(&["CREATE", "ALTER"]) == Some("CREATE");
+        // A replica always replaces an existing program. The body is stored, so it must be in our own dialect.
+        c.source_words(&["OR", "REPLACE"]);
+        c.mode.source = None;
         let mut definer = None;
         if c.word("DEFINER") {
             c.expect(Symbol::Eq)?;

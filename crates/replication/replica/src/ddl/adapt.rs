@@ -1,12 +1,11 @@
 //! Fits a step to the source's dialect and to the current schema.
 
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{PartitionKind, SchemaView, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_parser::{
     AlterAction, CharsetOptions, CheckDef, ColumnDef, ColumnPosition, CreateTable, Ddl, ForeignKeyDef,
-    IndexDef, IndexKind, LexMode, PartitionChange, SourceTokenKind, TableName, TypeName, literal_value,
-    parse_expression, source_tokens,
+    IndexDef, IndexKind, PartitionChange, TableName, TypeName, expression_text, literal_value,
+    parse_expression, sql,
 };
 use ilmenite_types::{Datum, TypeCode};
 
@@ -79,10 +78,10 @@ pub(super) fn adapt(
         _ if names(step).first().is_some_and(|name| !is_ours(name)) => {
             return Err(differs_in_case(&names(step)[0].name));
         }
-        Ddl::CreateTable(create) => adapt_create(create, settings)?,
+        Ddl::CreateTable(create) => adapt_create(create, settings),
         Ddl::AlterTable { table, actions, .. } => match find(table) {
             Some(table) => adapt_alter(actions, table, text, settings)?,
-            None if text.is_conditional => return Ok(None),
+            None if text.clauses.is_conditional => return Ok(None),
             None => {}
         },
         _ => {}
@@ -109,7 +108,7 @@ fn ignores_checks(settings: &SourceSettings) -> bool {
     settings.flavor == Flavor::Mysql && settings.version < (8, 0, 16)
 }
 
-fn adapt_create(create: &mut CreateTable, settings: &SourceSettings) -> Result<()> {
+fn adapt_create(create: &mut CreateTable, settings: &SourceSettings) {
     engines::adapt_create(create);
     create.indexes.retain(is_supported);
     create.checks.retain(|_| !ignores_checks(settings));
@@ -129,9 +128,8 @@ fn adapt_create(create: &mut CreateTable, settings: &SourceSettings) -> Result<(
         .iter()
         .position(|column| column.data_type.name == TypeName::Timestamp);
     for (at, column) in create.columns.iter_mut().enumerate() {
-        adapt_column(column, first == Some(at), settings)?;
+        adapt_column(column, first == Some(at), settings);
     }
-    Ok(())
 }
 
 /// Gives a CHECK constraint the name that MariaDB generates, by which a later statement may drop it.
@@ -153,7 +151,7 @@ fn name_foreign_key(key: &mut ForeignKeyDef, settings: &SourceSettings) {
 
 /// Makes the implied attributes of a source column explicit. `is_first_timestamp` is whether no TIMESTAMP
 /// column precedes this one.
-fn adapt_column(column: &mut ColumnDef, is_first_timestamp: bool, settings: &SourceSettings) -> Result<()> {
+fn adapt_column(column: &mut ColumnDef, is_first_timestamp: bool, settings: &SourceSettings) {
     use TypeName as T;
     column.checks.retain(|_| !ignores_checks(settings));
     let ty = &mut column.data_type;
@@ -177,7 +175,7 @@ fn adapt_column(column: &mut ColumnDef, is_first_timestamp: bool, settings: &Sou
                 | T::LongBlob
         );
         if is_large && settings.is_mariadb() {
-            *default = parse_expression(&format!("({})", ilmenite_parser::expression_text(default)))?;
+            *default = default.clone().parenthesized();
         } else if matches!(ty.name, T::Time | T::DateTime | T::Timestamp)
             && settings.truncates_fractions()
             && let Datum::Bytes(bytes) = value
@@ -185,20 +183,19 @@ fn adapt_column(column: &mut ColumnDef, is_first_timestamp: bool, settings: &Sou
             && whole.contains(':')
         {
             let digits: String = fraction.chars().take(fsp as usize).collect();
-            *default = parse_expression(&format!("'{whole}.{digits}0'"))?;
+            *default = sql::Expr::string(format!("{whole}.{digits}0"));
         }
     }
     let is_implicit = ty.name == T::Timestamp && !settings.explicit_defaults_for_timestamp;
     if is_implicit && column.generated.is_none() && column.nullable != Some(true) {
         column.nullable = Some(false);
         if column.default.is_none() && column.on_update.is_none() && is_first_timestamp {
-            column.on_update = Some(parse_expression(&format!("CURRENT_TIMESTAMP({fsp})"))?);
+            column.on_update = Some(sql::Expr::call("CURRENT_TIMESTAMP", vec![sql::Expr::number(fsp)]));
             column.default.clone_from(&column.on_update);
         } else if column.default.is_none() {
-            column.default = Some(parse_expression("'0000-00-00 00:00:00'")?);
+            column.default = Some(sql::Expr::string("0000-00-00 00:00:00"));
         }
     }
-    Ok(())
 }
 
 fn adapt_alter(
@@ -224,7 +221,7 @@ fn adapt_alter(
     }
     actions.retain_mut(|action| {
         is_needed(action, table, settings)
-            && (!text.is_conditional || holds_condition(action, table, drops_constraints))
+            && (!text.clauses.is_conditional || holds_condition(action, table, drops_constraints))
     });
     let mut taken: Vec<String> = table
         .checks
@@ -282,18 +279,18 @@ fn adapt_alter(
         if is_first {
             first_timestamp = Some(offset.saturating_sub(1));
         }
-        adapt_column(column, is_first, settings)?;
+        adapt_column(column, is_first, settings);
     }
     actions.append(&mut replaced_checks);
     if settings.is_mariadb() {
-        rename_in_checks(actions, table);
+        rename_in_checks(actions, table)?;
     }
     Ok(())
 }
 
 /// Replaces the CHECK constraints that read a renamed column. MariaDB rewrites them, whereas MySQL and this
 /// server reject the statement.
-fn rename_in_checks(actions: &mut Vec<AlterAction>, table: &TableInfo) {
+fn rename_in_checks(actions: &mut Vec<AlterAction>, table: &TableInfo) -> Result<()> {
     let new_name = |column: &str| {
         actions.iter().find_map(|action| {
             match action {
@@ -316,18 +313,19 @@ fn rename_in_checks(actions: &mut Vec<AlterAction>, table: &TableInfo) {
         .iter()
         .filter(|check| !is_dropped(&check.name.original))
     {
-        let mut condition = check.condition.clone();
-        for token in source_tokens(check.condition.as_bytes(), LexMode::default())
+        if check
+            .columns
             .iter()
-            .rev()
+            .any(|column| new_name(&column.original).is_some())
         {
-            if let Some((_, to)) =
-                new_name(&token.text).filter(|_| token.kind == SourceTokenKind::QuotedIdentifier)
-            {
-                condition.replace_range(token.range.clone(), &identifier(to));
-            }
-        }
-        if condition != check.condition {
+            let mut condition = parse_expression(&check.condition)?;
+            sql::walk_expressions_mut(&mut condition, &mut |expr| {
+                if let sql::Expr::Column(column) = expr
+                    && let Some((_, to)) = new_name(&column.name)
+                {
+                    column.name.clone_from(to);
+                }
+            });
             let name = check.name.original.clone();
             let column = check.columns.first().filter(|_| check.in_column);
             let column = column
@@ -336,13 +334,14 @@ fn rename_in_checks(actions: &mut Vec<AlterAction>, table: &TableInfo) {
             replacements.push(AlterAction::DropCheck { name: name.clone() });
             replacements.push(AlterAction::AddCheck(CheckDef {
                 name: column.clone().or(Some(name)),
-                condition,
+                condition: expression_text(&condition),
                 enforced: check.enforced,
                 column,
             }));
         }
     }
     actions.append(&mut replacements);
+    Ok(())
 }
 
 /// Returns whether the clause has anything to do here. An index can be missing because it was skipped.
@@ -357,7 +356,7 @@ fn is_needed(action: &AlterAction, table: &TableInfo, settings: &SourceSettings)
         | AlterAction::IndexVisibility { name, .. } => has_index(name),
         AlterAction::AddCheck(_) => !ignores_checks(settings),
         AlterAction::Partitions(PartitionChange::Unite) => table.partition.is_some(),
-        AlterAction::Nothing | AlterAction::RebuildPartitions(_) => false,
+        AlterAction::Nothing | AlterAction::OrderBy(_) | AlterAction::RebuildPartitions(_) => false,
         _ => true,
     }
 }

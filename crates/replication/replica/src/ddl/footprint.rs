@@ -2,7 +2,7 @@
 
 use ilmenite_catalog::SchemaView;
 use ilmenite_error::Result;
-use ilmenite_parser::{AlterAction, Ddl, Statement as Parsed, parse_single};
+use ilmenite_parser::{AlterAction, Ddl};
 
 use super::classify::{StatementKind, classify};
 use super::settings::SourceSettings;
@@ -50,7 +50,9 @@ impl Footprint {
                 found.changed.extend(followed(&trigger.database, &trigger.table));
                 return Ok(found);
             }
-            StatementKind::Schema(Some((database, None))) if text.starts_with(&["DROP"]) || text.replaces => {
+            StatementKind::Schema(Some((database, None)))
+                if text.starts_with(&["DROP"]) || text.clauses.replaces =>
+            {
                 found.effect = Effect::DropDatabase;
                 found.changed.extend(
                     view.tables(&database)
@@ -65,14 +67,13 @@ impl Footprint {
             _ => return Ok(found),
         }
         // The first tokens have named the table, even if the statement has syntax that this server lacks.
-        let parsed = parse_single(&text.parsable, settings.lex_mode());
-        let Ok(Parsed::Ddl(mut ddl)) = parsed.map(|parsed| parsed.statement) else {
+        let Ok(Some(mut ddl)) = text.ddl else {
             return Ok(found);
         };
         qualify(&mut ddl, &settings)?;
         let names = names(&ddl);
         let mut keys = names.iter().map(|name| followed(database_of(name), &name.name));
-        match &*ddl {
+        match &ddl {
             Ddl::Truncate(_) => found.effect = Effect::Truncate,
             Ddl::CreateTable(_) => found.template = keys.nth(1).flatten(),
             _ => found.changed = keys.flatten().collect(),

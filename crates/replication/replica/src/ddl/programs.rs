@@ -8,11 +8,10 @@
 
 use ilmenite_alter::{DdlStatement, JobRequest, ProgramAction, TriggerPosition};
 use ilmenite_auth::UserPrivileges;
-use ilmenite_auth::quote::identifier;
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ProgramKind, SchemaView};
 use ilmenite_error::Result;
-use ilmenite_parser::{Ddl, LexMode, Statement, parse_single};
+use ilmenite_parser::{Ddl, ProgramDdl, ProgramKind as ParsedKind, TableName};
 
 use super::classify::SourceObject;
 use super::{Follower, cannot_follow};
@@ -27,13 +26,6 @@ pub fn has_program(view: &SchemaView, kind: &str, database: &str, name: &str) ->
     {
         Some(kind) => view.program(database, kind, name).is_some(),
         None => view.trigger(database, name).is_some(),
-    }
-}
-
-fn parse(text: &[u8], mode: LexMode) -> Result<Ddl> {
-    match parse_single(text, mode)?.statement {
-        Statement::Ddl(ddl) => Ok(*ddl),
-        _ => Err(cannot_follow("The statement is not a schema change")),
     }
 }
 
@@ -69,11 +61,19 @@ impl Follower<'_> {
         if self.has_run(id).await? || !self.exists(program).await? {
             return Ok(());
         }
-        let (database, name) = (identifier(&program.database), identifier(&program.name));
-        let sql = format!("DROP {} IF EXISTS {database}.{name}", program.kind);
-        let request = self
-            .translate(&parse(sql.as_bytes(), LexMode::default())?)
-            .await?;
+        let kinds = [ParsedKind::Function, ParsedKind::Procedure, ParsedKind::Event];
+        let drop = ProgramDdl::Drop {
+            kind: kinds
+                .into_iter()
+                .find(|kind| kind.as_str() == program.kind)
+                .unwrap_or(ParsedKind::Trigger),
+            name: TableName {
+                database: Some(program.database.clone()),
+                name: program.name.clone(),
+            },
+            if_exists: true,
+        };
+        let request = self.translate(&Ddl::Program(drop)).await?;
         self.submit(id, &request, Vec::new()).await
     }
 
@@ -104,7 +104,11 @@ impl Follower<'_> {
     }
 
     async fn translate_definition(&self, program: &SourceObject) -> Result<JobRequest> {
-        let ddl = parse(&self.text.parsable, self.settings.lex_mode())?;
+        let ddl = self
+            .text
+            .ddl
+            .clone()?
+            .ok_or_else(|| cannot_follow("The statement defines no program"))?;
         let mut ctx = self.settings.program_session(self.engine, &self.text.shown())?;
         // ALTER EVENT is logged without a DEFINER clause. The definer must never become this server's root.
         let view = self.engine.catalog.view();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ilmenite_binlog::sql_mode_names;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
-use ilmenite_parser::LexMode;
+use ilmenite_parser::{LexMode, SourceDialect};
 use ilmenite_session::{NodeServices, SessionContext};
 use ilmenite_types::{Collation, time_zone};
 use jiff::tz::TimeZone;
@@ -120,6 +120,12 @@ impl SourceSettings {
                 .and_then(Collation::by_id)
                 .map(|collation| collation.charset())
                 .filter(|charset| !charset.is_kept()),
+            source: Some(match self.flavor {
+                Flavor::Ilmenite => SourceDialect::Ilmenite,
+                _ if self.is_mariadb() => SourceDialect::Mariadb,
+                _ if self.version.0 >= 9 => SourceDialect::Mysql9,
+                _ => SourceDialect::Mysql,
+            }),
         }
     }
 

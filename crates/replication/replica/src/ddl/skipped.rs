@@ -163,7 +163,7 @@ impl Follower<'_> {
             let is_skipped = |object: &SkippedObject| {
                 object.kind == VIEW && (belongs_to(object, from) || belongs_to(object, to))
             };
-            if exists || !(self.text.is_conditional || known.iter().any(is_skipped)) {
+            if exists || !(self.text.clauses.is_conditional || known.iter().any(is_skipped)) {
                 kept.push((from.clone(), to.clone()));
             }
         }

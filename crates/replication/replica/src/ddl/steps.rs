@@ -96,7 +96,7 @@ pub(super) fn split(
         ..TableOptions::default()
     };
     Ok(match ddl {
-        Ddl::CreateDatabase { ref name, .. } if text.replaces => {
+        Ddl::CreateDatabase { ref name, .. } if text.clauses.replaces => {
             vec![
                 Ddl::DropDatabase {
                     name: name.clone(),
@@ -105,7 +105,7 @@ pub(super) fn split(
                 ddl,
             ]
         }
-        Ddl::Sequence(ref definition) if text.replaces => {
+        Ddl::Sequence(ref definition) if text.clauses.replaces => {
             vec![
                 Ddl::DropSequences {
                     sequences: vec![definition.name.clone()],
@@ -127,7 +127,7 @@ pub(super) fn split(
                 .options
                 .kept
                 .extend(source_options(&create.options, &text.tokens));
-            let drop = text.replaces.then(|| Ddl::DropTables {
+            let drop = text.clauses.replaces.then(|| Ddl::DropTables {
                 tables: vec![create.table.clone()],
                 if_exists: true,
                 temporary: false,
@@ -136,14 +136,15 @@ pub(super) fn split(
             drop.into_iter().chain([Ddl::CreateTable(create)]).collect()
         }
         Ddl::CreateIndex { table, index, .. } => {
-            let drop = index
-                .name
-                .clone()
-                .filter(|_| text.replaces)
-                .map(|name| AlterAction::DropIndex {
-                    name,
-                    if_exists: true,
-                });
+            let drop =
+                index
+                    .name
+                    .clone()
+                    .filter(|_| text.clauses.replaces)
+                    .map(|name| AlterAction::DropIndex {
+                        name,
+                        if_exists: true,
+                    });
             vec![alter(
                 &table,
                 drop.into_iter().chain([AlterAction::AddIndex(index)]).collect(),
