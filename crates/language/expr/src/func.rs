@@ -23,6 +23,7 @@ pub(crate) mod string;
 mod string_types;
 mod time;
 mod vector;
+pub(crate) mod xml;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -52,6 +53,7 @@ static TABLES: &[(&str, &[FuncDef])] = &[
     ("JSON", json_schema::FUNCTIONS),
     ("Spatial", spatial::FUNCTIONS),
     ("Vector", vector::FUNCTIONS),
+    ("XML", xml::FUNCTIONS),
     ("Miscellaneous", misc::FUNCTIONS),
     ("Encryption", crypt::FUNCTIONS),
     ("IP address and UUID", inet_uuid::FUNCTIONS),

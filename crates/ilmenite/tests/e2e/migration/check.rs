@@ -21,7 +21,7 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
             "CREATE TABLE t (id INT PRIMARY KEY) PARTITION BY LINEAR HASH (id) PARTITIONS 5",
             "CREATE TABLE notes (id INT PRIMARY KEY, body TEXT, FULLTEXT (body)) ENGINE = MyISAM",
             "CREATE TRIGGER audited AFTER INSERT ON t FOR EACH ROW INSERT audit.trail VALUES (NEW.id)",
-            "CREATE VIEW parsed AS SELECT id, EXTRACTVALUE(body, '/a') AS a FROM notes WITH CHECK OPTION",
+            "CREATE VIEW parsed AS SELECT id, STATEMENT_DIGEST(body) AS a FROM notes WITH CHECK OPTION",
             "CREATE PROCEDURE sized() SELECT sys.format_bytes(1), 'a' COLLATE utf8mb4_czech_ci",
             "CREATE FUNCTION fine_one() RETURNS INT NO SQL RETURN 1",
             "CREATE PROCEDURE fine() SELECT fine_one(), IF(1, CURRENT_TIMESTAMP, NOW()), CURRENT_USER, \
@@ -38,7 +38,7 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
         .await;
     for (start, cause) in [
         ("obstacle: shop.audited", "the table audit.trail"),
-        ("obstacle: shop.parsed", "the function extractvalue"),
+        ("obstacle: shop.parsed", "the function statement_digest"),
         (
             "obstacle: shop.sized",
             "the collation utf8mb4_czech_ci, the function sys.format_bytes",

@@ -88,6 +88,24 @@ impl ExprBuilder<'_> {
         self.call_built(function, args)
     }
 
+    /// Compiles an XML function, with the variables of its XPath expression as further arguments.
+    fn xml_call(&mut self, name: &str, args: &[&Ast]) -> Result<Expr> {
+        let mut args = self.operands(args)?;
+        for variable in func::xml::xpath_variables(&args[1])? {
+            args.push(match variable.strip_prefix('@') {
+                Some(name) => self.user_variable(name),
+                None => {
+                    let local = self
+                        .operand(&Ast::column(&variable))
+                        .ok()
+                        .filter(Expr::is_constant);
+                    local.ok_or_else(|| func::xml::unknown_xpath_variable(&variable))?
+                }
+            });
+        }
+        self.call_built(name, args)
+    }
+
     /// Compiles functions whose arguments are not all values, and functions that map to operators, such as
     /// `IF` and `MOD`. Other names are looked up in the function registry, and then among stored functions.
     fn special(&mut self, name: &str, function: &Function) -> Result<Expr> {
@@ -135,10 +153,11 @@ impl ExprBuilder<'_> {
             {
                 self.sequence_call(name, sequence.table.as_ref(), &sequence.name, &args[1..])
             }
+            ("EXTRACTVALUE", [_, _]) | ("UPDATEXML", [_, _, _]) => self.xml_call(name, args),
             ("MOD", [l, r]) => self.binary(l, BinaryOp::Modulo, r),
             (
                 "IF" | "IFNULL" | "COALESCE" | "NULLIF" | "ISNULL" | "DATE_ADD" | "DATE_SUB" | "ADDDATE"
-                | "SUBDATE" | "MOD" | "NEXTVAL" | "LASTVAL" | "SETVAL",
+                | "SUBDATE" | "EXTRACTVALUE" | "UPDATEXML" | "MOD" | "NEXTVAL" | "LASTVAL" | "SETVAL",
                 _,
             ) => Err(Error::wrong_param_count(name)),
             _ if func::find(name).is_some() => self.call(name, args),
