@@ -42,6 +42,7 @@ mod sort_order;
 mod stored_function;
 #[cfg(test)]
 mod tests;
+mod text_form;
 mod typing;
 pub mod vectorized;
 mod window;
@@ -57,10 +58,10 @@ pub use node::{Coercibility, Expr, Op, SubqueryUse};
 pub use options::BuildOptions;
 pub use scope::{BoundSubquery, ColumnName, NoColumns, Scope};
 pub use sort_order::SortOrder;
+pub use text_form::TextForm;
 pub use typing::cast::{assigned, coerced};
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
-pub use typing::parameter::TextForm;
 pub use window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
 
 // The kernel items that callers need in order to evaluate expressions and to use their results.

@@ -18,7 +18,9 @@ impl ExprBuilder<'_> {
         match value {
             Literal::Number(text) => number(text),
             Literal::String(text) => Ok(self.string(text)),
-            Literal::Bytes(bytes) => Ok(literal(bytes, Collation::BINARY)),
+            Literal::Bytes(bytes) => {
+                Ok(literal(bytes, types::DEFAULT_COLLATION).with_text_form(crate::TextForm::Invalid))
+            }
             Literal::Hex(_) | Literal::Bits(_) => Ok(hex_literal(bytes_of(value)?.into_owned())),
             Literal::Bool(truth) => Ok(Expr::truth(*truth)),
             Literal::Null => Ok(Expr::null()),

@@ -8,8 +8,9 @@ use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_parser::sql::CastType;
 use ilmenite_types::{Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
 
-use super::parameter::{self, TextForm};
+use super::parameter;
 use crate::node::{Coercibility, Expr, Op};
+use crate::text_form::TextForm;
 
 fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
     let coercibility = x.coercibility;

@@ -5,59 +5,13 @@
 //! value does not fit it. [`TextForm`] is the part of the value on which the type depends.
 
 use ilmenite_kernel::arith::{NumberKind, is_unsigned, number_kind};
-use ilmenite_kernel::{types, value};
-use ilmenite_types::{Charset, Collation, Datum, FieldType};
+use ilmenite_kernel::types;
+use ilmenite_types::{Charset, Collation, FieldType};
 
 use super::{arith, cast, control_flow};
-use crate::func;
 use crate::node::{Coercibility, Expr, Op};
 use crate::options::BuildOptions;
-
-/// The properties of a string parameter's value that affect compilation. A compiled expression is valid for
-/// all values of the same form.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum TextForm {
-    /// A non-negative BIGINT, or not a number at all.
-    #[default]
-    Plain,
-    /// An integer that only BIGINT UNSIGNED holds.
-    Unsigned,
-    /// Another number that a DECIMAL holds. As in MySQL, this includes negative integers.
-    Decimal,
-    Double,
-    /// A string that is not valid UTF-8.
-    Invalid,
-}
-
-impl TextForm {
-    #[inline]
-    pub fn of(value: &Datum) -> TextForm {
-        match value {
-            Datum::Bytes(text) => TextForm::of_text(text),
-            _ => TextForm::Plain,
-        }
-    }
-
-    fn of_text(text: &[u8]) -> TextForm {
-        if !text.is_ascii() && std::str::from_utf8(text).is_err() {
-            return TextForm::Invalid;
-        }
-        let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        match (digits, text.get(digits)) {
-            (19.., _) | (_, Some(b'.' | b'e' | b'E')) | (0, Some(b'-' | b'+' | ..=b' ')) => {}
-            _ => return TextForm::Plain,
-        }
-        let (number, len) = value::double_prefix(text);
-        match String::from_utf8_lossy(&text[..len]).trim().parse::<u64>() {
-            Ok(integer) if i64::try_from(integer).is_err() => TextForm::Unsigned,
-            Ok(_) => TextForm::Plain,
-            Err(_) if len == 0 => TextForm::Plain,
-            // This is the range of DECIMAL(65,30).
-            Err(_) if number == 0.0 || (1e-30..1e35).contains(&number.abs()) => TextForm::Decimal,
-            Err(_) => TextForm::Double,
-        }
-    }
-}
+use crate::text_form::TextForm;
 
 impl Expr {
     /// Records the form of a parameter's value. Invalid text becomes a binary string, so that no function or
@@ -180,7 +134,10 @@ fn retyped(mut x: Expr, context: &FieldType) -> Option<Expr> {
         Op::Cast { .. } => x.args.pop(),
         Op::Coalesce => control_flow::coalesce(x.args, "coalesce").ok(),
         Op::Case => control_flow::case(x.args, "case").ok(),
-        Op::Func(def) => func::build(def, x.args, &options).ok(),
+        Op::Func(def) => {
+            (x.ty, x.coercibility) = (def.ty)(&mut x.args, &options).ok()?;
+            Some(x)
+        }
         _ => Some(x),
     }
 }

@@ -241,3 +241,54 @@ async fn expensive_cached_plan_is_replanned_for_the_parameter_values() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invalid_utf8_in_a_parameter_or_literal_matches_no_character() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for collation in [
+        "utf8mb4_0900_ai_ci",
+        "utf8mb4_general_ci",
+        "utf8mb4_bin",
+        "latin1_swedish_ci",
+    ] {
+        ok(
+            s,
+            &format!("CREATE TABLE {collation} (k VARCHAR(9) PRIMARY KEY, v TEXT) COLLATE {collation}"),
+        )
+        .await;
+        ok(
+            s,
+            &format!("INSERT IGNORE INTO {collation} VALUES ('a\u{fffd}', k), ('aÿ', k), ('b', k)"),
+        )
+        .await;
+        for condition in [
+            "k = ?",
+            "v = ?",
+            "k IN (?, 'c')",
+            "k LIKE CONCAT(?, '%')",
+            "v = LOWER(?)",
+            "v REGEXP ?",
+            "LOCATE(?, v)",
+            "FIND_IN_SET(v, ?)",
+        ] {
+            let text = format!("SELECT COUNT(*) FROM {collation} WHERE {condition}");
+            let (statement, mut plan) = (parsed(&text), None);
+            for (value, count) in [(&b"b"[..], "1"), (b"a\xff", "0")] {
+                assert_eq!(
+                    again(s, &statement, &mut plan, &[Datum::Bytes(value.into())]).await,
+                    [count],
+                    "{text}"
+                );
+            }
+            let with_literal = Vec::from_iter(text.split('?').map(str::as_bytes)).join(&b"'a\xff'"[..]);
+            let Statement::Query(statement) =
+                parse_single(&with_literal, LexMode::default()).unwrap().statement
+            else {
+                panic!("{text}");
+            };
+            assert_eq!(again(s, &statement, &mut None, &[]).await, ["0"], "{text}");
+        }
+    }
+    node.stop().await;
+}
