@@ -159,9 +159,16 @@ impl fmt::Display for Name<'_, '_> {
 }
 
 fn geometry(a: &Args<'_>, at: usize) -> Result<Option<Geometry>> {
-    a.bytes(at)?
-        .map(|stored| Geometry::decode(&stored, &Name(a)))
-        .transpose()
+    match a.bytes(at)? {
+        // An empty value that an earlier release stored must not fail every search of its table.
+        Some(stored) if stored.is_empty() && a.ty(at).is_geometry() => {
+            a.ctx.warn(Error::invalid_gis_data(a.name()));
+            Ok(None)
+        }
+        stored => stored
+            .map(|stored| Geometry::decode(&stored, &Name(a)))
+            .transpose(),
+    }
 }
 
 /// Evaluates the optional argument `at` with `read`. Returns `None` for NULL, and `Some(None)` if the call has

@@ -69,6 +69,7 @@ pub(crate) fn omitted_value(
 ) -> Result<Datum> {
     match default {
         Some(_) => default_value(table, column, default, row, eval),
+        None if !table.info().columns[column].field_type.has_implicit_default() => Ok(Datum::Null),
         None => Ok(Datum::implicit_default(&table.info().columns[column].field_type)),
     }
 }

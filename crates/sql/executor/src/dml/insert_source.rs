@@ -139,6 +139,7 @@ impl<'a> RowBuilder<'a> {
             let ty = &plan.table.info.columns[column].field_type;
             row[column] = match &plan.defaults[column] {
                 Some(default) => constant_default(default, ty).cloned().unwrap_or(Datum::Null),
+                None if !ty.has_implicit_default() => Datum::Null,
                 None => Datum::implicit_default(ty),
             };
         }

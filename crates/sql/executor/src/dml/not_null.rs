@@ -90,7 +90,9 @@ impl NotNullRules {
                 continue;
             }
             if !is_assigned(at) {
-                *value = self.replacement(target, at)?;
+                if !self.omitted.contains(&at) {
+                    *value = self.replacement(target, at)?;
+                }
                 continue;
             }
             // A NULL that a trigger assigns is an error, whatever the SQL mode.
