@@ -1,6 +1,7 @@
 //! Type inference: builds nodes from compiled operands, inserting implicit casts and deriving result types.
 
 pub(crate) mod arith;
+pub(crate) mod assignment;
 pub(crate) mod cast;
 pub(crate) mod collation;
 pub(crate) mod compare;

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use ahash::AHashSet;
 use async_trait::async_trait;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, value};
 use ilmenite_plan::RecursiveCtePlan;
-use ilmenite_types::Datum;
 
 use super::basic_operators::group_key;
 use super::cte::{MaterializedRowReader, MaterializedRows, RowMaterializer};
@@ -57,30 +55,6 @@ impl<'p> RecursiveExecutor<'p> {
         Ok(true)
     }
 
-    /// Converts the values of the integer columns to integers. As in MySQL, a value that is out of range
-    /// fails even a query in strict mode (error 1264). Otherwise it is clamped, with a warning.
-    fn fit_integers(&self, rows: &mut [Row], eval: &EvalContext) -> Result<()> {
-        for (slot, column) in &self.node.integers {
-            let cells = rows.iter_mut().map(|row| &mut row[*slot]);
-            for cell in cells.filter(|cell| !matches!(cell, Datum::Int(_) | Datum::UInt(_) | Datum::Null)) {
-                let number = value::to_i128(cell, eval)?;
-                let fitted = match column.field_type.is_unsigned() {
-                    true => Datum::UInt(number.clamp(0, u64::MAX.into()) as u64),
-                    false => Datum::Int(number.clamp(i64::MIN.into(), i64::MAX.into()) as i64),
-                };
-                if value::to_i128(&fitted, eval)? != number {
-                    let error = Error::out_of_range(&column.name, 1);
-                    if eval.sql_mode.is_strict() && !eval.ignores() {
-                        return Err(error);
-                    }
-                    eval.warn(error);
-                }
-                *cell = fitted;
-            }
-        }
-        Ok(())
-    }
-
     /// Removes the rows that were already emitted, if the CTE uses UNION DISTINCT.
     fn only_new(&mut self, rows: &mut Vec<Row>, rt: &Runtime<'_>) -> Result<()> {
         let Some(keys) = &self.node.distinct else {
@@ -113,7 +87,6 @@ impl Executor for RecursiveExecutor<'_> {
                 }
                 continue;
             }
-            self.fit_integers(out, &rt.eval)?;
             self.only_new(out, rt)?;
             if !out.is_empty() {
                 let given = self.given.get_or_insert_with(|| RowMaterializer::new(rt));

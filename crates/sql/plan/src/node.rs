@@ -405,9 +405,6 @@ pub struct RecursiveCtePlan {
     pub step: Node,
     /// The comparers for duplicate elimination, if the CTE uses UNION rather than UNION ALL.
     pub distinct: Option<Vec<Comparer>>,
-    /// The integer columns and their slots. The recursive member may produce decimals or floating-point
-    /// numbers for these columns, which must be checked against the column's range.
-    pub integers: Vec<(Slot, ResultColumn)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,13 +6,12 @@ use ilmenite_error::{Error, Result};
 use ilmenite_kernel::cast::{CastTarget, checked_fsp};
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_parser::sql::CastType;
-use ilmenite_types::{Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
+use ilmenite_types::{Charset, Collation, Datum, Decimal, FieldType, TimeKind, TypeCode};
 
-use super::parameter;
 use crate::node::{Coercibility, Expr, Op};
 use crate::text_form::TextForm;
 
-fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
+pub(super) fn node(x: Expr, target: CastTarget, ty: FieldType, implicit: bool) -> Expr {
     let coercibility = x.coercibility;
     let text = types::eval_type(&ty) == EvalType::String;
     let is_json = ty.tp == TypeCode::Json;
@@ -100,7 +99,7 @@ pub(crate) fn to_meet(x: Expr, collation: Collation) -> Expr {
     }
     let (ty, charset) = (types::string(types::text_length(&x.ty), other), other.charset());
     match x.may_be_bytes() {
-        true if parameter::may_be_invalid_text(&x, charset) => node(x, CastTarget::Escaped, ty, true),
+        true if may_be_invalid_text(&x, charset) => node(x, CastTarget::Escaped, ty, true),
         true => node(x, CastTarget::Text { charset }, ty, true),
         false if has_same_bytes => x,
         false => implicit(x, ty),
@@ -109,23 +108,9 @@ pub(crate) fn to_meet(x: Expr, collation: Collation) -> Expr {
 
 /// Keeps the invalid bytes of a binary operand from matching any character in a search under `collation`.
 pub(crate) fn escape_invalid(x: &mut Expr, collation: Collation) {
-    if x.may_be_bytes() && !collation.is_binary() && parameter::may_be_invalid_text(x, collation.charset()) {
+    if x.may_be_bytes() && !collation.is_binary() && may_be_invalid_text(x, collation.charset()) {
         *x = node(x.clone(), CastTarget::Escaped, x.ty.clone(), true);
     }
-}
-
-/// Converts `x` as if it were inserted into the column `name` of type `ty`.
-pub fn assigned(x: Expr, ty: &FieldType, name: &str) -> Expr {
-    let is_bigint =
-        ty.tp == TypeCode::LongLong && x.ty.is_integer() && x.ty.is_unsigned() == ty.is_unsigned();
-    if is_bigint {
-        return x;
-    }
-    let target = CastTarget::Column {
-        name: name.to_owned(),
-        ty: Box::new(ty.clone()),
-    };
-    node(x.into_assignment(ty), target, ty.clone(), true)
 }
 
 /// Casts a non-string expression to a string.
@@ -366,34 +351,17 @@ impl Expr {
             _ => None,
         }
     }
+}
 
-    /// Prepares the expression for assignment to a column of type `target`:
-    /// - A hexadecimal literal becomes a number for a numeric column.
-    /// - A temporal value becomes a string for a BIT column, unless it is copied from another column.
-    /// - A literal with more digits than a DECIMAL holds keeps all of them for a string or DOUBLE column.
-    /// - Arithmetic on string parameters is exact for a BIGINT or DECIMAL column, whose values can have more
-    ///   digits than a DOUBLE.
-    pub fn into_assignment(mut self, target: &FieldType) -> Expr {
-        if self.digits_beyond_decimals().is_some() && (target.is_string() || target.tp == TypeCode::Double) {
-            return self.args.swap_remove(0);
-        }
-        if matches!(target.tp, TypeCode::LongLong | TypeCode::NewDecimal) && !self.ty.is_string() {
-            parameter::derive(&mut self, target);
-        }
-        if self.text_form == TextForm::Invalid && !target.collation.is_binary() {
-            // The column must reject the bytes, and not read them in its own character set.
-            self.ty.collation = types::DEFAULT_COLLATION;
-        }
-        let is_time = self.ty.is_time() || self.ty.tp == TypeCode::Duration;
-        let is_copied = matches!(
-            self.op,
-            Op::Column { .. } | Op::Outer { .. } | Op::Subquery { .. }
-        );
-        match target.tp {
-            TypeCode::Bit if is_time && !is_copied => to_text(self),
-            TypeCode::Bit => self,
-            _ if types::eval_type(target).is_number() => self.hex_as_number(),
-            _ => self,
-        }
-    }
+/// Returns whether `x` is a `?` parameter with a string value. A stored program's variable is read like a
+/// parameter, but it has a declared type and the coercibility of a column.
+pub(crate) fn is_text_parameter(x: &Expr) -> bool {
+    matches!(x.op, Op::Param(_)) && x.ty.is_string() && x.coercibility != Coercibility::Implicit
+}
+
+/// Returns whether the binary string `x` is computed from a client's value that may be invalid in `charset`.
+fn may_be_invalid_text(x: &Expr, charset: &Charset) -> bool {
+    x.text_form == TextForm::Invalid
+        || (is_text_parameter(x) && charset.is_kept())
+        || x.args.iter().any(|arg| may_be_invalid_text(arg, charset))
 }

@@ -459,7 +459,7 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     let (x, y) = (without_json(x, y_is_number), without_json(y, x_is_number));
     let kinds = (types::eval_type(&x.ty), types::eval_type(&y.ty));
     let y = match kinds {
-        (EvalType::String, EvalType::Time | EvalType::Duration) if !parameter::is_text_parameter(&x) => {
+        (EvalType::String, EvalType::Time | EvalType::Duration) if !cast::is_text_parameter(&x) => {
             cast::to_text(y)
         }
         (EvalType::Duration, EvalType::String) => cast::implicit(y, types::time(6)),

@@ -6,9 +6,10 @@
 
 use ilmenite_kernel::arith::{NumberKind, is_unsigned, number_kind};
 use ilmenite_kernel::types;
-use ilmenite_types::{Charset, Collation, FieldType};
+use ilmenite_types::{Collation, FieldType};
 
-use super::{arith, cast, control_flow};
+use super::cast::{self, is_text_parameter};
+use super::{arith, control_flow};
 use crate::node::{Coercibility, Expr, Op};
 use crate::options::BuildOptions;
 use crate::text_form::TextForm;
@@ -25,19 +26,6 @@ impl Expr {
         self.text_form = form;
         self
     }
-}
-
-/// Returns whether `x` is a `?` parameter with a string value. A stored program's variable is read like a
-/// parameter, but it has a declared type and the coercibility of a column.
-pub(crate) fn is_text_parameter(x: &Expr) -> bool {
-    matches!(x.op, Op::Param(_)) && x.ty.is_string() && x.coercibility != Coercibility::Implicit
-}
-
-/// Returns whether the binary string `x` is computed from a client's value that may be invalid in `charset`.
-pub(super) fn may_be_invalid_text(x: &Expr, charset: &Charset) -> bool {
-    x.text_form == TextForm::Invalid
-        || (is_text_parameter(x) && charset.is_kept())
-        || x.args.iter().any(|arg| may_be_invalid_text(arg, charset))
 }
 
 /// Returns whether the type of `x` depends on its operand `at`, if `x` passes its context on to its operands.

@@ -1,12 +1,14 @@
 //! Binds recursive CTEs (WITH RECURSIVE), in which the recursive members read the rows of the previous
 //! iteration.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::common_type;
 use ilmenite_parser::sql::{
-    JoinKind, NamedTable, Query, QueryBody, SetOp, SetOperation, TableRef, Walk, walk_relations,
+    Expr, JoinKind, NamedTable, Query, QueryBody, SetOp, SetOperation, TableRef, Walk, walk_expressions,
+    walk_relations,
 };
 use ilmenite_plan::ResultColumn;
 use ilmenite_types::{FieldFlags, TypeCode};
@@ -52,6 +54,11 @@ impl Binder<'_> {
             steps,
             distinct,
         } = parts(&query.body, &cte.name)?;
+        let mut has_variables = false;
+        walk_expressions(seeds.0, &mut |expr| {
+            has_variables |= matches!(expr, Expr::UserVariable(_) | Expr::Parameter(_));
+            ControlFlow::Continue(())
+        });
         let seeds = match seeds {
             (only, []) => self.body(only, None, TrailingClauses::default())?,
             (first, rest) => self.set_operation(first, rest, None, &[])?,
@@ -66,10 +73,8 @@ impl Binder<'_> {
             column.never_null = false;
             let ty = &mut column.field_type;
             ty.flags.set(FieldFlags::NOT_NULL, false);
-            if ty.is_integer() {
-                // Widen to BIGINT, because the recursive members may exceed the range of the anchor's type.
-                ty.tp = TypeCode::LongLong;
-            } else if ty.tp == TypeCode::NewDecimal {
+            if has_variables && ty.tp == TypeCode::NewDecimal {
+                // The precision of a variable or parameter is only that of its current value.
                 ty.flen = 65;
             }
             if let Some(name) = cte.columns.get(at) {

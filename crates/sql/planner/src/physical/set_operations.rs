@@ -1,9 +1,9 @@
 //! Plans UNION, EXCEPT, INTERSECT and recursive CTEs.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, coerced};
+use ilmenite_expr::{Comparer, Expr, assigned, coerced};
 use ilmenite_plan::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SetKind, SetOp, Union};
-use ilmenite_types::{FieldType, TypeCode};
+use ilmenite_types::TypeCode;
 
 use super::Planner;
 use super::node_builders::project;
@@ -56,15 +56,7 @@ impl Planner<'_> {
         let mut inputs = Vec::with_capacity(members.len());
         for member in members {
             let plan = self.plan_input(member)?;
-            // A cast to an integer type would wrap a value that is out of range. Other numbers therefore
-            // reach the executor unconverted (see `RecursiveCtePlan::integers`).
-            let mut wanted = columns.to_vec();
-            for (wanted, given) in wanted.iter_mut().zip(plan.columns.iter()) {
-                if let Some(wider) = type_before_range_check(&wanted.field_type, &given.field_type) {
-                    wanted.field_type = wider;
-                }
-            }
-            inputs.push(converted(plan, &wanted));
+            inputs.push(converted_with(plan, columns, stored_value));
         }
 
         let rows = inputs.iter().map(|input| input.rows).sum();
@@ -84,11 +76,6 @@ impl Planner<'_> {
             seeds: converted(seeds, columns),
             step: Node::new(rows, NodeKind::Union(Box::new(union))),
             distinct: distinct.then(comparers),
-            integers: (0..)
-                .zip(columns.iter())
-                .filter(|(_, column)| column.field_type.is_integer())
-                .map(|(at, column)| (at, column.clone()))
-                .collect(),
         };
         // The number of iterations is unknown, so assume 10.
         let rows = recursive.seeds.rows * 10.0;
@@ -173,6 +160,34 @@ impl SetOpSubplan {
 
 /// Returns a branch's plan with each column converted to the result type of the set operation.
 fn converted(branch: QueryPlan, columns: &[ResultColumn]) -> Node {
+    converted_with(branch, columns, cast_value)
+}
+
+fn cast_value(expr: Expr, column: &ResultColumn) -> Expr {
+    match column.field_type.tp {
+        TypeCode::Bit => expr,
+        _ => coerced(bits_as_number(expr), &column.field_type),
+    }
+}
+
+/// Converts a value of a recursive member. A number or time must fit the anchor's type, as in an INSERT.
+fn stored_value(expr: Expr, column: &ResultColumn) -> Expr {
+    let ty = &column.field_type;
+    match ty.is_string()
+        || matches!(
+            ty.tp,
+            TypeCode::Null | TypeCode::Json | TypeCode::Double | TypeCode::Timestamp
+        ) {
+        true => cast_value(expr, column),
+        false => assigned(expr, ty, &column.name),
+    }
+}
+
+fn converted_with(
+    branch: QueryPlan,
+    columns: &[ResultColumn],
+    convert: fn(Expr, &ResultColumn) -> Expr,
+) -> Node {
     let given = branch
         .columns
         .iter()
@@ -180,30 +195,10 @@ fn converted(branch: QueryPlan, columns: &[ResultColumn]) -> Node {
         .map(|(at, column)| column.value(at));
     let exprs: Vec<Expr> = given
         .zip(columns)
-        .map(|(expr, column)| match column.field_type.tp {
-            TypeCode::Bit => expr,
-            _ => coerced(bits_as_number(expr), &column.field_type),
-        })
+        .map(|(expr, column)| convert(expr, column))
         .collect();
     if exprs.iter().all(|expr| expr.args.is_empty()) {
         return branch.root;
     }
     project(branch.root, exprs)
-}
-
-/// Returns the type in which a recursive member's values of type `given` are checked against the range of an
-/// integer column. Returns `None` if the column is not an integer or can hold all of those values.
-fn type_before_range_check(column: &FieldType, given: &FieldType) -> Option<FieldType> {
-    let fits = given.is_integer() && given.is_unsigned() == column.is_unsigned();
-    if !column.is_integer() || fits {
-        return None;
-    }
-    Some(match given.tp {
-        TypeCode::Float | TypeCode::Double => given.clone(),
-        _ => FieldType {
-            flen: 65,
-            decimal: 0,
-            ..FieldType::new(TypeCode::NewDecimal)
-        },
-    })
 }
