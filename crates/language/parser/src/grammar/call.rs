@@ -91,7 +91,8 @@ fn special_rule(name: &str) -> Option<ArgumentRule> {
             Ok(Expr::call("LOCATE", vec![part, expr(c)?]))
         },
         "ROW" => |c, _| arguments(c, 2..=MANY).map(Expr::Row),
-        "SUBSTRING" | "SUBSTR" | "MID" => substring,
+        "SUBSTRING" | "SUBSTR" => substring,
+        "MID" => |c, _| substring(c, "SUBSTRING"),
         "TIMESTAMPADD" => |c, _| {
             let interval = Expr::Interval {
                 unit: time_unit(c)?,
@@ -150,6 +151,8 @@ pub(super) fn call(c: &mut Cursor) -> Parse<Expr> {
     function.name = any_name(c)?;
     function.span = c.span_from(start);
     let (kind, counts) = signature.unwrap_or((FunctionKind::Scalar, 0..=MANY));
+    // A quoted name may be that of a stored function with other parameters.
+    let counts = if function.quoted { 0..=MANY } else { counts };
     c.expect(Symbol::LParen)?;
     match kind {
         FunctionKind::Aggregate => aggregate_arguments(c, &mut function, upper, counts)?,
@@ -165,7 +168,7 @@ pub(super) fn call(c: &mut Cursor) -> Parse<Expr> {
     if kind != FunctionKind::Scalar {
         window_options(c, upper)?;
         function.over = c.after("OVER", over)?;
-        c.require(kind == FunctionKind::Aggregate || function.over.is_some())?;
+        c.require(kind == FunctionKind::Aggregate || function.over.is_some() || function.quoted)?;
     }
     Ok(Expr::Function(function))
 }
@@ -243,7 +246,7 @@ fn date_arithmetic(c: &mut Cursor, name: &str, needs_interval: bool) -> Parse<Ex
 
 fn get_format(c: &mut Cursor) -> Parse<Expr> {
     // As an extension, the type may be a string.
-    if c.peek_string() {
+    if c.peek_string() || json::is_at_introducer(c) {
         return Ok(Expr::call("GET_FORMAT", arguments(c, 2..=2)?));
     }
     let kind = match c.any_word(&["DATE", "TIME", "DATETIME", "TIMESTAMP"]) {

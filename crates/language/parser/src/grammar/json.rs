@@ -12,7 +12,7 @@ use crate::cursor::{Cursor, Parse};
 use crate::sql::{CastType, Expr, JsonColumn, JsonFallback, JsonTable, JsonValue};
 use crate::token::{Symbol, Token};
 
-fn is_at_introducer(c: &Cursor) -> bool {
+pub(super) fn is_at_introducer(c: &Cursor) -> bool {
     matches!(c.peek(), Token::Word(word, _) if introducer(word).is_some()) && is_string_literal(c.peek_at(1))
 }
 
