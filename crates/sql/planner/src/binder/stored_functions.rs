@@ -6,6 +6,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, StoredFunctionCall, SubqueryUse};
 use ilmenite_plan::expr_analysis::walk;
 
+use super::dml::row_order::may_select_ranges;
 use super::{Binder, Clause};
 use crate::logical::block::QueryBlock;
 use crate::logical::query::{BoundSelect, LogicalQuery};
@@ -80,6 +81,9 @@ impl Binder<'_> {
             return Ok(());
         }
         match clause {
+            Clause::Where if self.blocks[level].is_write && self.blocks[level].sources.len() == 1 => {
+                self.evaluate_key_calls_once(level, expr)?
+            }
             Clause::Where | Clause::On => self.evaluate_constant_calls_once(level, expr)?,
             Clause::GroupBy | Clause::OrderBy => {
                 // A key that repeats a select item is that item, and does not call its functions again.
@@ -93,6 +97,21 @@ impl Binder<'_> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Works like `evaluate_constant_calls_once`, but only for the conditions on keys. An UPDATE or DELETE of one
+    /// table evaluates its other conditions for each row, so that they see its changes.
+    fn evaluate_key_calls_once(&mut self, level: usize, condition: &mut Expr) -> Result<()> {
+        if matches!(condition.op, Op::And) {
+            return condition
+                .args
+                .iter_mut()
+                .try_for_each(|arg| self.evaluate_key_calls_once(level, arg));
+        }
+        match may_select_ranges(&self.blocks[level], condition) {
+            true => self.evaluate_constant_calls_once(level, condition),
+            false => Ok(()),
+        }
     }
 
     /// Moves each call of a DETERMINISTIC function with constant arguments into an uncorrelated subquery. It

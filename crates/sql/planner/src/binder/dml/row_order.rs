@@ -41,17 +41,12 @@ pub(super) fn expose_changing_conditions(
     else {
         return;
     };
-    let is_indexed = |slot: &usize| {
-        block
-            .owner(*slot)
-            .is_some_and(|(_, column)| selects_ranges(table, column))
-    };
     let mut for_ranges = Vec::new();
     for condition in conditions.iter_mut().filter(|condition| !condition.has_effect()) {
         let (original, mut slots) = (condition.clone(), Vec::new());
         condition.slots(&mut slots);
         // A condition without columns is evaluated once, and key ranges use the variables' initial values.
-        if !slots.is_empty() && mark_variables(env, table, condition) && slots.iter().any(is_indexed) {
+        if !slots.is_empty() && mark_variables(env, table, condition) && may_select_ranges(block, condition) {
             for_ranges.push(original);
         }
     }
@@ -76,7 +71,18 @@ fn lift_effects(tree: &mut FromTree, conditions: &mut Vec<Expr>) {
     }
 }
 
-/// Returns whether a condition on the column may limit the keys or partitions that are scanned.
+/// Returns whether a condition may limit the keys or partitions that are scanned.
+pub(crate) fn may_select_ranges(block: &QueryBlock, condition: &Expr) -> bool {
+    let mut slots = Vec::new();
+    condition.slots(&mut slots);
+    let mut columns = slots.into_iter().filter_map(|slot| block.owner(slot));
+    columns.any(|(source, column)| {
+        block.sources[source]
+            .table()
+            .is_some_and(|table| selects_ranges(table, column))
+    })
+}
+
 fn selects_ranges(table: &ResolvedTable, column: usize) -> bool {
     let info = &table.info;
     let mut parts = info.indexes.iter().flat_map(|index| &index.columns);
