@@ -20,6 +20,7 @@ mod privileges;
 mod programs;
 mod progress;
 mod replicated;
+mod row_order;
 mod run;
 mod sequence;
 #[cfg(test)]

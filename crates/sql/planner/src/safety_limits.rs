@@ -31,6 +31,7 @@ impl SafetyLimits {
                 Ok(())
             }
             PlannedStatementKind::Update(plan) => self.check_update(&plan.rows),
+            PlannedStatementKind::Delete(plan) if plan.reinserts => Ok(()),
             PlannedStatementKind::Delete(plan) => self.check_update(&plan.rows),
             PlannedStatementKind::Query { .. } | PlannedStatementKind::Insert(_) => Ok(()),
         }

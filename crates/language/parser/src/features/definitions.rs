@@ -284,7 +284,12 @@ pub(super) const FEATURES: &[Feature] = &[
     ),
     ignored(Alteration, "DISABLE KEYS", "DISABLE KEYS"),
     ignored(Alteration, "ENABLE KEYS", "ENABLE KEYS"),
-    ignored(Alteration, "ORDER BY", "ORDER BY a"),
+    other(
+        Alteration,
+        Support::Warned(1105),
+        "ORDER BY with a primary key",
+        "ORDER BY a",
+    ),
     ignored(Alteration, "WITH VALIDATION", "WITH VALIDATION"),
     ignored(Alteration, "WITHOUT VALIDATION", "WITHOUT VALIDATION"),
 ];

@@ -251,6 +251,7 @@ impl AlterTableTranslator<'_> {
             AlterAction::DropForeignKey { name } => Action::DropForeignKey {
                 name: Name::new(name),
             },
+            // The session sorts the rows before the job. See `row_order`.
             AlterAction::Nothing | AlterAction::OrderBy(_) => return Ok(()),
             AlterAction::Partitions(_) => return Err(beside_others()),
             AlterAction::RebuildPartitions(names) => {

@@ -12,6 +12,7 @@ use ilmenite_executor::{ResultSink, StatementOutcome, StopReason};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{AlterAction, CreateTable, Ddl};
 use ilmenite_session::rowset::{RowSet, int_column};
+use ilmenite_session::statement::reorder_rows;
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_types::{Collation, DateFlags, Datum, portable_zone_name};
@@ -23,6 +24,7 @@ use super::fulltext::apply_settings;
 use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
+use super::row_order::row_order;
 use super::view::create_view;
 use super::{TranslateContext, translate};
 use crate::temporary_tables::change::run_own;
@@ -44,6 +46,9 @@ pub(crate) async fn run(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     check_ddl_privileges(ctx, ddl)?;
+    if let Some(order) = row_order(ctx, ddl)? {
+        Box::pin(reorder_rows(ctx, order.table, order.columns)).await?;
+    }
     if let Some(outcome) = Box::pin(run_own(ctx, ddl)).await? {
         return Ok(outcome);
     }
@@ -165,7 +170,7 @@ pub(crate) async fn table_with(
     }
 }
 
-fn with_warnings<T>(
+pub(super) fn with_warnings<T>(
     ctx: &mut SessionContext,
     work: impl FnOnce(&TranslateContext<'_>, &mut Warnings) -> Result<T>,
 ) -> Result<T> {

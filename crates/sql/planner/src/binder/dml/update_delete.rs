@@ -286,6 +286,7 @@ pub(in crate::binder) fn bind_delete(mut binder: Binder<'_>, delete: &Delete) ->
     )?;
     check_reads(&binder, level, &sources)?;
     let plan = Box::new(DeletePlan {
+        reinserts: false,
         ignore: delete.ignore,
         leading_target,
         rows: Node::new(0.0, NodeKind::Empty),
