@@ -24,8 +24,13 @@ pub fn default_value_at(
     if !text.starts_with("CURRENT_TIMESTAMP") {
         return match TableExpr::define(table, text, ExprOwner::Default(&column.name.original)) {
             Ok(made) if made.reads.is_empty() => Ok(evaluate(column, &made.expr, now, zone)?.to_default(ty)),
-            // The statement may add the unknown column. If it does not, the job reports the error.
-            Err(error) if error.code != code::unknown_column => Err(error),
+            // The statement may add the column, or remove its AUTO_INCREMENT. If it does not, the job reports the
+            // error.
+            Err(error)
+                if ![code::unknown_column, code::default_reads_auto_increment].contains(&error.code) =>
+            {
+                Err(error)
+            }
             _ => Ok(None),
         };
     }
