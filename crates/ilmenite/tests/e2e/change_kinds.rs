@@ -224,3 +224,47 @@ async fn an_undo_does_not_move_a_later_default_to_or_from_a_timestamp() {
         run(conn, "DROP TABLE t").await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_waits_for_the_rename_of_a_related_table_keeps_its_foreign_key() {
+    let server = Server::start().await;
+    let (mut idle, mut writer, mut admin) =
+        tokio::join!(server.connect(), server.connect(), server.connect());
+    run(&mut admin, "SET ilmenite_ddl_max_block_ms = 60000").await;
+    run(&mut admin, "CREATE TABLE p (id INT PRIMARY KEY)").await;
+    run(
+        &mut admin,
+        "CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE)",
+    )
+    .await;
+    run(&mut admin, "INSERT INTO p VALUES (1)").await;
+    for (table, write, children) in [
+        ("p", "INSERT INTO c VALUES (1)", ("c", "1")),
+        ("c", "DELETE FROM p2", ("c2", "0")),
+    ] {
+        run(&mut idle, "BEGIN").await;
+        run(&mut idle, &format!("SELECT * FROM {table}")).await;
+        let rename = format!("RENAME TABLE {table} TO {table}2");
+        let is_waiting = format!(
+            "SELECT 1 FROM information_schema.processlist WHERE ID = {} AND STATE LIKE '%metadata lock%'",
+            writer.id()
+        );
+        let write_behind_rename = async {
+            while !is_blocker(&mut writer, idle.id()).await {
+                tokio::time::sleep(Duration::from_millis(30)).await;
+            }
+            tokio::join!(run(&mut writer, write), async {
+                while rows(&mut idle, &is_waiting).await.is_empty() {
+                    tokio::time::sleep(Duration::from_millis(30)).await;
+                }
+                run(&mut idle, "COMMIT").await;
+            });
+        };
+        tokio::join!(run(&mut admin, &rename), within(60, write, write_behind_rename));
+        let (child, count) = children;
+        assert_eq!(
+            value(&mut admin, &format!("SELECT COUNT(*) FROM {child}")).await,
+            count
+        );
+    }
+}

@@ -177,23 +177,33 @@ impl StatementTables {
             let parents = keys.own.iter().filter_map(|key| Some((key.parent?.table, false)));
             let children = keys.referred_by.iter().map(|r| (r.child.table, follows(r)));
             for (id, writes) in parents.chain(children).collect::<Vec<_>>() {
-                let mut known = self.tables.iter().filter(|known| known.found.info.id == id);
-                if known.any(|known| known.access.writes >= writes) {
-                    continue;
-                }
-                let view = ctx.schema();
-                if let Some((schema, table)) = view.schema_of(id).zip(view.table_by_id(id)) {
-                    let access = Access {
-                        writes,
-                        in_view: true,
-                        tied: true,
-                    };
-                    self.add_one(ctx, &schema.name.original, &table.name.original, access)
-                        .await?;
-                }
+                self.add_related_table(ctx, id, writes).await?;
             }
         }
         Ok(())
+    }
+
+    /// Pins the table `id` if it exists. Its name is looked up again after each attempt, because the lock for which
+    /// the attempt waited may have been that of a RENAME.
+    async fn add_related_table(&mut self, ctx: &SessionContext, id: TableId, writes: bool) -> Result<()> {
+        let access = Access {
+            writes,
+            in_view: true,
+            tied: true,
+        };
+        for _ in 0..RESOLVE_ATTEMPTS {
+            let mut known = self.tables.iter().filter(|known| known.found.info.id == id);
+            if known.any(|known| known.access.writes >= writes) {
+                return Ok(());
+            }
+            let view = ctx.schema();
+            let Some((schema, table)) = view.schema_of(id).zip(view.table_by_id(id)) else {
+                return Ok(());
+            };
+            self.add_one(ctx, &schema.name.original, &table.name.original, access)
+                .await?;
+        }
+        Err(Error::schema_changed())
     }
 
     /// Resolves and pins one table. If the table is a view, returns the names of the tables that the view
