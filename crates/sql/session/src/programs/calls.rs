@@ -32,7 +32,7 @@ use crate::txn::nesting::SharedPins;
 /// statement. Neither IGNORE nor a subquery whose result is unused can therefore hide that error.
 enum Request {
     Triggers(TriggerCall, Sender<TriggerCall>),
-    Function(Arc<StoredFunctionCall>, Vec<Datum>, Sender<Datum>),
+    Function(Arc<StoredFunctionCall>, Vec<Datum>, Sender<Result<Datum>>),
     VirtualRows(Arc<dyn VirtualTable>, VirtualFilter, Sender<Vec<Row>>),
 }
 
@@ -90,6 +90,7 @@ impl ProgramCalls {
     ) -> Result<T> {
         let mut statement = std::pin::pin!(without_panic(statement));
         self.requests.lock().clear();
+        let mut postponed = None;
         loop {
             let next = poll_fn(|cx| match statement.as_mut().poll(cx) {
                 Poll::Ready(result) => Poll::Ready(ControlFlow::Break(result)),
@@ -98,19 +99,29 @@ impl ProgramCalls {
                     None => Poll::Pending,
                 },
             });
-            let request = match next.await {
+            let next = next.await;
+            if let Some(error) = postponed {
+                return Err(error);
+            }
+            let request = match next {
                 ControlFlow::Break(result) => return result,
                 ControlFlow::Continue(request) => request,
             };
             variables.exchange(ctx);
             let served = self.serve(ctx, eval, request).await;
             variables.exchange(ctx);
-            served?;
+            postponed = served?;
         }
     }
 
-    /// Serves one request. A reply is dropped if the operator that asked for it no longer waits.
-    async fn serve(&self, ctx: &mut SessionContext, eval: &EvalContext, request: Request) -> Result<()> {
+    /// Serves one request. A reply is dropped if the operator that asked for it no longer waits. Returns a
+    /// postponed error, with which the statement must end before it runs another program.
+    async fn serve(
+        &self,
+        ctx: &mut SessionContext,
+        eval: &EvalContext,
+        request: Request,
+    ) -> Result<Option<Error>> {
         match request {
             Request::VirtualRows(table, filter, reply) => {
                 drop(reply.send(without_panic(ctx.rows(&table, &filter)).await?));
@@ -118,7 +129,14 @@ impl ProgramCalls {
             Request::Function(call, arguments, reply) => {
                 let (runner, outer) = self.enter(ctx, "function")?;
                 let result = without_panic(runner.call_function(ctx, &call, arguments, eval)).await;
-                drop(reply.send(self.leave(ctx, eval, outer, result, true)?));
+                match self.leave(ctx, eval, outer, result, true) {
+                    // SELECT … INTO must still deliver the values before the failed one.
+                    Err(error) if !ctx.program_state.frame.into_targets.is_empty() => {
+                        drop(reply.send(Err(error.clone())));
+                        return Ok(Some(error));
+                    }
+                    result => drop(reply.send(Ok(result?))),
+                }
             }
             Request::Triggers(mut call, reply) => {
                 for trigger in call.table.triggers_for(call.timing, call.event) {
@@ -138,7 +156,7 @@ impl ProgramCalls {
                 drop(reply.send(call));
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Prepares the session for a program. `kind` is "trigger" or "function".
@@ -211,7 +229,7 @@ impl StoredFunctions for ProgramCalls {
     fn call(self: Arc<Self>, call: Arc<StoredFunctionCall>, arguments: Vec<Datum>) -> FunctionFuture {
         Box::pin(async move {
             self.request(|reply| Request::Function(call, arguments, reply))
-                .await
+                .await?
         })
     }
 }
