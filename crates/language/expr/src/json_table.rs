@@ -13,6 +13,7 @@ use ilmenite_parser::{DataType, TypeName};
 use ilmenite_types::{Collation, Datum, FieldType, Json, JsonKind, JsonPath, JsonRef, TypeCode};
 
 use crate::declared_type::{CollationDefaults, field_type};
+use crate::options::BuildOptions;
 
 /// A compiled `JSON_TABLE`: the row path, and the columns to extract from each value that the path selects.
 #[derive(Debug, Clone)]
@@ -53,14 +54,27 @@ const NAME: &str = "JSON_TABLE";
 
 impl JsonTable {
     /// Compiles a `JSON_TABLE` from its path and column definitions. Also returns the names and types of all
-    /// output columns, with nested columns flattened in order.
-    pub fn build(path: &str, columns: &[JsonColumn]) -> Result<(JsonTable, Vec<(String, FieldType)>)> {
+    /// output columns, with nested columns flattened in order. String columns default to the connection's collation.
+    pub fn build(
+        path: &str,
+        columns: &[JsonColumn],
+        options: &BuildOptions,
+    ) -> Result<(JsonTable, Vec<(String, FieldType)>)> {
+        let defaults = CollationDefaults {
+            inherited: options.collation,
+            utf8mb4: options.utf8mb4_collation,
+        };
         let mut named = Vec::new();
-        let table = JsonTable::new(path, columns, &mut named)?;
+        let table = JsonTable::new(path, columns, defaults, &mut named)?;
         Ok((table, named))
     }
 
-    fn new(path: &str, columns: &[JsonColumn], named: &mut Vec<(String, FieldType)>) -> Result<JsonTable> {
+    fn new(
+        path: &str,
+        columns: &[JsonColumn],
+        defaults: CollationDefaults,
+        named: &mut Vec<(String, FieldType)>,
+    ) -> Result<JsonTable> {
         let column = |column: &JsonColumn| {
             Ok(match column {
                 JsonColumn::Ordinality(name) => {
@@ -68,7 +82,7 @@ impl JsonTable {
                     JsonTableOutputColumn::Ordinality
                 }
                 JsonColumn::Nested { path, columns } => {
-                    JsonTableOutputColumn::Nested(JsonTable::new(path, columns, named)?)
+                    JsonTableOutputColumn::Nested(JsonTable::new(path, columns, defaults, named)?)
                 }
                 JsonColumn::Path {
                     name,
@@ -78,7 +92,7 @@ impl JsonTable {
                     on_empty,
                     on_error,
                 } => {
-                    let (ty, path) = (column_type(name, data_type)?, path_of(path)?);
+                    let (ty, path) = (column_type(name, data_type, defaults)?, path_of(path)?);
                     named.push((name.clone(), ty.clone()));
                     match exists {
                         true => JsonTableOutputColumn::Exists { path, ty },
@@ -312,11 +326,7 @@ pub(crate) fn path_of(text: &str) -> Result<JsonPath> {
     JsonPath::parse(text).map_err(|_| Error::invalid_json_path(text.chars().count()))
 }
 
-fn column_type(name: &str, written: &DataType) -> Result<FieldType> {
-    let defaults = CollationDefaults {
-        inherited: types::DEFAULT_COLLATION,
-        utf8mb4: types::DEFAULT_COLLATION,
-    };
+fn column_type(name: &str, written: &DataType, defaults: CollationDefaults) -> Result<FieldType> {
     match (written.name, written.length) {
         // The values are not stored, so the length limits of a table's columns do not apply.
         (TypeName::Char | TypeName::Varchar, length) => {

@@ -54,8 +54,10 @@ impl ExprBuilder<'_> {
             return self.stored_call(function);
         }
         match AggregateKind::from_name(&name) {
-            // The names of aggregate functions are keywords, so a quoted one names a stored function.
-            Some(kind) if !function.quoted => self.aggregate(kind, function),
+            // The names of aggregate functions are keywords, so a quoted one may name a stored function.
+            Some(kind) if !function.quoted || !self.scope.overrides_built_in(&function.name) => {
+                self.aggregate(kind, function)
+            }
             _ => self.special(&name, function),
         }
     }

@@ -22,15 +22,10 @@ impl Binder<'_> {
             columns,
             alias,
         } = table;
-        let (table, columns) = JsonTable::build(path, columns)?;
+        let (table, columns) = JsonTable::build(path, columns, &self.env.options)?;
         let columns: Vec<ResultColumn> = columns
             .into_iter()
-            .map(|(name, mut ty)| {
-                if ty.is_string() && !ty.collation.is_binary() {
-                    ty.collation = self.env.options.collation;
-                }
-                ResultColumn::computed(name, ty)
-            })
+            .map(|(name, ty)| ResultColumn::computed(name, ty))
             .collect();
         let source = self.lateral(level, alias, &[], |binder, carrier| {
             let own = binder.open_block(Some(carrier));

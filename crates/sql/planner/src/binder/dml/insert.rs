@@ -67,7 +67,7 @@ pub(in crate::binder) fn bind_insert(mut binder: Binder<'_>, insert: &Insert) ->
         sql::InsertSource::Rows { rows, packed } => (row.rows(&mut binder, rows, packed.as_ref())?, None),
         sql::InsertSource::Query(query) => {
             let own = [alias, &table.info.name.original, &new_row.0];
-            read.collect(query, &insert.on_duplicate, table, &own);
+            read.collect(&binder, query, &insert.on_duplicate, table, &own);
             row.source(&mut binder, query, &mut read)?
         }
     };

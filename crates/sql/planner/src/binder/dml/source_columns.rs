@@ -26,6 +26,7 @@ impl SourceColumns {
     /// `own` lists the qualifiers that refer to the target table or to the row that would have been inserted.
     pub(super) fn collect(
         &mut self,
+        binder: &Binder<'_>,
         query: &Query,
         updates: &[Assignment],
         table: &ResolvedTable,
@@ -47,6 +48,7 @@ impl SourceColumns {
             return;
         }
         let mut found = SourceColumnCollector {
+            is_stored_function: &|name| binder.overrides_built_in(name),
             table,
             own,
             depth: 0,
@@ -94,13 +96,14 @@ impl SourceColumns {
 
 /// A visitor that collects the column names that belong neither to the target table nor to the new row.
 struct SourceColumnCollector<'n> {
+    is_stored_function: &'n dyn Fn(&str) -> bool,
     table: &'n ResolvedTable,
     own: &'n [&'n str],
     /// The current subquery depth. Names inside a subquery are not collected, because they resolve to the
     /// subquery's tables first.
     depth: usize,
     /// The addresses of syntax tree nodes that the visitor must skip when it reaches them. They are function
-    /// arguments that parse as column names but are keywords.
+    /// arguments that parse as column names but name sequences.
     words: Vec<*const Ast>,
     names: &'n mut Vec<ColumnRef>,
 }
@@ -123,7 +126,8 @@ impl AstVisitor for SourceColumnCollector<'_> {
         }
         let name = match expr {
             Ast::Function(call) => {
-                self.words.extend(words_of_call(call).map(std::ptr::from_ref));
+                let words = words_of_call(call).filter(|_| !(self.is_stored_function)(&call.name));
+                self.words.extend(words.map(std::ptr::from_ref));
                 return ControlFlow::Continue(());
             }
             Ast::Column(name) => name,
