@@ -150,8 +150,7 @@ impl Section {
             no_backslash_escapes: mode.has(SqlMode::NO_BACKSLASH_ESCAPES),
             pipes_as_concat: mode.has(SqlMode::PIPES_AS_CONCAT),
             real_as_float: mode.has(SqlMode::REAL_AS_FLOAT),
-            charset: None,
-            source: None,
+            ..LexMode::default()
         };
         let mut table = Table {
             columns: self.columns.clone(),
