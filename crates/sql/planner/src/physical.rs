@@ -26,8 +26,7 @@ use ilmenite_plan::{QueryPlan, Slot, SubqueryPlan};
 
 use crate::context::PlanEnv;
 use crate::logical::block::QueryBlock;
-use crate::logical::flattenable::FlattenableQuery;
-use crate::logical::query::LogicalQuery;
+use crate::logical::query::{FlattenableQuery, LogicalQuery};
 use multi_valued_index::IndexedArray;
 
 /// The state of planning one query block.

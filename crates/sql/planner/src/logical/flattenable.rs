@@ -7,24 +7,10 @@ use ilmenite_plan::expr_analysis::is_fixed;
 use super::block::QueryBlock;
 use super::join_tree::FromTree;
 use super::keys::base_keys;
-use super::query::LogicalQuery;
+use super::query::{FlattenableQuery, LogicalQuery};
 use super::source::Source;
 use crate::condition::{equal_sides, is_compared_as_itself, is_volatile};
 use crate::context::PlanEnv;
-
-/// A subquery that consists only of tables and predicates, so that the outer query can flatten it into a
-/// join. Its expressions use the subquery's own slot numbers.
-#[derive(Clone)]
-pub(crate) struct FlattenableQuery {
-    pub tree: FromTree,
-    pub conditions: Vec<Expr>,
-    /// The subquery's select list.
-    pub selected: Vec<Expr>,
-    /// The subquery's tables, without slots.
-    pub tables: Vec<Source>,
-    /// For each slot (row position), the index of the FROM entry and the index of the column that fill it.
-    pub owners: Vec<(usize, usize)>,
-}
 
 impl FlattenableQuery {
     /// Captures a derived table whose rows are exactly those of a join of base tables.

@@ -1,29 +1,18 @@
 //! Derives the unique keys of tables and queries. A key is a list of column positions.
 
-use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::TableInfo;
 use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::Interval;
 
 use super::block::QueryBlock;
 use super::join_tree::FromTree;
 use super::query::{LogicalBody, LogicalQuery};
-use super::source::Source;
+use super::source::{Source, is_unique_key};
 use super::traversal::with_stack;
 use super::{SharedQuery, resolve_shared};
 use crate::condition::range_analysis::match_condition;
 use crate::condition::same_expr;
 use crate::context::PlanEnv;
-
-/// Returns whether the index guarantees that no two rows agree in its columns.
-pub(crate) fn is_unique_key(table: &TableInfo, index: &IndexInfo) -> bool {
-    index.unique
-        && index.has_each_row()
-        && index.state == SchemaState::Public
-        && index
-            .columns
-            .iter()
-            .all(|part| part.length < 0 && table.columns[part.offset].field_type.is_not_null())
-}
 
 /// Returns the table's unique NOT NULL keys. A unique index that is newer than the statement's snapshot
 /// is ignored, because the snapshot may contain duplicates.

@@ -8,8 +8,8 @@ use ilmenite_plan::{Limit, ResultColumn, SetKind};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::block::QueryBlock;
-use super::flattenable::FlattenableQuery;
 use super::join_tree::FromTree;
+use super::source::Source;
 
 /// The maximum query nesting depth. Deeper queries are rejected, because binding and execution are recursive.
 pub(crate) const MAX_QUERY_DEPTH: usize = 63;
@@ -97,6 +97,20 @@ pub(crate) struct Subquery {
     pub flattened: Option<FlattenableQuery>,
     /// The equivalent query for all outer rows, which `decorrelation` adds.
     pub decorrelated: Option<Box<DecorrelatedQuery>>,
+}
+
+/// A subquery that consists only of tables and predicates, so that the outer query can flatten it into a
+/// join. Its expressions use the subquery's own slot numbers.
+#[derive(Clone)]
+pub(crate) struct FlattenableQuery {
+    pub tree: FromTree,
+    pub conditions: Vec<Expr>,
+    /// The subquery's select list.
+    pub selected: Vec<Expr>,
+    /// The subquery's tables, without slots.
+    pub tables: Vec<Source>,
+    /// For each slot (row position), the index of the FROM entry and the index of the column that fill it.
+    pub owners: Vec<(usize, usize)>,
 }
 
 /// The logical form of an `ilmenite_plan::DecorrelatedPlan`.

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use ilmenite_catalog::{ColumnInfo, TableInfo, TableRef};
+use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Coercibility, ColumnName, Expr};
 use ilmenite_plan::{LockMode, PrivilegeExtent, ResolvedTable, ResultColumn, Slot, VirtualTable};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::hints::IndexHints;
-use super::keys::is_unique_key;
 use super::query::LogicalQuery;
 
 /// The definition of a column of a merged view, in terms of the query block into which the view's tables were
@@ -279,4 +278,15 @@ pub(crate) fn row_id_column(table: &TableInfo, name: &str) -> Option<usize> {
     let is_visible = !column.generated.hidden && !column.name.original.is_empty();
     (is_visible && (ty.is_integer() || matches!(ty.tp, TypeCode::Year | TypeCode::Bit)))
         .then_some(column.offset)
+}
+
+/// Returns whether the index guarantees that no two rows agree in its columns.
+pub(crate) fn is_unique_key(table: &TableInfo, index: &IndexInfo) -> bool {
+    index.unique
+        && index.has_each_row()
+        && index.state == SchemaState::Public
+        && index
+            .columns
+            .iter()
+            .all(|part| part.length < 0 && table.columns[part.offset].field_type.is_not_null())
 }

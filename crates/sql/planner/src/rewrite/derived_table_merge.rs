@@ -9,8 +9,9 @@ use ilmenite_plan::{JoinKind, Slot};
 use crate::context::PlanEnv;
 use crate::logical::LogicalPlan;
 use crate::logical::block::{MAX_SOURCES, QueryBlock};
-use crate::logical::flattenable::{FlattenableQuery, SlotRemapper};
+use crate::logical::flattenable::SlotRemapper;
 use crate::logical::join_tree::FromTree;
+use crate::logical::query::FlattenableQuery;
 use crate::logical::source::SourceKind;
 
 pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {

@@ -8,8 +8,7 @@ use ilmenite_plan::EvalRequirements;
 
 use crate::condition::{has_op, is_stored_call};
 use crate::context::PlanEnv;
-use crate::logical::flattenable::FlattenableQuery;
-use crate::logical::query::{LogicalBody, LogicalQuery};
+use crate::logical::query::{FlattenableQuery, LogicalBody, LogicalQuery};
 use crate::logical::traversal::Reach;
 use crate::logical::{LogicalPlan, SharedKind};
 use crate::optimizer_switch::Optimization;

@@ -13,10 +13,10 @@ use crate::condition::equal_sides;
 use crate::context::PlanEnv;
 use crate::logical::LogicalPlan;
 use crate::logical::block::QueryBlock;
-use crate::logical::flattenable::{FlattenableQuery, SlotRemapper};
+use crate::logical::flattenable::SlotRemapper;
 use crate::logical::join_tree::FromTree;
 use crate::logical::keys::base_keys;
-use crate::logical::query::LogicalQuery;
+use crate::logical::query::{FlattenableQuery, LogicalQuery};
 
 /// The maximum number of tables in a flattened subquery, which is as many as an index join can look up.
 const MAX_FLATTENED_TABLES: usize = 8;

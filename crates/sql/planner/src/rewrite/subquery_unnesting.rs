@@ -15,9 +15,9 @@ use ilmenite_types::FieldFlags;
 use crate::context::PlanEnv;
 use crate::logical::LogicalPlan;
 use crate::logical::block::{MAX_SOURCES, QueryBlock};
-use crate::logical::flattenable::{FlattenableQuery, SlotRemapper};
+use crate::logical::flattenable::SlotRemapper;
 use crate::logical::join_tree::FromTree;
-use crate::logical::query::{BoundSelect, LogicalBody};
+use crate::logical::query::{BoundSelect, FlattenableQuery, LogicalBody};
 
 pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
     plan.top_down(env, &mut |query| {
