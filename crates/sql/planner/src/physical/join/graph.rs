@@ -23,6 +23,9 @@ use crate::physical::unique_keys::values_of_key;
 use crate::physical::{Planner, cost};
 use crate::safety_limits::work;
 
+/// The largest estimate. Nested joins multiply their estimates, and infinite costs cannot be compared.
+const MAX_ESTIMATE: f64 = 1e100;
+
 /// The estimates and unique keys of one join input.
 pub(crate) struct JoinInputEstimate {
     /// A bit set of the FROM entries in this join input. It is empty if the input represents a predicate with
@@ -271,9 +274,9 @@ impl Planner<'_> {
     pub(super) fn input_of(&self, sources: u64, node: &Node) -> JoinInputEstimate {
         JoinInputEstimate {
             sources,
-            rows: node.rows,
-            cost: work(node),
-            whole: node.rows,
+            rows: node.rows.min(MAX_ESTIMATE),
+            cost: work(node).min(MAX_ESTIMATE),
+            whole: node.rows.min(MAX_ESTIMATE),
             keys: self.keys_of_rows(node),
         }
     }
@@ -474,7 +477,8 @@ impl JoinGraph {
         }
         let others = self.others.iter().filter(|other| other.inputs & !set == 0);
         let tied = self.tied.iter().filter(|(pair, _)| pair & !set == 0);
-        rows * others.map(|other| other.part).product::<f64>() * tied.map(|(_, times)| times).product::<f64>()
+        rows *= others.map(|other| other.part).product::<f64>();
+        (rows * tied.map(|(_, times)| times).product::<f64>()).min(MAX_ESTIMATE)
     }
 
     /// Returns a bit set of the equivalence classes and predicates that connect two sets of inputs, for use
