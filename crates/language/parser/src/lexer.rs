@@ -294,7 +294,14 @@ impl<'a> Lexer<'a> {
                     self.at += 1;
                 }
                 // MySQL reads `1e1a` as a number and an alias, but released versions read it as a name.
-                is_number = !is_word_byte(self.peek(0)) || sign == 1 || self.text[whole_part_end] == b'.';
+                let word = self.text[self.at..]
+                    .split(|byte| !is_word_byte(*byte))
+                    .next()
+                    .unwrap_or_default();
+                is_number = word.is_empty()
+                    || Reserved::find(&lossy(word)).is_some()
+                    || sign == 1
+                    || self.text[whole_part_end] == b'.';
             } else if self.at == whole_part_end {
                 is_number = false;
             }

@@ -82,6 +82,7 @@ fn operators_bind_as_in_mysql() {
             "a BETWEEN 1 AND 2 IN (1) = b",
             "((a BETWEEN 1 AND (2 IN (1))) = b)",
         ),
+        ("INTERVAL 1 DAY + a + b > c", "(((INTERVAL 1 DAY) + (a + b)) > c)"),
         ("a = b LIKE c", "(a = (b LIKE c))"),
         ("-a COLLATE x", "(-(a COLLATE x))"),
         ("a + INTERVAL 1 DAY * 2", "((a + (INTERVAL 1 DAY)) * 2)"),

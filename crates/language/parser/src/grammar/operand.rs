@@ -99,12 +99,13 @@ fn reserved_word(c: &mut Cursor, word: &str) -> Parse<Expr> {
         "CASE" => case(c),
         "INTERVAL" => match interval(c)? {
             interval @ Expr::Interval { .. } => {
+                // As in MySQL, the rest of a sum is computed first.
                 c.expect(Symbol::Plus)?;
                 c.add_levels(1)?;
                 Ok(Expr::binary(
                     interval,
                     BinaryOp::Add,
-                    tighter_than(c, Precedence::Sum)?,
+                    tighter_than(c, Precedence::Shift)?,
                 ))
             }
             call => Ok(call),

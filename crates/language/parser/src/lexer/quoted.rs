@@ -89,15 +89,16 @@ impl<'a> Lexer<'a> {
 
     /// Appends a string token, concatenating it with a directly preceding string literal.
     fn push_string(&mut self, token: Token<'a>, start: usize) {
-        // In `column->'path' 'alias'`, the second string is not part of the path.
-        let is_after_path = matches!(
-            self.out.tokens.iter().nth_back(1).map(|before| &before.token),
-            Some(Token::Symbol(Symbol::Arrow | Symbol::DoubleArrow))
-        );
-        let Some(Lexeme { token: before, span }) = self
-            .out
-            .tokens
-            .pop_if(|last| !is_after_path && is_string(&last.token))
+        // A JSON path, a temporal literal and a collation are one string, so a second string is an alias.
+        let is_alias = self.out.tokens.last_chunk().is_some_and(|[before, last]| {
+            is_string(&last.token)
+                && (matches!(before.token, Token::Symbol(Symbol::Arrow | Symbol::DoubleArrow))
+                    || before
+                        .token
+                        .is_any_word(&["DATE", "TIME", "TIMESTAMP", "COLLATE"]))
+        });
+        let Some(Lexeme { token: before, span }) =
+            self.out.tokens.pop_if(|last| !is_alias && is_string(&last.token))
         else {
             return self.push(token, start);
         };
