@@ -246,7 +246,7 @@ async fn a_write_that_waits_for_the_rename_of_a_related_table_keeps_its_foreign_
         run(&mut idle, &format!("SELECT * FROM {table}")).await;
         let rename = format!("RENAME TABLE {table} TO {table}2");
         let is_waiting = format!(
-            "SELECT 1 FROM information_schema.processlist WHERE ID = {} AND STATE LIKE '%metadata lock%'",
+            "SELECT 1 FROM information_schema.processlist WHERE ID = {} AND INFO = '{write}' AND TIME >= 1",
             writer.id()
         );
         let write_behind_rename = async {
