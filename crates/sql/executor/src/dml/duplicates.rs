@@ -130,10 +130,10 @@ pub(crate) struct DuplicateUpdate<'p> {
 }
 
 impl<'p> DuplicateUpdate<'p> {
-    /// See `NotNullRules` for `refuses_null`.
-    pub(super) fn new(target: &Target<'_>, plan: &'p OnDuplicatePlan, refuses_null: bool) -> Self {
+    /// Outside strict mode, MySQL lets the clause assign NULL only if there are several rows of VALUES.
+    pub(super) fn new(target: &Target<'_>, plan: &'p OnDuplicatePlan, has_several_values: bool) -> Self {
         let mut assigner = RowAssigner::new(target, &plan.assignments, &plan.checks, 0);
-        (assigner.nulls.refuses_null, assigner.nulls.warns_once) = (refuses_null, true);
+        (assigner.nulls.refuses_null, assigner.nulls.warns_once) = (!has_several_values, has_several_values);
         if !plan.checks.is_empty() {
             assigner.slots = (0..target.table.public).map(|column| (column, column)).collect();
         }

@@ -369,7 +369,13 @@ impl<'a> Inserter<'a> {
                     .apply(cx, target, found, (&row.values, &row.extra), summary)
                     .await?
             }
-            None => target.is_written(&outcome, &row.values)?,
+            None => {
+                // With ON DUPLICATE KEY UPDATE, MySQL passes on only the value of a duplicate.
+                if target.write.changes_duplicates {
+                    ids.consume(row.wanted_ids.and(row.id), true);
+                }
+                target.is_written(&outcome, &row.values)?
+            }
         };
         // With IGNORE, MySQL reports the rows that changed nothing as duplicates, and otherwise the updated rows.
         summary.duplicates += u64::from(is_updated != target.write.eval.ignores());

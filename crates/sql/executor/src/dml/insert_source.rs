@@ -31,9 +31,8 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a InsertPlan) -> Re
         InsertSource::Query(_) => None,
     };
     let action = match &plan.on_duplicate {
-        // Outside strict mode, MySQL lets this clause assign NULL only if there are several rows of VALUES.
         Some(update) => {
-            DuplicateKeyAction::Update(Box::new(DuplicateUpdate::new(&target, update, count <= Some(1))))
+            DuplicateKeyAction::Update(Box::new(DuplicateUpdate::new(&target, update, count > Some(1))))
         }
         None if plan.replace => DuplicateKeyAction::Replace,
         None => DuplicateKeyAction::Refuse,

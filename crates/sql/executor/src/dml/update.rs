@@ -143,7 +143,7 @@ impl<'a> Updater<'a> {
     fn new(cx: &DmlContext<'a>, plan: &'a UpdatePlan, at: usize, is_immediate: bool) -> Result<Self> {
         let target = Target::among(cx, &plan.targets, at)?;
         let mut assigner = RowAssigner::new(&target, &plan.assignments, &plan.checks, at);
-        assigner.stamps_early = is_immediate || !plan.is_multi_table;
+        assigner.stamps_early = (is_immediate && plan.leading_target.is_some()) || !plan.is_multi_table;
         assigner.stamps_late = plan.is_multi_table;
         if !plan.checks.is_empty()
             && let Some(scan) = scans_of_target(&plan.rows, &plan.targets[at]).first()
