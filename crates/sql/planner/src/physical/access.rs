@@ -613,7 +613,8 @@ impl<'a> AccessPathSelector<'a> {
         if self.takes_locks() {
             let stops_early = ordered && self.request.limit.is_some() && !self.request.order.is_empty();
             cost += cost::of_locks(path, needed, stops_early);
-        } else if self.request.limit.is_none() && self.request.order.is_empty() {
+        } else if self.request.available == 0 && self.request.limit.is_none() && self.request.order.is_empty()
+        {
             cost += cost::of_bulk_fetch(path, &self.table.info, needed * left_by_index);
         }
         if !ordered {
