@@ -236,6 +236,14 @@ impl Server {
         self.port = port;
     }
 
+    /// Restarts the server for a measurement of its peak memory. Its allocator then returns free memory
+    /// immediately, so that the peak does not depend on timing.
+    pub(crate) async fn reset_peak_memory(&mut self) {
+        self.stop().await;
+        self.env.insert("MIMALLOC_PURGE_DELAY", "0".to_owned());
+        self.restart().await;
+    }
+
     /// Sets the system time zone for the next start.
     pub(crate) fn set_zone(&mut self, zone: &str) {
         self.env.insert("TZ", zone.to_owned());

@@ -37,6 +37,7 @@ const OPERATORS: &[&str] = &[
 
 /// Creates the tables `narrow` and `wide`, which differ only in the padding of their first 400 rows.
 async fn load(conn: &mut Conn) {
+    run(conn, "SET GLOBAL tidb_enable_auto_analyze = OFF").await;
     run(conn, "CREATE TABLE n (id INT PRIMARY KEY)").await;
     let ids = Vec::from_iter((1..=900).map(|id| format!("({id})")));
     run(conn, &format!("INSERT INTO n VALUES {}", ids.join(","))).await;
@@ -76,9 +77,7 @@ async fn check(server: &Server, queries: &[&str]) -> (Conn, u64) {
 async fn wide_rows_and_large_values_stay_near_the_quota() {
     let mut server = Server::with_args(&["--cache-bytes", "4MiB"]).await;
     load(&mut server.connect().await).await;
-    // The restart resets the peak.
-    server.stop().await;
-    server.restart().await;
+    server.reset_peak_memory().await;
     let (mut conn, limit) = check(&server, &[FETCHES, OPERATORS].concat()).await;
     for query in [
         "SELECT LENGTH(REPEAT('a', 66000000))",
@@ -93,6 +92,6 @@ async fn wide_rows_and_large_values_stay_near_the_quota() {
 async fn wide_rows_of_a_remote_store_stay_near_the_quota() {
     let mut cluster = Cluster::start(1, &[], &[]).await;
     load(&mut cluster.nodes[0].connect().await).await;
-    cluster.add_node(&[]).await;
-    check(&cluster.nodes[1], FETCHES).await;
+    cluster.nodes[0].reset_peak_memory().await;
+    check(&cluster.nodes[0], FETCHES).await;
 }
