@@ -4,7 +4,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::UNNAMED_WINDOW;
 use ilmenite_parser::sql::{Over, Window};
 
-use super::Binder;
+use super::expr_format::named_column;
+use super::{Binder, Clause};
 use crate::logical::query::MAX_WINDOWS;
 use crate::logical::source::same_name;
 
@@ -67,6 +68,21 @@ impl Binder<'_> {
         }
         for (name, _) in windows {
             whole_window(windows, &Over::Named(name.clone()))?;
+        }
+        // A stored view may have an unused window with an unknown column, which earlier releases accepted.
+        let is_stored = !self.views.is_empty();
+        for (_, window) in windows.iter().filter(|_| !is_stored) {
+            let keys = window
+                .partition_by
+                .iter()
+                .chain(window.order_by.iter().map(|item| &item.expr));
+            for key in keys {
+                if let Some(name) = named_column(key)
+                    && self.find_in_block(level, &name, Clause::Window)?.is_none()
+                {
+                    self.expr(level, Clause::Window, key)?;
+                }
+            }
         }
         self.blocks[level].named_windows = windows.to_vec();
         Ok(())

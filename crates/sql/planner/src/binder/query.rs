@@ -3,7 +3,7 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SortOrder};
-use ilmenite_parser::sql::{ColumnRef, Expr as Ast, Literal, Lock, Query, QueryBody};
+use ilmenite_parser::sql::{ColumnRef, Expr as Ast, Literal, Lock, Query, QueryBody, UnaryOp};
 use ilmenite_plan::{Limit, limit_number};
 
 use super::{Binder, Clause, NamedSelectItem};
@@ -199,8 +199,13 @@ impl Binder<'_> {
 /// Returns the zero-based column position for a positional reference such as `ORDER BY 2`, or `None` for any
 /// other expression.
 pub(super) fn ordinal(ast: &Ast, columns: usize) -> Result<Option<usize>> {
-    let Ast::Literal(Literal::Number(number)) = ast.without_parentheses() else {
-        return Ok(None);
+    let number = match ast.without_parentheses() {
+        Ast::Literal(Literal::Number(number)) => number,
+        Ast::Unary {
+            op: UnaryOp::Plus,
+            operand,
+        } => return ordinal(operand, columns),
+        _ => return Ok(None),
     };
     match number.parse::<usize>() {
         Ok(at) if (1..=columns).contains(&at) => Ok(Some(at - 1)),
