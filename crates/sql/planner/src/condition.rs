@@ -6,7 +6,7 @@ pub(crate) mod relevance;
 
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, CmpOp, Comparer, Expr, Op, SubqueryUse, comparison};
-use ilmenite_plan::expr_analysis::walk;
+use ilmenite_plan::expr_analysis::{is_fixed, walk};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use crate::logical::block::QueryBlock;
@@ -388,4 +388,33 @@ pub(crate) fn expr_bytes(expr: &Expr) -> usize {
 
 pub(crate) fn constant_one() -> Expr {
     Expr::constant(Datum::Int(1), FieldType::new(TypeCode::LongLong))
+}
+
+/// Returns whether the expression node cannot raise an error or warning, ignoring its operands. Of the
+/// operations that depend on a row, only comparisons and logical operators qualify, and only if they do not
+/// convert a string to another type.
+pub(crate) fn is_quiet_step(expr: &Expr) -> bool {
+    let has_text = expr.args.iter().any(is_text_of_rows);
+    let fits = |comparer: &Comparer| !has_text || matches!(comparer, Comparer::Bytes(_));
+    match &expr.op {
+        Op::Column { .. }
+        | Op::Outer { .. }
+        | Op::Aggregate { .. }
+        | Op::IsNull { .. }
+        | Op::Like { .. }
+        | Op::Collate => true,
+        Op::And | Op::Or | Op::Not | Op::IsTruth { .. } | Op::CompareInt(_) => !has_text,
+        Op::Compare(_, comparer) => fits(comparer),
+        Op::Between { low, high, .. } => fits(low) && fits(high),
+        Op::In { comparers, .. } | Op::Subquery { comparers, .. } => comparers.iter().all(fits),
+        _ => is_of_no_row(expr),
+    }
+}
+
+fn is_of_no_row(expr: &Expr) -> bool {
+    is_fixed(expr) && !expr.has_outer()
+}
+
+pub(crate) fn is_text_of_rows(expr: &Expr) -> bool {
+    expr.field_type().is_string() && !is_of_no_row(expr)
 }

@@ -4,22 +4,22 @@
 //! A materialized query receives the predicates that all of its readers have in common.
 
 use ilmenite_error::Result;
-use ilmenite_expr::{Comparer, Expr, Op};
+use ilmenite_expr::{Comparer, Expr, Op, SubqueryId};
 use ilmenite_plan::JoinKind;
-use ilmenite_plan::expr_analysis::is_fixed;
+use ilmenite_plan::expr_analysis::{is_fixed, walk};
 use ilmenite_types::FieldType;
 
 use super::outer_join_simplification::acts_as_inner_join;
 use crate::condition::{
-    equal_columns, equal_sides, expr_bytes, has_subquery, implied_by_or, keeps_groups, over_columns,
-    same_expr, split_and,
+    equal_columns, equal_sides, expr_bytes, has_subquery, implied_by_or, is_quiet_step, keeps_groups,
+    over_columns, same_expr, split_and,
 };
 use crate::context::PlanEnv;
 use crate::logical::LogicalPlan;
 use crate::logical::block::QueryBlock;
 use crate::logical::join_tree::{FromTree, mask};
 use crate::logical::query::{BoundSelect, LogicalBody, LogicalQuery, PushedPredicate};
-use crate::logical::source::Source;
+use crate::logical::source::{Source, SourceKind};
 use crate::logical::traversal::Reach;
 
 pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
@@ -72,17 +72,25 @@ fn distribute(block: &mut QueryBlock, tree: &FromTree, required: &[Expr], env: &
     let mut changed = false;
     for input in inputs {
         match input {
-            FromTree::Source(at) if block.sources[*at].query().is_none() => {}
+            FromTree::Source(at) if derived_sources(block) >> at & 1 == 0 => {}
             FromTree::Source(at) => {
                 let own = restricted_to(block, &known, input);
                 let source = &mut block.sources[*at];
-                let conditions = own
+                let mut conditions: Vec<Expr> = own
                     .iter()
                     .filter_map(|condition| over_result(source, condition))
                     .collect();
-                changed |= source
-                    .query_mut()
-                    .is_some_and(|query| push_into(query, conditions, env));
+                let query = match source.kind {
+                    SourceKind::Lateral { subquery, .. } => {
+                        // A lateral table has an outer row of its own.
+                        conditions.retain(|condition| !condition.has_outer() && !has_subquery(condition));
+                        block
+                            .subquery_position(SubqueryId(subquery))
+                            .map(|at| &mut block.subqueries[at].query)
+                    }
+                    _ => source.query_mut(),
+                };
+                changed |= query.is_some_and(|query| push_into(query, conditions, env));
             }
             FromTree::Join {
                 kind,
@@ -110,7 +118,10 @@ fn distribute(block: &mut QueryBlock, tree: &FromTree, required: &[Expr], env: &
 
 fn derived_sources(block: &QueryBlock) -> u64 {
     block.sources.iter().enumerate().fold(0, |set, (at, source)| {
-        set | u64::from(source.query().is_some()) << at
+        set | u64::from(matches!(
+            source.kind,
+            SourceKind::Derived { .. } | SourceKind::Lateral { .. }
+        )) << at
     })
 }
 
@@ -260,6 +271,14 @@ fn add_predicate(query: &mut LogicalQuery, condition: &Expr, applied: &mut bool,
             else {
                 return false;
             };
+            // Stored functions are evaluated last, so the predicate must not fail or warn on the rows that they hide.
+            let mut is_quiet = true;
+            walk(&own, &mut |node| is_quiet &= is_quiet_step(node));
+            let mut existing = Vec::from_iter(&select.conditions);
+            select.tree.iter().for_each(|tree| tree.conditions(&mut existing));
+            if !is_quiet && existing.into_iter().any(Expr::has_effect) {
+                return false;
+            }
             select.conditions.push(own);
             *applied = true;
             true

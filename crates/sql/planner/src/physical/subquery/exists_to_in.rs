@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse};
-use ilmenite_plan::expr_analysis::{is_fixed, walk};
+use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::traversal::visit;
 use ilmenite_plan::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
-use crate::condition::{has_subquery, is_compared_as_itself};
+use crate::condition::{has_subquery, is_compared_as_itself, is_quiet_step, is_text_of_rows};
 use crate::logical::join_tree::FromTree;
 use crate::optimizer_switch::Optimization;
 use crate::physical::access::AccessRequest;
@@ -196,35 +196,6 @@ fn is_quiet_operator(node: &Node) -> bool {
             .any(|call| call.args.iter().any(is_text_of_rows)),
         _ => true,
     }
-}
-
-/// Returns whether the expression node cannot raise an error or warning, ignoring its operands. Of the
-/// operations that depend on a row, only comparisons and logical operators qualify, and only if they do not
-/// convert a string to another type.
-fn is_quiet_step(expr: &Expr) -> bool {
-    let has_text = expr.args.iter().any(is_text_of_rows);
-    let fits = |comparer: &Comparer| !has_text || matches!(comparer, Comparer::Bytes(_));
-    match &expr.op {
-        Op::Column { .. }
-        | Op::Outer { .. }
-        | Op::Aggregate { .. }
-        | Op::IsNull { .. }
-        | Op::Like { .. }
-        | Op::Collate => true,
-        Op::And | Op::Or | Op::Not | Op::IsTruth { .. } | Op::CompareInt(_) => !has_text,
-        Op::Compare(_, comparer) => fits(comparer),
-        Op::Between { low, high, .. } => fits(low) && fits(high),
-        Op::In { comparers, .. } | Op::Subquery { comparers, .. } => comparers.iter().all(fits),
-        _ => is_of_no_row(expr),
-    }
-}
-
-fn is_of_no_row(expr: &Expr) -> bool {
-    is_fixed(expr) && !expr.has_outer()
-}
-
-fn is_text_of_rows(expr: &Expr) -> bool {
-    expr.field_type().is_string() && !is_of_no_row(expr)
 }
 
 fn has_one_row_at_most(node: &Node) -> bool {
