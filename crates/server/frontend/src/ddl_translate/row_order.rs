@@ -34,20 +34,17 @@ pub(super) fn row_order<'d>(ctx: &mut SessionContext, ddl: &'d Ddl) -> Result<Op
     else {
         return Ok(None);
     };
-    if let Some(algorithm @ ("INPLACE" | "INSTANT")) = online.algorithm.as_deref() {
-        return Err(Error::alter_not_supported(
-            format!("ALGORITHM={algorithm}"),
-            "ALGORITHM=COPY",
-        ));
-    }
-    if online.lock.as_deref() == Some("NONE") {
-        return Err(Error::alter_not_supported_reason(
-            "LOCK=NONE",
-            "COPY algorithm requires a lock",
-            "LOCK=SHARED",
-        ));
-    }
+    // MySQL rejects these combinations, but released versions accept them.
+    let must_be_online = matches!(online.algorithm.as_deref(), Some("INPLACE" | "INSTANT"))
+        || online.lock.as_deref() == Some("NONE");
     with_warnings(ctx, |ctx, warnings| {
+        if must_be_online {
+            warnings.warn(&Error::unknown(
+                "ORDER BY ignored because sorting blocks writes; omit ALGORITHM and LOCK to sort the rows",
+            ));
+            return Ok(None);
+        }
+
         let target = ctx.target(table)?;
         let before = ctx
             .table(&target)
