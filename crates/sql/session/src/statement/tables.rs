@@ -200,8 +200,12 @@ impl StatementTables {
             let Some((schema, table)) = view.schema_of(id).zip(view.table_by_id(id)) else {
                 return Ok(());
             };
-            self.add_one(ctx, &schema.name.original, &table.name.original, access)
-                .await?;
+            let (database, name) = (&schema.name.original, &table.name.original);
+            // A table that is still being created cannot be found by name, and has no rows.
+            if view.table(database, name).is_none_or(|named| named.id != id) {
+                return Ok(());
+            }
+            self.add_one(ctx, database, name, access).await?;
         }
         Err(Error::schema_changed())
     }
