@@ -30,7 +30,7 @@ use crate::condition::range_analysis::{RangeMatch, match_condition};
 use crate::logical::block::QueryBlock;
 use crate::logical::source::Source;
 use crate::optimizer_switch::Optimization;
-use key::{AccessKey, KeyColumn, order_given};
+use key::{AccessKey, KeyColumn, handle_slots, order_given};
 
 pub(crate) use fallback_scan::attach_fallback_scan;
 pub(crate) use fulltext::relevance_position;
@@ -151,6 +151,7 @@ impl Planner<'_> {
                 continue;
             };
             by_key |= choice.by_key;
+            let is_one_stored_row = key.index.is_none() && choice.path.is_point() && choice.scan_rows <= 1.0;
             candidates.extend(
                 self.env
                     .mode
@@ -159,6 +160,10 @@ impl Planner<'_> {
             );
             if best.as_ref().is_none_or(|(_, best)| choice.cost < best.cost) {
                 (best, chosen) = (Some((key, choice)), candidates.len());
+            }
+            // No index is cheaper than fetching one row by its clustered key.
+            if is_one_stored_row && !self.env.mode.weighs {
+                break;
             }
         }
         if let Some(candidate) = candidates[..chosen].last_mut() {
@@ -623,25 +628,4 @@ impl<'a> AccessPathSelector<'a> {
         // Break ties in favour of the path that has bounds on more key columns.
         cost - 0.001 * path.bounds().len() as f64
     }
-}
-
-/// Returns the slots of the primary key columns that every index entry stores as part of the row handle.
-fn handle_slots(info: &TableInfo, source: &Source) -> Vec<Slot> {
-    match (info.handle_column(), info.primary_index()) {
-        (Some(column), _) => source.slot_of(column.offset).into_iter().collect(),
-        (None, Some(index)) if info.is_common_handle => {
-            // For a non-binary string column, the handle may contain only the collation sort key, so the
-            // value must be read from the row.
-            let columns = index.columns.iter().filter(|part| part.length < 0);
-            columns
-                .filter(|part| !needs_restoring(&info.columns[part.offset].field_type))
-                .filter_map(|part| source.slot_of(part.offset))
-                .collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-fn needs_restoring(ty: &ilmenite_types::FieldType) -> bool {
-    ty.is_string() && !ty.is_binary_string()
 }

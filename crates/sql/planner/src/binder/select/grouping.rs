@@ -1,5 +1,7 @@
 //! Binds GROUP BY, and enforces ONLY_FULL_GROUP_BY.
 
+use std::cell::LazyCell;
+
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SqlMode};
 use ilmenite_parser::sql::Expr as Ast;
@@ -64,10 +66,10 @@ impl Binder<'_> {
             ..
         } = select;
         // Functional dependencies do not hold with ROLLUP, because keys are NULL in super-aggregate rows.
-        let determined = match block.rollup {
+        let determined = LazyCell::new(|| match block.rollup {
             true => vec![false; block.width],
             false => DependencySet::of(self, block, tree.as_ref(), conditions).determined(block, keys),
-        };
+        });
         for (expr, number, clause) in over_groups(items, having, order, windows) {
             let mut varying = None;
             block.inspect(expr, &mut |node| {

@@ -3,6 +3,7 @@
 use ilmenite_catalog::{IndexInfo, TableInfo};
 use ilmenite_plan::{AccessPath, ColumnBound, Slot, TableScan, handle_behind, has_unsigned_handle};
 
+use crate::logical::source::Source;
 use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
 
@@ -162,4 +163,25 @@ impl Planner<'_> {
             })
             && bounds.len() == scan.path.bounds().len()
     }
+}
+
+/// Returns the slots of the primary key columns that every index entry stores as part of the row handle.
+pub(super) fn handle_slots(info: &TableInfo, source: &Source) -> Vec<Slot> {
+    match (info.handle_column(), info.primary_index()) {
+        (Some(column), _) => source.slot_of(column.offset).into_iter().collect(),
+        (None, Some(index)) if info.is_common_handle => {
+            // For a non-binary string column, the handle may contain only the collation sort key, so the
+            // value must be read from the row.
+            let columns = index.columns.iter().filter(|part| part.length < 0);
+            columns
+                .filter(|part| !needs_restoring(&info.columns[part.offset].field_type))
+                .filter_map(|part| source.slot_of(part.offset))
+                .collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn needs_restoring(ty: &ilmenite_types::FieldType) -> bool {
+    ty.is_string() && !ty.is_binary_string()
 }

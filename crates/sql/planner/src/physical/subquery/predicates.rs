@@ -84,6 +84,9 @@ impl Planner<'_> {
     /// Applies `conditions` to `input`: plain filters first, then hash semi-joins for uncorrelated IN
     /// subqueries, then the remaining subquery filters.
     pub(crate) fn kept(&mut self, input: Node, conditions: Vec<Expr>) -> Result<Node> {
+        if conditions.is_empty() {
+            return Ok(input);
+        }
         let (semi, plain): (Vec<Expr>, Vec<Expr>) = conditions
             .into_iter()
             .partition(|condition| self.is_semi_join(condition));
