@@ -20,6 +20,7 @@ use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::expr_text;
 
 use super::block_scope::BlockScope;
+use super::expr_format::bare_key;
 use super::{Binder, Clause, OpenBlock};
 use crate::condition::same_expr;
 use crate::logical::source::{Source, SourceKind, same_name};
@@ -34,7 +35,7 @@ impl Binder<'_> {
         let mut scope = BlockScope {
             binder: &mut *self,
             level,
-            alone: matches!(ast.without_parentheses(), Ast::Column(_)),
+            alone: matches!(bare_key(ast), Ast::Column(_)),
             read_before: Vec::new(),
             around_window: clause,
         };

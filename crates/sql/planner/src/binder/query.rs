@@ -3,9 +3,10 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SortOrder};
-use ilmenite_parser::sql::{ColumnRef, Expr as Ast, Literal, Lock, Query, QueryBody, UnaryOp};
+use ilmenite_parser::sql::{ColumnRef, Expr as Ast, Literal, Lock, Query, QueryBody};
 use ilmenite_plan::{Limit, limit_number};
 
+use super::expr_format::bare_key;
 use super::{Binder, Clause, NamedSelectItem};
 use crate::logical::query::{LogicalBody, LogicalQuery};
 use crate::logical::traversal::with_stack;
@@ -199,13 +200,8 @@ impl Binder<'_> {
 /// Returns the zero-based column position for a positional reference such as `ORDER BY 2`, or `None` for any
 /// other expression.
 pub(super) fn ordinal(ast: &Ast, columns: usize) -> Result<Option<usize>> {
-    let number = match ast.without_parentheses() {
-        Ast::Literal(Literal::Number(number)) => number,
-        Ast::Unary {
-            op: UnaryOp::Plus,
-            operand,
-        } => return ordinal(operand, columns),
-        _ => return Ok(None),
+    let Ast::Literal(Literal::Number(number)) = bare_key(ast) else {
+        return Ok(None);
     };
     match number.parse::<usize>() {
         Ok(at) if (1..=columns).contains(&at) => Ok(Some(at - 1)),
