@@ -5,7 +5,7 @@
 mod constant_simplification;
 mod decorrelation;
 mod derived_table_merge;
-mod exists_limit_removal;
+mod exists_simplification;
 mod function_deferral;
 mod having_pushdown;
 mod limit_pushdown;
@@ -51,7 +51,7 @@ macro_rules! rewrite {
 const REWRITES: &[Rewrite] = &[
     rewrite!(shared_query_inlining, None),
     rewrite!(constant_simplification, None),
-    rewrite!(exists_limit_removal, None),
+    rewrite!(exists_simplification, None),
     rewrite!(function_deferral, Some(Optimization::DerivedMerge)),
     rewrite!(having_pushdown, Some(Optimization::DerivedPushdown)),
     rewrite!(derived_table_merge, Some(Optimization::DerivedMerge)),

@@ -42,16 +42,15 @@ impl Planner<'_> {
             clauses.order.clear();
             limit = None;
         }
-        let mut width = self.block.width;
         if clauses.grouped {
-            (node, width) = self.group(node, &mut clauses)?;
+            (node, self.block.width) = self.group(node, &mut clauses)?;
         }
         if let Some(scan) = fallback_scan {
             attach_fallback_scan(&mut node, scan);
         }
         node = filter(node, std::mem::take(&mut clauses.having));
         if !clauses.windows.is_empty() {
-            (node, self.block.width) = self.windowed(node, width, &mut clauses)?;
+            (node, self.block.width) = self.windowed(node, self.block.width, &mut clauses)?;
         }
         self.shape(node, clauses, columns, limit, ordered)
     }

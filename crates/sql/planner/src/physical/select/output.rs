@@ -7,7 +7,7 @@ use ilmenite_expr::{Comparer, Expr, Op, SqlMode};
 use ilmenite_plan::expr_analysis::{is_fixed, walk};
 use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, ResultColumn, SortKey, expr_text};
 
-use crate::condition::{is_volatile, same_expr};
+use crate::condition::{has_op, is_stored_call, is_volatile, same_expr};
 use crate::logical::query::BoundSelect;
 use crate::physical::Planner;
 use crate::physical::node_builders::{cut, limited, project, sort, sort_key, whole_row};
@@ -40,7 +40,8 @@ impl Planner<'_> {
             && order
                 .iter()
                 .all(|(key, _)| !is_volatile(key) && EvalRequirements::of([key]).subqueries.is_empty());
-        if !grouped && !distinct && (runs_late || sets_variables(&exprs, &order)) {
+        let saves_calls = limit.is_some() && exprs.iter().any(|expr| has_op(expr, is_stored_call));
+        if (!grouped || saves_calls) && !distinct && (runs_late || sets_variables(&exprs, &order)) {
             node = self.arranged(node, std::mem::take(&mut order), limit.take());
         }
         let is_selected =
