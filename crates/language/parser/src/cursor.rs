@@ -48,8 +48,9 @@ pub(crate) struct StatementFacts {
     pub into: Vec<VariableName>,
     /// Whether the statement reads `@@warning_count` or `@@error_count`.
     pub reads_counts: bool,
-    /// The indexes of the tokens of an INSERT's rows after the first, if they contain only literals.
-    pub literal_rows: Option<Range<usize>>,
+    /// The indexes of the tokens that the digest omits. They are an INSERT's rows after the first, if those contain
+    /// only literals, or an INTO clause, so that a plan binding of the query also applies inside a program.
+    pub outside_digest: Option<Range<usize>>,
 }
 
 pub(crate) struct Cursor<'t> {

@@ -191,9 +191,7 @@ pub fn parse_expression(text: &str) -> Result<sql::Expr> {
 pub fn parse_single(text: &[u8], mode: LexMode) -> Result<ParsedStatement> {
     let mut statements = parse(text, mode)?;
     // A trailing comment does not count as a statement.
-    statements.pop_if(|last| {
-        matches!(&last.statement, Statement::Do(values) if values.is_empty()) && last.warnings.is_empty()
-    });
+    statements.pop_if(|last| last.is_comment());
     match (statements.pop(), statements.pop()) {
         (Some(only), None) => Ok(only),
         (Some(second), Some(_)) => {

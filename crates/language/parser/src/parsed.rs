@@ -15,6 +15,13 @@ use crate::token::Lexeme;
 /// Hint parsing stops at this many warnings, because a client is never shown more warnings than that.
 const MAX_WARNINGS: usize = 1024;
 
+impl ParsedStatement {
+    /// Returns whether the statement consists only of a comment.
+    pub fn is_comment(&self) -> bool {
+        matches!(&self.statement, Statement::Do(values) if values.is_empty()) && self.warnings.is_empty()
+    }
+}
+
 /// Returns a statement without metadata.
 pub(crate) fn bare(text: Arc<str>, statement: Statement) -> ParsedStatement {
     ParsedStatement {
@@ -42,10 +49,13 @@ pub(crate) fn standalone(
     c: &mut Cursor,
     rule: fn(&mut Cursor) -> Parse<Statement>,
 ) -> Parse<ParsedStatement> {
+    let first = c.index();
     let (mut parsed, into) = with_metadata(c, rule)?;
     if into.is_empty() {
         return Ok(parsed);
     }
+    // The digest of a client's statement includes its INTO clause.
+    parsed.digest = Digest::of(c.text, &[&c.lexed.tokens[first..c.index()]]);
     let user_variable = |name| match name {
         VariableName::User(name) => Ok(name),
         VariableName::Local(name) => Err(Error::undeclared_variable(name)),
@@ -77,10 +87,10 @@ pub(crate) fn with_metadata(
         true => masked(c.text, range, tokens).into(),
         false => lossy(&c.text[range]).into(),
     };
-    let digest = match (&statement, facts.literal_rows) {
-        (Statement::Query(_), Some(rows)) => Digest::of(
+    let digest = match (&statement, facts.outside_digest) {
+        (Statement::Query(_), Some(omitted)) => Digest::of(
             c.text,
-            &[&tokens[..rows.start - first], &tokens[rows.end - first..]],
+            &[&tokens[..omitted.start - first], &tokens[omitted.end - first..]],
         ),
         _ => Digest::of(c.text, &[tokens]),
     };

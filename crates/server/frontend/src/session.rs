@@ -550,6 +550,10 @@ impl Session {
             self.entry.counters.increment(Counter::Questions);
             self.ctx.warnings.only(error);
         })?;
+        let parsed = match &parsed[..] {
+            [_, last] if !multi && last.is_comment() => &parsed[..1],
+            all => all,
+        };
         if parsed.len() > 1 && !multi {
             if let Statement::Unreadable(error) = &parsed[1].statement {
                 return Err(error.clone());

@@ -44,7 +44,7 @@ impl Bindings {
                 tracing::warn!(name, "cannot parse a stored plan binding; the binding is ignored");
                 continue;
             };
-            let mode = crate::stored_lex_mode(SqlMode(binding.sql_mode));
+            let mode = crate::lex_mode::stored_lex_mode(SqlMode(binding.sql_mode));
             if let Ok(Statement::Query(mut hinted)) =
                 parse_single(binding.hinted.as_bytes(), mode).map(|parsed| parsed.statement)
             {

@@ -12,12 +12,13 @@ use ilmenite_base::memory::MemoryTracker;
 use ilmenite_catalog::{SchemaView, TableRef, TriggerInfo};
 use ilmenite_error::{Error, Result, Warnings};
 use ilmenite_executor::{Row, Settings, StatementContext, StatementEnv, VirtualFilter, VirtualRows};
-use ilmenite_expr::{SqlMode, StoredFunctionCall, UserNames, UserVariable};
+use ilmenite_expr::{StoredFunctionCall, UserNames, UserVariable};
 use ilmenite_parser::{LexMode, ParsedStatement, TableName};
 use ilmenite_plan::{Privilege, PrivilegeChecker, VirtualTable, virtual_schema};
 use ilmenite_types::{Collation, Datum};
 use ilmenite_vars::{Scope, SessionVars};
 
+use crate::lex_mode::stored_lex_mode;
 use crate::node_services::NodeServices;
 use crate::program_state::{ProgramState, ResultUse};
 use crate::sequences::SessionSequences;
@@ -375,20 +376,6 @@ pub struct TriggerFiring<'a> {
 impl VirtualRows for SessionContext {
     async fn rows(&self, table: &Arc<dyn VirtualTable>, filter: &VirtualFilter) -> Result<Vec<Row>> {
         self.engine.virtual_tables.rows(self, &**table, filter).await
-    }
-}
-
-/// Returns the settings for parsing a view or stored program that the catalog has with this `sql_mode`.
-pub fn stored_lex_mode(mode: SqlMode) -> LexMode {
-    LexMode {
-        ansi_quotes: mode.has(SqlMode::ANSI_QUOTES),
-        no_backslash_escapes: mode.has(SqlMode::NO_BACKSLASH_ESCAPES),
-        pipes_as_concat: mode.has(SqlMode::PIPES_AS_CONCAT),
-        real_as_float: mode.has(SqlMode::REAL_AS_FLOAT),
-        high_not_precedence: mode.has(SqlMode::HIGH_NOT_PRECEDENCE),
-        stored: true,
-        charset: None,
-        source: None,
     }
 }
 

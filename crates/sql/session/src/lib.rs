@@ -6,6 +6,7 @@
 //!
 //! - `context`: [`SessionContext`], which every statement receives. `computed_variables` reads the system
 //!   variables that are derived from it, and `statement_variables` presents variables to expressions.
+//!   `lex_mode` derives the parser's settings.
 //! - [`program_state`] holds the variables of the running stored programs, and `security_context` switches to
 //!   their definers.
 //! - `gtid_variables` reads the variables that come from the store, and `dump` tracks binary log dumps.
@@ -49,6 +50,7 @@ mod dump;
 mod followed;
 mod gtid_variables;
 mod import_services;
+mod lex_mode;
 mod lock_visibility;
 mod login;
 mod memory_watchdog;
@@ -80,11 +82,12 @@ mod user_locks;
 mod version;
 pub mod write_key_sampler;
 
-pub use context::{SessionContext, VirtualTables, stored_lex_mode};
+pub use context::{SessionContext, VirtualTables};
 pub use dump::{ActiveDump, DumpClient, DumpSlot, RegisteredReplica};
 pub use followed::{FollowedState, FollowedTablesLoader, ReplicaDuplicate};
 pub use gtid_variables::is_gtid_variable;
 pub use ilmenite_error::Warnings;
+pub use lex_mode::stored_lex_mode;
 pub use login::{Caller, PasswordCheck};
 pub use node_requests::NodeRequest;
 pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};

@@ -17,9 +17,9 @@ fn errors_have_the_expected_codes_and_messages() {
         ("t.nosuch", 1054, "Unknown column 't.nosuch' in 'field list'"),
         ("nofunc(1)", 1305, "FUNCTION test.nofunc does not exist"),
         (
-            "LEFT('a')",
+            "LPAD('a')",
             1582,
-            "Incorrect parameter count in the call to native function 'LEFT'",
+            "Incorrect parameter count in the call to native function 'LPAD'",
         ),
         (
             "NOW(7)",

@@ -10,6 +10,7 @@ use super::operator::expr;
 use super::rows::row;
 use super::select::select;
 use super::unsupported;
+use crate::ast::VariableName;
 use crate::cursor::{Cursor, MAX_HEIGHT, Parse, ParseFailure};
 use crate::sql::*;
 use crate::token::{Symbol, Token};
@@ -196,8 +197,14 @@ pub(super) fn into(c: &mut Cursor, owner: QueryOwner) -> Parse<()> {
     if !c.word("INTO") {
         return Ok(());
     }
+    let first = c.index() - 1;
     let is_file = c.peek().is_any_word(&["OUTFILE", "DUMPFILE"]) && matches!(c.peek_at(1), Token::String(_));
     let variables = c.list(variable_name)?;
+    if let Some(VariableName::Local(qualifier)) = variables.last()
+        && c.peek_symbol(Symbol::Dot)
+    {
+        return Err(Error::undeclared_variable(qualifier).into());
+    }
     match owner {
         QueryOwner::View => Err(Error::view_select_clause("INTO").into()),
         QueryOwner::Insert | QueryOwner::Other => Err(Error::misplaced_into_clause().into()),
@@ -205,6 +212,7 @@ pub(super) fn into(c: &mut Cursor, owner: QueryOwner) -> Parse<()> {
         QueryOwner::Statement if is_file => unsupported("SELECT ... INTO a file"),
         QueryOwner::Statement => {
             c.facts.into = variables;
+            c.facts.outside_digest = Some(first..c.index());
             Ok(())
         }
     }

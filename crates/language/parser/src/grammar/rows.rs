@@ -30,7 +30,7 @@ pub(super) fn insert_rows(c: &mut Cursor) -> Parse<InsertSource> {
     let mut rows = vec![row(c)?];
     if let Some(count) = literal_rows(c.remaining()) {
         let end = c.index() + count;
-        c.facts.literal_rows = Some(c.index()..end);
+        c.facts.outside_digest = Some(c.index()..end);
         if end - start >= MIN_PACKED_TOKENS
             && let Some(packed) = pack(&c.remaining()[..count], rows[0].len())
         {

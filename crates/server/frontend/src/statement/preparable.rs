@@ -5,7 +5,7 @@ use ilmenite_parser::{Statement, Statements};
 
 /// Fails unless the text has exactly one statement, of a kind that can be prepared.
 pub(crate) fn check_preparable(statements: &Statements) -> Result<()> {
-    if statements.len() != 1 {
+    if statements.iter().skip(1).any(|next| !next.is_comment()) {
         return Err(Error::syntax(format!("near '{}' at line 1", statements[1].text)));
     }
     match &statements[0].statement {

@@ -18,7 +18,8 @@ use ilmenite_types::FieldFlags;
 use super::eval_context::{build_options, eval_context};
 use super::result_columns::column_definitions;
 use super::tables::{Access, PlanView, StatementTables, names_in};
-use crate::context::{SessionContext, stored_lex_mode};
+use crate::context::SessionContext;
+use crate::lex_mode::stored_lex_mode;
 use crate::roles::definer_privileges;
 
 /// The `sql_mode` bits that affect how a view's text is parsed.
