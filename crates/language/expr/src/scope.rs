@@ -145,6 +145,10 @@ pub trait Scope {
         ))
     }
 
+    fn has_sequence(&self, _database: &str, _name: &str) -> bool {
+        false
+    }
+
     /// Checks that this sequence may be read here, or modified if `moves` is set.
     fn check_sequence(&mut self, _database: &str, _name: &str, _moves: bool) -> Result<()> {
         Ok(())

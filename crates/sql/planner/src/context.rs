@@ -42,6 +42,10 @@ pub trait PlanContext: PrivilegeChecker {
     /// Returns the virtual table with this name, such as a table of `information_schema`.
     fn virtual_table(&self, database: &str, table: &str) -> Option<Arc<dyn VirtualTable>>;
 
+    fn has_sequence(&self, _database: &str, _name: &str) -> bool {
+        false
+    }
+
     /// Looks up a stored function. Fails if the statement cannot call stored functions.
     fn stored_function(&self, _database: &str, _name: &str) -> Result<Option<Arc<RoutineInfo>>> {
         Ok(None)

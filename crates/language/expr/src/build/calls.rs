@@ -1,7 +1,7 @@
 //! Compiles function calls, both to registered functions and to special functions whose arguments are not all
 //! values.
 
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_parser::sql::{BinaryOp, Expr as Ast, Function};
 
@@ -51,7 +51,13 @@ impl ExprBuilder<'_> {
         if function.database.is_some()
             || (func::is_extension(&name) && self.scope.overrides_built_in(&function.name))
         {
-            return self.stored_call(function);
+            return match self.stored_call(function) {
+                // The argument of `NEXTVAL(s)` is no column or variable but a sequence, so the call is built in.
+                Err(error) if error.code == code::unknown_column && self.names_sequence(function) => {
+                    self.special(&name, function)
+                }
+                call => call,
+            };
         }
         match AggregateKind::from_name(&name) {
             // The names of aggregate functions are keywords, so a quoted one may name a stored function.
@@ -60,6 +66,14 @@ impl ExprBuilder<'_> {
             }
             _ => self.special(&name, function),
         }
+    }
+
+    fn names_sequence(&self, function: &Function) -> bool {
+        let Some(Ast::Column(name)) = words_of_call(function).next() else {
+            return false;
+        };
+        let database = name.table.as_ref().or(self.options.database.as_ref());
+        database.is_some_and(|database| self.scope.has_sequence(database, &name.name))
     }
 
     fn stored_call(&mut self, function: &Function) -> Result<Expr> {

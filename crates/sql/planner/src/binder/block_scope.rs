@@ -287,6 +287,10 @@ impl Scope for BlockScope<'_, '_> {
         }
     }
 
+    fn has_sequence(&self, database: &str, name: &str) -> bool {
+        self.binder.env.context.has_sequence(database, name)
+    }
+
     fn overrides_built_in(&mut self, name: &str) -> bool {
         self.binder.overrides_built_in(name)
     }

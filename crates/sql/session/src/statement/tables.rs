@@ -479,6 +479,12 @@ impl PlanContext for PlanView<'_> {
         self.ctx.engine.virtual_tables.resolve(database, table)
     }
 
+    fn has_sequence(&self, database: &str, name: &str) -> bool {
+        let view = self.ctx.schema();
+        view.table(database, name)
+            .is_some_and(|table| table.sequence.is_some())
+    }
+
     fn stored_function(
         &self,
         database: &str,
