@@ -1,6 +1,7 @@
 //! A database connection that returns each statement's outcome as text, for both the text and the binary
 //! protocol.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -93,6 +94,23 @@ impl Outcome {
     }
 }
 
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Outcome::Rows(rows) => {
+                let row = |row: &Row| {
+                    let values = Vec::from_iter(row.iter().map(|value| value.as_deref().unwrap_or("NULL")));
+                    format!("({})", values.join("|"))
+                };
+                write!(f, "[{}]", rows.iter().map(row).collect::<String>())
+            }
+            Outcome::Done { affected } => write!(f, "ok {affected}"),
+            Outcome::Error { code, text } => write!(f, "error {code} {text}"),
+            Outcome::Broken(text) => write!(f, "broken: {text}"),
+        }
+    }
+}
+
 impl Client {
     pub(crate) fn new(place: ServerEndpoint) -> Client {
         Client {
@@ -170,6 +188,22 @@ impl Client {
         let (is_ours, format) = (self.is_ours, self.format);
         self.outcome(async |conn| read(conn.query_iter(sql).await?, is_ours, format).await)
             .await
+    }
+
+    /// Runs a statement, and also returns the names of its result columns.
+    pub(crate) async fn run_with_column_names(&mut self, sql: &str) -> (Outcome, Vec<String>) {
+        let (mut names, is_ours, format) = (Vec::new(), self.is_ours, self.format);
+        let outcome = self.outcome(async |conn| {
+            let result = conn.query_iter(sql).await?;
+            names.extend(
+                result
+                    .columns_ref()
+                    .iter()
+                    .map(|column| column.name_str().into_owned()),
+            );
+            read(result, is_ours, format).await
+        });
+        (outcome.await, names)
     }
 
     /// Runs a prepared statement over the binary protocol.

@@ -50,7 +50,7 @@ pub(crate) const BY_ORDER: &str = "other values by order alone";
 /// predicates are evaluated.
 const OF_VALUES: &[u16] = &[
     1210, 1242, 1292, 1300, 1365, 1411, 1441, 1525, 1690, 3020, 3064, 3140, 3141, 3143, 3144, 3146, 3147,
-    3156, 3513, 3514, 3685, 3688, 3691, 3696, 3854, 3887,
+    3156, 3513, 3514, 3685, 3688, 3691, 3696, 3854, 3887, 3966,
 ];
 /// MySQL's code for an unknown error. It indicates a failure that Ilmenite does not handle explicitly.
 const UNKNOWN: u16 = 1105;

@@ -17,7 +17,10 @@ pub(crate) struct KnownDifferences {
 
 impl KnownDifferences {
     pub(crate) fn new() -> Result<KnownDifferences, String> {
-        let text = include_str!("known.txt");
+        KnownDifferences::parse(include_str!("known.txt"))
+    }
+
+    pub(crate) fn parse(text: &'static str) -> Result<KnownDifferences, String> {
         let lines = text
             .lines()
             .filter(|line| !line.starts_with('#') && !line.trim().is_empty());

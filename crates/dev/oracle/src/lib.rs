@@ -14,6 +14,7 @@
 //! - [`migration`] migrates random source servers to Ilmenite and back, and compares what clients read.
 //! - [`programs`](mod@programs) runs DML on tables with random triggers, functions and procedures, and
 //!   compares every effect with MySQL.
+//! - [`syntax`](mod@syntax) compares the acceptance and meaning of valid and mutated statements with MySQL.
 //! - [`fulltext`](mod@fulltext) compares the matches, relevance and errors of full-text searches with MySQL.
 //! - [`locking`] compares the lock waits and results of concurrent transactions with MySQL.
 //! - [`collation_order`] compares the order and equality of characters with MySQL or MariaDB, for each
@@ -45,6 +46,7 @@ mod rng;
 mod round;
 mod run;
 mod server;
+mod syntax;
 mod time_zones;
 mod tree;
 mod type_pairs;
@@ -62,4 +64,5 @@ pub use programs::{ProgramSettings, programs};
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};
 pub use server::{Mysqld, StoreKind};
+pub use syntax::{SyntaxSettings, syntax};
 pub use type_pairs::pairs;

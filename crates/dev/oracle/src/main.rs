@@ -76,6 +76,10 @@ struct Arguments {
     /// with --peer, or by default with a second Ilmenite. With --replay, minimize one seed's difference.
     #[arg(long)]
     programs: bool,
+    /// Run valid and slightly invalid statements from a grammar for --minutes, and compare their acceptance
+    /// and results with MySQL's.
+    #[arg(long)]
+    syntax: bool,
     /// Run full-text searches on random documents for --minutes, and compare with --peer, or by default with
     /// a second Ilmenite.
     #[arg(long)]
@@ -163,6 +167,18 @@ fn store_kind(text: &str) -> Result<StoreKind, String> {
 async fn fulltext(settings: Settings) -> Result<Vec<String>, String> {
     let first = settings.seeds[0];
     ilmenite_oracle::fulltext(ilmenite_oracle::FulltextSettings {
+        server: settings.server,
+        store: settings.store,
+        mysqld: settings.peer,
+        seeds: first..first.saturating_add(settings.rounds),
+        duration: settings.patience,
+    })
+    .await
+}
+
+async fn syntax(settings: Settings) -> Result<Vec<String>, String> {
+    let first = settings.seeds[0];
+    ilmenite_oracle::syntax(ilmenite_oracle::SyntaxSettings {
         server: settings.server,
         store: settings.store,
         mysqld: settings.peer,
@@ -288,6 +304,9 @@ async fn main() -> ExitCode {
         }
         if let Some(arguments) = arguments.locking {
             return locking(arguments, settings).await;
+        }
+        if arguments.syntax {
+            return syntax(settings).await;
         }
         if arguments.fulltext {
             return fulltext(settings).await;

@@ -3,11 +3,15 @@
 //! reference server.
 
 mod body;
+mod clauses;
 mod dml;
 mod expression;
 mod generator;
+mod known_differences;
 mod replay;
+mod variants;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -44,12 +48,13 @@ pub async fn programs(settings: ProgramSettings) -> Result<Vec<String>, String> 
     let end = Instant::now() + settings.duration;
     let mut seeds = settings.seeds.take_while(|_| Instant::now() < end).peekable();
     let (mut scripts, mut statements, mut errors, mut reports) = (0, 0, 0, Vec::new());
+    let mut explained = BTreeMap::<_, usize>::new();
     while seeds.peek().is_some() {
         let servers = Server::start(&settings.server, &settings.store, 1).await?;
         let mut replayer = Replayer::new(&servers[servers.len() - 1].place, &reference.place);
         for seed in seeds.by_ref().take(SCRIPTS_PER_SERVER) {
             scripts += 1;
-            let Err(mut difference) = replayer.run(&Generator::new(seed).script()).await else {
+            let Err(mut difference) = replayer.check(&Generator::new(seed).script()).await else {
                 continue;
             };
             if settings.reduce {
@@ -61,9 +66,16 @@ pub async fn programs(settings: ProgramSettings) -> Result<Vec<String>, String> 
         }
         statements += replayer.statements;
         errors += replayer.errors;
+        for reason in replayer.explanations {
+            *explained.entry(reason).or_default() += 1;
+        }
+    }
+    for (reason, count) in explained {
+        println!("{count:6} {reason}");
     }
     println!(
-        "{scripts} scripts, {statements} statements, {errors} of them failed on both servers, {} differences",
+        "{scripts} scripts, {statements} statements, {errors} of them failed on both servers, \
+         {} unexplained differences",
         reports.len()
     );
     Ok(reports)

@@ -408,7 +408,7 @@ fn tables_joined(case: &Case) -> usize {
 }
 
 /// Normalizes SQL by removing digits and replacing string literals with `?`.
-fn shape(sql: &str) -> String {
+pub(crate) fn shape(sql: &str) -> String {
     let mut shape = String::new();
     let mut letters = sql.chars().peekable();
     while let Some(letter) = letters.next() {

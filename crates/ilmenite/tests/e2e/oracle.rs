@@ -115,6 +115,21 @@ async fn stored_programs_match_mysql() {
 
 #[tokio::test]
 #[ignore = "needs MySQL"]
+async fn valid_and_mutated_syntax_matches_mysql() {
+    let settings = ilmenite_oracle::SyntaxSettings {
+        server: env!("CARGO_BIN_EXE_ilmenite").into(),
+        store: StoreKind::Embedded,
+        mysqld: Some(mysqld_program()),
+        seeds: 1..1 + rounds(10, 200),
+        duration: TIME_BUDGET,
+    };
+    let found = ilmenite_oracle::syntax(settings).await;
+    let found = found.expect("the servers start");
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL"]
 async fn full_text_searches_match_mysql() {
     let settings = ilmenite_oracle::FulltextSettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),

@@ -24,7 +24,7 @@ impl Generator {
             // The name often hides a variable of an enclosing block.
             let name = *self.rng.pick(&["u", "v", "w"]);
             scope.integers.retain(|known| known != name);
-            let (ty, value) = (self.integer_type(), self.integer(&scope, 1));
+            let (ty, value) = (self.integer_type(), self.value(&scope));
             text += &format!("DECLARE {name} {ty} DEFAULT {value};\n");
             scope.integers.push(name.into());
             scope.variables.push(name.into());
@@ -34,9 +34,10 @@ impl Generator {
             text += &format!("DECLARE {name} VARCHAR(14) DEFAULT {};\n", self.string(&scope));
             scope.strings.push(name);
         }
-        // The handlers get their own block, because MySQL loses track of all handlers if a variable's default
-        // raises a condition that its own block handles.
-        text += "BEGIN\n";
+        let (begin, end) = *self
+            .rng
+            .pick(&[("BEGIN\n", "END;"), ("/*block: BEGIN*/\n", "/*block: END;*/")]);
+        text += begin;
         let mut handled = Vec::new();
         while self.rng.percent(45) {
             let condition = *self.rng.pick(&CONDITIONS);
@@ -46,7 +47,7 @@ impl Generator {
             }
         }
         scope.labels.push(label);
-        format!("{text}{}END; END;\n", self.statements(&scope, depth))
+        format!("{text}{}{end} END;\n", self.statements(&scope, depth))
     }
 
     fn handler(&mut self, scope: &Scope, condition: &str) -> String {
@@ -58,12 +59,16 @@ impl Generator {
             ..scope.clone()
         };
         let action = self.rng.pick(&["CONTINUE", "CONTINUE", "EXIT"]);
+        // A condition that the body raises goes to the body's own handlers, or to those of an outer block.
+        let body = match self.rng.percent(15) {
+            true => self.block(&scope, 0),
+            false => self.statements(&scope, 0),
+        };
         format!(
             "DECLARE {action} HANDLER FOR {condition} BEGIN\n\
              GET STACKED DIAGNOSTICS CONDITION 1 @errno = MYSQL_ERRNO, @state = RETURNED_SQLSTATE;\n\
-             {};\n{};\nEND;\n",
-            self.trace(&scope),
-            self.simple_statement(&scope)
+             {};\n{body}END;\n",
+            self.trace(&scope)
         )
     }
 
@@ -143,7 +148,7 @@ impl Generator {
                 let field = self.rng.pick(&scope.fields);
                 format!("SET {field} = {}", self.value_or_subquery(scope))
             }
-            0..10 if scope.is_top_level => self.query_in_body(scope),
+            0..10 if scope.is_top_level => self.query(scope),
             10..12 if scope.is_top_level => {
                 let sql = self
                     .dml(&Scope {
@@ -157,7 +162,7 @@ impl Generator {
                 (*self.rng.pick(&["START TRANSACTION", "COMMIT", "ROLLBACK"])).into()
             }
             0..28 => format!("SET {variable} = {}", self.value_or_subquery(scope)),
-            28..35 => format!("{} INTO {variable}", self.query_in_body(scope)),
+            28..35 => format!("{} INTO {variable}", self.query(scope)),
             35..55 => self.dml(scope),
             55..58 => format!("{}; SET {variable} = ROW_COUNT()", self.dml(scope)),
             58..65 => self.call(scope),

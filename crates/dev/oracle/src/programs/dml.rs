@@ -5,9 +5,10 @@ use super::generator::{Generator, Scope, TABLES};
 
 impl Scope {
     /// Returns the scope of expressions in a statement that uses `table`.
-    fn using(&self, table: usize) -> Scope {
+    pub(super) fn using(&self, table: usize) -> Scope {
         Scope {
             level: self.level.max(table + 1),
+            table: Some(table),
             ..self.clone()
         }
     }
@@ -36,7 +37,7 @@ impl Generator {
         let ignore = if ignores { " IGNORE" } else { "" };
         let other = (table + self.rng.between(1, TABLES - 1)) % TABLES;
         let join = format!("t{table} JOIN t{other} o ON o.id = t{table}.id");
-        match self.rng.below(20) {
+        match self.rng.below(25) {
             0..5 => format!("INSERT{ignore} INTO t{table} {}", self.rows(scope, table)),
             5..7 => format!("REPLACE INTO t{table} {}", self.rows(scope, table)),
             7..10 => {
@@ -53,6 +54,7 @@ impl Generator {
                 "UPDATE {join} SET t{table}.b = o.a WHERE t{table}.id = {}",
                 self.key(scope)
             ),
+            19..24 => self.write_with_calls(scope, table),
             _ => format!(
                 "DELETE t{table} FROM {join} WHERE t{table}.id = {}",
                 self.key(scope)
@@ -66,17 +68,14 @@ impl Generator {
             return format!("SELECT CAST({} AS SIGNED)", self.value(scope));
         }
         let table = self.rng.below(TABLES);
+        if self.rng.percent(50) {
+            return self.query_with_calls(scope, table);
+        }
         let value = self.value(&scope.in_row_of(table));
         format!(
             "SELECT CAST({value} AS SIGNED) FROM t{table} {}",
             self.filter(scope)
         )
-    }
-
-    /// Returns a query for a program's body. It calls no function, because MySQL leaves partial results if one
-    /// fails: an empty result set, or NULL in the variable of INTO. INTO also skips the calls for a second row.
-    pub(super) fn query_in_body(&mut self, scope: &Scope) -> String {
-        self.query(&scope.using(TABLES))
     }
 
     pub(super) fn call(&mut self, scope: &Scope) -> String {
@@ -112,7 +111,7 @@ impl Generator {
     }
 
     /// Returns a primary key value that often exists.
-    fn key(&mut self, scope: &Scope) -> String {
+    pub(super) fn key(&mut self, scope: &Scope) -> String {
         match self.rng.percent(50) {
             true => self.rng.between(1, 12).to_string(),
             false => format!("IFNULL({}, 1) % 13", self.integer(scope, 1)),

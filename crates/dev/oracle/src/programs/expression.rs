@@ -28,21 +28,28 @@ impl Generator {
     /// number of evaluations is defined.
     pub(super) fn value(&mut self, scope: &Scope) -> String {
         let operand = self.integer(scope, 2);
-        let callable = self
-            .functions
-            .iter()
-            .filter(|function| function.level >= scope.level);
-        let names: Vec<_> = callable.map(|function| function.name.clone()).collect();
         match self.rng.below(100) {
-            0..20 if !names.is_empty() => format!("{}({operand})", self.rng.pick(&names)),
-            20..23 if !names.is_empty() => {
-                format!(
-                    "{}({}({operand})) + 1",
-                    self.rng.pick(&names),
-                    self.rng.pick(&names)
-                )
-            }
+            0..22 => format!("{}({operand})", self.function(scope)),
+            22..25 => format!(
+                "{}({}({operand})) + 1",
+                self.function(scope),
+                self.function(scope)
+            ),
             _ => operand,
+        }
+    }
+
+    /// Returns the name of a function that has side effects, or that reads the statement's own table.
+    pub(super) fn function(&mut self, scope: &Scope) -> String {
+        let callable = Vec::from_iter(
+            self.functions
+                .iter()
+                .filter(|function| function.level >= scope.level),
+        );
+        match (self.rng.below(10), scope.table) {
+            (0..3, Some(table)) => format!("read_t{table}"),
+            (0..7, _) if !callable.is_empty() => self.rng.pick(&callable).name.clone(),
+            _ => (*self.rng.pick(&["traced", "numbered"])).into(),
         }
     }
 

@@ -4,6 +4,7 @@
 //! table `n` only calls programs of a higher level, so that most statements avoid error 1442 (a program
 //! writes a table that its caller is using).
 
+use super::clauses::RECORDING_FUNCTIONS;
 use crate::rng::OracleRng;
 
 pub(super) const TABLES: usize = 4;
@@ -17,6 +18,9 @@ pub(super) struct Step {
     pub sql: String,
     /// Whether the statement runs as a prepared statement over the binary protocol.
     pub is_prepared: bool,
+    /// Whether the statement is a *trial*, whose function calls can depend on MySQL's plan. A trial is rolled
+    /// back, so that it can be repeated with other plans.
+    pub is_trial: bool,
 }
 
 #[derive(Clone)]
@@ -31,6 +35,8 @@ pub(super) struct Routine {
 #[derive(Clone, Default)]
 pub(super) struct Scope {
     pub level: usize,
+    /// The table of the enclosing statement or trigger.
+    pub table: Option<usize>,
     /// The readable integer values: variables, columns and trigger fields.
     pub integers: Vec<String>,
     /// The readable string values.
@@ -70,6 +76,7 @@ impl Generator {
 
     pub(super) fn script(mut self) -> Vec<Step> {
         let mut setup = vec!["CREATE TABLE log (n INT AUTO_INCREMENT PRIMARY KEY, entry TEXT)".to_owned()];
+        setup.extend(RECORDING_FUNCTIONS.map(String::from));
         for table in 0..TABLES {
             setup.push(self.create_table(table));
             let rows: Vec<_> = (1..6).map(|id| format!("({id}, {id}, {id}, 'r{id}')")).collect();
@@ -77,14 +84,7 @@ impl Generator {
                 "INSERT INTO t{table} (id, a, b, s) VALUES {}",
                 rows.join(", ")
             ));
-            // Without a trigger, a statement checks a batch of rows before it writes them. It can then report
-            // another of several errors than MySQL, and its warnings in another order.
-            for event in ["INSERT", "UPDATE"] {
-                let name = self.name("by_row");
-                setup.push(format!(
-                    "CREATE TRIGGER {name} AFTER {event} ON t{table} FOR EACH ROW BEGIN END"
-                ));
-            }
+            setup.extend(self.reader_and_view(table));
         }
         for level in (0..=TABLES).rev() {
             if self.rng.percent(30) {
@@ -100,12 +100,20 @@ impl Generator {
         for _ in 0..self.rng.between(3, 9) {
             setup.push(self.create_trigger());
         }
-        let step = |sql, is_prepared| Step { sql, is_prepared };
+        let step = |sql, is_prepared| Step {
+            sql,
+            is_prepared,
+            is_trial: false,
+        };
         let mut steps: Vec<_> = setup.into_iter().map(|sql| step(sql, false)).collect();
         for _ in 0..40 {
             let (sql, can_be_prepared) = self.top_level_statement();
             steps.push(step(sql, can_be_prepared && self.rng.percent(25)));
         }
+        steps.extend((0..6).map(|_| Step {
+            is_trial: true,
+            ..step(self.trial(), false)
+        }));
         steps
     }
 
@@ -190,19 +198,20 @@ impl Generator {
             ("UPDATE", &["OLD", "NEW"][..]),
             ("DELETE", &["OLD"][..]),
         ]);
-        // MySQL has two bugs if a NOT NULL column is NULL during a BEFORE trigger. The NULL can fail a later
-        // statement, and IGNORE can skip all remaining rows.
-        let timing = match self.is_not_null[table] && event != "DELETE" {
-            true => "AFTER",
-            false => *self.rng.pick(&["BEFORE", "AFTER"]),
-        };
+        let timing = *self.rng.pick(&["BEFORE", "AFTER"]);
         let fields = |columns: &[&str]| -> Vec<String> {
             let of_row = |row| columns.iter().map(move |column| format!("{row}.{column}"));
             rows.iter().flat_map(of_row).collect()
         };
+        let mut integers = fields(&["id", "a", "b"]);
+        // MySQL plans an UPDATE differently if its trigger mentions the new key.
+        if event == "UPDATE" && self.rng.percent(60) {
+            integers.retain(|field| field != "NEW.id");
+        }
         let scope = Scope {
             level: table + 1,
-            integers: fields(&["id", "a", "b"]),
+            table: Some(table),
+            integers,
             strings: fields(&["s"]),
             fields: match (timing, event) {
                 ("BEFORE", "INSERT" | "UPDATE") => vec!["NEW.a".into(), "NEW.b".into()],
@@ -210,8 +219,13 @@ impl Generator {
             },
             ..Scope::default()
         };
+        // This records the precondition of the bugs in `known_differences`.
+        let probe = match self.is_not_null[table] && !scope.fields.is_empty() {
+            true => format!("IF NEW.b IS NULL THEN SET @null_in = CONCAT(@null_in, ' t{table}'); END IF;\n"),
+            false => String::new(),
+        };
         format!(
-            "CREATE TRIGGER {name} {timing} {event} ON t{table} FOR EACH ROW BEGIN\n{};\n{}END",
+            "CREATE TRIGGER {name} {timing} {event} ON t{table} FOR EACH ROW BEGIN\n{probe}{};\n{}{probe}END",
             self.trace(&scope),
             self.block(&scope, 1)
         )

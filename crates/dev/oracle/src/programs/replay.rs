@@ -4,6 +4,8 @@
 use std::fmt;
 
 use super::generator::{Step, TABLES};
+use super::known_differences;
+use super::variants::{FLUSH, PLANS, WORKAROUNDS, variant, without_new_key};
 use crate::client::{Client, Outcome, ServerEndpoint};
 
 /// The codes of errors that SIGNAL and RESIGNAL raise, whose messages the script chooses.
@@ -11,11 +13,12 @@ const SIGNAL_CODES: [u16; 2] = [1643, 1644];
 
 pub(super) struct Difference {
     /// The statements up to and including the one that differs.
-    script: Vec<Step>,
+    pub script: Vec<Step>,
     /// The aspect that differs.
-    subject: &'static str,
-    ours: String,
-    reference: String,
+    pub subject: &'static str,
+    pub ours: String,
+    pub reference: String,
+    pub reference_warnings: String,
 }
 
 impl fmt::Display for Difference {
@@ -45,41 +48,99 @@ impl fmt::Display for Difference {
 pub(super) struct Replayer {
     /// The connections to the server under test and to the reference server.
     clients: [Client; 2],
+    /// A second connection to the reference server, because FLUSH TABLES would commit the script's transaction.
+    flusher: Client,
     pub statements: usize,
     /// The number of statements that failed in the same way on both servers.
     pub errors: usize,
+    /// The reason for each explained difference.
+    pub explanations: Vec<&'static str>,
 }
 
 /// Returns the part of an outcome that must be equal on both servers.
 fn describe(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Rows(rows) => {
-            let row = |row: &Vec<Option<String>>| {
-                let values: Vec<_> = row
-                    .iter()
-                    .map(|value| value.as_deref().unwrap_or("NULL"))
-                    .collect();
-                format!("({})", values.join("|"))
-            };
-            format!("[{}]", rows.iter().map(row).collect::<String>())
-        }
-        Outcome::Done { affected } => format!("ok {affected}"),
-        Outcome::Error { code, text } if SIGNAL_CODES.contains(code) => format!("error {code} {text}"),
-        Outcome::Error { code, .. } => format!("error {code}"),
-        Outcome::Broken(text) => format!("broken: {text}"),
+        Outcome::Error { code, .. } if !SIGNAL_CODES.contains(code) => format!("error {code}"),
+        other => other.to_string(),
     }
+}
+
+/// Returns whether an effect is a crash or an internal error, which nothing explains.
+fn is_fault(effect: &str) -> bool {
+    effect.contains("broken: ") || effect.ends_with("error 1105")
 }
 
 impl Replayer {
     pub(super) fn new(ours: &ServerEndpoint, reference: &ServerEndpoint) -> Replayer {
         Replayer {
             clients: [ours, reference].map(|place| Client::new(place.clone())),
+            flusher: Client::new(reference.clone()),
             statements: 0,
             errors: 0,
+            explanations: Vec::new(),
         }
     }
 
-    pub(super) async fn run(&mut self, script: &[Step]) -> Result<(), Difference> {
+    /// Runs a script, and returns its first difference that is not a bug of MySQL.
+    pub(super) async fn check(&mut self, script: &[Step]) -> Result<(), Difference> {
+        let Err(difference) = self.run(script, "").await else {
+            return Ok(());
+        };
+        let counts = (self.statements, self.errors, self.explanations.clone());
+        let reason = self.explain(&difference).await;
+        (self.statements, self.errors, self.explanations) = counts;
+        self.explanations.push(reason.ok_or(difference)?);
+        Ok(())
+    }
+
+    async fn explain(&mut self, difference: &Difference) -> Option<&'static str> {
+        if is_fault(&difference.ours) {
+            return None;
+        }
+        let tables = self.clients[1].run("SELECT @null_in").await.into_rows().ok()?;
+        let tables = String::from_iter(tables.into_iter().flatten().flatten());
+        for (name, bug) in WORKAROUNDS {
+            if self.run(&difference.script, name).await.is_ok() {
+                return Some(bug);
+            }
+        }
+        if let Some(script) = without_new_key(&difference.script)
+            && self.run(&script, "").await.is_ok()
+        {
+            return Some("MySQL finds all rows of an UPDATE first if a BEFORE trigger reads the new key.");
+        }
+        tables
+            .split_whitespace()
+            .find_map(|table| known_differences::with_null_in_trigger(difference, table))
+            .or_else(|| known_differences::of_limit(difference))
+    }
+
+    /// Returns an explanation if the effects of a trial on MySQL depend on the plan.
+    async fn try_other_plans(
+        &mut self,
+        step: &Step,
+        ours: &Effects,
+        reference: &Effects,
+    ) -> Option<&'static str> {
+        if ours.iter().any(|(_, effect)| is_fault(effect)) {
+            return None;
+        }
+        let mut reason = known_differences::of_trial(step);
+        for plan in PLANS {
+            let other = observe(&mut self.clients[1], step, plan).await;
+            if other == *ours {
+                return Some("MySQL calls the functions as Ilmenite does when it uses another plan.");
+            }
+            if other != *reference {
+                reason =
+                    Some("MySQL's own plans for the statement disagree about the calls of its functions.");
+            }
+        }
+        reason
+    }
+
+    /// Runs a script. The reference server runs its variant `workaround`.
+    async fn run(&mut self, script: &[Step], workaround: &str) -> Result<(), Difference> {
         let greeting = [
             "SET NAMES utf8mb4, @trace = '', @x = 1, @y = 2",
             "DROP DATABASE IF EXISTS programs",
@@ -92,17 +153,36 @@ impl Replayer {
         }
         for (at, step) in script.iter().enumerate() {
             self.statements += 1;
+            if workaround == FLUSH {
+                self.flusher.run("FLUSH TABLES").await;
+            }
             let [ours, reference] = &mut self.clients;
-            let (ours, reference) = tokio::join!(observe(ours, step), observe(reference, step));
+            let (ours, reference) =
+                tokio::join!(observe(ours, step, ""), observe(reference, step, workaround));
+            if step.is_trial
+                && ours != reference
+                && let Some(reason) = self.try_other_plans(step, &ours, &reference).await
+            {
+                self.explanations.push(reason);
+                continue;
+            }
+            let reference_warnings = reference.last().map(|(_, text)| text.clone()).unwrap_or_default();
             for ((subject, ours), (_, reference)) in ours.into_iter().zip(reference) {
+                if subject == "results"
+                    && let Some(reason) = known_differences::of_results(step, &ours, &reference)
+                {
+                    self.explanations.push(reason);
+                    continue;
+                }
                 // Two Ilmenite servers must not agree on a crash or an internal error.
-                if ours != reference || ours.contains("broken: ") || ours.ends_with("error 1105") {
+                if ours != reference || is_fault(&ours) {
                     let script = script[..=at].to_vec();
                     return Err(Difference {
                         script,
                         subject,
                         ours,
                         reference,
+                        reference_warnings,
                     });
                 }
                 self.errors += usize::from(subject == "results" && ours.contains("error "));
@@ -113,7 +193,20 @@ impl Replayer {
 
     /// Removes statements, and then lines of the remaining statements, while the same aspect still differs.
     pub(super) async fn reduce(&mut self, mut best: Difference) -> Difference {
-        for size in [8, 1] {
+        let mut definitions = best.script.clone();
+        let last = definitions.pop();
+        let end = definitions
+            .iter()
+            .position(|step| step.sql.starts_with("CREATE TRIGGER"));
+        let statements = definitions.split_off(end.unwrap_or(definitions.len()));
+        definitions.extend(
+            statements
+                .into_iter()
+                .filter(|step| step.sql.starts_with("CREATE"))
+                .chain(last),
+        );
+        self.keep_if_different(&definitions, &mut best).await;
+        for size in [16, 4, 1] {
             for start in (0..best.script.len()).step_by(size).rev() {
                 let mut script = best.script.clone();
                 if start + size < script.len() {
@@ -143,10 +236,14 @@ impl Replayer {
     async fn keep_if_different(&mut self, script: &[Step], best: &mut Difference) {
         // Removing a definition changes the difference into one about a missing object.
         let first_error = |difference: &Difference| {
-            [&difference.ours, &difference.reference]
-                .map(|text| text.rsplit_once("error ").map(|(_, code)| code.to_owned()))
+            [&difference.ours, &difference.reference].map(|text| {
+                let error = text
+                    .rsplit_once("error ")
+                    .filter(|_| difference.subject == "results");
+                error.map(|(_, code)| code.to_owned())
+            })
         };
-        if let Err(found) = self.run(script).await
+        if let Err(found) = self.run(&without_unused_definitions(script), "").await
             && found.subject == best.subject
             && first_error(&found) == first_error(best)
         {
@@ -155,9 +252,37 @@ impl Replayer {
     }
 }
 
-/// Runs a statement, and returns a name and a description for each of its effects.
-async fn observe(client: &mut Client, step: &Step) -> Vec<(&'static str, String)> {
-    let outcomes = client.run_with_all_results(&step.sql, step.is_prepared).await;
+/// Removes the tables, views and routines that no later statement names, because DDL is most of a run's cost.
+fn without_unused_definitions(script: &[Step]) -> Vec<Step> {
+    let mut used: Vec<Step> = Vec::new();
+    for step in script.iter().rev() {
+        let is_used = match Vec::from_iter(step.sql.splitn(4, [' ', '(']))[..] {
+            ["CREATE", kind, name, _] if kind != "TRIGGER" => {
+                used.iter().any(|later| later.sql.contains(name))
+            }
+            _ => true,
+        };
+        if is_used || used.is_empty() {
+            used.insert(0, step.clone());
+        }
+    }
+    used
+}
+
+/// A name and a description for each effect of a statement.
+type Effects = Vec<(&'static str, String)>;
+
+/// Runs the variant `name` of a statement.
+async fn observe(client: &mut Client, step: &Step, name: &str) -> Effects {
+    if step.is_trial {
+        client
+            .run("BEGIN; SET @x = 1, @y = 2, @errno = 0, @state = ''")
+            .await;
+    }
+    client.run("SET @trace = '', @null_in = ''").await;
+    let outcomes = client
+        .run_with_all_results(&variant(&step.sql, name), step.is_prepared)
+        .await;
     let results: Vec<_> = outcomes.iter().map(describe).collect();
     let mut effects = vec![("results", results.join(" "))];
     if step.sql.starts_with("CREATE") {
@@ -167,9 +292,10 @@ async fn observe(client: &mut Client, step: &Step) -> Vec<(&'static str, String)
     if let Outcome::Rows(rows) = &mut warnings {
         // Compare the levels and the codes, but not the messages.
         rows.iter_mut().for_each(|row| row.truncate(2));
-        // MySQL still stores the NULL of a function that has failed, which can add error 1048.
+        // MySQL still stores the NULL of a function that has failed, which can add error 1048. It adds error 1105
+        // to any error in the deferred writes of a multi-table UPDATE.
         rows.dedup_by(|next, first| {
-            first[0].as_deref() == Some("Error") && next[1].as_deref() == Some("1048")
+            first[0].as_deref() == Some("Error") && matches!(next[1].as_deref(), Some("1048" | "1105"))
         });
         // Ilmenite lists the warnings of functions before those of their statement.
         rows.sort();
@@ -177,16 +303,20 @@ async fn observe(client: &mut Client, step: &Step) -> Vec<(&'static str, String)
     let variables = client
         .run("SELECT @trace, CAST(@x AS SIGNED), CAST(@y AS SIGNED), @errno, @state")
         .await;
-    let tables = (0..TABLES).map(|table| format!("SELECT * FROM t{table} ORDER BY id;"));
-    let tables = tables.collect::<String>() + "SELECT entry FROM log ORDER BY n DESC LIMIT 30";
-    let tables: Vec<_> = client
-        .run_with_all_results(&tables, false)
-        .await
-        .iter()
-        .map(describe)
-        .collect();
+    let mut tables = Vec::new();
+    for table in 0..TABLES {
+        tables.push(describe(
+            &client.run(&format!("SELECT * FROM t{table} ORDER BY id")).await,
+        ));
+    }
+    tables.push(describe(
+        &client.run("SELECT entry FROM log ORDER BY n DESC LIMIT 30").await,
+    ));
     effects.push(("variables", describe(&variables)));
     effects.push(("tables", tables.join(" ")));
     effects.push(("warnings", describe(&warnings)));
+    if step.is_trial {
+        client.run("ROLLBACK").await;
+    }
     effects
 }

@@ -1,0 +1,53 @@
+//! Variants of a statement, which show by experiment that MySQL's result is an accident.
+//!
+//! A variant has the same meaning as its statement according to MySQL's manual. It is written as comments:
+//! `/*name: text*/` inserts the text, and `/*name:+ hint*/` inserts an optimizer hint.
+
+use super::generator::Step;
+
+/// The variants that select another plan for a trial.
+pub(super) const PLANS: [&str; 3] = ["a", "b", "c"];
+
+/// The variant in which another session runs FLUSH TABLES before each statement.
+pub(super) const FLUSH: &str = "flush";
+
+/// The variants of whole scripts that avoid a bug of MySQL, each with a description of the bug.
+pub(super) const WORKAROUNDS: [(&str, &str); 2] = [
+    (
+        FLUSH,
+        "MySQL rejects a row for the NULL that a BEFORE trigger saw in an earlier statement.",
+    ),
+    (
+        "block",
+        "MySQL loses track of its handlers if a variable's default raises a condition that its own block handles.",
+    ),
+];
+
+/// Returns the script with `OLD.id` for `NEW.id` in its BEFORE UPDATE triggers, or `None` if that changes nothing
+/// or the last statement assigns the key. MySQL takes any mention of `NEW.id` for an assignment to the scanned key.
+pub(super) fn without_new_key(script: &[Step]) -> Option<Vec<Step>> {
+    let mentions_key = |step: &Step| step.sql.contains("BEFORE UPDATE") && step.sql.contains("NEW.id");
+    if !script.iter().any(mentions_key) || script.last()?.sql.contains("id = id +") {
+        return None;
+    }
+    let mut script = script.to_vec();
+    for step in script.iter_mut().filter(|step| mentions_key(step)) {
+        step.sql = step.sql.replace("NEW.id", "OLD.id");
+    }
+    Some(script)
+}
+
+/// Returns the variant `name` of a statement, without the comments of other variants.
+pub(super) fn variant(sql: &str, name: &str) -> String {
+    let mut pieces = sql.split("/*");
+    let mut result = String::from_iter(pieces.next());
+    for (comment, rest) in pieces.filter_map(|piece| piece.split_once("*/")) {
+        match comment.split_once(':').filter(|(own, _)| *own == name) {
+            Some((_, hint)) if hint.starts_with('+') => result += &format!("/*{hint} */"),
+            Some((_, text)) => result += text,
+            None => {}
+        }
+        result += rest;
+    }
+    result
+}
