@@ -31,7 +31,6 @@
 mod arbiter;
 mod chain;
 mod check;
-mod client;
 mod collation_order;
 mod compare;
 mod fulltext;
@@ -50,6 +49,8 @@ mod syntax;
 mod time_zones;
 mod tree;
 mod type_pairs;
+
+use ilmenite_oracle_client as client;
 
 pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;

@@ -14,16 +14,16 @@ use mysql_async::{Column, Conn, Error, OptsBuilder, Params, QueryResult, Value};
 /// hung.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(crate) const NO_ANSWER: &str = "no answer";
+pub const NO_ANSWER: &str = "no answer";
 
 #[derive(Debug, Clone)]
-pub(crate) enum ServerEndpoint {
+pub enum ServerEndpoint {
     Port(SocketAddr),
     Socket(PathBuf),
 }
 
 impl ServerEndpoint {
-    pub(crate) fn port(&self) -> Result<u16, String> {
+    pub fn port(&self) -> Result<u16, String> {
         match self {
             ServerEndpoint::Port(address) => Ok(address.port()),
             ServerEndpoint::Socket(path) => Err(format!("{} is not a TCP port", path.display())),
@@ -31,7 +31,7 @@ impl ServerEndpoint {
     }
 
     /// Returns the options for connecting as root.
-    pub(crate) fn options(&self) -> OptsBuilder {
+    pub fn options(&self) -> OptsBuilder {
         let opts = OptsBuilder::default()
             .user(Some("root"))
             .prefer_socket(Some(false));
@@ -44,7 +44,7 @@ impl ServerEndpoint {
     }
 }
 
-pub(crate) struct Client {
+pub struct Client {
     place: ServerEndpoint,
     user: &'static str,
     conn: Option<Conn>,
@@ -66,10 +66,10 @@ pub(crate) struct Client {
 type ValueFormat = fn(Value, &Column) -> Option<String>;
 
 /// A result row with each value as text, and `None` for NULL.
-pub(crate) type Row = Vec<Option<String>>;
+pub type Row = Vec<Option<String>>;
 
 #[derive(Debug, Clone)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     Rows(Vec<Row>),
     Done {
         affected: u64,
@@ -84,7 +84,7 @@ pub(crate) enum Outcome {
 
 impl Outcome {
     /// Returns the rows of a statement that succeeded, or else its error.
-    pub(crate) fn into_rows(self) -> Result<Vec<Row>, String> {
+    pub fn into_rows(self) -> Result<Vec<Row>, String> {
         match self {
             Outcome::Rows(rows) => Ok(rows),
             Outcome::Done { .. } => Ok(Vec::new()),
@@ -112,7 +112,7 @@ impl fmt::Display for Outcome {
 }
 
 impl Client {
-    pub(crate) fn new(place: ServerEndpoint) -> Client {
+    pub fn new(place: ServerEndpoint) -> Client {
         Client {
             place,
             user: "root",
@@ -126,24 +126,24 @@ impl Client {
         }
     }
 
-    pub(crate) fn ours(place: ServerEndpoint) -> Client {
+    pub fn ours(place: ServerEndpoint) -> Client {
         Client {
             is_ours: true,
             ..Client::new(place)
         }
     }
 
-    pub(crate) fn with_patience(self, patience: Duration) -> Client {
+    pub fn with_patience(self, patience: Duration) -> Client {
         Client { patience, ..self }
     }
 
     /// Connects as `user`, who has no password, instead of as root.
-    pub(crate) fn with_user(self, user: &'static str) -> Client {
+    pub fn with_user(self, user: &'static str) -> Client {
         Client { user, ..self }
     }
 
     /// Keeps every bit of the floating-point numbers in the results of prepared statements.
-    pub(crate) fn with_exact_floats(self) -> Client {
+    pub fn with_exact_floats(self) -> Client {
         Client {
             format: exact_text,
             ..self
@@ -151,13 +151,13 @@ impl Client {
     }
 
     /// Sets the initialization statements for new connections, and closes the current connection.
-    pub(crate) fn greet(&mut self, statements: Vec<String>) {
+    pub fn greet(&mut self, statements: Vec<String>) {
         self.greeting = statements;
         self.conn = None;
     }
 
     /// Points the client at the new address of a restarted server.
-    pub(crate) fn move_to(&mut self, place: ServerEndpoint) {
+    pub fn move_to(&mut self, place: ServerEndpoint) {
         (self.place, self.conn) = (place, None);
     }
 
@@ -176,22 +176,22 @@ impl Client {
 
     /// Returns whether the last statement timed out on this connection and was also slow on the connection
     /// `other`. Such a statement is expensive rather than hung.
-    pub(crate) fn is_overworked_like(&self, other: &Client) -> bool {
+    pub fn is_overworked_like(&self, other: &Client) -> bool {
         self.waited >= PATIENCE && other.waited >= PATIENCE / 4
     }
 
-    pub(crate) async fn answers(&mut self) -> bool {
+    pub async fn answers(&mut self) -> bool {
         matches!(self.run("SELECT 1").await, Outcome::Rows(_))
     }
 
-    pub(crate) async fn run(&mut self, sql: &str) -> Outcome {
+    pub async fn run(&mut self, sql: &str) -> Outcome {
         let (is_ours, format) = (self.is_ours, self.format);
         self.outcome(async |conn| read(conn.query_iter(sql).await?, is_ours, format).await)
             .await
     }
 
     /// Runs a statement, and also returns the names of its result columns.
-    pub(crate) async fn run_with_column_names(&mut self, sql: &str) -> (Outcome, Vec<String>) {
+    pub async fn run_with_column_names(&mut self, sql: &str) -> (Outcome, Vec<String>) {
         let (mut names, is_ours, format) = (Vec::new(), self.is_ours, self.format);
         let outcome = self.outcome(async |conn| {
             let result = conn.query_iter(sql).await?;
@@ -207,7 +207,7 @@ impl Client {
     }
 
     /// Runs a prepared statement over the binary protocol.
-    pub(crate) async fn execute(&mut self, sql: &str, parameters: Vec<Value>) -> Outcome {
+    pub async fn execute(&mut self, sql: &str, parameters: Vec<Value>) -> Outcome {
         let parameters = match parameters.is_empty() {
             true => Params::Empty,
             false => Params::Positional(parameters),
@@ -218,7 +218,7 @@ impl Client {
     }
 
     /// Runs a statement that may return several result sets, and returns them followed by its final outcome.
-    pub(crate) async fn run_with_all_results(&mut self, sql: &str, is_prepared: bool) -> Vec<Outcome> {
+    pub async fn run_with_all_results(&mut self, sql: &str, is_prepared: bool) -> Vec<Outcome> {
         let (mut results, format) = (Vec::new(), self.format);
         let last = self.outcome(async |conn| match is_prepared {
             true => read_all(conn.exec_iter(sql, ()).await?, &mut results, format).await,
