@@ -68,14 +68,16 @@ pub(crate) fn of_path(path: &AccessPath, rows: f64, left_by_index: f64) -> f64 {
     }
 }
 
-/// Returns the cost to add to `of_path` if a plain read needs all of the `fetched` rows of an index lookup.
+/// Returns the cost to add to `of_path` if a plain read needs all of the `fetched` rows of an index range.
 ///
 /// A large table scan is vectorized, which speeds it up far more than it does fetches. That does not hold for
 /// long rows, whose bytes dominate both costs.
 pub(crate) fn of_bulk_fetch(path: &AccessPath, table: &TableInfo, fetched: f64) -> f64 {
     use TypeCode::{Blob, Json, LongBlob, MediumBlob};
     let is_long = |column: &ColumnInfo| matches!(column.field_type.tp, Blob | MediumBlob | LongBlob | Json);
-    let is_bulk = fetched > BULK_ROWS && matches!(path, AccessPath::Index { covering: false, .. });
+    let is_bulk = fetched > BULK_ROWS
+        && !path.bounds().is_empty()
+        && matches!(path, AccessPath::Index { covering: false, .. });
     match is_bulk && !table.columns.iter().any(is_long) {
         true => (fetched - BULK_ROWS) * (BULK_FETCH_ROW - FETCH_ROW),
         false => 0.0,
