@@ -33,16 +33,10 @@ use crate::statement_locks::StatementLocks;
 use crate::value_set::{SubqueryValueSet, extremes};
 use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
-pub(crate) use batch_limit::BatchLimit;
+pub(crate) use batch_limit::{BATCH_ROWS, BatchLimit, row_bytes};
 pub(crate) use ilmenite_expr::detach;
 pub(crate) use memory_guard::MemoryGuard;
 pub use subquery_results::SubqueryRows;
-
-/// The target number of rows in a batch.
-pub(crate) const BATCH_ROWS: usize = 1024;
-
-/// The target maximum size of a batch in bytes, which limits batches of large values.
-pub(crate) const BATCH_BYTES: u64 = 16 << 20;
 
 /// The data that a statement reads: an MVCC snapshot, overlaid with the transaction's own writes if there is
 /// a transaction.
@@ -232,11 +226,6 @@ pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Resu
         rows.append(&mut batch);
     }
     Ok((rows, memory))
-}
-
-/// Returns the approximate memory size of a row, in bytes.
-pub(crate) fn row_bytes(row: &[Datum]) -> u64 {
-    (std::mem::size_of::<Row>() + row.iter().map(Datum::memory_bytes).sum::<usize>()) as u64
 }
 
 impl MemoryGuard {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use ahash::AHashMap;
-use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_catalog::{SchemaView, TableId, TableInfo};
 use ilmenite_codec::key::{TableKey, decode_table_key};
 use ilmenite_error::Result;
 use ilmenite_stats::write_counters::update;
@@ -98,14 +98,21 @@ impl ModifiedRowCounts {
         }
     }
 
-    /// Flushes the counts to the cluster-wide totals in the store. `table_of` maps a partition to its table,
-    /// and returns `None` for tables that other nodes do not know, whose counts are discarded.
+    /// Flushes the counts to the cluster-wide totals in the store. Discards the counts of tables that other
+    /// nodes do not know.
     pub(crate) async fn flush(
         &self,
         store: &StoreRef,
         options: CommitOptions,
-        table_of: impl Fn(TableId) -> Option<TableId>,
+        view: &SchemaView,
     ) -> Result<()> {
+        let partitioned = view.all_tables().filter(|table| table.partition.is_some());
+        let partitions = partitioned.flat_map(|table| table.physical_ids().map(|id| (id, table.id)));
+        let partitions: AHashMap<TableId, TableId> = partitions.collect();
+        let table_of = |id: TableId| match view.table_by_id(id) {
+            Some(_) => Some(id),
+            None => partitions.get(&id).copied(),
+        };
         let _one_at_a_time = self.telling.lock().await;
         let mut tables: AHashMap<TableId, u64> = AHashMap::new();
         self.tables.lock().retain(|id, counts| {

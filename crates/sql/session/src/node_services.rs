@@ -8,11 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use ahash::AHashMap;
 use futures::future::BoxFuture;
 use ilmenite_auth::{Account, Accounts, FailedLogins, FastAuthCache, Login, LoginThrottle, decoy};
 use ilmenite_base::{ErrorClass, clock, memory, open_file_limit};
-use ilmenite_catalog::{Catalog, CatalogConfig, NodeRole, Settings, SettingsMark, TableId, directory_of};
+use ilmenite_catalog::{Catalog, CatalogConfig, NodeRole, Settings, SettingsMark, directory_of};
 use ilmenite_ddl::{BuildCost, Ddl, ThrottleLimits};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{SpillDir, StopReason, TableCache};
@@ -338,20 +337,14 @@ impl NodeServices {
     /// Adds this node's counts of modified rows to the per-table totals in the store.
     pub fn flush_written_rows(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let view = self.catalog.view();
-            let partitioned = view.all_tables().filter(|table| table.partition.is_some());
-            let partitions = partitioned.flat_map(|table| table.physical_ids().map(|id| (id, table.id)));
-            let partitions: AHashMap<TableId, TableId> = partitions.collect();
-            let table_of = |id: TableId| match view.table_by_id(id) {
-                Some(_) => Some(id),
-                None => partitions.get(&id).copied(),
-            };
             let options = CommitOptions {
                 // Losing a few seconds of counts in a crash is acceptable.
                 durability: Durability::Relaxed,
                 ..self.catalog.commit_options()?
             };
-            self.written_rows.flush(&self.store, options, table_of).await
+            self.written_rows
+                .flush(&self.store, options, &self.catalog.view())
+                .await
         })
     }
 

@@ -4,7 +4,6 @@
 use ilmenite_expr::detach;
 use ilmenite_types::Datum;
 
-use super::{BATCH_BYTES, BATCH_ROWS, row_bytes};
 use crate::result::Row;
 use crate::statement::StatementContext;
 
@@ -12,6 +11,17 @@ use crate::statement::StatementContext;
 const UNRESERVED_SHARE: u64 = 8;
 /// The size of a scan's batch, below which smaller batches would save nothing.
 const MIN_UNRESERVED_BYTES: u64 = 256 << 10;
+
+/// The target number of rows in a batch.
+pub(crate) const BATCH_ROWS: usize = 1024;
+
+/// The target maximum size of a batch in bytes, which limits batches of large values.
+const BATCH_BYTES: u64 = 16 << 20;
+
+/// Returns the approximate memory size of a row, in bytes.
+pub(crate) fn row_bytes(row: &[Datum]) -> u64 {
+    (std::mem::size_of::<Row>() + row.iter().map(Datum::memory_bytes).sum::<usize>()) as u64
+}
 
 impl StatementContext {
     /// Returns the size up to which a buffer needs no reservation.
