@@ -164,6 +164,9 @@ async fn statements_that_expand_into_huge_trees_are_rejected() {
     run(&mut conn, "CREATE TABLE t (a INT, b INT)").await;
     run(&mut conn, "INSERT INTO t VALUES (1, 2)").await;
     run(&mut conn, "SET tidb_mem_quota_query = 100000000").await;
+    // A chain of set operations is a list, so its length does not count as depth.
+    let unions = " UNION SELECT 1".repeat(10_000);
+    run(&mut conn, &format!("SELECT (SELECT 1{unions}) DIV 1")).await;
     let sum = format!("(1{})", "+1".repeat(10_000));
     let windows = |count| {
         (0..count)
@@ -176,10 +179,6 @@ async fn statements_that_expand_into_huge_trees_are_rejected() {
         (format!("{sum} DIV 1"), 1436),
         (format!("{sum} SOUNDS LIKE 'a'"), 1436),
         (format!("{sum} IN ((SELECT 1))"), 1436),
-        (
-            format!("(SELECT 1{}) DIV 1", " UNION SELECT 1".repeat(10_000)),
-            1436,
-        ),
         (
             format!(
                 "(SELECT 1 FROM JSON_TABLE('[1]', '$' COLUMNS ({})) j)",

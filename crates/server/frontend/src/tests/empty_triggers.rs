@@ -130,7 +130,8 @@ async fn empty_triggers_change_nothing() {
         }
         for _ in 0..by_tier(250, 5000) {
             let statement = random_statement(&mut rng);
-            // With a BEFORE trigger, MySQL counts a row whose NULL is replaced by the value that it had.
+            // With a BEFORE trigger, a row counts as changed if its NULL is replaced by the value that it had.
+            // MySQL does the same, except under IGNORE.
             if timing == "BEFORE" && statement.0.ends_with("UPDATE n = NULL") {
                 continue;
             }
