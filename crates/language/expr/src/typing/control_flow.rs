@@ -13,10 +13,11 @@ use crate::node::{Expr, Op};
 pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
     let count = args.len();
     let is_result = |at: usize| is_result(at, count);
-    parameter::derive_among(
+    parameter::derive_results(
         args.iter_mut()
             .enumerate()
-            .filter_map(|(at, arg)| is_result(at).then_some(arg)),
+            .filter_map(|(at, arg)| is_result(at).then_some(arg))
+            .collect(),
     );
     let results: Vec<&Expr> = (0..args.len())
         .filter(|at| is_result(*at))
@@ -53,7 +54,7 @@ pub(crate) fn coalesce(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
 
 /// Builds the node for `NULLIF(a, b)`.
 pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
-    parameter::derive_among([&mut a, &mut b]);
+    parameter::derive_results(vec![&mut a, &mut b]);
     let coercibility = a.coercibility;
     let kept = match a.ty.tp {
         // NULLIF returns YEAR and BIT values as integers, and ENUM and SET values as strings.

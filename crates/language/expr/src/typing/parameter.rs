@@ -4,9 +4,9 @@
 //! integers apart. MySQL instead gives a parameter the type of the other operands, and widens that type if the
 //! value does not fit it. [`TextForm`] is the part of the value on which the type depends.
 
-use ilmenite_kernel::arith::{NumberKind, is_unsigned, number_kind};
+use ilmenite_kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
 use ilmenite_kernel::types;
-use ilmenite_types::{Collation, FieldType};
+use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
 use super::cast::{self, is_text_parameter};
 use super::{arith, control_flow};
@@ -84,10 +84,48 @@ pub(crate) fn derive_among<'e>(operands: impl IntoIterator<Item = &'e mut Expr>)
     }
 }
 
+/// Works like `derive_among` for the results of IF, CASE and NULLIF. MySQL returns each decimal result with its
+/// own digits, so these stay strings until they are used as numbers (see `exact_choice`).
+pub(super) fn derive_results(results: Vec<&mut Expr>) {
+    let keeps_text = |x: &&mut Expr| {
+        matches!(x.ty.tp, TypeCode::NewDecimal | TypeCode::Year)
+            || matches!(x.text_form, TextForm::Decimal | TextForm::Unsigned)
+    };
+    if !results.iter().any(keeps_text) {
+        derive_among(results);
+    }
+}
+
+/// Returns the numeric form of an IF or CASE whose results are numbers and string parameters.
+fn exact_choice(x: &Expr) -> Option<Expr> {
+    if !matches!(x.op, Op::Case) || !x.ty.is_string() || !has_text_parameter(x) {
+        return None;
+    }
+    let mut args = x.args.clone();
+    let mut results = Vec::new();
+    for (_, result) in args
+        .iter_mut()
+        .enumerate()
+        .filter(|(at, _)| passes_context(x, *at))
+    {
+        if matches!(result.op, Op::Cast { implicit: true, .. }) {
+            *result = result.args.pop()?;
+        }
+        results.push(result);
+    }
+    derive_among(results);
+    control_flow::case(args, "case")
+        .ok()
+        .filter(|exact| !exact.ty.is_string())
+}
+
 /// Gives the parameters of `x` the type of `other`, if that is exact in numeric context.
 pub(super) fn derive_exact(x: &mut Expr, other: &Expr) {
     if number_kind(&other.ty) != NumberKind::Real && !types::is_null_type(&other.ty) {
         derive(x, &other.ty);
+        if let Some(exact) = exact_choice(x) {
+            *x = exact;
+        }
     }
 }
 
@@ -100,7 +138,16 @@ fn retyped(mut x: Expr, context: &FieldType) -> Option<Expr> {
                 types::uint(20)
             }
             (NumberKind::Int, TextForm::Plain) => types::int(20),
-            _ => types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE),
+            // Unlike a cast, adding zero keeps the value's own scale, which a string column stores.
+            _ => {
+                let ty = types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE);
+                let zero = Expr::constant(Datum::Int(0), types::int(1));
+                return Some(Expr::new(
+                    Op::Arith(ArithOp::Add, NumberKind::Decimal),
+                    vec![x, zero],
+                    ty,
+                ));
+            }
         };
         return Some(cast::implicit(x, ty));
     }
