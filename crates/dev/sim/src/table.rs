@@ -215,6 +215,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             row_numbering: None,
             exchange_rule: None,
             ends_with_transaction: false,
+            ilmenite_byte_order: false,
             expression_collation: None,
             triggers: Vec::new(),
             options: Default::default(),

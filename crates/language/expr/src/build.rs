@@ -22,6 +22,7 @@ use std::cell::OnceCell;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::context::EvalContext;
 use ilmenite_parser::sql::{Expr as Ast, IsTest, VariableScope};
+use ilmenite_types::Collation;
 
 use crate::node::{Expr, Op, SubqueryUse};
 use crate::options::BuildOptions;
@@ -51,6 +52,8 @@ pub struct ExprBuilder<'a> {
     depth: usize,
     nodes: usize,
     folding: OnceCell<EvalContext>,
+    /// The collation that the name `latin1_bin` stands for.
+    latin1_bin: Collation,
 }
 
 impl<'a> ExprBuilder<'a> {
@@ -63,7 +66,16 @@ impl<'a> ExprBuilder<'a> {
             depth: 0,
             nodes: 0,
             folding: OnceCell::new(),
+            latin1_bin: Collation::LATIN1_BIN,
         }
+    }
+
+    /// Makes `latin1_bin` sort by code point if `is_legacy`, for expressions whose results are already stored.
+    pub fn with_legacy_latin1_bin(mut self, is_legacy: bool) -> Self {
+        if is_legacy {
+            self.latin1_bin = Collation::LEGACY_LATIN1_BIN;
+        }
+        self
     }
 
     /// Compiles `ast`, which must be a scalar expression and not a row constructor.
@@ -90,8 +102,19 @@ impl<'a> ExprBuilder<'a> {
         }
         self.depth += 1;
         // Compiling a node needs much more stack than evaluating it, so grow the stack on demand.
-        let built = stacker::maybe_grow(128 << 10, 1 << 20, || self.node(ast));
+        let mut built = stacker::maybe_grow(128 << 10, 1 << 20, || self.node(ast));
         self.depth -= 1;
+        // A column keeps its own version of the collation, and passes it on.
+        if let Ok(expr) = &mut built
+            && expr.ty.collation == Collation::LATIN1_BIN
+            && !matches!(expr.op, Op::Column { .. })
+            && expr
+                .args
+                .iter()
+                .all(|arg| arg.ty.collation != Collation::LATIN1_BIN)
+        {
+            expr.ty.collation = self.latin1_bin;
+        }
         built
     }
 

@@ -509,6 +509,9 @@ pub struct TableInfo {
         skip_serializing_if = "Option::is_none"
     )]
     pub expression_collation: Option<String>,
+    /// Whether `latin1_bin` sorts by byte in the table's expressions. In older tables it sorts by code point.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ilmenite_byte_order: bool,
     /// The table's triggers. Those with the same timing and event fire in this order.
     #[serde(rename = "ilmenite_triggers", default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<TriggerInfo>,

@@ -164,6 +164,7 @@ fn table(id: TableId, name: &str) -> TableInfo {
         partition: None,
         repartition_target: None,
         ends_with_transaction: false,
+        ilmenite_byte_order: false,
         expression_collation: None,
         triggers: Vec::new(),
         options: Vec::new(),

@@ -149,6 +149,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         row_numbering: None,
         exchange_rule: None,
         ends_with_transaction: false,
+        ilmenite_byte_order: false,
         expression_collation: None,
         triggers: Vec::new(),
         options: Vec::new(),

@@ -41,6 +41,7 @@ pub fn rebuilt_table(schema: &Name, old: &TableInfo, actions: &[AlterAction]) ->
             name: after.name.clone(),
             charset: after.charset.clone(),
             collate: after.collate.clone(),
+            ilmenite_byte_order: after.ilmenite_byte_order,
             expression_collation: after.expression_collation.clone(),
             comment: after.comment.clone(),
             columns: after.public_columns().cloned().collect(),

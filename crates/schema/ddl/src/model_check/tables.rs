@@ -48,6 +48,7 @@ pub(super) fn table() -> TableInfo {
             row_numbering: None,
             exchange_rule: None,
             ends_with_transaction: false,
+            ilmenite_byte_order: false,
             expression_collation: None,
             triggers: Vec::new(),
             options: Default::default(),

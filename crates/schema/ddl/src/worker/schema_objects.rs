@@ -204,6 +204,7 @@ impl Step<'_> {
             row_numbering: None,
             exchange_rule: None,
             ends_with_transaction: false,
+            ilmenite_byte_order: false,
             expression_collation: None,
             triggers: Vec::new(),
             foreign_keys: Default::default(),

@@ -193,7 +193,13 @@ impl TableExpr {
             utf8mb4_collation: collation,
             ..BuildOptions::default()
         };
-        let mut build = |tree: &Ast| ExprBuilder::new(&mut scope, &options).build(tree);
+        // An older table has keys and values that were computed in the earlier order.
+        let is_legacy = !table.ilmenite_byte_order;
+        let mut build = |tree: &Ast| {
+            ExprBuilder::new(&mut scope, &options)
+                .with_legacy_latin1_bin(is_legacy)
+                .build(tree)
+        };
         let (expr, array) = match &tree {
             Ast::Cast(array) if array.array && !matches!(owner, ExprOwner::Check(_)) => {
                 let (document, element) = (&array.operand, &array.target);
@@ -293,4 +299,25 @@ fn columns_read(expr: &Expr, found: &mut Vec<usize>) {
         found.push(*slot);
     }
     expr.args.iter().for_each(|arg| columns_read(arg, found));
+}
+
+#[cfg(test)]
+#[test]
+fn expressions_of_older_tables_keep_their_latin1_order() {
+    for text in [
+        "CONVERT('€' USING latin1) < 'é'",
+        "_latin1 x'80' COLLATE latin1_bin < 'é'",
+    ] {
+        for ilmenite_byte_order in [false, true] {
+            let table = TableInfo {
+                ilmenite_byte_order,
+                ..TableInfo::default()
+            };
+            let made = TableExpr::new(&table, text, ExprOwner::Check("c")).unwrap();
+            let holds = made
+                .expr
+                .eval_bool(&[], &ilmenite_expr::EvalContext::for_tables());
+            assert_eq!(holds.unwrap(), Some(ilmenite_byte_order), "{text}");
+        }
+    }
 }

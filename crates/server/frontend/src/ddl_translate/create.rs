@@ -97,6 +97,7 @@ pub(super) fn create_table(
         },
         partition,
         ends_with_transaction: create.global,
+        ilmenite_byte_order: true,
         expression_collation: Some(ctx.utf8mb4_collation.name().into()),
         triggers: Vec::new(),
         ..TableInfo::default()

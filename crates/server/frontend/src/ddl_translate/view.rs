@@ -80,6 +80,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
         name: Name::new(&create.view.name),
         charset: collation.charset().name.into(),
         collate: collation.name().into(),
+        ilmenite_byte_order: true,
         expression_collation: Some(ctx.vars.utf8mb4_collation.name().into()),
         columns: view_columns(&planned, &tables, names)?,
         view: Some(Box::new(view)),

@@ -51,6 +51,7 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         exchange_rule: None,
         row_numbering: None,
         ends_with_transaction: false,
+        ilmenite_byte_order: false,
         expression_collation: None,
         triggers: Vec::new(),
         options: Vec::new(),
