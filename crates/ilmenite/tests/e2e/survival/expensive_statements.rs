@@ -197,7 +197,7 @@ async fn statements_that_expand_into_huge_trees_are_rejected() {
         (format!("{} 1", windows(3000)), 4177),
         (
             format!(
-                "({})",
+                "(SELECT a FROM ({}) e)",
                 nested(
                     &format!("SELECT {} a FROM (@@) d", windows(127)),
                     5,
@@ -212,7 +212,7 @@ async fn statements_that_expand_into_huge_trees_are_rejected() {
         (doubled("POSITION(@@)"), 1064),
         (
             format!(
-                "({})",
+                "(SELECT a FROM ({}) e)",
                 nested(
                     &format!("SELECT {} a FROM t WHERE EXISTS (@@)", windows(120)),
                     5,
