@@ -117,7 +117,7 @@ fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     for arg in args.iter_mut() {
         *arg = compare::without_json(arg.clone(), false);
     }
-    parameter::derive_among(&mut *args);
+    parameter::derive_alternatives(args);
     let refs: Vec<&Expr> = args.iter().collect();
     let (ty, coercibility) = collation::common_type(&refs, "greatest")?;
     if moments(args, &ty).is_none() {

@@ -42,7 +42,7 @@ pub(super) fn is_result(at: usize, count: usize) -> bool {
 
 /// Builds the node for IFNULL or COALESCE.
 pub(crate) fn coalesce(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
-    parameter::derive_among(&mut args);
+    parameter::derive_alternatives(&mut args);
     // Unlike IF, these functions return ENUM and SET values as strings, even if all other arguments are NULL
     // literals.
     let args: Vec<Expr> = args.into_iter().map(cast::members_to_text).collect();

@@ -84,6 +84,31 @@ pub(crate) fn derive_among<'e>(operands: impl IntoIterator<Item = &'e mut Expr>)
     }
 }
 
+/// Gives `x` the type of a decimal parameter. Unlike a cast, adding zero keeps the value's own scale, which a
+/// string column stores.
+fn to_wide_decimal(x: Expr) -> Expr {
+    let ty = types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE);
+    let zero = Expr::constant(Datum::Int(0), types::int(1));
+    Expr::new(Op::Arith(ArithOp::Add, NumberKind::Decimal), vec![x, zero], ty)
+}
+
+/// Works like `derive_among` for COALESCE, GREATEST and LEAST. The other arguments keep their own scale too.
+pub(crate) fn derive_alternatives(args: &mut [Expr]) {
+    let parameters = Vec::from_iter((0..args.len()).filter(|at| needs_type(&args[*at])));
+    derive_among(&mut *args);
+    if parameters
+        .iter()
+        .any(|at| args[*at].ty.tp == TypeCode::NewDecimal)
+    {
+        for arg in args
+            .iter_mut()
+            .filter(|arg| arg.ty.is_integer() || arg.ty.tp == TypeCode::NewDecimal)
+        {
+            *arg = to_wide_decimal(arg.clone());
+        }
+    }
+}
+
 /// Works like `derive_among` for the results of IF, CASE and NULLIF. MySQL returns each decimal result with its
 /// own digits, so these stay strings until they are used as numbers (see `exact_choice`).
 pub(super) fn derive_results(results: Vec<&mut Expr>) {
@@ -138,16 +163,7 @@ fn retyped(mut x: Expr, context: &FieldType) -> Option<Expr> {
                 types::uint(20)
             }
             (NumberKind::Int, TextForm::Plain) => types::int(20),
-            // Unlike a cast, adding zero keeps the value's own scale, which a string column stores.
-            _ => {
-                let ty = types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE);
-                let zero = Expr::constant(Datum::Int(0), types::int(1));
-                return Some(Expr::new(
-                    Op::Arith(ArithOp::Add, NumberKind::Decimal),
-                    vec![x, zero],
-                    ty,
-                ));
-            }
+            _ => return Some(to_wide_decimal(x)),
         };
         return Some(cast::implicit(x, ty));
     }
