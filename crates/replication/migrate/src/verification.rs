@@ -13,7 +13,14 @@ use crate::{definitions, programs, records};
 /// Runs the verification with the given number, and ends the phase.
 pub(crate) async fn run(run: &Run, number: u64) -> Result<()> {
     compare_all(run, number).await?;
-    run.update(|job| job.enter(job.resting_phase())).await
+    run.update(|job| {
+        job.enter(job.resting_phase());
+        // The old server has caught up, so an earlier error is outdated. The monitor reports any remaining problem.
+        if !job.switch.is_reopened {
+            job.switch.reverse_error = None;
+        }
+    })
+    .await
 }
 
 /// Returns whether every table has been found equal since its copy and its last schema change, and no other object

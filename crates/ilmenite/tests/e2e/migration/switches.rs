@@ -61,6 +61,11 @@ async fn switches_check_settings_filters_data_events_and_definers() {
         "--replica-exec-mode=IDEMPOTENT",
     ])
     .await;
+    // A command's result must not depend on the monitor's next poll.
+    pair.ilmenite.kill();
+    pair.ilmenite
+        .set_failpoints(&["migrate::monitor::before=sleep(1000)".into()]);
+    pair.ilmenite.restart().await;
     let old = &mut pair.connect_mysql().await;
     run(old, &format!("{SHOP}; {EVENT}; {FOLLOWER}; CREATE USER author")).await;
     let obstacles = [

@@ -130,6 +130,7 @@ struct Monitor<'a> {
 
 /// Watches the old server until the job is changed.
 pub(crate) async fn monitor(run: &Run) -> Result<()> {
+    fail::fail_point!("migrate::monitor::before");
     let is_reversed = run.job().await?.switch.is_reversed;
     tokio::select! {
         result = keep_polling(run) => result,
