@@ -128,8 +128,11 @@ async fn comparisons_agree_for_the_edge_values_of_all_types() {
             .await;
         }
     }
-    // The first is JSON.
-    assert_eq!(unsupported, ["binary", "latin1_swedish_ci", "utf8mb4_0900_ai_ci"]);
+    // The first is JSON. TiKV would compare the UTF-8 bytes of `latin1_bin`, which sort differently.
+    assert_eq!(
+        unsupported,
+        ["binary", "latin1_swedish_ci", "latin1_bin", "utf8mb4_0900_ai_ci"]
+    );
     // Signed with unsigned, FLOAT with DOUBLE, decimals of different scales, and DATE with DATETIME.
     for (a, b) in [(3, 4), (4, 1), (6, 7), (8, 11), (12, 13)] {
         check(
