@@ -10,14 +10,13 @@ mod known_differences;
 mod search_strings;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use mysql_async::Value;
 
 use crate::client::{Client, Outcome, Row};
-use crate::server::{Server, StoreKind};
+use crate::seeded_run::SeededRunSettings;
+use crate::server::Server;
 use generator::{Generator, Search};
 
 /// The number of seeds after which the server under test is restarted, because it retains dropped tables.
@@ -26,18 +25,6 @@ const ROUNDS: usize = 3;
 const SEARCHES_PER_ROUND: usize = 100;
 /// The statement timeout, which allows for schema changes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
-
-pub struct FulltextSettings {
-    /// The path of the `ilmenite` binary.
-    pub server: PathBuf,
-    pub store: StoreKind,
-    /// The path of the reference server's `mysqld` binary. If it is `None`, the reference is a second
-    /// Ilmenite, which compares an index that was maintained by DML with one that was just built.
-    pub mysqld: Option<PathBuf>,
-    pub seeds: Range<u64>,
-    /// The time after which no further seed is started.
-    pub duration: Duration,
-}
 
 #[derive(Default)]
 struct Tally {
@@ -51,7 +38,7 @@ struct Tally {
 }
 
 /// Runs the seeds, prints a summary, and returns a script for each unexplained difference.
-pub async fn fulltext(settings: FulltextSettings) -> Result<Vec<String>, String> {
+pub async fn fulltext(settings: SeededRunSettings) -> Result<Vec<String>, String> {
     let reference = match &settings.mysqld {
         Some(mysqld) => Server::peer(Some(mysqld)).await?.0,
         None => Server::ilmenite(&settings.server).await?,

@@ -44,6 +44,7 @@ mod reduce;
 mod rng;
 mod round;
 mod run;
+mod seeded_run;
 mod server;
 mod syntax;
 mod time_zones;
@@ -54,7 +55,7 @@ use ilmenite_oracle_client as client;
 
 pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;
-pub use fulltext::{FulltextSettings, fulltext};
+pub use fulltext::fulltext;
 pub use history::undo::{UndoHistorySettings, undo_histories};
 pub use history::{HistorySettings, histories};
 pub use locking::{
@@ -64,6 +65,7 @@ pub use migration::{MigrationSettings, migrations};
 pub use programs::{ProgramSettings, programs};
 pub use round::Theme;
 pub use run::{ComparisonTarget, Settings, run};
+pub use seeded_run::SeededRunSettings;
 pub use server::{Mysqld, StoreKind};
-pub use syntax::{SyntaxSettings, syntax};
+pub use syntax::syntax;
 pub use type_pairs::pairs;

@@ -164,28 +164,15 @@ fn store_kind(text: &str) -> Result<StoreKind, String> {
     }
 }
 
-async fn fulltext(settings: Settings) -> Result<Vec<String>, String> {
+fn seeded_run(settings: Settings) -> ilmenite_oracle::SeededRunSettings {
     let first = settings.seeds[0];
-    ilmenite_oracle::fulltext(ilmenite_oracle::FulltextSettings {
+    ilmenite_oracle::SeededRunSettings {
         server: settings.server,
         store: settings.store,
         mysqld: settings.peer,
         seeds: first..first.saturating_add(settings.rounds),
         duration: settings.patience,
-    })
-    .await
-}
-
-async fn syntax(settings: Settings) -> Result<Vec<String>, String> {
-    let first = settings.seeds[0];
-    ilmenite_oracle::syntax(ilmenite_oracle::SyntaxSettings {
-        server: settings.server,
-        store: settings.store,
-        mysqld: settings.peer,
-        seeds: first..first.saturating_add(settings.rounds),
-        duration: settings.patience,
-    })
-    .await
+    }
 }
 
 async fn histories(settings: Settings, count: u64) -> Result<Vec<String>, String> {
@@ -306,10 +293,10 @@ async fn main() -> ExitCode {
             return locking(arguments, settings).await;
         }
         if arguments.syntax {
-            return syntax(settings).await;
+            return ilmenite_oracle::syntax(seeded_run(settings)).await;
         }
         if arguments.fulltext {
-            return fulltext(settings).await;
+            return ilmenite_oracle::fulltext(seeded_run(settings)).await;
         }
         if arguments.pairs {
             return ilmenite_oracle::pairs(&settings.server, settings.peer.as_deref(), &settings.arbiters)

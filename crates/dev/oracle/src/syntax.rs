@@ -11,13 +11,12 @@ mod derivation;
 mod grammar;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::known_differences::KnownDifferences;
 use crate::rng::OracleRng;
-use crate::server::{Server, StoreKind};
+use crate::seeded_run::SeededRunSettings;
+use crate::server::Server;
 use comparison::{Comparison, Difference, Verdict};
 use derivation::Derivation;
 use grammar::Grammar;
@@ -34,17 +33,6 @@ const MODES: [&str; 5] = [
     "NO_BACKSLASH_ESCAPES",
 ];
 
-pub struct SyntaxSettings {
-    /// The path of the `ilmenite` binary.
-    pub server: PathBuf,
-    pub store: StoreKind,
-    /// The path of MySQL's `mysqld` binary. The default is the installed server.
-    pub mysqld: Option<PathBuf>,
-    pub seeds: Range<u64>,
-    /// The time after which no further seed is started.
-    pub duration: Duration,
-}
-
 struct SyntaxRun {
     comparison: Comparison,
     mysql: Server,
@@ -56,7 +44,7 @@ struct SyntaxRun {
 }
 
 /// Runs the seeds, prints each group of differences and a summary, and returns a report for each group.
-pub async fn syntax(settings: SyntaxSettings) -> Result<Vec<String>, String> {
+pub async fn syntax(settings: SeededRunSettings) -> Result<Vec<String>, String> {
     let (mysql, _) = Server::peer(settings.mysqld.as_deref()).await?;
     let servers = Server::start(&settings.server, &settings.store, 1).await?;
     let mut run = SyntaxRun {

@@ -116,7 +116,7 @@ async fn stored_programs_match_mysql() {
 #[tokio::test]
 #[ignore = "needs MySQL"]
 async fn valid_and_mutated_syntax_matches_mysql() {
-    let settings = ilmenite_oracle::SyntaxSettings {
+    let settings = ilmenite_oracle::SeededRunSettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store: StoreKind::Embedded,
         mysqld: Some(mysqld_program()),
@@ -131,7 +131,7 @@ async fn valid_and_mutated_syntax_matches_mysql() {
 #[tokio::test]
 #[ignore = "needs MySQL"]
 async fn full_text_searches_match_mysql() {
-    let settings = ilmenite_oracle::FulltextSettings {
+    let settings = ilmenite_oracle::SeededRunSettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store: StoreKind::Embedded,
         mysqld: Some(mysqld_program()),
