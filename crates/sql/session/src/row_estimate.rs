@@ -1,8 +1,8 @@
 //! Estimates the current number of rows in a table.
 //!
 //! The store's own estimate includes old versions. On a remote store it also includes the indexes and the other
-//! tables in the same regions. There, a small table is counted, and the estimate of a larger one is limited to what
-//! the writes since its last analysis can explain.
+//! tables in the same regions. There, a small table is counted, and the estimate of a larger one is bounded by the
+//! number of writes since its last analysis.
 
 use std::time::Duration;
 

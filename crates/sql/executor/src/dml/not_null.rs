@@ -95,7 +95,7 @@ impl NotNullRules {
                 }
                 continue;
             }
-            // A NULL that a trigger assigns is an error, whatever the SQL mode.
+            // A NULL that a trigger assigns is an error in every SQL mode.
             let column = &target.table.info().columns[at];
             let error = Error::column_cannot_be_null(&column.name);
             if !column.field_type.has_implicit_default() {

@@ -268,7 +268,7 @@ impl<'a> Target<'a> {
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
     ) -> Result<WriteOutcomes> {
-        // A handler keeps the rows before a failed one, so the failed row must be undone by itself.
+        // A handler keeps the rows before a failed one, so the failed row must be rolled back separately.
         let (is_atomic, mut txn) = (cx.runs_programs(), cx.txn.lock()?);
         let savepoint = (is_atomic || self.retries_writes).then(|| txn.savepoint());
         let mut retries = None;

@@ -335,7 +335,7 @@ impl TableSource {
         Ok((batch, named))
     }
 
-    /// Works like `Store::read_ranges`. A remote store returns the rows of all requested keys, whatever their size,
+    /// Works like `Store::read_ranges`. A remote store returns the rows of all requested keys, regardless of size,
     /// so it gets only as many as are expected to fit in a batch.
     pub(super) async fn read_ranges(
         &self,

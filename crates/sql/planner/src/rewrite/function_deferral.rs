@@ -136,7 +136,7 @@ fn over_derived_row(block: &mut QueryBlock, source: usize, mut item: Expr) -> Re
     if matches!(item.op, Op::Selected(_)) {
         item = item.args.remove(0);
     }
-    // The column is NULL in the unmatched rows of an outer join, whatever the function returns for NULL.
+    // The column is NULL in the unmatched rows of an outer join, even if the function maps NULL to a value.
     if block.optional >> source & 1 == 1 {
         let marker = block.sources[source]
             .query()
