@@ -3,15 +3,17 @@
 use ilmenite_catalog::TriggerEvent::Delete;
 use ilmenite_catalog::TriggerTiming::{self, After, Before};
 use ilmenite_error::Result;
-use ilmenite_plan::DeletePlan;
+use ilmenite_plan::{DeletePlan, NodeKind};
 use ilmenite_table::{RowChange, RowOutcome};
 
 use super::batch::WriteBatch;
+use super::cascade::has_cascades;
 use super::context::DmlContext;
 use super::input::{Input, InputMode, SeenRows};
 use super::target::{StoredRow, Target};
 use super::visibility::{is_self_joined, may_write_first};
 use crate::attempt::AttemptResult;
+use crate::basic_operators::limit_values;
 use crate::result::Row;
 use crate::row_queue::RowQueue;
 
@@ -42,7 +44,9 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
         })
     };
     let (mut input, mut rows) = (Input::new(cx, &plan.rows, mode)?, Vec::new());
+    let mut read = 0;
     while input.next(cx, &mut rows).await? {
+        read += rows.len() as u64;
         for row in rows.drain(..) {
             if let Some(found) = unseen(&row, first)? {
                 deleter.push(cx, found).await?;
@@ -54,6 +58,10 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
             }
         }
         deleter.flush(cx).await?;
+    }
+    drop(input);
+    if deleter.deleted < read && has_cascades(&plan.targets[first].table.info) {
+        Box::pin(deleter.fill_limit(cx, plan)).await?;
     }
     for (_, target, mut queue) in later {
         deleter = Deleter::new(cx, target, deleter.deleted);
@@ -82,6 +90,35 @@ impl<'a> Deleter<'a> {
             target,
             deleted,
         }
+    }
+
+    /// Deletes further rows in place of those that the cascades of earlier rows deleted, which do not count
+    /// towards LIMIT. As in MySQL, they do count if the rows were sorted first.
+    async fn fill_limit(&mut self, cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Result<()> {
+        let (NodeKind::Limit { input, limit }, [target]) = (&plan.rows.kind, &plan.targets[..]) else {
+            return Ok(());
+        };
+        // Reading again would repeat the warnings of skipped rows, and the effects of conditions.
+        if matches!(input.kind, NodeKind::Sort { .. }) || plan.ignore || cx.observes_writes {
+            return Ok(());
+        }
+        let (limit, _) = limit_values(limit, self.target.write.eval)?;
+        let (mut rows, mut deleted_before) = (Vec::new(), 0);
+        while deleted_before < self.deleted && self.deleted < limit {
+            deleted_before = self.deleted;
+            let mut input = Input::new(cx, &plan.rows, InputMode::Buffered)?;
+            while self.deleted < limit && input.next(cx, &mut rows).await? {
+                for row in rows.drain(..) {
+                    if self.deleted < limit
+                        && let Some(found) = StoredRow::of_input(&row, target)?
+                    {
+                        self.push(cx, found).await?;
+                        self.flush(cx).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn push(&mut self, cx: &mut DmlContext<'_>, mut row: StoredRow) -> Result<()> {
