@@ -177,7 +177,8 @@ fn arguments(c: &mut Cursor, counts: RangeInclusive<usize>) -> Parse<Vec<Expr>> 
     let mut args = Vec::new();
     let mut more = *counts.end() > 0 && !c.peek_symbol(Symbol::RParen);
     while more {
-        if c.mode.stored {
+        // As an extension, ALL may precede the first argument.
+        if c.mode.stored || (args.is_empty() && c.peek_word("ALL")) {
             c.any_word(&["ALL", "DISTINCT"]);
         }
         args.push(expr(c)?);

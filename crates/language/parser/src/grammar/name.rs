@@ -27,6 +27,32 @@ pub(super) fn is_at_name(c: &Cursor) -> bool {
     }
 }
 
+/// Returns whether the next operand is a keyword such as DEFAULT that can only be the name of a column, because
+/// the token after it follows an operand. Such a name is an extension.
+pub(super) fn is_at_keyword_column(c: &Cursor) -> bool {
+    let is_prefix = match c.peek().reserved() {
+        "" | "NULL" | "TRUE" | "FALSE" | "NOT" | "EXISTS" => return false,
+        "CASE" | "BINARY" | "SELECT" | "WHEN" => true,
+        _ if is_at_name(c) => return false,
+        _ => false,
+    };
+    match c.peek_at(1) {
+        Token::End => !c.peek_word("FROM"),
+        Token::Symbol(
+            Symbol::LParen | Symbol::LBrace | Symbol::Dot | Symbol::Question | Symbol::Bang | Symbol::Tilde,
+        ) => false,
+        Token::Symbol(Symbol::Plus | Symbol::Minus | Symbol::Star) => !is_prefix,
+        Token::Symbol(_) => true,
+        next => match next.reserved() {
+            "AND" | "AS" | "ASC" | "BETWEEN" | "COLLATE" | "DESC" | "DIV" | "ELSE" | "FOR" | "FROM"
+            | "HAVING" | "IN" | "INTO" | "IS" | "LIKE" | "OR" | "REGEXP" | "THEN" | "UNION" | "WHERE"
+            | "XOR" => true,
+            "GROUP" | "LIMIT" | "NOT" | "ORDER" | "WHEN" => !is_prefix,
+            _ => !is_prefix && next.is_word("END"),
+        },
+    }
+}
+
 /// Parses a name in a position that requires one. As an extension, it may be written as a string.
 pub(super) fn name(c: &mut Cursor) -> Parse<String> {
     c.require(is_at_name(c) || c.peek_string())?;

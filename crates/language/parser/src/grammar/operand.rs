@@ -2,7 +2,7 @@
 
 use super::call::{call, is_at_call};
 use super::cast::cast_to;
-use super::name::{any_name, column_ref, is_at_name, name, table_name};
+use super::name::{any_name, column_ref, is_at_keyword_column, is_at_name, name, table_name};
 use super::operator::{Precedence, expr, operators, tighter_than};
 use super::query::{QueryOwner, continues_query, is_at_query_keyword, query, query_after, subquery};
 use crate::cursor::{Cursor, Parse};
@@ -16,7 +16,8 @@ const CHARSETS: &str = "binary utf8mb4 utf8mb3 utf8 latin1 ascii armscii8 big5 c
 
 /// Parses the value of an assignment or a row: an expression or DEFAULT.
 pub(crate) fn value(c: &mut Cursor) -> Parse<Expr> {
-    if !matches!(c.peek_at(1), Token::Symbol(Symbol::LParen | Symbol::Eq)) && c.word("DEFAULT") {
+    let continues = matches!(c.peek_at(1), Token::Symbol(next) if !matches!(next, Symbol::Comma | Symbol::RParen | Symbol::Semicolon));
+    if !continues && c.word("DEFAULT") {
         return Ok(Expr::Default);
     }
     expr(c)
@@ -41,6 +42,10 @@ pub(crate) fn operand(c: &mut Cursor) -> Parse<Expr> {
         }
         Token::UserVariable(name) => user_variable(c, name),
         Token::SystemVariable(name) => system_variable(c, name),
+        Token::Word(_, Some(_)) if is_at_keyword_column(c) => Ok(Expr::Column(ColumnRef {
+            is_keyword: true,
+            ..ColumnRef::unqualified(any_name(c)?)
+        })),
         Token::Word(_, Some(word)) => reserved_word(c, word.as_str()),
         Token::Word(word, None) => plain_word(c, word),
         Token::NamePart(_) | Token::QuotedName(_) => column_or_call(c),

@@ -163,6 +163,8 @@ pub struct ColumnRef {
     pub database: Option<String>,
     pub table: Option<String>,
     pub name: String,
+    /// Whether the name is an unquoted word such as DEFAULT. If no column has it, the statement has a syntax error.
+    pub is_keyword: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -232,6 +234,7 @@ impl ColumnRef {
             database: None,
             table: None,
             name: name.into(),
+            is_keyword: false,
         }
     }
 }

@@ -62,13 +62,14 @@ pub(crate) fn check_round_trip(tree: &sql::Statement, mode: LexMode) {
 
 /// Returns whether printing changes the representation. Invalid UTF-8 becomes a hexadecimal literal, rows
 /// that lose their ROW keyword can be packed, and parameters are renumbered if their order changes, as in
-/// TIMESTAMPADD.
+/// TIMESTAMPADD. A keyword that names a column gets quotes.
 fn has_other_spelling(tree: &sql::Statement) -> bool {
     let mut found = matches!(tree, sql::Statement::Insert(insert)
         if matches!(&insert.source, sql::InsertSource::Rows { rows, packed: None } if rows.iter().flatten().count() > 50));
     let mut parameters = 0..;
     sql::walk_expressions(tree, &mut |expr| {
         found |= matches!(expr, Expr::Parameter(index) if parameters.next() != Some(*index));
+        found |= matches!(expr, Expr::Column(column) if column.is_keyword);
         let literal = match expr {
             Expr::Literal(literal) | Expr::Introduced { literal, .. } => Some(literal),
             Expr::Function(function) => function.separator.as_ref(),
