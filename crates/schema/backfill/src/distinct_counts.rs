@@ -7,8 +7,8 @@ use ilmenite_base::background;
 use ilmenite_catalog::IndexInfo;
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
 use ilmenite_codec::memcomparable::{BYTES_FLAG, INT_FLAG, UINT_FLAG, skip_one};
-use ilmenite_sort::common_prefix_len;
 use ilmenite_store::KvBatch;
+use ilmenite_store::key_order::common_prefix_len;
 use serde::{Deserialize, Serialize};
 
 /// The length of an encoded integer in a key, including its flag byte.

@@ -4,10 +4,11 @@
 //! the slots.
 
 use ilmenite_base::background;
+use ilmenite_store::key_order::common_prefix_len;
 
 use crate::error::{Error, Result};
 use crate::format::MAX_ENTRY_BYTES;
-use crate::run::{common_prefix_len, key_word};
+use crate::run::key_word;
 
 /// The size of the header that precedes each entry in the arena and holds its key and value lengths.
 pub(crate) const RECORD_HEADER: usize = 8;

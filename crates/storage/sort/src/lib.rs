@@ -59,7 +59,7 @@ pub use key_sample::sample_positions;
 pub use memory_plan::{MergeMemory, RunShape, least_merge_bytes};
 pub use merge::{Merge, MergeOptions};
 pub use reader::read_footer;
-pub use run::{Bucket, MAX_BUCKETS, RunMeta, common_prefix_len};
+pub use run::{Bucket, MAX_BUCKETS, RunMeta};
 pub use run_set::{RunSet, RunSetBuilder, RunSummary, SUMMARY_KEYS};
 pub use schedule::{MergeResources, MergeSchedule, RunLayout, SubtaskSize};
 pub use shuffle_batch::{ShuffleBatch, sort_shuffle_batches, split_points};

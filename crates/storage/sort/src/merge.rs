@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use ilmenite_base::background;
 use ilmenite_objstore::ObjectStorage;
+use ilmenite_store::key_order::common_prefix_len;
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::loser_tree::LoserTree;
 use crate::memory_plan::{ReadOptions, RunShape};
 use crate::reader::RunReader;
-use crate::run::{RunMeta, common_prefix_len, overlap_in};
+use crate::run::{RunMeta, overlap_in};
 use crate::sorter::CANCEL_CHECK_ENTRIES;
 
 /// The maximum number of runs that a merge opens concurrently.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use ilmenite_store::key_order::common_prefix_len;
 use ilmenite_store::{EntryDigest, KeyRange};
 
 use crate::format::BlockInfo;
@@ -164,24 +165,6 @@ pub(crate) fn separator(before: &[u8], key: &[u8]) -> Bytes {
     let common = common_prefix_len(before, key);
     // At offset `common`, either `key` has a greater byte or `before` has ended.
     Bytes::copy_from_slice(&key[..(common + 1).min(key.len())])
-}
-
-/// Returns the length of the common prefix of two byte strings.
-#[inline]
-pub fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
-    let len = a.len().min(b.len());
-    let mut at = 0;
-    while let (Some(x), Some(y)) = (a[at..].first_chunk(), b[at..].first_chunk()) {
-        let differing = u64::from_le_bytes(*x) ^ u64::from_le_bytes(*y);
-        if differing != 0 {
-            return at + differing.trailing_zeros() as usize / 8;
-        }
-        at += 8;
-    }
-    while at < len && a[at] == b[at] {
-        at += 1;
-    }
-    at
 }
 
 /// Returns the 8 bytes of `key` from offset `at` as a big-endian integer, which preserves their order.

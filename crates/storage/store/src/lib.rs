@@ -25,6 +25,7 @@ mod coprocessor;
 mod digest;
 mod error;
 pub mod format;
+pub mod key_order;
 mod lock;
 pub mod lock_records;
 pub mod memory;

@@ -14,8 +14,7 @@
 //! index entry := 0 u8, offset of a block, its size, seqno, key length, its last key             (each is a restart)
 //! ```
 
-use std::cmp::Ordering;
-
+use ilmenite_store::key_order::order;
 use lsm_tree::table::{Block, BlockHandle, BlockOffset};
 use lsm_tree::{SeqNo, Slice};
 
@@ -54,18 +53,6 @@ impl Item {
         let (start, end) = to.split_at(prefix.len().min(to.len()));
         order(prefix, start).then_with(|| order(rest, end)).is_lt()
     }
-}
-
-/// Compares two byte slices like `cmp`, but without calling `memcmp`, which is slower for short keys.
-#[inline]
-fn order(mut a: &[u8], mut b: &[u8]) -> Ordering {
-    while let (Some((x, of_a)), Some((y, of_b))) = (a.split_first_chunk::<8>(), b.split_first_chunk::<8>()) {
-        if x != y {
-            return u64::from_be_bytes(*x).cmp(&u64::from_be_bytes(*y));
-        }
-        (a, b) = (of_a, of_b);
-    }
-    a.iter().cmp(b)
 }
 
 #[inline(always)]

@@ -1,5 +1,7 @@
 //! Encodes the data blocks of an SST, in the format that `sst::block` describes.
 
+use ilmenite_store::key_order::common_prefix_len;
+
 /// The number of entries from one restart point to the next, as in the SSTs that fjall's own ingests write.
 pub(super) const RESTART_INTERVAL: u8 = 16;
 
@@ -93,17 +95,4 @@ fn put_number(out: &mut Vec<u8>, mut number: usize) {
         number >>= 7;
     }
     out.push(number as u8);
-}
-
-#[inline(always)]
-fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
-    let mut len = 0;
-    for (x, y) in a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0) {
-        let differing = u64::from_le_bytes(*x) ^ u64::from_le_bytes(*y);
-        if differing != 0 {
-            return len + differing.trailing_zeros() as usize / 8;
-        }
-        len += 8;
-    }
-    len + a[len..].iter().zip(&b[len..]).take_while(|(x, y)| x == y).count()
 }
