@@ -227,6 +227,7 @@ impl ColumnCodec {
 
     /// Converts a row cell to its key encoding and appends the result to `out`. `scratch` is a buffer for
     /// collation sort keys.
+    #[inline(always)]
     pub(crate) fn cell_to_key(&self, cell: &[u8], scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> Result<()> {
         match self.shape {
             ValueEncoding::Int => put_flagged(INT_FLAG, i64_bytes(get_int(cell)?), out),
@@ -420,9 +421,8 @@ fn shown_time(packed: u64, kind: TimeKind, fsp: u8, zone: Option<&TimeZone>) -> 
 }
 
 fn put_flagged(flag: u8, body: [u8; 8], out: &mut Vec<u8>) {
-    let mut bytes = [flag; 9];
-    bytes[1..].copy_from_slice(&body);
-    out.extend_from_slice(&bytes);
+    out.push(flag);
+    out.extend_from_slice(&body);
 }
 
 /// Appends an integer in little-endian order, using the shortest of 1, 2, 4 or 8 bytes that fits.

@@ -87,6 +87,7 @@ impl HandleRef<'_> {
     }
 
     /// Appends the handle in the encoding used at the end of a row's key.
+    #[inline]
     pub fn encode(self, out: &mut Vec<u8>) {
         match self {
             HandleRef::Int(id) => out.extend_from_slice(&i64_bytes(id)),
@@ -244,19 +245,27 @@ pub fn decode_table_id(key: &[u8]) -> Option<i64> {
 }
 
 /// Returns the handle in a row's key.
-#[inline]
+#[inline(always)]
 pub fn decode_record_handle(key: &[u8]) -> Result<HandleRef<'_>> {
-    match decode_table_key(key)? {
-        TableKey::Record { handle, .. } => Ok(handle),
-        TableKey::Index { .. } => Err(Error::Corrupt {
-            what: "key",
-            detail: "expected a row key, found an index key".into(),
-        }),
+    if let Some(([b't', .., b'_', b'r'], handle)) = key.split_first_chunk::<RECORD_PREFIX_LEN>()
+        && let Some(handle) = decode_handle(handle)
+    {
+        return Ok(handle);
     }
+    Err(not_a_record_key(key))
+}
+
+#[cold]
+fn not_a_record_key(key: &[u8]) -> Error {
+    decode_table_key(key).err().unwrap_or_else(|| Error::Corrupt {
+        what: "key",
+        detail: "expected a row key, found an index key".into(),
+    })
 }
 
 /// Decodes the handle at the end of a row's key. Eight bytes are an integer handle, and anything longer is a
 /// common handle.
+#[inline]
 fn decode_handle(bytes: &[u8]) -> Option<HandleRef<'_>> {
     if bytes.len() == 8 {
         return read_i64(bytes).map(HandleRef::Int);

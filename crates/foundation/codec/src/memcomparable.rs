@@ -30,11 +30,13 @@ pub fn i64_bytes(value: i64) -> [u8; 8] {
 }
 
 /// Decodes the output of [`i64_bytes`]. Returns `None` if there are fewer than eight bytes.
+#[inline]
 pub fn read_i64(bytes: &[u8]) -> Option<i64> {
     read_u64(bytes).map(|n| (n ^ SIGN) as i64)
 }
 
 /// Reads the first eight bytes as a big-endian integer.
+#[inline]
 pub fn read_u64(bytes: &[u8]) -> Option<u64> {
     bytes.first_chunk::<8>().map(|b| u64::from_be_bytes(*b))
 }

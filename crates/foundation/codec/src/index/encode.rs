@@ -99,7 +99,8 @@ pub struct IndexEncoder {
 /// A cursor over the entries that one row has in an index.
 pub struct RowEntries<'a> {
     encoder: &'a mut IndexEncoder,
-    row: RowView<'a>,
+    /// The stored row. It is not a `RowView`, because moving one costs as much as encoding an integer key.
+    row: &'a [u8],
     handle: HandleRef<'a>,
     /// The byte offset of the next array element or the position of the next word, or `None` if there are no
     /// more entries.
@@ -109,7 +110,7 @@ pub struct RowEntries<'a> {
 impl RowEntries<'_> {
     /// Overwrites `key` and `value` with the row's next index entry. Returns whether the entry's key must be
     /// unique, like [`IndexEncoder::encode_row`], or `None` after the last entry.
-    #[inline]
+    #[inline(always)]
     pub fn next(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<Option<bool>> {
         let Some(at) = self.next.take() else {
             return Ok(None);
@@ -128,7 +129,7 @@ impl RowEntries<'_> {
             return Ok(Some(false));
         }
         if let Some(column) = self.encoder.array
-            && let Cell::Value(cell) = self.row.find(self.encoder.columns[column].id)?
+            && let Cell::Value(cell) = RowView::new(self.row)?.find(self.encoder.columns[column].id)?
         {
             let Some(element) = array::element(cell, at) else {
                 return Ok(None);
@@ -138,10 +139,12 @@ impl RowEntries<'_> {
         }
         key.clear();
         value.clear();
-        let distinct = self.encoder.encode_key(&self.row, self.handle, key)?;
-        self.encoder
-            .encode_value(&self.row, self.handle, distinct, value)?;
-        Ok(Some(distinct))
+        Ok(Some(self.encoder.encode_row(
+            self.row,
+            self.handle,
+            key,
+            value,
+        )?))
     }
 }
 
@@ -215,8 +218,20 @@ impl IndexEncoder {
     }
 
     /// Returns a cursor over all index entries of a stored row.
-    #[inline]
+    #[inline(always)]
     pub fn entries<'a>(&'a mut self, row: &'a [u8], handle: HandleRef<'a>) -> Result<RowEntries<'a>> {
+        if self.words.is_some() {
+            self.count_words(row, handle)?;
+        }
+        Ok(RowEntries {
+            encoder: self,
+            row,
+            handle,
+            next: Some(0),
+        })
+    }
+
+    fn count_words(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<()> {
         let row = RowView::new(row)?;
         if let Some(words) = &mut self.words {
             words.clear();
@@ -225,12 +240,7 @@ impl IndexEncoder {
             }
             words.finish();
         }
-        Ok(RowEntries {
-            encoder: self,
-            row,
-            handle,
-            next: Some(0),
-        })
+        Ok(())
     }
 
     /// Appends the key and value of a row's entry, for an index with one entry per row.
@@ -256,6 +266,8 @@ impl IndexEncoder {
         self.encode_key(&RowView::new(row)?, handle, key)
     }
 
+    // The steps of encoding are inlined, because results that pass through memory cause store-forwarding stalls.
+    #[inline(always)]
     fn encode_key(&mut self, row: &RowView<'_>, handle: HandleRef<'_>, key: &mut Vec<u8>) -> Result<bool> {
         if matches!(handle, HandleRef::Int(_)) != self.int_handle {
             return Err(Error::Corrupt {
@@ -317,6 +329,7 @@ impl IndexEncoder {
         Ok(has_null)
     }
 
+    #[inline(always)]
     fn encode_value(
         &mut self,
         row: &RowView<'_>,
@@ -551,7 +564,7 @@ impl Column {
 
     /// Appends the row's value for this column in key encoding (flag and body). Returns the stored size of
     /// the value in bytes.
-    #[inline]
+    #[inline(always)]
     pub(super) fn append_part(
         &self,
         row: &RowView<'_>,
@@ -618,6 +631,7 @@ impl Column {
 
     /// Looks up this column in a row and its handle. For an array column, `element` is the byte offset of the
     /// element within the cell.
+    #[inline(always)]
     fn find<'a>(&self, row: &RowView<'a>, handle: HandleRef<'a>, element: usize) -> Result<ColumnLookup<'a>> {
         if let (IndexColumnSource::IntHandle, HandleRef::Int(id)) = (self.source, handle) {
             return Ok(ColumnLookup::Int(id));

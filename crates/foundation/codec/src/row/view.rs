@@ -29,6 +29,7 @@ pub struct RowView<'a> {
 }
 
 impl<'a> RowView<'a> {
+    #[inline(always)]
     pub fn new(row: &'a [u8]) -> Result<RowView<'a>> {
         let Some((header, rest)) = row.split_first_chunk::<HEADER_LEN>() else {
             return Err(corrupt("the row is truncated"));
@@ -101,7 +102,7 @@ impl<'a> RowView<'a> {
     }
 
     /// Looks up a column by id.
-    #[inline]
+    #[inline(always)]
     pub fn find(&self, id: ColumnId) -> Result<Cell<'a>> {
         let Ok(wanted) = u32::try_from(id) else {
             return Ok(Cell::Missing);
@@ -126,7 +127,7 @@ impl<'a> RowView<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn value(&self, at: usize) -> Result<&'a [u8]> {
         let start = if at == 0 { 0 } else { self.end(at - 1) };
         self.data
@@ -213,6 +214,7 @@ impl SmallRowCellLocator {
     }
 }
 
+#[cold]
 pub(super) fn corrupt(detail: &str) -> Error {
     Error::Corrupt {
         what: "row",
