@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ilmenite_types::Collation;
 
-use characters::WordCharacters;
+use characters::{WordCharacters, is_ascii_word_byte};
 use stopwords::StopwordSet;
 pub use stopwords::{DEFAULT_STOPWORDS, Stopwords};
 
@@ -177,11 +177,11 @@ pub struct Tokens<'a> {
 impl<'a> Tokens<'a> {
     /// Returns the byte length of the character at `at`, and whether it can be part of a token. A byte of
     /// invalid UTF-8 is a separator.
-    #[inline]
+    #[inline(always)]
     fn character_at(&self, at: usize) -> (usize, bool) {
         let first = self.text[at];
         let len = match first {
-            ..0x80 => return (1, self.characters.contains(char::from(first))),
+            ..0x80 => return (1, is_ascii_word_byte(first)),
             0x80..0xe0 => 2,
             0xe0..0xf0 => 3,
             0xf0.. => 4,
@@ -218,7 +218,13 @@ impl<'a> Iterator for Tokens<'a> {
             }
             self.end += len;
             self.chars += 1;
-            if Some(self.chars) == self.gram_chars {
+            if self.gram_chars.is_none() {
+                let ascii = self.text[self.end..]
+                    .iter()
+                    .take_while(|byte| is_ascii_word_byte(**byte))
+                    .count();
+                (self.end, self.chars) = (self.end + ascii, self.chars + ascii);
+            } else if Some(self.chars) == self.gram_chars {
                 let gram = self.current();
                 self.start += self.character_at(self.start).0;
                 self.chars -= 1;

@@ -34,10 +34,15 @@ struct WordList {
 
 impl WordList {
     fn push(&mut self, key: &[u8]) {
-        let (mut head, len) = ([0; 8], key.len().min(8));
-        head[..len].copy_from_slice(&key[..len]);
+        let head = match key.first_chunk() {
+            Some(head) => u64::from_be_bytes(*head),
+            None => key
+                .iter()
+                .zip((0..8).rev())
+                .fold(0, |head, (byte, at)| head | u64::from(*byte) << (8 * at)),
+        };
         self.words.push(Word {
-            head: u64::from_be_bytes(head),
+            head,
             start: self.keys.len(),
             len: key.len() as u32,
             count: 1,
@@ -52,10 +57,13 @@ impl WordList {
     /// Sorts the words by key, and replaces repeated words with one.
     fn merge(&mut self) {
         let keys = &self.keys[..];
-        let order = |a: &Word, b: &Word| a.head.cmp(&b.head).then_with(|| a.key(keys).cmp(b.key(keys)));
-        self.words.sort_unstable_by(order);
+        // Comparing only the heads needs no branches, so ties are sorted separately.
+        self.words.sort_unstable_by_key(|word| word.head);
+        for tied in self.words.chunk_by_mut(|a, b| a.head == b.head) {
+            tied.sort_unstable_by_key(|word| word.key(keys));
+        }
         self.words.dedup_by(|next, first| {
-            let is_same = order(next, first).is_eq();
+            let is_same = next.head == first.head && next.key(keys) == first.key(keys);
             if is_same {
                 first.count = first.count.saturating_add(next.count);
             }

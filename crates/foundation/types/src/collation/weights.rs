@@ -445,8 +445,18 @@ pub(super) fn sort_key(levels: Levels, text: &[u8], out: &mut Vec<u8>) {
             out.extend([0, 0]);
         }
         out.reserve(2 * text.len());
-        for weight in level.weights(text) {
-            out.extend(weight.to_be_bytes());
+        // Most text consists of ASCII characters with one weight each, which need no iterator state.
+        let (ascii, mut rest) = (&level.table.ascii, text);
+        while let [byte, after @ ..] = rest
+            && let Some(weight @ 1..) = ascii.get(usize::from(*byte))
+        {
+            out.extend_from_slice(&weight.to_be_bytes());
+            rest = after;
+        }
+        if !rest.is_empty() {
+            for weight in level.weights(rest) {
+                out.extend(weight.to_be_bytes());
+            }
         }
     }
 }

@@ -28,11 +28,16 @@ impl WordCharacters {
     #[inline]
     pub(super) fn contains(&self, c: char) -> bool {
         if c.is_ascii() {
-            return c.is_ascii_alphanumeric() || c == '_';
+            return is_ascii_word_byte(c as u8);
         }
         let is_listed = |code: u16| BOUNDS.partition_point(|bound| *bound <= code) % 2 == 1;
         u16::try_from(u32::from(c)).is_ok_and(is_listed) != self.exceptions.contains(&c)
     }
+}
+
+#[inline]
+pub(super) fn is_ascii_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() | (byte == b'_')
 }
 
 /// The start and the exclusive end of each range of word characters above ASCII. The ranges were found by

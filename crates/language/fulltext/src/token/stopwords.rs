@@ -29,6 +29,16 @@ pub(super) struct StopwordSet {
     folds_case: bool,
     /// The sort keys of the words, ordered by length and then by bytes.
     keys: Vec<Vec<u8>>,
+    /// Whether any key has each `fingerprint`. Most other words are rejected without a search.
+    fingerprints: Box<[bool; FINGERPRINTS]>,
+}
+
+const FINGERPRINTS: usize = 4096;
+
+/// Hashes a key by its length and its outer bytes, regardless of ASCII case.
+fn fingerprint(key: &[u8]) -> usize {
+    let [first, last] = [key.first(), key.last()].map(|byte| byte.map_or(0, |byte| usize::from(byte | 0x20)));
+    (key.len() * 751 + first * 29 + last) % FINGERPRINTS
 }
 
 impl StopwordSet {
@@ -55,7 +65,12 @@ impl StopwordSet {
         };
         let mut keys: Vec<Vec<u8>> = words.into_iter().map(key).collect();
         keys.sort_unstable_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+        let mut fingerprints = Box::new([false; FINGERPRINTS]);
+        for key in &keys {
+            fingerprints[fingerprint(key)] = true;
+        }
         StopwordSet {
+            fingerprints,
             collation,
             folds_case: folds_case && collation.has_text_as_key(),
             keys,
@@ -64,7 +79,7 @@ impl StopwordSet {
 
     /// Returns whether `word` is a stopword. Overwrites `scratch`.
     pub(super) fn contains(&self, word: &[u8], scratch: &mut Vec<u8>) -> bool {
-        if self.keys.is_empty() {
+        if self.keys.is_empty() || (self.collation.is_binary() && !self.fingerprints[fingerprint(word)]) {
             return false;
         }
         scratch.clear();
@@ -74,6 +89,6 @@ impl StopwordSet {
         }
         let wanted = (scratch.len(), &scratch[..]);
         let order = |key: &Vec<u8>| (key.len(), &key[..]).cmp(&wanted);
-        self.keys.binary_search_by(order).is_ok()
+        self.fingerprints[fingerprint(scratch)] && self.keys.binary_search_by(order).is_ok()
     }
 }
