@@ -38,7 +38,7 @@ impl KeyColumns {
 
     /// Returns the number of leading columns that are equal in both keys. `inverse` is a scratch buffer for
     /// decoding descending columns.
-    #[inline]
+    #[inline(always)]
     fn shared(&self, a: &[u8], b: &[u8], inverse: &mut Vec<u8>) -> usize {
         let (common, mut end, mut shared) = (common_prefix_len(a, b), 0, 0);
         while shared < self.0.len() && end < common {

@@ -30,6 +30,7 @@ use crate::log::LoggedIngest;
 use crate::metrics::METRICS;
 use crate::staged::pending;
 use ilmenite_base::background;
+use ilmenite_store::key_order::order;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
 use incremental_sync::IncrementalSstSync;
 
@@ -166,7 +167,7 @@ impl EmbeddedIngest {
     fn check(&self, batch: &KvBatch, prefix: &[u8]) -> Result<()> {
         let mut last: &[u8] = &self.last_key;
         for (at, (key, value)) in batch.iter().enumerate() {
-            if key <= last {
+            if order(key, last).is_le() {
                 return Err(Error::IngestOrder(format!(
                     "keys are not in ascending order: key {} is not greater than the previous key {}",
                     hex::encode(key),

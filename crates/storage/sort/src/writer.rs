@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use ilmenite_objstore::ObjectStorage;
+use ilmenite_store::key_order::order;
 use ilmenite_store::{EntryDigest, KvBatch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -134,7 +135,7 @@ impl RunEncoder {
                 limit: MAX_ENTRY_BYTES as u64,
             });
         }
-        if self.digest.entries > 0 && key < &self.last_key[..] {
+        if self.digest.entries > 0 && order(key, &self.last_key).is_lt() {
             return Err(Error::Bug(
                 "entries were written to a run out of key order".into(),
             ));

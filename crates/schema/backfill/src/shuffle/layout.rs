@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use ilmenite_catalog::IndexId;
 use ilmenite_sort::{ShuffleBatch, split_points};
+use ilmenite_store::key_order::order;
 use serde::{Deserialize, Serialize};
 
 use crate::sizing::shuffle_reader_bytes;
@@ -139,7 +140,7 @@ impl ShuffleLayout {
     #[inline]
     pub(crate) fn find(&self, of_index: &std::ops::Range<usize>, key: &[u8]) -> usize {
         let others = &self.ranges[of_index.start + 1..of_index.end];
-        of_index.start + others.partition_point(|range| range.start[..] <= *key)
+        of_index.start + others.partition_point(|range| order(&range.start, key).is_le())
     }
 
     /// Returns a human-readable summary of the layout.

@@ -30,6 +30,7 @@ use lsm_tree::{AnyTree, Checksum, CompressionType, InternalValue, Table, TableId
 use super::{hidden_api, layout};
 use block::{BlockBuilder, RESTART_INTERVAL};
 use ilmenite_base::clock;
+use ilmenite_store::key_order::order;
 
 /// The size of the keys and values at which a data block of a table or index ends.
 pub(crate) const BLOCK_BYTES: u32 = 8 << 10;
@@ -74,9 +75,12 @@ impl<'k> SstWriter<'k> {
 
     /// Adds an entry, whose value is `kind`, if there is one, followed by `value`. Panics unless the key is
     /// greater than the previous key and has a length that fjall can store.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add(&mut self, key: &[u8], kind: Option<u8>, value: &[u8]) -> fjall::Result<()> {
-        assert!(*key > *self.last_key, "the keys of an SST must ascend");
+        assert!(
+            order(key, &self.last_key).is_gt(),
+            "the keys of an SST must ascend"
+        );
         assert!(key.len() <= u16::MAX.into(), "a key of an SST is too long");
         if self.open.is_none() {
             self.open = Some(OpenSst::create(self.keyspace, key)?);
