@@ -239,6 +239,7 @@ impl<'a> NewerVersionChange<'a> {
             multi_valued: false,
             fulltext: None,
             spatial: false,
+            using_btree: false,
             value_version: 1,
             readable_since: 0,
             building_job: None,

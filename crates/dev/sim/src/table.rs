@@ -192,6 +192,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             retained_indexes: Vec::new(),
             kept_columns: Vec::new(),
             keyed_row_ids: false,
+            handle_key: Default::default(),
             undone: Default::default(),
             lineage: Default::default(),
             state: SchemaState::None,
@@ -268,6 +269,7 @@ pub fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         implicit: false,
         fulltext: None,
         spatial: false,
+        using_btree: false,
         condition: None,
         global: false,
     }

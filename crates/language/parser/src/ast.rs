@@ -225,6 +225,14 @@ pub enum ExplainFormat {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Explain {
     pub format: ExplainFormat,
+    /// Whether there is a FORMAT clause, which overrides `explain_format`.
+    pub has_format: bool,
+    /// Whether the format's name is one that MySQL lacks, which overrides `ilmenite_explain_style`.
+    pub is_tidb_format: bool,
+    /// The user variable that receives the plan of a query or DML statement.
+    pub into: Option<String>,
+    /// The default database for the explained query or DML statement, from FOR SCHEMA.
+    pub database: Option<String>,
     /// Whether to run the statement and report actual execution statistics (EXPLAIN ANALYZE).
     pub analyze: bool,
     pub target: ExplainTarget,

@@ -65,17 +65,18 @@ pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
         condition: None,
         global: false,
         parser: None,
+        using_btree: false,
     };
-    index_type(c)?;
+    index_type(c, &mut index)?;
     index_parts(c, &mut index)?;
     index_options(c, &mut index)?;
     Ok(index)
 }
 
-fn index_type(c: &mut Cursor) -> Parse<()> {
+fn index_type(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
     if c.any_word(&["USING", "TYPE"]).is_some() {
         match c.any_word(&["BTREE", "HASH", "RTREE"]) {
-            Some("BTREE") => {}
+            Some("BTREE") => index.using_btree = true,
             Some(other) => c.ignore(&format!("USING {other}")),
             None => return c.stop(),
         }
@@ -133,7 +134,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
             c.unsigned()?;
             c.ignore("KEY_BLOCK_SIZE");
         } else if c.peek_word("USING") || c.peek_word("TYPE") {
-            index_type(c)?;
+            index_type(c, index)?;
         } else if c.words(&["WITH", "PARSER"]) {
             let name = c.identifier()?;
             match index.kind {
@@ -180,8 +181,9 @@ pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
         condition: None,
         global: false,
         parser: None,
+        using_btree: false,
     };
-    index_type(c)?;
+    index_type(c, &mut index)?;
     c.expect_word("ON")?;
     let table = c.table_name()?;
     index_parts(c, &mut index)?;

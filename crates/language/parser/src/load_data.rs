@@ -8,9 +8,8 @@ use crate::token::{Symbol, Token};
 
 pub(crate) fn load_data(c: &mut Cursor) -> Parse<Statement> {
     c.expect_words(&["LOAD", "DATA"])?;
-    if let Some(clause) = c.any_word(&["LOW_PRIORITY", "CONCURRENT"]) {
-        c.ignore(clause);
-    }
+    // Both apply only to storage engines that lock whole tables.
+    c.any_word(&["LOW_PRIORITY", "CONCURRENT"]);
     let local = c.word("LOCAL");
     c.expect_word("INFILE")?;
     let file = c.string()?;

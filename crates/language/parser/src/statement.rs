@@ -122,12 +122,14 @@ fn begins_load(c: &Cursor) -> bool {
 fn explain(c: &mut Cursor) -> Parse<Statement> {
     c.skip(1);
     let mut format = ExplainFormat::Row;
+    let mut name = String::new();
     let mut analyze = c.word("ANALYZE");
     let has_format = c.peek_word("FORMAT") && c.peek_at(1).is(Symbol::Eq);
     if has_format {
         c.skip(2);
         let offset = c.offset();
-        format = match c.name_or_string()?.to_ascii_lowercase().as_str() {
+        name = c.name_or_string()?.to_ascii_lowercase();
+        format = match name.as_str() {
             "traditional" | "row" => ExplainFormat::Row,
             "brief" => ExplainFormat::Brief,
             "tree" => ExplainFormat::Tree,
@@ -142,15 +144,21 @@ fn explain(c: &mut Cursor) -> Parse<Statement> {
         // that they request.
     }
     analyze |= c.word("ANALYZE");
-    if c.words(&["FOR", "CONNECTION"]) {
-        let id = c.unsigned()?;
-        return Ok(Statement::Explain(Explain {
-            format,
-            analyze,
-            target: ExplainTarget::Connection(id),
+    let into = c.word("INTO").then(|| c.user_variable()).transpose()?;
+    if into.is_some() && format != ExplainFormat::Json {
+        return Err(ParseFailure::Error(match has_format {
+            true => Error::explain_into_format(name.to_uppercase()),
+            false => Error::explain_into_without_format(),
         }));
     }
-    let target = if c.words(&["FOR", "SCRIPT"]) {
+    let has_database = c.words(&["FOR", "SCHEMA"]) || c.words(&["FOR", "DATABASE"]);
+    let database = has_database.then(|| c.identifier()).transpose()?;
+    if (into.is_some() || has_database) && !grammar::starts_statement(c) {
+        return c.stop();
+    }
+    let target = if c.words(&["FOR", "CONNECTION"]) {
+        ExplainTarget::Connection(c.unsigned()?)
+    } else if c.words(&["FOR", "SCRIPT"]) {
         ExplainTarget::Script {
             texts: c.list(Cursor::expr)?,
             validates: c.words(&["WITH", "VALIDATION"]),
@@ -188,6 +196,10 @@ fn explain(c: &mut Cursor) -> Parse<Statement> {
     };
     Ok(Statement::Explain(Explain {
         format,
+        has_format,
+        is_tidb_format: !matches!(name.as_str(), "" | "traditional" | "tree" | "json"),
+        into,
+        database,
         analyze,
         target,
     }))

@@ -301,6 +301,8 @@ pub struct IndexSpec {
     /// Whether the statement specifies SPATIAL. An index on a geometry column is a SPATIAL index in any case.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spatial: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub using_btree: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

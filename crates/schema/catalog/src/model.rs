@@ -8,6 +8,7 @@ mod fulltext;
 mod generated;
 mod generated_key;
 mod global_index;
+mod handle_key;
 mod lineage;
 mod partition;
 mod program;
@@ -36,6 +37,7 @@ pub use fulltext::{FulltextInfo, FulltextParser, StopwordList};
 pub use generated::{GeneratedColumnInfo, GoSetMember};
 pub use generated_key::GENERATED_KEY_COLUMN;
 pub use global_index::GlobalIndexInfo;
+pub use handle_key::HandleKeyOptions;
 pub use lineage::{FirstIds, TableLineage};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use program::{DatabaseProgram, ProgramContext, ProgramId, ProgramKind};
@@ -321,6 +323,13 @@ pub struct IndexInfo {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub spatial: bool,
+    /// Whether the definition has USING BTREE, which is only shown.
+    #[serde(
+        rename = "ilmenite_using_btree",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub using_btree: bool,
     /// The version of the index entries' value encoding, normally 1 for a new index. For a table with common
     /// handles, the table's `common_handle_version` decides instead, unless this field is 2. In version 2,
     /// values carry no data for primary key columns that are not part of the index.
@@ -424,6 +433,12 @@ pub struct TableInfo {
     pub state: SchemaState,
     /// Whether the primary key is a single integer column whose value is the row handle.
     pub pk_is_handle: bool,
+    #[serde(
+        rename = "ilmenite_handle_key",
+        default,
+        skip_serializing_if = "HandleKeyOptions::is_empty"
+    )]
+    pub handle_key: HandleKeyOptions,
     /// Whether the table has any other kind of clustered primary key, whose encoded columns form the row
     /// handle. That key is listed in `indexes` as `primary`, but has no index entries.
     pub is_common_handle: bool,

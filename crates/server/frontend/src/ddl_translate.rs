@@ -264,8 +264,8 @@ fn alter_database(
     })
 }
 
-/// Validates the ALGORITHM and LOCK clauses, and rejects those whose guarantee cannot be met. ALGORITHM=COPY,
-/// LOCK=SHARED and LOCK=EXCLUSIVE are accepted with a warning, and the change runs online.
+/// Validates the ALGORITHM and LOCK clauses, and rejects those whose guarantee cannot be met. The change
+/// always runs online: LOCK=SHARED and LOCK=EXCLUSIVE only permit locking, and ALGORITHM=COPY gives a warning.
 fn check_online(online: &OnlineOptions, metadata_only: bool, warnings: &mut Warnings) -> Result<()> {
     match online.algorithm.as_deref() {
         Some("COPY") if online.lock.as_deref() == Some("NONE") => {
@@ -288,9 +288,6 @@ fn check_online(online: &OnlineOptions, metadata_only: bool, warnings: &mut Warn
             ));
         }
         _ => {}
-    }
-    if let Some(lock @ ("SHARED" | "EXCLUSIVE")) = online.lock.as_deref() {
-        warnings.warn(&Error::alter_not_supported(format!("LOCK={lock}"), "LOCK=NONE"));
     }
     Ok(())
 }

@@ -132,6 +132,27 @@ pub fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
     Some(text.to_string())
 }
 
+/// Returns the value of COLUMN_DEFAULT. A binary string is a hexadecimal literal, without the padding of BINARY.
+fn column_default(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
+    let (text, ty) = (column.default.as_deref()?, &column.field_type);
+    if column.default_is_expr {
+        return Some(quotes_escaped(text));
+    }
+    if !ty.is_binary_string() || text.is_empty() {
+        return default_text(column, zone);
+    }
+    let bytes = default_bytes(text);
+    let padding = bytes
+        .iter()
+        .rev()
+        .take_while(|byte| **byte == 0 && ty.tp == TypeCode::String)
+        .count();
+    Some(format!(
+        "0x{}",
+        hex::encode_upper(&bytes[..bytes.len() - padding])
+    ))
+}
+
 /// Escapes the quotes and backslashes in an expression, as MySQL's `information_schema` does.
 pub(crate) fn quotes_escaped(expression: &str) -> String {
     expression.replace('\\', "\\\\").replace('\'', "\\'")
@@ -238,12 +259,7 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
                 Datum::text(table.name()),
                 Datum::text(&column.name.original),
                 Datum::UInt(column.offset as u64 + 1),
-                maybe_text(default_text(column, &ctx.vars.time_zone).map(
-                    |text| match column.default_is_expr {
-                        true => quotes_escaped(&text),
-                        false => text,
-                    },
-                )),
+                maybe_text(column_default(column, &ctx.vars.time_zone)),
                 yes_no(!ty.is_not_null()),
                 Datum::text(type_name(ty)),
                 chars.map_or(Datum::Null, Datum::Int),

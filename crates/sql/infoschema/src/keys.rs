@@ -21,6 +21,7 @@ pub struct Key<'a> {
     /// The parser, if this is a FULLTEXT index.
     pub fulltext: Option<FulltextParser>,
     pub spatial: bool,
+    pub using_btree: bool,
     pub parts: Vec<KeyPart<'a>>,
 }
 
@@ -48,8 +49,8 @@ impl Key<'_> {
 }
 
 /// Returns the table's keys in MySQL's order: the primary key, unique keys on NOT NULL columns, other unique
-/// keys, non-unique keys, then FULLTEXT keys. Within each group, keys on virtual columns come last, and ties keep their
-/// creation order.
+/// keys, non-unique keys, then FULLTEXT keys. Within each group, unique keys on prefixes and keys on virtual
+/// columns come last, and ties keep their creation order.
 pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
     let mut keys: Vec<Key<'_>> = table
         .indexes
@@ -71,6 +72,7 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             condition: &index.condition,
             fulltext: index.fulltext.as_ref().map(|settings| settings.parser),
             spatial: index.spatial,
+            using_btree: index.using_btree,
             parts: index
                 .columns
                 .iter()
@@ -101,9 +103,10 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             clustered: true,
             fulltext: None,
             spatial: false,
+            using_btree: table.handle_key.using_btree,
             visible: true,
             global: false,
-            comment: "",
+            comment: &table.handle_key.comment,
             condition: "",
             parts: vec![KeyPart {
                 column,
@@ -120,7 +123,12 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             (false, false) if key.fulltext.is_some() => 4,
             (false, false) => 3,
         };
-        (place, key.parts.iter().any(|part| part.column.is_virtual()))
+        let has_prefix = key.unique && key.parts.iter().any(|part| part.prefix.is_some());
+        (
+            place,
+            has_prefix,
+            key.parts.iter().any(|part| part.column.is_virtual()),
+        )
     });
     keys
 }
@@ -154,7 +162,7 @@ pub(crate) fn column_key(keys: &[Key<'_>], column: &ColumnInfo) -> &'static str 
         return "PRI";
     }
     match keys.iter().find(|key| key.parts.first().is_some_and(is)) {
-        Some(key) if key.unique && key.parts.len() == 1 && key.parts[0].prefix.is_none() => "UNI",
+        Some(key) if key.unique && key.parts.len() == 1 => "UNI",
         Some(_) => "MUL",
         None => "",
     }

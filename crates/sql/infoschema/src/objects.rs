@@ -127,6 +127,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         retained_indexes: Vec::new(),
         kept_columns: Vec::new(),
         keyed_row_ids: false,
+        handle_key: Default::default(),
         undone: Default::default(),
         lineage: Default::default(),
         state: SchemaState::Public,

@@ -23,10 +23,11 @@ pub(crate) fn partition_columns(table: &TableInfo, at: usize) -> [Datum; 9] {
         true => format!("{kind} COLUMNS"),
         false => kind.to_owned(),
     });
-    columns[6] = Datum::text(match by_columns {
-        true => names.collect::<Vec<_>>().join(","),
-        false => partition.expression.clone(),
-    });
+    columns[6] = match by_columns {
+        _ if partition.is_empty_columns => Datum::Null,
+        true => Datum::text(names.collect::<Vec<_>>().join(",")),
+        false => Datum::text(&partition.expression),
+    };
     columns[8] = maybe_text(partition_values(one));
     columns
 }

@@ -235,7 +235,7 @@ async fn stored(
         Datum::text(table.kind()),
         Datum::text("InnoDB"),
         Datum::Int(10),
-        Datum::text("Dynamic"),
+        Datum::text(row_format(table)),
         Datum::UInt(size.rows),
         Datum::UInt(size.average()),
         Datum::UInt(size.data_bytes),
@@ -272,12 +272,45 @@ fn view_row(ctx: &SessionContext, table: &TableLike, info: &TableInfo) -> Row {
     row
 }
 
+/// Returns the declared row format, because schema comparison tools read it from ROW_FORMAT.
+fn row_format(table: &TableInfo) -> &'static str {
+    let option = |name| table.options.iter().find(|(given, _)| given == name);
+    match option("ROW_FORMAT") {
+        Some((_, declared)) => ["Compressed", "Redundant", "Compact"]
+            .into_iter()
+            .find(|format| format.eq_ignore_ascii_case(declared))
+            .unwrap_or("Dynamic"),
+        None if option("KEY_BLOCK_SIZE").is_some() => "Compressed",
+        None => "Dynamic",
+    }
+}
+
+/// The order of the options in CREATE_OPTIONS, which is not their order in SHOW CREATE TABLE.
+const OPTION_ORDER: [&str; 12] = [
+    "MAX_ROWS",
+    "MIN_ROWS",
+    "AVG_ROW_LENGTH",
+    "ROW_FORMAT",
+    "STATS_SAMPLE_PAGES",
+    "STATS_AUTO_RECALC",
+    "KEY_BLOCK_SIZE",
+    "COMPRESSION",
+    "STATS_PERSISTENT",
+    "PACK_KEYS",
+    "CHECKSUM",
+    "DELAY_KEY_WRITE",
+];
+
 fn create_options(table: &TableInfo) -> String {
-    let options = table.options.iter();
+    let mut options = Vec::from_iter(&table.options);
+    options.sort_by_key(|(name, _)| OPTION_ORDER.iter().position(|known| known == name));
     let partitioned = table.partition.as_ref().map(|_| "partitioned".to_owned());
     let written = options
+        .into_iter()
         .map(|(name, value)| match name.as_str() {
             "ROW_FORMAT" => format!("row_format={}", value.to_uppercase()),
+            "KEY_BLOCK_SIZE" => format!("{name}={value}"),
+            "COMPRESSION" => format!("{name}=\"{value}\""),
             name => format!("{}={value}", name.to_lowercase()),
         })
         .chain(partitioned);
@@ -336,7 +369,7 @@ fn partitions<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutu
                     Datum::Null,
                     Datum::Null,
                     Datum::text(definition.map_or("", |one| &one.comment)),
-                    maybe_text(definition.map(|_| "default")),
+                    Datum::text(definition.map_or("", |_| "default")),
                     Datum::Null,
                 ]);
                 rows.push(row);

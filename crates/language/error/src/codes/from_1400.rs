@@ -285,8 +285,6 @@ codes! {
         "Drop one of the two indexes, because every write has to maintain both.";
     malformed_packet() = 1835 b"HY000" User "Malformed communication packet.",
         "The client sent a packet that violates the protocol. Check the client's version.";
-    alter_not_supported(what, instead) = 1845 b"0A000" User "{what} is not supported for this operation. Try {instead}.",
-        "Use the alternative that the message suggests.";
     alter_not_supported_reason(what, reason, instead) = 1846 b"0A000" User "{what} is not supported. Reason: {reason}. Try {instead}.",
         "Use the alternative that the message suggests.";
     password_expired() = 1862 b"HY000" User "Your password has expired. To log in you must change it using a client that supports expired passwords.",

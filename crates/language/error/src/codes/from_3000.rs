@@ -363,6 +363,10 @@ codes! {
         "Check the name (SHOW TABLES).";
     too_many_windows(most) = 4177 b"HY000" User "Too many windows in SELECT. Maximum allowed is {most}",
         "Define named windows and share them between window functions.";
+    explain_into_without_format() = 6006 b"0A000" User "EXPLAIN INTO does not support implicit FORMAT.",
+        "Add FORMAT=JSON.";
+    explain_into_format(format) = 6007 b"0A000" User "EXPLAIN INTO does not support FORMAT={format}.",
+        "Use FORMAT=JSON.";
     vector_key(column) = 6134 b"HY000" User "Non-scalar (e.g., vector) column '{column}' cannot be used as key.",
         "Remove the column from the index.";
     invalid_vector_for_column(kind, size) = 6136 b"HY000" User "Value of type '{kind}, size: {size}' cannot be converted to 'vector' type.",

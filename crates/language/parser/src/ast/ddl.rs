@@ -360,6 +360,7 @@ pub struct IndexDef {
     pub global: bool,
     /// The name after WITH PARSER, in a FULLTEXT index.
     pub parser: Option<String>,
+    pub using_btree: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -69,7 +69,7 @@ pub(super) const FEATURES: &[Feature] = &[
     done(Clause, "DROP HISTOGRAM", "ANALYZE TABLE t DROP HISTOGRAM ON a"),
     done(Clause, "SAMPLERATE", "ANALYZE TABLE t WITH 1.0 SAMPLERATE"),
     refused(Clause, "PREDICATE COLUMNS", "ANALYZE TABLE t PREDICATE COLUMNS"),
-    ignored(Clause, "HIGH_PRIORITY", "SELECT HIGH_PRIORITY id FROM t"),
+    done(Clause, "HIGH_PRIORITY", "SELECT HIGH_PRIORITY id FROM t"),
     ignored(
         Clause,
         "SQL_BIG_RESULT",
@@ -82,13 +82,13 @@ pub(super) const FEATURES: &[Feature] = &[
         "SELECT SQL_SMALL_RESULT a FROM t GROUP BY a",
     ),
     ignored(Clause, "DELAYED", "INSERT DELAYED INTO t VALUES (101, 1)"),
-    ignored(
+    done(
         Clause,
         "LOW_PRIORITY",
         "UPDATE LOW_PRIORITY t SET a = 1 WHERE id = 101",
     ),
-    ignored(Clause, "QUICK", "DELETE QUICK FROM t WHERE id = 101"),
-    ignored(
+    done(Clause, "QUICK", "DELETE QUICK FROM t WHERE id = 101"),
+    done(
         Clause,
         "CONCURRENT",
         "LOAD DATA CONCURRENT LOCAL INFILE 'x' INTO TABLE t",

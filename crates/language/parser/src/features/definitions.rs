@@ -196,12 +196,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "ADD KEY k2 (a), ALGORITHM = COPY",
     ),
     done(Alteration, "LOCK=NONE", "DROP KEY k, LOCK = NONE"),
-    other(
-        Alteration,
-        Support::Warned(1845),
-        "LOCK=SHARED",
-        "ADD KEY k2 (a), LOCK = SHARED",
-    ),
+    done(Alteration, "LOCK=SHARED", "ADD KEY k2 (a), LOCK = SHARED"),
     // FORCE succeeds without any work, because tables never need rebuilding.
     done(Alteration, "FORCE", "FORCE"),
     refused(Alteration, "DISCARD TABLESPACE", "DISCARD TABLESPACE"),

@@ -32,16 +32,14 @@ pub(crate) fn statement(c: &mut Cursor) -> Parse<Box<Statement>> {
     })
 }
 
-/// Parses IGNORE and the modifiers in `ignored`, and returns whether IGNORE is present. As extensions, their
+/// Parses IGNORE and modifiers that InnoDB also disregards, and returns whether IGNORE is present. As extensions, their
 /// order is free and IGNORE may be written as OR IGNORE.
-fn modifiers(c: &mut Cursor, ignored: &[&'static str], takes_or: bool) -> bool {
+fn modifiers(c: &mut Cursor, for_myisam: &[&'static str], takes_or: bool) -> bool {
     let mut ignore = false;
     loop {
         if c.word("IGNORE") || takes_or && c.words(&["OR", "IGNORE"]) {
             ignore = true;
-        } else if let Some(word) = c.any_word(ignored) {
-            c.ignore(word);
-        } else {
+        } else if c.any_word(for_myisam).is_none() {
             return ignore;
         }
     }
@@ -61,7 +59,10 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
     c.word("INSERT");
     let replace = c.word("REPLACE") || c.words(&["OR", "REPLACE"]);
     while let Some(word) = c.any_word(&["LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED"]) {
-        c.ignore(word);
+        // Priorities apply only to storage engines that lock whole tables.
+        if word == "DELAYED" {
+            c.ignore(word);
+        }
     }
     let ignore = c.word("IGNORE") || c.words(&["OR", "IGNORE"]);
     legacy::conflict_action(c)?;

@@ -69,7 +69,9 @@ fn modifiers(c: &mut Cursor, select: &mut Select) -> Parse<()> {
             "DISTINCT" | "DISTINCTROW" => select.distinct = true,
             "STRAIGHT_JOIN" => select.straight_join = true,
             "SQL_CALC_FOUND_ROWS" => select.calc_found_rows = true,
-            word @ ("HIGH_PRIORITY" | "SQL_SMALL_RESULT" | "SQL_BIG_RESULT") => c.ignore(word),
+            // Priorities apply only to storage engines that lock whole tables.
+            "HIGH_PRIORITY" => {}
+            word @ ("SQL_SMALL_RESULT" | "SQL_BIG_RESULT") => c.ignore(word),
             _ if c.peek_word("SQL_BUFFER_RESULT") => c.ignore("SQL_BUFFER_RESULT"),
             // There is no query cache.
             _ if c.peek_word("SQL_NO_CACHE") => {}

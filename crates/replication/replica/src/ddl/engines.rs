@@ -91,5 +91,6 @@ fn implied_index(key: &ForeignKeyDef, indexed: &mut Vec<Vec<String>>) -> Option<
         condition: None,
         global: false,
         parser: None,
+        using_btree: false,
     })
 }

@@ -1,6 +1,6 @@
 //! Builds a complete table definition for CREATE TABLE and CREATE TABLE … LIKE.
 
-use ilmenite_catalog::{IndexInfo, Name, SchemaState, TableInfo};
+use ilmenite_catalog::{HandleKeyOptions, IndexInfo, Name, SchemaState, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_types::FieldFlags;
 
@@ -125,7 +125,10 @@ pub(super) fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<
         let offset = only.offset;
         if table.columns[offset].field_type.is_integer() {
             // As in TiDB, an integer clustered primary key is not listed as an index.
-            table.indexes.remove(at);
+            let IndexInfo {
+                comment, using_btree, ..
+            } = table.indexes.remove(at);
+            table.handle_key = HandleKeyOptions { comment, using_btree };
             table.pk_is_handle = true;
             table.columns[offset]
                 .field_type

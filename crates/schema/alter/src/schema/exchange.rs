@@ -70,6 +70,7 @@ fn key_definitions(table: &TableInfo) -> BTreeMap<String, Option<IndexSpec>> {
     let definition = |index: &IndexInfo| {
         let mut spec = spec_of(&table, index)?;
         (spec.name, spec.comment, spec.invisible, spec.implicit) = (None, String::new(), false, false);
+        spec.using_btree = false;
         for part in &mut spec.columns {
             let name = if part.expression.is_some() {
                 ""

@@ -67,6 +67,7 @@ fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
         implicit: true,
         fulltext: None,
         spatial: false,
+        using_btree: false,
     }
 }
 

@@ -65,6 +65,7 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         multi_valued: arrays > 0,
         fulltext: spec.fulltext.clone(),
         spatial,
+        using_btree: spec.using_btree && !spatial && spec.fulltext.is_none(),
         columns,
         name,
         state,

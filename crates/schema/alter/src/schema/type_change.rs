@@ -272,6 +272,7 @@ fn copy_indexes(
             implicit: index.implicit,
             fulltext: index.fulltext.clone(),
             spatial: index.spatial,
+            using_btree: index.using_btree,
             if_not_exists: false,
         };
         if known.is_some() {

@@ -63,12 +63,13 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
             descending: false,
             unknown: Default::default(),
         };
+        let options = std::mem::take(&mut after.handle_key);
         let key = IndexInfo {
             id,
             name: Name::new(PRIMARY),
             columns: vec![part],
             state: SchemaState::Public,
-            comment: String::new(),
+            comment: options.comment,
             unique: true,
             primary: true,
             invisible: false,
@@ -76,6 +77,7 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
             multi_valued: false,
             fulltext: None,
             spatial: false,
+            using_btree: options.using_btree,
             value_version: 1,
             readable_since: 0,
             building_job: None,
@@ -111,6 +113,7 @@ pub(super) fn uncluster(table: &mut TableInfo) {
         table.common_handle_version = 1;
     }
     table.pk_is_handle = false;
+    table.handle_key = Default::default();
     table.is_common_handle = false;
     table.keyed_row_ids = true;
 }

@@ -25,6 +25,7 @@ pub(super) fn table() -> TableInfo {
             retained_indexes: Vec::new(),
             kept_columns: Vec::new(),
             keyed_row_ids: false,
+            handle_key: Default::default(),
             undone: Default::default(),
             lineage: Default::default(),
             state: SchemaState::None,
@@ -86,6 +87,7 @@ fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         implicit: false,
         fulltext: None,
         spatial: false,
+        using_btree: false,
         condition: None,
         global: false,
     }

@@ -194,6 +194,7 @@ impl Step<'_> {
             rows_since: 0,
             kept_columns: Vec::new(),
             keyed_row_ids: false,
+            handle_key: Default::default(),
             obstacle: None,
             update_ts: self.txn.start_ts().0,
             options: Vec::new(),

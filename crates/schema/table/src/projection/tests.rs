@@ -39,6 +39,7 @@ fn indexed_table() -> TableInfo {
             multi_valued: false,
             fulltext: None,
             spatial: false,
+            using_btree: false,
             value_version: 1,
             readable_since: 0,
             building_job: None,

@@ -30,6 +30,7 @@ pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
         implicit: false,
         fulltext: None,
         spatial: false,
+        using_btree: false,
         condition: None,
         global: def.global,
     };
@@ -115,6 +116,7 @@ pub(super) fn index_spec(def: &IndexDef, collation: Collation, implied: Collatio
         implicit: false,
         fulltext: super::fulltext::default_settings(def)?,
         spatial: def.kind == IndexKind::Spatial,
+        using_btree: def.using_btree,
         condition: def.condition.clone(),
         global: def.global,
     })

@@ -9,12 +9,12 @@ use ilmenite_parser::{SHOWN_TABLE_OPTIONS, TableName};
 use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
-use ilmenite_types::{Collation, Datum, FieldFlags, TypeCode};
+use ilmenite_types::{Charset, Collation, Datum, FieldFlags, TypeCode};
 use jiff::tz::TimeZone;
 
 use super::columns;
 use super::partition::partition_clause;
-use crate::columns::default_text;
+use crate::columns::{default_text, has_charset};
 use crate::keys::{Key, checks, foreign_keys, keys};
 use crate::objects::{TableLike, find_table};
 use crate::tables::auto_increment;
@@ -56,7 +56,8 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
         ("Table", "varchar(64) not null"),
         ("Create Table", "longtext not null"),
     ]));
-    let mut text = create_table_text(&info, found.schema(), next, &ctx.vars.time_zone);
+    let implied = |charset: &Charset| ctx.vars.collation_of(charset);
+    let mut text = table_text(&info, found.schema(), next, &ctx.vars.time_zone, &implied);
     if ctx.temp_tables.has(info.id) {
         text.insert_str("CREATE ".len(), "TEMPORARY ");
     }
@@ -214,6 +215,17 @@ pub fn create_database_text(name: &str, charset: &str, collate: &str, if_not_exi
 ///
 /// `schema` is the table's database, and `next` is the next AUTO_INCREMENT value.
 pub fn create_table_text(table: &TableInfo, schema: &str, next: Option<u64>, zone: &TimeZone) -> String {
+    table_text(table, schema, next, zone, &Charset::default_collation)
+}
+
+/// `implied` returns the collation that the reader of the statement gives to a character set.
+fn table_text(
+    table: &TableInfo,
+    schema: &str,
+    next: Option<u64>,
+    zone: &TimeZone,
+    implied: &dyn Fn(&Charset) -> Collation,
+) -> String {
     let mut lines: Vec<String> = table
         .public_columns()
         .map(|column| column_line(column, Some(&table.collate), zone))
@@ -234,7 +246,9 @@ pub fn create_table_text(table: &TableInfo, schema: &str, next: Option<u64>, zon
     }
     let _ = write!(text, " DEFAULT CHARSET={}", table.charset);
     let collation = Collation::stored(&table.charset, &table.collate);
-    if !is_mysqls_default(collation) || !is_implied_collation(collation) {
+    let charset = collation.charset();
+    // MySQL always prints the collation of utf8mb4, whose default differs between its versions.
+    if !is_mysqls_default(collation) || charset.name == "utf8mb4" || implied(charset) != collation {
         let _ = write!(text, " COLLATE={}", table.collate);
     }
     if table.auto_id_cache > 0 {
@@ -274,20 +288,12 @@ fn is_mysqls_default(collation: Collation) -> bool {
     collation.charset().mysqls_collation() == Some(collation)
 }
 
-/// Returns whether the character set alone implies this collation. That is never so for utf8mb4, whose
-/// default differs between versions, so MySQL always prints its collation.
-fn is_implied_collation(collation: Collation) -> bool {
-    let charset = collation.charset();
-    charset.name != "utf8mb4" && charset.default_collation() == collation
-}
-
 /// Returns a column's definition. Its character set and collation are omitted if `table_collation` implies
 /// them. A TIMESTAMP default is shown in `zone`.
 pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &TimeZone) -> String {
     let ty = &*column.published_type();
     let mut line = format!("{} {}", identifier(&column.name.original), type_text(ty));
-    let texts = ty.is_string() || matches!(ty.tp, TypeCode::Enum | TypeCode::Set);
-    if texts && !ty.collation.is_binary() {
+    if matches!(ty.tp, TypeCode::Enum | TypeCode::Set) || has_charset(ty) {
         let as_table = Some(ty.collation.name()) == table_collation;
         if !as_table {
             let _ = write!(line, " CHARACTER SET {}", ty.charset().name);
@@ -404,6 +410,9 @@ pub fn key_line(key: &Key<'_>) -> String {
         (false, false) if key.spatial => format!("SPATIAL KEY {} ({parts})", identifier(key.name)),
         (false, false) => format!("KEY {} ({parts})", identifier(key.name)),
     };
+    if key.using_btree {
+        line.push_str(" USING BTREE");
+    }
     if !key.comment.is_empty() {
         let _ = write!(line, " COMMENT {}", quoted(key.comment));
     }

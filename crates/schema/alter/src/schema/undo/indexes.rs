@@ -29,6 +29,7 @@ fn needs_rebuild(now: &IndexDefinition, new: &IndexDefinition) -> bool {
     let mut parts = now.spec.columns.iter().zip(&new.spec.columns);
     key_parts(now) != key_parts(new)
         || parts.any(|(now, new)| (now.length, now.descending) != (new.length, new.descending))
+        || now.spec.using_btree != new.spec.using_btree
         || (&now.spec.condition, &now.spec.comment, now.spec.global)
             != (&new.spec.condition, &new.spec.comment, new.spec.global)
         || (now.clustered && !new.clustered)
@@ -124,6 +125,7 @@ impl Merge<'_> {
                 implicit: self.attribute("origin", name, specs.map(|spec| spec.implicit))?,
                 global: self.attribute("scope", name, specs.map(|spec| spec.global))?,
                 comment: self.attribute("comment", name, specs.map(|spec| spec.comment.clone()))?,
+                using_btree: self.attribute("type", name, specs.map(|spec| spec.using_btree))?,
                 ..specs.now.clone()
             },
             clustered: self.attribute("clustering", name, all.map(|index| index.clustered))?,

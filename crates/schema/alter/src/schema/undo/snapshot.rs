@@ -439,5 +439,6 @@ pub fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         implicit: index.implicit,
         fulltext: index.fulltext.clone(),
         spatial: index.spatial,
+        using_btree: index.using_btree,
     })
 }
