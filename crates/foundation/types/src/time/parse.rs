@@ -37,9 +37,6 @@ impl Time {
             Some(b'T' | b' ') => matches!(run, 6 | 8 | 12 | 14) || run > 14,
             Some(_) => false,
         };
-        if !compact && run > 4 {
-            return Err(invalid());
-        }
         let (mut fields, count, had_time) = if compact {
             reader.compact(run).ok_or_else(invalid)?
         } else {
@@ -205,6 +202,24 @@ impl DateTimeScanner<'_> {
         (self.at > start).then_some((value, self.at - start))
     }
 
+    fn digits_ahead(&self) -> usize {
+        self.bytes[self.at..]
+            .iter()
+            .take_while(|b| b.is_ascii_digit())
+            .count()
+    }
+
+    /// Skips the leading zeros of a delimited field that has more than `width` digits, as in '2024-001-02'.
+    fn skip_padding(&mut self, width: usize) {
+        if !self.bytes.get(self.at + width).is_some_and(u8::is_ascii_digit) {
+            return;
+        }
+        let padding = &self.bytes[self.at..][..self.digits_ahead().saturating_sub(width)];
+        if padding.iter().all(|b| *b == b'0') {
+            self.at += padding.len();
+        }
+    }
+
     /// Parses fields without separators. The number of digits, `run`, determines whether the year has two or
     /// four digits.
     fn compact(&mut self, run: usize) -> Option<(Fields, usize, bool)> {
@@ -246,6 +261,7 @@ impl DateTimeScanner<'_> {
 
     fn delimited(&mut self) -> Option<(Fields, usize, bool)> {
         let mut values = [0u16; 6];
+        self.skip_padding(4);
         let (year, year_len) = self.number(4)?;
         // MySQL reads '5-7-9' as the year 5, but '5.7.9' as 2005.
         let short_year = year_len == 2 || year_len == 1 && self.peek() == Some(b'.');
@@ -256,6 +272,7 @@ impl DateTimeScanner<'_> {
             if separators == 0 {
                 return Some((Fields { values, short_year }, count, false));
             }
+            self.skip_padding(2);
             values[count] = self.number(2)?.0;
             count += 1;
         }
@@ -290,6 +307,12 @@ impl DateTimeScanner<'_> {
                 if separators == 0 && !self.peek().is_some_and(|b| b.is_ascii_digit()) {
                     break;
                 }
+            }
+            // Digits that no colon delimits are several fields, as in '000010'.
+            if self.bytes[self.at - 1] == b':'
+                || count == 0 && self.bytes.get(self.at + self.digits_ahead()) == Some(&b':')
+            {
+                self.skip_padding(2);
             }
             let Some((value, _)) = self.number(2) else {
                 self.at = mark;
