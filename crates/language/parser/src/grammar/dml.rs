@@ -179,7 +179,8 @@ fn delete_from(c: &mut Cursor) -> Parse<(Vec<TableName>, Vec<TableRef>)> {
     c.require(!starts_query(c))?;
     let mut listed = c.list(|c| {
         let table = table_ref(c)?;
-        if c.symbol(Symbol::Dot) {
+        let is_name = matches!(&table, TableRef::Named(table) if table.alias.is_none());
+        if (is_name || c.mode.stored) && c.symbol(Symbol::Dot) {
             c.expect(Symbol::Star)?;
         }
         Ok(table)
