@@ -24,6 +24,10 @@ impl Expr {
             && args.all(|(one, other)| one.is_written_like(other))
     }
 
+    pub(crate) fn calls_stored_function(&self) -> bool {
+        matches!(self.op, Op::StoredFunction(_)) || self.args.iter().any(Expr::calls_stored_function)
+    }
+
     pub(crate) fn call_stored(
         &self,
         call: &Arc<StoredFunctionCall>,

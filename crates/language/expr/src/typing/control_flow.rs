@@ -64,11 +64,14 @@ pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
     };
     let ty = types::without_key_flags(&kept.ty);
     let comparer = compare::settle(&mut a, &mut b, "nullif")?;
-    let node = if a.ty == kept.ty {
+    // As its manual states, MySQL evaluates `a` twice. The depth is limited because each nested NULLIF doubles it.
+    const MAX_REPEATED_DEPTH: usize = 12;
+    let is_repeated = a.calls_stored_function() && a.depth() <= MAX_REPEATED_DEPTH;
+    let node = if a.ty == kept.ty && !is_repeated {
         Expr::new(Op::NullIf(comparer), vec![a, b], ty)
     } else {
-        // The comparison changed the type of `a`, but `NULLIF(a, b)` must return the unconverted value. Build
-        // `CASE WHEN a = b THEN NULL ELSE a END` instead.
+        // Build `CASE WHEN a = b THEN NULL ELSE a END`, which returns the unconverted value even if the comparison
+        // has changed the type of `a`.
         let equal = equality(a, b)?;
         Expr::new(Op::Case, vec![equal, Expr::null(), kept], ty)
     };

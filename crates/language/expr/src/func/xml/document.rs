@@ -149,6 +149,9 @@ impl<'x> Document<'x> {
             }
             let value = self.span_of(&attribute.value);
             let is_quoted = matches!(self.xml.get(value.end), Some(b'"' | b'\''));
+            if !is_quoted {
+                self.name(&attribute.value)?;
+            }
             let span = name.start..value.end + usize::from(is_quoted);
             let node = self.push(XmlNodeKind::Attribute, element, name, span);
             self.text(node, value);
