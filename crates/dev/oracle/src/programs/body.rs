@@ -153,6 +153,7 @@ impl Generator {
                 let sql = self
                     .dml(&Scope {
                         level: scope.level,
+                        is_top_level: true,
                         ..Scope::default()
                     })
                     .replace('\'', "''");

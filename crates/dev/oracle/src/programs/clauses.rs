@@ -6,13 +6,15 @@
 use super::generator::{Generator, Scope, TABLES};
 
 /// Queries with one column, whose calls must equal MySQL's in number and order.
-const QUERIES: [&str; 14] = [
+const QUERIES: [&str; 16] = [
     "SELECT b FROM $t WHERE $f(b) > $n ORDER BY id",
     "SELECT $f(b) FROM $t WHERE $f(id) > $n ORDER BY id LIMIT $n",
     "SELECT b FROM $t WHERE id >= $k AND $f(b) > $n ORDER BY id LIMIT 1",
     "SELECT b FROM $t WHERE b > $n OR $f(a) > $n ORDER BY id",
     "SELECT IF(b > $n, $f(a), $f(id)) FROM $t ORDER BY id LIMIT $n",
     "SELECT COALESCE(b, $f(id)) FROM $t ORDER BY id",
+    "SELECT NULLIF($f(b), $n) FROM $t ORDER BY id",
+    "SELECT EXISTS (SELECT DISTINCT $f(b) FROM $t ORDER BY $f(a))",
     "SELECT SUM($f(b)) FROM $t",
     "SELECT $f(COUNT(*)) FROM $t",
     "SELECT (SELECT $f($t.b)) FROM $t ORDER BY id LIMIT $n",
@@ -39,7 +41,7 @@ const WRITES: [&str; 11] = [
 ];
 
 /// Statements whose calls can depend on MySQL's plan. The comments are the variants that select other plans.
-const TRIALS: [&str; 24] = [
+const TRIALS: [&str; 26] = [
     "SELECT /*a: SQL_BUFFER_RESULT*/ id FROM $t /*b: USE INDEX ()*/ ORDER BY $f(b), id LIMIT $n",
     "SELECT /*a: SQL_BUFFER_RESULT*/ $f(a) FROM $t ORDER BY b, id LIMIT $n",
     "SELECT /*a: SQL_BIG_RESULT*/ $f(b) fb, COUNT(*) FROM $t GROUP BY fb ORDER BY 1, 2",
@@ -58,6 +60,9 @@ const TRIALS: [&str; 24] = [
     "WITH q AS (SELECT id, $f(b) fb FROM $t) SELECT /*a:+ NO_MERGE(q)*/ fb, fb + 1 FROM q ORDER BY id",
     "WITH RECURSIVE q (n, fn) AS (SELECT 1, $f(1) UNION ALL SELECT n + 1, $f(n) FROM q WHERE n < 3) SELECT * FROM q",
     "SELECT /*a:+ NO_MERGE(q)*/ fa FROM $t_view q WHERE fa > $n ORDER BY id",
+    "SELECT b FROM $t WHERE b IN (SELECT $subqueries id FROM $o WHERE $f(b) > $n) ORDER BY id",
+    "SELECT /*a:+ JOIN_FIXED_ORDER()*/ fb FROM $t t, LATERAL (SELECT $f(b) fb FROM $o o WHERE o.id = t.b) q \
+     ORDER BY t.id LIMIT $n",
     "UPDATE $t SET b = $n ORDER BY $f(b), id LIMIT $n",
     "DELETE FROM $t ORDER BY $f(b), id LIMIT $n",
     "UPDATE $joins $t t JOIN $o o ON o.id = t.id SET t.b = $f(o.b) WHERE $f(t.b) > $n",

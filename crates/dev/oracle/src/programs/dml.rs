@@ -2,6 +2,7 @@
 //! so that the order of its triggers and function calls is defined.
 
 use super::generator::{Generator, Scope, TABLES};
+use super::variants::with_error_probe;
 
 impl Scope {
     /// Returns the scope of expressions in a statement that uses `table`.
@@ -31,13 +32,10 @@ impl Generator {
             false if scope.level >= TABLES => return self.log(scope),
             false => self.rng.between(scope.level, TABLES - 1),
         };
-        // Inside a trigger or function, MySQL applies the strictness of the calling statement, which turns the
-        // warnings of IGNORE back into errors.
-        let ignores = self.rng.percent(15) && scope.is_top_level;
-        let ignore = if ignores { " IGNORE" } else { "" };
+        let ignore = if self.rng.percent(15) { " IGNORE" } else { "" };
         let other = (table + self.rng.between(1, TABLES - 1)) % TABLES;
         let join = format!("t{table} JOIN t{other} o ON o.id = t{table}.id");
-        match self.rng.below(25) {
+        let sql = match self.rng.below(25) {
             0..5 => format!("INSERT{ignore} INTO t{table} {}", self.rows(scope, table)),
             5..7 => format!("REPLACE INTO t{table} {}", self.rows(scope, table)),
             7..10 => {
@@ -59,6 +57,10 @@ impl Generator {
                 "DELETE t{table} FROM {join} WHERE t{table}.id = {}",
                 self.key(scope)
             ),
+        };
+        match !scope.is_top_level && sql.contains("IGNORE") {
+            true => with_error_probe(&sql),
+            false => sql,
         }
     }
 

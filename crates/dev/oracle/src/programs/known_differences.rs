@@ -3,11 +3,25 @@
 use super::generator::Step;
 use super::replay::Difference;
 
-/// Explains a difference in a trial by its form.
-pub(super) fn of_trial(step: &Step) -> Option<&'static str> {
-    step.sql
-        .contains("RANK() OVER")
-        .then_some("MySQL calls a function in a window's ORDER BY once to sort a row, and again to rank it.")
+/// Returns a trial without the one feature whose effect SQL leaves open, and a description of that feature. It
+/// explains a difference only if the servers agree on the returned statement.
+pub(super) fn without_open_feature(trial: &Step) -> Option<(Step, &'static str)> {
+    let sql = &trial.sql;
+    let (sql, reason) = if sql.contains("RANK() OVER") {
+        (
+            sql.replace("RANK()", "ROW_NUMBER()")
+                .replace(")) FROM", "), id) FROM"),
+            "MySQL calls a function in a window's ORDER BY once to sort a row, and again to rank it.",
+        )
+    } else if sql.starts_with("UPDATE") && sql.contains("WHERE id IN") {
+        (
+            format!("{sql} ORDER BY id"),
+            "An UPDATE without ORDER BY can change its rows in any order.",
+        )
+    } else {
+        return None;
+    };
+    Some((Step { sql, ..trial.clone() }, reason))
 }
 
 /// Explains a difference in a statement during which a BEFORE trigger saw NULL in the NOT NULL column of `table`.
@@ -49,10 +63,15 @@ pub(super) fn with_null_in_trigger(difference: &Difference, table: &str) -> Opti
     )
 }
 
-/// Explains a difference between the results of a CALL, after which the script can continue.
-pub(super) fn of_results(step: &Step, ours: &str, mysql: &str) -> Option<&'static str> {
+/// Explains a difference in one effect of a statement, after which the script can continue.
+pub(super) fn of_effect(step: &Step, subject: &str, ours: &str, mysql: &str) -> Option<&'static str> {
+    if mysql != ours && mysql.replace("(Error|1305)(Error|1456)", "(Error|1456)") == ours {
+        return Some(
+            "If a trigger's call exceeds the recursion limit, MySQL adds that the procedure does not exist.",
+        );
+    }
     let has_more_empty_sets = mysql.len() > ours.len() && mysql.replace("[] ", "") == ours.replace("[] ", "");
-    (step.sql.starts_with("CALL") && has_more_empty_sets)
+    (subject == "results" && step.sql.starts_with("CALL") && has_more_empty_sets)
         .then_some("MySQL sends an empty result set for a query that fails before its first row.")
 }
 

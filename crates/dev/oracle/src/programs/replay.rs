@@ -5,11 +5,14 @@ use std::fmt;
 
 use super::generator::{Step, TABLES};
 use super::known_differences;
-use super::variants::{FLUSH, PLANS, WORKAROUNDS, variant, without_new_key};
+use super::variants::{FLUSH, PLANS, PROBE, WORKAROUNDS, variant, without_new_key};
 use crate::client::{Client, Outcome, ServerEndpoint};
 
 /// The codes of errors that SIGNAL and RESIGNAL raise, whose messages the script chooses.
 const SIGNAL_CODES: [u16; 2] = [1643, 1644];
+
+/// The codes of the invalid values in scripts, which are errors only in strict mode.
+const STRICT_MODE_CODES: [&str; 5] = ["1048", "1264", "1265", "1364", "1406"];
 
 pub(super) struct Difference {
     /// The statements up to and including the one that differs.
@@ -70,6 +73,15 @@ fn is_fault(effect: &str) -> bool {
     effect.contains("broken: ") || effect.ends_with("error 1105")
 }
 
+async fn variable(client: &mut Client, name: &str) -> String {
+    let rows = client
+        .run(&format!("SELECT {name}"))
+        .await
+        .into_rows()
+        .unwrap_or_default();
+    rows.into_iter().flatten().flatten().collect()
+}
+
 impl Replayer {
     pub(super) fn new(ours: &ServerEndpoint, reference: &ServerEndpoint) -> Replayer {
         Replayer {
@@ -97,8 +109,12 @@ impl Replayer {
         if is_fault(&difference.ours) {
             return None;
         }
-        let tables = self.clients[1].run("SELECT @null_in").await.into_rows().ok()?;
-        let tables = String::from_iter(tables.into_iter().flatten().flatten());
+        let tables = variable(&mut self.clients[1], "@null_in").await;
+        if self.only_mysql_fails_despite_ignore(&difference.script).await {
+            return Some(
+                "A strict caller turns the warnings of IGNORE in MySQL's triggers and functions into errors.",
+            );
+        }
         for (name, bug) in WORKAROUNDS {
             if self.run(&difference.script, name).await.is_ok() {
                 return Some(bug);
@@ -115,28 +131,47 @@ impl Replayer {
             .or_else(|| known_differences::of_limit(difference))
     }
 
-    /// Returns an explanation if the effects of a trial on MySQL depend on the plan.
-    async fn try_other_plans(
-        &mut self,
-        step: &Step,
-        ours: &Effects,
-        reference: &Effects,
-    ) -> Option<&'static str> {
-        if ours.iter().any(|(_, effect)| is_fault(effect)) {
-            return None;
+    /// Returns whether, during the last statement, an IGNORE in a program fails only on MySQL, and with an error that
+    /// IGNORE is documented to downgrade.
+    async fn only_mysql_fails_despite_ignore(&mut self, script: &[Step]) -> bool {
+        if !script.iter().any(|step| step.sql.contains(PROBE)) {
+            return false;
         }
-        let mut reason = known_differences::of_trial(step);
+        let probed = Vec::from_iter(script.iter().map(|step| Step {
+            sql: variant(&step.sql, PROBE),
+            ..step.clone()
+        }));
+        if self
+            .run(&probed, "")
+            .await
+            .is_err_and(|found| found.script.len() < script.len())
+        {
+            return false;
+        }
+        let ours = variable(&mut self.clients[0], "@probed_errors").await;
+        let mysql = variable(&mut self.clients[1], "@probed_errors").await;
+        STRICT_MODE_CODES
+            .iter()
+            .any(|code| mysql.matches(code).count() > ours.matches(code).count())
+    }
+
+    /// Returns an explanation if MySQL has our effects with another plan, or once the trial leaves nothing open.
+    async fn explain_trial(&mut self, step: &Step, ours: &Effects) -> Option<&'static str> {
+        if self.mysql_can_agree(step, ours).await {
+            return Some("MySQL calls the functions as Ilmenite does when it uses another plan.");
+        }
+        let (step, reason) = known_differences::without_open_feature(step)?;
+        let ours = observe(&mut self.clients[0], &step, "").await;
+        self.mysql_can_agree(&step, &ours).await.then_some(reason)
+    }
+
+    async fn mysql_can_agree(&mut self, step: &Step, ours: &Effects) -> bool {
         for plan in PLANS {
-            let other = observe(&mut self.clients[1], step, plan).await;
-            if other == *ours {
-                return Some("MySQL calls the functions as Ilmenite does when it uses another plan.");
-            }
-            if other != *reference {
-                reason =
-                    Some("MySQL's own plans for the statement disagree about the calls of its functions.");
+            if observe(&mut self.clients[1], step, plan).await == *ours {
+                return true;
             }
         }
-        reason
+        false
     }
 
     /// Runs a script. The reference server runs its variant `workaround`.
@@ -161,16 +196,15 @@ impl Replayer {
                 tokio::join!(observe(ours, step, ""), observe(reference, step, workaround));
             if step.is_trial
                 && ours != reference
-                && let Some(reason) = self.try_other_plans(step, &ours, &reference).await
+                && !ours.iter().any(|(_, effect)| is_fault(effect))
+                && let Some(reason) = self.explain_trial(step, &ours).await
             {
                 self.explanations.push(reason);
                 continue;
             }
             let reference_warnings = reference.last().map(|(_, text)| text.clone()).unwrap_or_default();
             for ((subject, ours), (_, reference)) in ours.into_iter().zip(reference) {
-                if subject == "results"
-                    && let Some(reason) = known_differences::of_results(step, &ours, &reference)
-                {
+                if let Some(reason) = known_differences::of_effect(step, subject, &ours, &reference) {
                     self.explanations.push(reason);
                     continue;
                 }
@@ -279,7 +313,9 @@ async fn observe(client: &mut Client, step: &Step, name: &str) -> Effects {
             .run("BEGIN; SET @x = 1, @y = 2, @errno = 0, @state = ''")
             .await;
     }
-    client.run("SET @trace = '', @null_in = ''").await;
+    client
+        .run("SET @trace = '', @null_in = '', @probed_errors = ''")
+        .await;
     let outcomes = client
         .run_with_all_results(&variant(&step.sql, name), step.is_prepared)
         .await;

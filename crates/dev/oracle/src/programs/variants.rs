@@ -5,8 +5,8 @@
 
 use super::generator::Step;
 
-/// The variants that select another plan for a trial.
-pub(super) const PLANS: [&str; 3] = ["a", "b", "c"];
+/// The variants that select a plan for a trial.
+pub(super) const PLANS: [&str; 4] = ["a", "b", "c", ""];
 
 /// The variant in which another session runs FLUSH TABLES before each statement.
 pub(super) const FLUSH: &str = "flush";
@@ -22,6 +22,18 @@ pub(super) const WORKAROUNDS: [(&str, &str); 2] = [
         "MySQL loses track of its handlers if a variable's default raises a condition that its own block handles.",
     ),
 ];
+
+/// The variant in which the statements of [`with_error_probe`] record their errors.
+pub(super) const PROBE: &str = "probe";
+
+/// Makes a program's statement append its error code to `@probed_errors` in the variant [`PROBE`].
+pub(super) fn with_error_probe(sql: &str) -> String {
+    format!(
+        "/*{PROBE}: BEGIN DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN \
+         GET STACKED DIAGNOSTICS CONDITION 1 @probed = MYSQL_ERRNO; \
+         SET @probed_errors = CONCAT(@probed_errors, ' ', @probed); RESIGNAL; END; */{sql}/*{PROBE}:; END*/"
+    )
+}
 
 /// Returns the script with `OLD.id` for `NEW.id` in its BEFORE UPDATE triggers, or `None` if that changes nothing
 /// or the last statement assigns the key. MySQL takes any mention of `NEW.id` for an assignment to the scanned key.
