@@ -89,6 +89,16 @@ async fn evaluate(
             make_visible(&mut rt.eval, target, values[at].clone(), expr)?;
         }
     }
+    // An item may have assigned the variable of an earlier item, and the session must not undo that.
+    let last_effect = items.iter().rposition(|(expr, _)| expr.has_effect());
+    for ((expr, target), value) in items.iter().zip(values).take(last_effect.unwrap_or(0)) {
+        if let (IntoTarget::UserVariable(name), Some(variables)) = (target, rt.eval.variables.get())
+            && let now = variables.user_variable(name)
+            && now != UserVariable::new(value.clone(), expr.field_type()).value
+        {
+            *value = now;
+        }
+    }
     Ok(())
 }
 
