@@ -1,14 +1,16 @@
 //! Executes queries. A plain query streams its rows to the client, and a locking read buffers them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use futures::future::BoxFuture;
 use ilmenite_error::Result;
-use ilmenite_expr::EvalContext;
-use ilmenite_plan::{QueryPlan, SubqueryPlan};
+use ilmenite_expr::{EvalContext, Expr};
+use ilmenite_plan::{EvalRequirements, Node, NodeKind, QueryPlan, SubqueryPlan};
 
 use super::basic_operators::limit_values;
-use super::runtime::{ReadView, Runtime, SubqueryRows, SubqueryRunner, collect};
+use super::runtime::{Executor, ReadView, Runtime, SubqueryRows, SubqueryRunner, collect_from};
 use crate::build::build;
 use crate::env::StatementEnv;
 use crate::read_tracking::ReadTracker;
@@ -55,6 +57,59 @@ impl ResultLimit {
     fn done(&self) -> bool {
         self.count == 0 && !self.count_on
     }
+
+    /// Builds the executor whose rows this limit cuts.
+    fn build<'p>(&self, root: &'p Node) -> Result<Box<dyn Executor + 'p>> {
+        match &root.kind {
+            NodeKind::Project { input, exprs } if self.count_on && exprs.iter().any(Expr::has_effect) => {
+                Ok(Box::new(SentRowProjection {
+                    input: build(input)?,
+                    items: exprs
+                        .iter()
+                        .map(|expr| (expr, EvalRequirements::of([expr])))
+                        .collect(),
+                    sent: self.skip..self.skip.saturating_add(self.count),
+                    position: 0,
+                    batch: Vec::new().into_iter(),
+                }))
+            }
+            _ => build(root),
+        }
+    }
+}
+
+/// Evaluates a select list with side effects only for the rows that are sent. The rows that SQL_CALC_FOUND_ROWS
+/// merely counts are returned without values.
+struct SentRowProjection<'p> {
+    input: Box<dyn Executor + 'p>,
+    items: Vec<(&'p Expr, EvalRequirements)>,
+    sent: Range<u64>,
+    position: u64,
+    batch: std::vec::IntoIter<Row>,
+}
+
+#[async_trait]
+impl Executor for SentRowProjection<'_> {
+    async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        if self.batch.len() == 0 && self.input.next(rt, out).await? {
+            self.batch = std::mem::take(out).into_iter();
+        }
+        out.clear();
+        for row in &mut self.batch {
+            let is_sent = self.sent.contains(&self.position);
+            self.position += 1;
+            if is_sent {
+                let mut values = Vec::with_capacity(self.items.len());
+                for (expr, needs) in &self.items {
+                    values.push(rt.evaluate(needs, &row, || expr.eval(&row, &rt.eval)).await?);
+                }
+                out.push(values);
+                break;
+            }
+            out.push(Row::new());
+        }
+        Ok(!out.is_empty())
+    }
 }
 
 /// Runs a query and streams its rows to `sink`. It takes locks only in a SERIALIZABLE transaction.
@@ -88,8 +143,8 @@ pub fn send<'a>(
             locks: locks.as_ref(),
             is_plain_read: view.shared.is_none(),
         };
-        let mut executor = build(&plan.root)?;
         let mut window = ResultLimit::of(plan, env, eval)?;
+        let mut executor = window.build(&plan.root)?;
         let mut sent = SentRowCounts { rows: 0, found: 0 };
         let mut batch = Vec::new();
         // Fetch the first batch before sending the column definitions, so that an early failure is a plain
@@ -136,7 +191,12 @@ pub(crate) async fn read_buffered(plan: &QueryPlan, rt: &Runtime<'_>) -> Result<
     } else {
         window.count.saturating_add(window.skip)
     };
-    let (mut rows, _memory) = collect(&plan.root, rt, usize::try_from(needed).unwrap_or(usize::MAX)).await?;
+    let (mut rows, _memory) = collect_from(
+        window.build(&plan.root)?,
+        rt,
+        usize::try_from(needed).unwrap_or(usize::MAX),
+    )
+    .await?;
     let found = rows.len() as u64;
     window.cut(&mut rows);
     Ok((rows, found))

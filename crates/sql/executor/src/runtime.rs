@@ -211,7 +211,14 @@ pub(crate) trait Executor: Send {
 
 /// Runs `node` and collects up to `limit` rows, which count against the statement's memory quota.
 pub(crate) async fn collect(node: &Node, rt: &Runtime<'_>, limit: usize) -> Result<(Vec<Row>, MemoryGuard)> {
-    let mut executor = build(node)?;
+    collect_from(build(node)?, rt, limit).await
+}
+
+pub(crate) async fn collect_from(
+    mut executor: Box<dyn Executor + '_>,
+    rt: &Runtime<'_>,
+    limit: usize,
+) -> Result<(Vec<Row>, MemoryGuard)> {
     let mut memory = MemoryGuard::new(rt);
     let mut rows = Vec::new();
     let mut batch = Vec::new();

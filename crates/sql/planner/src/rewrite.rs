@@ -8,6 +8,7 @@ mod derived_table_merge;
 mod exists_simplification;
 mod function_deferral;
 mod having_pushdown;
+mod in_to_exists;
 mod limit_pushdown;
 mod outer_join_elimination;
 pub(crate) mod outer_join_simplification;
@@ -52,6 +53,7 @@ const REWRITES: &[Rewrite] = &[
     rewrite!(shared_query_inlining, None),
     rewrite!(constant_simplification, None),
     rewrite!(exists_simplification, None),
+    rewrite!(in_to_exists, None),
     rewrite!(function_deferral, Some(Optimization::DerivedMerge)),
     rewrite!(having_pushdown, Some(Optimization::DerivedPushdown)),
     rewrite!(derived_table_merge, Some(Optimization::DerivedMerge)),

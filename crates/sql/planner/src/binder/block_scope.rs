@@ -12,7 +12,7 @@ use ilmenite_parser::sql::{Expr as Ast, Over, Query, Window, walk_expressions};
 use ilmenite_plan::{Privilege, PrivilegeExtent};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-use super::defaults::{RowScope, default_expr};
+use super::defaults::{RowScope, base_column, default_expr};
 use super::named_windows::whole_window;
 use super::{Binder, Clause};
 use crate::logical::source::{SourceKind, row_id_column, same_name};
@@ -169,14 +169,14 @@ impl Scope for BlockScope<'_, '_> {
                 .env
                 .check_columns(Privilege::Select, table, [column])?;
         }
-        let (source, column) = self.binder.blocks[self.level].behind(source, column);
-        let info = match &self.binder.blocks[self.level].sources[source].kind {
-            SourceKind::Table(table) => table.info.clone(),
-            SourceKind::NewRow { table, .. } => table.clone(),
-            _ => return Err(Error::no_default_for_field(name.column)),
-        };
+        let (info, column) = base_column(
+            &self.binder.shared,
+            &self.binder.blocks[self.level],
+            (source, column),
+        )
+        .ok_or_else(|| Error::no_default_for_field(name.column))?;
         let row = &mut RowScope {
-            table: &info,
+            table: info,
             read: &mut |_| Err(Error::default_function_of_expression()),
         };
         default_expr(self.binder.env, row, column)

@@ -6,6 +6,10 @@ use ilmenite_plan::expr_analysis::walk;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
 
 use crate::context::PlanEnv;
+use crate::logical::block::QueryBlock;
+use crate::logical::query::LogicalBody;
+use crate::logical::source::SourceKind;
+use crate::logical::{SharedQuery, resolve_shared};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{ColumnName, Expr, ExprBuilder, NoColumns, Op, Scope, convert_for_column};
 
@@ -35,6 +39,27 @@ pub(super) fn default_expr(env: &PlanEnv<'_>, row: &mut RowScope<'_>, at: usize)
         Some(expr) => Ok(expr),
         None => Err(Error::no_default_for_field(&column.name)),
     }
+}
+
+/// Returns the table column that a column of a source passes on unchanged, through views and derived tables.
+pub(super) fn base_column<'q>(
+    shared: &'q [SharedQuery],
+    block: &'q QueryBlock,
+    (source, column): (usize, usize),
+) -> Option<(&'q TableInfo, usize)> {
+    let (source, column) = block.behind(source, column);
+    let query = match &block.sources[source].kind {
+        SourceKind::Table(table) => return Some((&table.info, column)),
+        SourceKind::NewRow { table, .. } => return Some((table, column)),
+        _ => resolve_shared(shared, block.query_of(source)?),
+    };
+    let LogicalBody::Select(select) = &query.body else {
+        return None;
+    };
+    let Op::Column { slot, .. } = select.items[column].op else {
+        return None;
+    };
+    base_column(shared, &query.block, query.block.owner(slot)?)
 }
 
 fn column_default(env: &PlanEnv<'_>, row: &mut RowScope<'_>, column: &ColumnInfo) -> Result<Option<Expr>> {

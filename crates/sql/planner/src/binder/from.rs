@@ -252,7 +252,8 @@ impl Binder<'_> {
                 && same_name(&other.alias, &source.alias)
                 && match (&other.database, &source.database) {
                     (Some(a), Some(b)) => same_name(a, b),
-                    _ => true,
+                    // A derived table is in no database, so it can share its alias with a base table.
+                    (a, b) => a == b,
                 }
         };
         if sources[first..].iter().any(same) {

@@ -179,6 +179,6 @@ fn search_derived(
             request.mode,
         )
     })?;
-    let column = block.sources[source].expose(&relevance)?;
+    let column = block.expose(source, &relevance)?;
     Ok(block.slot(source, column))
 }

@@ -89,8 +89,27 @@ impl Binder<'_> {
                 Err(Error::window_alias_misplaced(name.column))
             }
             Some(found) => Ok(found),
+            None if self.qualifies_derived_column(name) => self.named(
+                level,
+                &ColumnName {
+                    schema: None,
+                    ..*name
+                },
+                alone,
+            ),
             None => Err(Error::unknown_column(name, clause.as_str())),
         }
+    }
+
+    /// Returns whether `name` is a derived table's column with a database, which MySQL ignores.
+    fn qualifies_derived_column(&self, name: &ColumnName<'_>) -> bool {
+        let (Some(_), Some(table)) = (name.schema, name.table) else {
+            return false;
+        };
+        let mut sources = self.blocks.iter().flat_map(|block| &block.sources);
+        sources.any(|source| {
+            source.database.is_none() && source.is_named(None, table) && source.find(name.column).is_some()
+        })
     }
 
     /// Resolves a name in the queries that enclose block `level`.

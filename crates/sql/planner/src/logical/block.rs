@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op, SubqueryId};
 use ilmenite_plan::expr_analysis::walk;
 
 use super::hints::JoinHints;
 use super::join_tree::FromTree;
-use super::query::Subquery;
+use super::query::{LogicalQuery, Subquery};
 use super::search::BoundSearch;
-use super::source::{Source, SourceKind};
+use super::source::{DerivedColumn, Source, SourceKind};
 
 /// The maximum number of tables in one query block, as in MySQL. Sets of sources are stored as 64-bit masks.
 pub(crate) const MAX_SOURCES: usize = 61;
@@ -53,6 +53,46 @@ impl QueryBlock {
         self.subqueries
             .binary_search_by_key(&id.0, |subquery| subquery.id)
             .ok()
+    }
+
+    /// Returns the query of a derived or lateral table.
+    pub(crate) fn query_of(&self, source: usize) -> Option<&LogicalQuery> {
+        match self.lateral_position(source) {
+            Some(at) => Some(&self.subqueries[at].query),
+            None => self.sources[source].query(),
+        }
+    }
+
+    pub(crate) fn query_of_mut(&mut self, source: usize) -> Option<&mut LogicalQuery> {
+        match self.lateral_position(source) {
+            Some(at) => Some(&mut self.subqueries[at].query),
+            None => self.sources[source].query_mut(),
+        }
+    }
+
+    fn lateral_position(&self, source: usize) -> Option<usize> {
+        match self.sources[source].kind {
+            SourceKind::Lateral { subquery, .. } => self.subquery_position(SubqueryId(subquery)),
+            _ => None,
+        }
+    }
+
+    /// Returns the column of a derived or lateral SELECT that holds `expr`, an expression of that SELECT. If there is
+    /// none, appends a column that neither a name nor `*` can reach.
+    pub(crate) fn expose(&mut self, source: usize, expr: &Expr) -> Result<usize> {
+        let placed = self
+            .query_of_mut(source)
+            .and_then(|query| Some((query.place_item(expr, 0)?, query.columns.clone())));
+        let (Some((at, all)), SourceKind::Derived { columns, .. } | SourceKind::Lateral { columns, .. }) =
+            (placed, &mut self.sources[source].kind)
+        else {
+            return Err(Error::bug(
+                "cannot add a column to a source that is not a derived SELECT",
+            ));
+        };
+        let added = all[columns.len()..].iter();
+        columns.extend(added.map(|column| DerivedColumn::of(column, String::new())));
+        Ok(at)
     }
 
     /// Returns the outer references of a subquery.

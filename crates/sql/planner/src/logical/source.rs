@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo, TableRef};
-use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Coercibility, ColumnName, Expr};
 use ilmenite_plan::{LockMode, PrivilegeExtent, ResolvedTable, ResultColumn, Slot, VirtualTable};
 use ilmenite_types::{FieldType, TypeCode};
@@ -78,7 +77,7 @@ pub(crate) struct Source {
     /// The slot of each column, or `None` if the column has not been referenced.
     pub slots: Vec<Option<Slot>>,
     /// The position and slot of each hidden column that the query uses. Hidden columns are the generated
-    /// columns behind expression indexes, and those that [`Source::expose`] adds.
+    /// columns behind expression indexes, and those that `QueryBlock::expose` adds.
     pub hidden: Vec<(usize, Slot)>,
     /// The slot for the row's encoded storage key, if the plan needs the key.
     pub key_slot: Option<Slot>,
@@ -127,24 +126,6 @@ impl Source {
             SourceKind::Derived { query, .. } => query.as_deref_mut(),
             _ => None,
         }
-    }
-
-    /// Returns the column of a derived SELECT that holds `expr`, an expression of that SELECT. If there is none,
-    /// appends a column that neither a name nor `*` can reach.
-    pub(crate) fn expose(&mut self, expr: &Expr) -> Result<usize> {
-        if let SourceKind::Derived {
-            query: Some(query),
-            columns,
-        } = &mut self.kind
-            && let Some(at) = query.place_item(expr, 0)
-        {
-            let added = query.columns[columns.len()..].iter();
-            columns.extend(added.map(|column| DerivedColumn::of(column, String::new())));
-            return Ok(at);
-        }
-        Err(Error::bug(
-            "cannot add a column to a source that is not a derived SELECT",
-        ))
     }
 
     pub(crate) fn find_row_id(&self, name: &str) -> Option<usize> {

@@ -1,5 +1,5 @@
 //! Removes the parts of an EXISTS subquery that cannot change its result. ORMs add `LIMIT 1`, which would prevent
-//! conversion to a join. As in MySQL, the stored functions in the select list do not run.
+//! conversion to a join. As in MySQL, the stored functions in the select list and in ORDER BY do not run.
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, SubqueryUse};
@@ -31,8 +31,18 @@ fn simplify(query: &mut LogicalQuery) -> bool {
     };
     let mut changed = !query.block.has_locks() && query.limit.take_if(is_redundant).is_some();
     if let LogicalBody::Select(select) = &mut query.body
-        && !select.distinct
+        && !(select.distinct && query.limit.is_some())
     {
+        if select
+            .order
+            .iter()
+            .map(|(key, _)| key)
+            .chain(&select.items)
+            .any(|expr| has_op(expr, is_stored_call))
+        {
+            select.order.clear();
+            changed = true;
+        }
         for item in select
             .items
             .iter_mut()

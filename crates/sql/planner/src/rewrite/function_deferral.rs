@@ -1,4 +1,4 @@
-//! Moves the calls of stored functions from the select list of a derived table to the places that read them.
+//! Moves the calls of stored functions from the select list of a derived or lateral table to their readers.
 //!
 //! A function can fail or write, so it matters for which rows it runs. MySQL merges such a derived table, and
 //! therefore calls the function only for the rows that the outer query keeps, once for each reference. Here the
@@ -11,13 +11,13 @@ use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::expr_text;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-use crate::condition::{constant_one, expr_bytes, has_op, is_stored_call, same_expr, walk_mut};
+use crate::condition::{constant_one, equality, expr_bytes, has_op, is_stored_call, same_expr, walk_mut};
 use crate::context::PlanEnv;
-use crate::logical::LogicalPlan;
 use crate::logical::block::QueryBlock;
 use crate::logical::query::{LogicalBody, LogicalQuery};
-use crate::logical::source::Source;
+use crate::logical::source::{Source, SourceKind};
 use crate::logical::traversal::Reach;
+use crate::logical::{Action, LogicalPlan};
 
 /// The maximum depth and size of a moved expression. Each nesting level could otherwise double it.
 const MAX_DEPTH: usize = 64;
@@ -27,9 +27,18 @@ pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
     if env.variables.borrow().functions.is_empty() {
         return Ok(false);
     }
+    let (root, for_duplicates) = (
+        plan.query.as_deref().map(std::ptr::from_ref),
+        read_for_duplicates(plan),
+    );
     plan.bottom_up(env, &mut |query| {
+        let excluded = if root == Some(std::ptr::from_ref(query)) {
+            for_duplicates
+        } else {
+            0
+        };
         let mut changed = false;
-        for source in 0..query.block.sources.len() {
+        for source in (0..query.block.sources.len()).filter(|source| excluded >> source & 1 == 0) {
             for (column, item) in deferrable_items(&mut query.block, source) {
                 env.eval.check_cancelled()?;
                 changed |= defer(query, (source, column), item, env)?;
@@ -39,14 +48,29 @@ pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
     })
 }
 
+/// Returns the bit set of the sources that ON DUPLICATE KEY UPDATE reads. Its references are additional select list
+/// items, so they would repeat a deferred call even for the rows that are not duplicates.
+fn read_for_duplicates(plan: &LogicalPlan) -> u64 {
+    let (Action::Insert(insert), Some(query)) = (&plan.action, &plan.query) else {
+        return 0;
+    };
+    let LogicalBody::Select(select) = &query.body else {
+        return 0;
+    };
+    let additional = select.items.iter().skip(insert.columns.len());
+    additional.fold(0, |set, item| set | query.block.sources_of(item))
+}
+
 /// Returns the columns of a source that call stored functions, with their expressions, if MySQL would merge it.
 fn deferrable_items(block: &mut QueryBlock, source: usize) -> Vec<(usize, Expr)> {
     let targets = block.sources.iter().filter(|source| source.key_slot.is_some());
     let targets = Vec::from_iter(targets.filter_map(Source::table).map(|table| table.info.id));
-    let source = &mut block.sources[source];
-    let view = source.view.as_ref().and_then(|view| view.info.view.as_ref());
+    let view = block.sources[source]
+        .view
+        .as_ref()
+        .and_then(|view| view.info.view.as_ref());
     let mut is_materialized = view.is_some_and(|view| view.algorithm == ViewAlgorithm::TempTable);
-    let Some(query) = source.query_mut() else {
+    let Some(query) = block.query_of_mut(source) else {
         return Vec::new();
     };
     is_materialized |= query.has_volatile(|op| matches!(op, Op::Assign(_)));
@@ -92,7 +116,7 @@ fn defer(
                 references += usize::from(is_reference(&node.op))
             })
         });
-        if is_joined_on(query, &is_reference) || !env.may_copy(references * expr_bytes(&item)) {
+        if is_joined_on(query, source, &is_reference) || !env.may_copy(references * expr_bytes(&item)) {
             return Ok(false);
         }
         let value = over_derived_row(&mut query.block, source, item)?;
@@ -108,7 +132,7 @@ fn defer(
     if let Some(LogicalQuery {
         body: LogicalBody::Select(select),
         ..
-    }) = query.block.sources[source].query_mut()
+    }) = query.block.query_of_mut(source)
     {
         select.items[column] = unused;
     }
@@ -116,8 +140,8 @@ fn defer(
 }
 
 /// Returns whether a join or a subquery needs the column's value. The function would then run for each pair of
-/// rows, rather than for each row.
-fn is_joined_on(query: &LogicalQuery, is_reference: &dyn Fn(&Op) -> bool) -> bool {
+/// rows, rather than for each row. A join does not count if an equality on other columns finds its pairs.
+fn is_joined_on(query: &LogicalQuery, source: usize, is_reference: &dyn Fn(&Op) -> bool) -> bool {
     let mut conditions = Vec::new();
     if let LogicalBody::Select(select) = &query.body {
         conditions.extend(&select.conditions);
@@ -127,6 +151,20 @@ fn is_joined_on(query: &LogicalQuery, is_reference: &dyn Fn(&Op) -> bool) -> boo
             .for_each(|tree| tree.conditions(&mut conditions));
     }
     conditions.retain(|condition| query.block.sources_of(condition).count_ones() > 1);
+    let finds_pairs = |condition: &&Expr| {
+        !has_op(condition, is_reference)
+            && !condition.has_effect()
+            && equality(condition, 1 << source, !(1 << source), |side| {
+                query.block.sources_of(side)
+            })
+            .is_some()
+    };
+    let paired = conditions
+        .iter()
+        .copied()
+        .filter(finds_pairs)
+        .fold(0, |set, condition| set | query.block.sources_of(condition));
+    conditions.retain(|condition| query.block.sources_of(condition) & !paired != 0);
     conditions.extend(query.block.correlations.values().flatten());
     conditions.into_iter().any(|expr| has_op(expr, is_reference))
 }
@@ -138,8 +176,8 @@ fn over_derived_row(block: &mut QueryBlock, source: usize, mut item: Expr) -> Re
     }
     // The column is NULL in the unmatched rows of an outer join, even if the function maps NULL to a value.
     if block.optional >> source & 1 == 1 {
-        let marker = block.sources[source]
-            .query()
+        let marker = block
+            .query_of(source)
             .and_then(never_null_item)
             .unwrap_or_else(constant_one);
         let marker = exposed(block, source, &marker)?;
@@ -173,7 +211,8 @@ fn never_null_item(query: &LogicalQuery) -> Option<Expr> {
 }
 
 fn expose_inputs(block: &mut QueryBlock, source: usize, expr: &mut Expr) -> Result<()> {
-    if matches!(expr.op, Op::Column { .. }) {
+    let is_lateral = matches!(block.sources[source].kind, SourceKind::Lateral { .. });
+    if matches!(expr.op, Op::Column { .. }) || is_lateral && matches!(expr.op, Op::Outer { .. }) {
         *expr = exposed(block, source, expr)?;
     }
     expr.args
@@ -183,7 +222,7 @@ fn expose_inputs(block: &mut QueryBlock, source: usize, expr: &mut Expr) -> Resu
 
 /// Returns the column of the block through which the derived table supplies the value of `inner`.
 fn exposed(block: &mut QueryBlock, source: usize, inner: &Expr) -> Result<Expr> {
-    let column = block.sources[source].expose(inner)?;
+    let column = block.expose(source, inner)?;
     Ok(Expr::column(
         block.slot(source, column),
         inner.field_type().clone(),

@@ -110,14 +110,18 @@ impl Binder<'_> {
                     span,
                 } => {
                     let (database, table) = (name.database.as_deref(), &name.name);
-                    let mut sources = self.blocks[level].sources.iter();
-                    let found = sources.position(|source| source.is_named(database, table));
-                    let source = found.ok_or_else(|| Error::unknown_table(table, "field list"))?;
-                    self.check_all_read(level, source)?;
-                    let columns: Vec<usize> = self.blocks[level].sources[source].listed_columns().collect();
-                    let all = columns.iter().map(|column| (source, *column));
-                    self.star(level, *span, all);
-                    for column in columns {
+                    let mut columns = Vec::new();
+                    for (at, source) in self.blocks[level].sources.iter().enumerate() {
+                        if source.is_named(database, table) {
+                            self.check_all_read(level, at)?;
+                            columns.extend(source.listed_columns().map(|column| (at, column)));
+                        }
+                    }
+                    if columns.is_empty() {
+                        return Err(Error::unknown_table(table, "field list"));
+                    }
+                    self.star(level, *span, columns.iter().copied());
+                    for (source, column) in columns {
                         items.push(self.column_item(level, source, column));
                     }
                 }
