@@ -160,6 +160,8 @@ pub struct ScanOptions {
     /// Whether to bypass the engine's row cache, neither reading nor filling it. Used for consistency checks
     /// of stored data and for long scans.
     pub bypass_cache: bool,
+    /// Whether a scan that bypasses the cache may still skip the keys that the engine remembers as deleted.
+    pub skips_known_deletions: bool,
 }
 
 impl Default for ScanOptions {
@@ -171,6 +173,7 @@ impl Default for ScanOptions {
             batch_bytes: 256 << 10,
             first_pairs: 256,
             bypass_cache: false,
+            skips_known_deletions: false,
         }
     }
 }
@@ -336,6 +339,9 @@ pub struct GcHold {
     pub id: String,
     pub ts: Timestamp,
 }
+
+/// A callback that returns how far the GC safe point must currently trail the clock.
+pub type GcRetention = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 /// An engine's cache and disk usage, for monitoring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -582,6 +588,10 @@ pub trait Store: Send + Sync + 'static {
     async fn set_gc_hold(&self, hold: GcHold) -> Result<()>;
     async fn release_gc_hold(&self, id: &str) -> Result<()>;
     async fn gc_holds(&self) -> Result<Vec<GcHold>>;
+
+    /// Makes each garbage collection round of this process ask `retention`. An engine that other processes
+    /// share may retain versions for longer, because it does not know their readers.
+    fn set_gc_retention(&self, _retention: GcRetention) {}
 
     /// Returns the GC safe point. Reads at or before it may fail with `SnapshotTooOld`.
     async fn gc_safe_point(&self) -> Result<Timestamp>;
