@@ -2,7 +2,7 @@
 
 use ilmenite_base::redact::{has_storage_scheme, names_secret, redact_uri};
 
-use crate::ast::{Account, Admin, ExplainTarget, ReplicaStatement, SetItem, Statement};
+use crate::ast::{Account, Admin, Ddl, ExplainTarget, ReplicaStatement, SetItem, Statement};
 use crate::lexer::lossy;
 use crate::token::{Lexeme, Token};
 
@@ -36,8 +36,23 @@ fn names_files(statement: &Statement) -> bool {
 }
 
 /// The number of bytes of a statement that are searched for the names of URI parameters that hold
-/// credentials. Hand-written statements are shorter than this, and logs do not show more of a statement.
+/// credentials. Hand-written statements are shorter than this, and only the slow query log shows more of
+/// a statement. That log checks all strings itself.
 const LOOKED_AT: usize = 4 << 10;
+
+/// Returns whether the body of a stored program may set a password, directly or with dynamic SQL.
+fn embeds_password(statement: &Statement, text: &[u8], tokens: &[Lexeme]) -> bool {
+    if !matches!(statement, Statement::Ddl(ddl) if matches!(**ddl, Ddl::Program(_))) {
+        return false;
+    }
+    let spelling = |token: &Lexeme| &text[token.span.range()];
+    tokens.windows(2).any(|pair| {
+        let (before, token) = (spelling(&pair[0]), spelling(&pair[1]));
+        let clauses = ["IDENTIFIED", "SET PASSWORD", "SOURCE_PASSWORD", "MASTER_PASSWORD"];
+        clauses.iter().any(|clause| contains(token, clause))
+            || (before.eq_ignore_ascii_case(b"SET") && token.eq_ignore_ascii_case(b"PASSWORD"))
+    })
+}
 
 /// Returns whether the statement's string literals must be masked.
 pub(crate) fn has_secrets(statement: &Statement, text: &[u8], tokens: &[Lexeme]) -> bool {
@@ -45,6 +60,7 @@ pub(crate) fn has_secrets(statement: &Statement, text: &[u8], tokens: &[Lexeme])
     let begin = strings.peek().map_or(0, |(start, _)| *start);
     let mut near = strings.take_while(|(start, _)| start - begin < LOOKED_AT);
     may_set_secrets(statement)
+        || embeds_password(statement, text, tokens)
         || near.any(|(start, end)| {
             let literal = &text[start..end.min(start + LOOKED_AT)];
             // Most strings have neither a URI scheme nor a parameter.
