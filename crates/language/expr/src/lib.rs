@@ -44,6 +44,7 @@ mod stored_function;
 mod tests;
 mod text_form;
 mod typing;
+pub mod units;
 pub mod vectorized;
 mod window;
 

@@ -1,12 +1,11 @@
 //! Runs one statement: sets up its context, dispatches it by statement type, and records its outcome.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use ilmenite_base::metrics::{HistogramVec, histograms};
 use ilmenite_base::pacing;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{OkInfo, ResultSink, StatementOutcome, StopReason};
@@ -18,7 +17,7 @@ use ilmenite_parser::{
 use ilmenite_session::statement::{self, PreparedPlan, evaluate};
 use ilmenite_session::summary::{Execution, Totals};
 use ilmenite_session::txn::Characteristics;
-use ilmenite_session::{Counter, SEMI_SYNC_ENABLED, SessionContext};
+use ilmenite_session::{Counter, SEMI_SYNC_ENABLED, SessionContext, slow_log};
 use ilmenite_source::semi_sync::wait_for_replica;
 use ilmenite_types::Datum;
 use tokio_util::task::AbortOnDropHandle;
@@ -27,21 +26,11 @@ use crate::replication::internal_session::InternalSessions;
 use crate::replication::{binary_log, replica};
 use crate::session::Session;
 use crate::statement::{binding, bulk_copy, explain, load, recommend};
+use crate::statement_type::StatementType;
 use crate::{
     accounts, admin, analyze, backup, export, import, lock_tables, server_control, set, statement_counters,
     statement_log,
 };
-
-static STATEMENT_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
-    histograms(
-        "ilmenite_statement_seconds",
-        "Statement latency in seconds, by statement type.",
-        &["type"],
-        vec![
-            0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 100.0,
-        ],
-    )
-});
 
 /// A statement to execute with its parameters: either a parsed statement, or a prepared query with its cached
 /// plan.
@@ -52,28 +41,6 @@ pub(crate) enum StatementWork<'a> {
         &'a mut Option<PreparedPlan>,
         &'a [Datum],
     ),
-}
-
-/// Returns the statement's `type` label for metrics.
-fn type_of(statement: &Statement) -> &'static str {
-    use ilmenite_parser::sql::Statement as S;
-    match statement {
-        Statement::Query(query) | Statement::QueryInto { query, .. } => match **query {
-            S::Query(_) => "select",
-            S::Insert(_) => "insert",
-            S::Update { .. } => "update",
-            S::Delete(_) => "delete",
-        },
-        Statement::LoadData(_) | Statement::ImportInto(_) => "load",
-        Statement::Ddl(_) => "ddl",
-        Statement::Admin(_) => "admin",
-        Statement::Show(_) | Statement::Explain(_) => "show",
-        Statement::Replica(ilmenite_parser::ReplicaStatement::ShowStatus { .. }) => "show",
-        Statement::Set(_) | Statement::Use(_) => "set",
-        Statement::Transaction(_) => "transaction",
-        Statement::Call(_) => "call",
-        _ => "other",
-    }
 }
 
 /// Returns whether the statement changes the user's own password, which is allowed even when the password has
@@ -145,7 +112,7 @@ impl Session {
             }
             _ => None,
         };
-        let kind = type_of(&parsed.statement);
+        let kind = StatementType::of(&parsed.statement);
         let statement = self.ctx.statement.clone();
         self.entry.begin(statement.clone(), &self.ctx.database);
         if self.entry.killed().is_cancelled() {
@@ -153,9 +120,10 @@ impl Session {
         }
         let limit_ms = match parsed.max_execution_time_ms {
             Some(hinted) => hinted,
-            None if kind == "select" => self.ctx.vars.max_execution_time_ms,
+            None if kind == StatementType::Select => self.ctx.vars.max_execution_time_ms,
             None => 0,
         };
+        let (StatementWork::Parsed(_, params) | StatementWork::Prepared(_, _, params)) = work;
         let control = (limit_ms > 0).then(|| self.ctx.engine.control.clone());
         let result = {
             // The future is boxed because it is several kilobytes in size, and each caller would otherwise
@@ -183,7 +151,7 @@ impl Session {
                 .unwrap_or_default();
             tracing::error!(
                 connection = self.ctx.connection_id,
-                statement = &*statement_log::shortened(&statement.text),
+                statement = &*slow_log::shortened(&statement.text),
                 panic = text,
                 "a statement panicked"
             );
@@ -209,10 +177,8 @@ impl Session {
         let ended = Instant::now();
         self.entry.end(ended);
         let took = ended - statement.began();
-        STATEMENT_SECONDS
-            .with_label_values(&[kind])
-            .observe(took.as_secs_f64());
-        self.count(parsed, kind, took, &result);
+        kind.observe_latency(took);
+        self.count(parsed, params, kind, took, &result);
         self.conclude(result, more_results, sink).await
     }
 
@@ -223,7 +189,7 @@ impl Session {
         took: Duration,
         result: &Result<StatementOutcome>,
     ) {
-        self.count(parsed, type_of(&parsed.statement), took, result);
+        self.count(parsed, &[], StatementType::of(&parsed.statement), took, result);
     }
 
     /// Records a finished statement for the status variables, index build throttling, the statement summary
@@ -231,7 +197,8 @@ impl Session {
     fn count(
         &mut self,
         parsed: &ParsedStatement,
-        kind: &'static str,
+        params: &[Datum],
+        kind: StatementType,
         took: Duration,
         result: &Result<StatementOutcome>,
     ) {
@@ -246,11 +213,18 @@ impl Session {
             counters.increment(Counter::Com_execute_sql);
         }
         statement_counters::count(counters, &executed.unwrap_or(parsed).statement, outcome);
-        counters.add(Counter::Innodb_rows_read, self.ctx.statement.rows_read());
+        let work = self.ctx.statement.work();
+        counters.add(Counter::Innodb_rows_read, work.rows_read);
         let (Some(recorder), ctx) = (&mut self.recorder, &self.ctx) else {
             return;
         };
-        let (parsed, kind) = executed.map_or((parsed, kind), |parsed| (parsed, type_of(&parsed.statement)));
+        let params = || match &parsed.statement {
+            Statement::Execute { using, .. } => crate::prepared::values_of(ctx, using),
+            _ => params.to_vec(),
+        };
+        let (parsed, kind) = executed.map_or((parsed, kind), |parsed| {
+            (parsed, StatementType::of(&parsed.statement))
+        });
         let is_query = matches!(
             parsed.statement,
             Statement::Query(_) | Statement::QueryInto { .. }
@@ -264,7 +238,8 @@ impl Session {
         let nanos = took.as_nanos() as u64;
         let execution = Execution {
             parsed,
-            kind,
+            kind: kind.label(),
+            full_scans: &work.full_scans,
             plan: plan.as_deref().filter(|_| is_query),
             database: &ctx.database,
             user: &ctx.user,
@@ -279,16 +254,17 @@ impl Session {
                 planning_nanos: ctx.planning_nanos.load(Ordering::Relaxed),
                 affected_rows: outcome.map_or(0, |outcome| outcome.affected),
                 result_rows: outcome.and_then(|outcome| outcome.rows_sent).unwrap_or(0),
+                examined_rows: work.rows_read,
+                lock_nanos: ctx.take_lock_wait_nanos(),
+                sorted_rows: work.sorted_rows,
+                sort_merges: work.sort_merges,
+                spills: work.has_spilled.into(),
                 last_ms: ctx.statement.now.as_millisecond() as u64 + nanos / 1_000_000,
             },
         };
         recorder.record(&ctx.engine.summary, &execution);
-        let slow_ms = ctx.vars.slow_statement_ms;
-        if slow_ms > 0 && nanos / 1_000_000 >= slow_ms {
+        if slow_log::observe(ctx, &execution, &params) {
             counters.increment(Counter::Slow_queries);
-            if ctx.engine.globals.flag("slow_query_log") {
-                statement_log::slow(ctx, &execution);
-            }
         }
     }
 
@@ -412,8 +388,10 @@ impl Session {
             Statement::Binding(binding) => Box::pin(binding::binding(ctx, binding, sink)).await,
             Statement::RecommendIndex(text) => Box::pin(recommend::recommend(ctx, text, sink)).await,
             Statement::Ddl(ddl) => {
-                if matches!(&**ddl, Ddl::Truncate(table) if server_control::is_host_cache(ctx, table)) {
-                    return server_control::truncate_host_cache(ctx).boxed().await;
+                if let Ddl::Truncate(table) = &**ddl
+                    && let Some(table) = server_control::resettable_table(ctx, table)
+                {
+                    return server_control::reset_table(ctx, table).boxed().await;
                 }
                 if let Ddl::Program(program) = &**ddl
                     && let Some(note) = crate::ddl_translate::nothing_to_drop(ctx, program)

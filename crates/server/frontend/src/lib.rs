@@ -4,7 +4,7 @@
 //! 1. The server starts a node with [`open`] (`startup`), and passes each connection's SQL text to a
 //!    [`Session`] (`session`). `prepared` and `template_plan_cache` hold the session's reusable statements.
 //! 2. `dispatch` runs the statements one at a time, and does the setup and accounting that they share.
-//!    `statement_log` writes the slow query and audit logs, and `statement_counters` counts statements for
+//!    `statement_log` writes the audit log, and `statement_counters` counts statements for
 //!    SHOW STATUS.
 //! 3. Queries and DML run in `ilmenite_session`, and SHOW runs in `ilmenite_infoschema`. The rest is here:
 //!
@@ -50,6 +50,7 @@ mod startup;
 mod statement;
 mod statement_counters;
 mod statement_log;
+mod statement_type;
 mod storage;
 mod system_dump;
 mod template_plan_cache;

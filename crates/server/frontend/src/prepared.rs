@@ -11,8 +11,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{ParsedStatement, Statement, Statements};
 use ilmenite_plan::ResultColumn;
-use ilmenite_session::NodeServices;
 use ilmenite_session::statement::{self, PreparedPlan, describe};
+use ilmenite_session::{NodeServices, SessionContext};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
 use crate::dispatch::StatementWork;
@@ -110,6 +110,16 @@ impl PreparedStatements {
         }
         Ok(self.by_name.remove(name))
     }
+}
+
+/// Returns the values of the user variables in `EXECUTE … USING`.
+pub(crate) fn values_of(ctx: &SessionContext, variables: &[String]) -> Vec<Datum> {
+    let value = |name| {
+        ctx.user_vars
+            .get(name)
+            .map_or(Datum::Null, |variable| variable.value.clone())
+    };
+    variables.iter().map(value).collect()
 }
 
 impl Session {
@@ -244,11 +254,7 @@ impl Session {
         let Some(mut prepared) = self.prepared.take_named(name)? else {
             return Err(Error::unknown_statement_handler(name, "EXECUTE"));
         };
-        let params: Vec<Datum> = using
-            .iter()
-            .map(|v| self.ctx.user_vars.get(v))
-            .map(|variable| variable.map_or(Datum::Null, |variable| variable.value.clone()))
-            .collect();
+        let params = values_of(&self.ctx, using);
         let collation_of = |(at, name): (usize, &String)| Some((at, self.ctx.user_vars.get(name)?.collation));
         let collations = using.iter().enumerate().filter_map(collation_of);
         let is_special = |(at, of): &(usize, Collation)| {

@@ -1,5 +1,6 @@
 //! The statements that act on this node as a whole: FLUSH, SHUTDOWN and ALTER INSTANCE RELOAD TLS.
 
+use ilmenite_auth::DIGEST_TABLE;
 use ilmenite_error::Result;
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::TableName;
@@ -7,16 +8,18 @@ use ilmenite_plan::Privilege;
 use ilmenite_session::{Counter, SessionContext};
 use ilmenite_source::BinaryLog;
 
-const HOST_CACHE: (&str, &str) = ("performance_schema", "host_cache");
+const PERFORMANCE_SCHEMA: &str = "performance_schema";
+const HOST_CACHE: &str = "host_cache";
 
-/// Runs FLUSH. Targets other than HOSTS, STATUS and the binary log only cause a commit, because the server
-/// always uses the stored state and has no log files to reopen.
+/// Runs FLUSH. Targets other than HOSTS, STATUS, the slow query log and the binary log only cause a commit,
+/// because the server always uses the stored state and has no other log files to reopen.
 pub(crate) async fn flush(ctx: &mut SessionContext, targets: &[String]) -> Result<StatementOutcome> {
     let has = |target: &str| targets.iter().any(|named| named == target);
     ctx.txn.commit().await?;
     let log = BinaryLog::of(&ctx.engine.catalog).filter(|_| has("LOGS") || has("BINARY"));
+    let has_slow_log = has("LOGS") || has("SLOW");
     // A missing privilege is only a warning, because released versions let every account run FLUSH.
-    if (has("HOSTS") || has("STATUS") || log.is_some())
+    if (has("HOSTS") || has("STATUS") || has_slow_log || log.is_some())
         && let Err(denied) = ctx.check(Privilege::Reload, "", "")
     {
         ctx.warnings.warn(&denied);
@@ -24,6 +27,9 @@ pub(crate) async fn flush(ctx: &mut SessionContext, targets: &[String]) -> Resul
     }
     if let Some(log) = log {
         ctx.interruptible(log.rotate()).await?;
+    }
+    if has_slow_log {
+        flush_slow_log(ctx).await?;
     }
     if has("HOSTS") {
         ctx.engine.forget_failed_logins();
@@ -37,26 +43,39 @@ pub(crate) async fn flush(ctx: &mut SessionContext, targets: &[String]) -> Resul
     Ok(StatementOutcome::default())
 }
 
-pub(crate) fn is_host_cache(ctx: &SessionContext, table: &TableName) -> bool {
-    let (schema, name) = HOST_CACHE;
-    table.name.eq_ignore_ascii_case(name)
-        && ctx
-            .database_of(table)
-            .is_ok_and(|of| of.eq_ignore_ascii_case(schema))
+/// Returns the name of `table` if it is a Performance Schema table that TRUNCATE resets.
+pub(crate) fn resettable_table(ctx: &SessionContext, table: &TableName) -> Option<&'static str> {
+    let is_in_schema = ctx
+        .database_of(table)
+        .ok()?
+        .eq_ignore_ascii_case(PERFORMANCE_SCHEMA);
+    [HOST_CACHE, DIGEST_TABLE]
+        .into_iter()
+        .find(|name| is_in_schema && table.name.eq_ignore_ascii_case(name))
 }
 
-/// Runs `TRUNCATE TABLE performance_schema.host_cache`, which replaces FLUSH HOSTS in MySQL 8.4.
-pub(crate) async fn truncate_host_cache(ctx: &mut SessionContext) -> Result<StatementOutcome> {
-    if !ctx
-        .privileges
-        .grants
-        .has(Privilege::Drop, HOST_CACHE.0, HOST_CACHE.1)
-    {
-        ctx.check(Privilege::Reload, "", "")?;
+/// Runs TRUNCATE for a result of `resettable_table`. For `host_cache`, it replaces FLUSH HOSTS in MySQL 8.4.
+pub(crate) async fn reset_table(ctx: &mut SessionContext, table: &str) -> Result<StatementOutcome> {
+    match ctx.check(Privilege::Drop, PERFORMANCE_SCHEMA, table) {
+        Err(_) if table == HOST_CACHE => ctx.check(Privilege::Reload, "", "")?,
+        checked => checked?,
     }
     ctx.txn.commit().await?;
-    ctx.engine.forget_failed_logins();
+    match table {
+        HOST_CACHE => ctx.engine.forget_failed_logins(),
+        _ => ctx.engine.summary.clear_statements(),
+    }
     Ok(StatementOutcome::default())
+}
+
+/// Writes the queued entries of the slow query log, and reopens it. A failure is only a warning, because it
+/// must not stop a backup that runs FLUSH LOGS.
+pub(crate) async fn flush_slow_log(ctx: &mut SessionContext) -> Result<()> {
+    if let Err(error) = ctx.interruptible(ctx.engine.slow_log.flush()).await {
+        ctx.statement.check()?;
+        ctx.warnings.warn(&error);
+    }
+    Ok(())
 }
 
 /// Runs SHUTDOWN. The client still receives its OK packet, because a stopping server lets running statements

@@ -13,7 +13,7 @@ use ilmenite_parser::{SetExpr, SetItem, SetScope};
 use ilmenite_plan::Privilege;
 use ilmenite_session::statement::{evaluate, evaluate_variable};
 use ilmenite_session::txn::Characteristics;
-use ilmenite_session::{SEMI_SYNC_ENABLED, SessionContext};
+use ilmenite_session::{SEMI_SYNC_ENABLED, SessionContext, slow_log};
 use ilmenite_source::semi_sync;
 use ilmenite_types::{Charset, Collation, Datum};
 use ilmenite_vars::{
@@ -273,7 +273,7 @@ async fn variable(
     if def.name == "sql_log_bin" && text == "OFF" && !accept_unlogged(ctx)? {
         return Ok(());
     }
-    check_value(ctx, def.name, &text)?;
+    check_value(ctx, def.name, &text).await?;
     if matches!(def.name, "last_insert_id" | "identity") {
         changes.push(PendingAssignment::LastInsertId(text.parse().unwrap_or(0)));
         return Ok(());
@@ -299,7 +299,10 @@ async fn variable(
 }
 
 /// Fails if this value of a variable needs a privilege or a feature that is missing.
-fn check_value(ctx: &SessionContext, name: &str, text: &str) -> Result<()> {
+async fn check_value(ctx: &SessionContext, name: &str, text: &str) -> Result<()> {
+    if name == slow_log::FILE_VARIABLE {
+        Box::pin(slow_log::check_file(ctx, text)).await?;
+    }
     if name == SEMI_SYNC_ENABLED && text == "ON" {
         semi_sync::check_available(&ctx.engine)?;
     }
@@ -501,5 +504,10 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
     // Make every node, including this one, reload the stored settings instead of setting the value in memory.
     // A reload also updates all dependent state, and its result cannot be overwritten by a reload that
     // started earlier.
-    ctx.spread_settings().await
+    ctx.spread_settings().await?;
+    // The previous file must be complete when the statement returns, because it is usually read next.
+    if matches!(def.name, "slow_query_log" | slow_log::FILE_VARIABLE) {
+        Box::pin(crate::server_control::flush_slow_log(ctx)).await?;
+    }
+    Ok(())
 }

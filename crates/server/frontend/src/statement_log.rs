@@ -1,38 +1,12 @@
-//! The slow query log and the audit log. The audit log records statements that change the schema, accounts or
-//! global settings, or that affect other sessions.
+//! The audit log, which records statements that change the schema, accounts or global settings, or that
+//! affect other sessions.
 
 use std::borrow::Cow;
 
 use ilmenite_error::Result;
 use ilmenite_parser::{Admin, ReplicaStatement, SetItem, SetScope, Statement};
 use ilmenite_session::SessionContext;
-use ilmenite_session::summary::{Execution, digest_hex};
-
-/// The maximum number of bytes of a statement to log. Longer statements are truncated and logged with their
-/// full length.
-const LOGGED_BYTES: usize = 4 << 10;
-
-pub(crate) fn shortened(text: &str) -> Cow<'_, str> {
-    if text.len() <= LOGGED_BYTES {
-        return text.into();
-    }
-    let begin = &text[..text.floor_char_boundary(LOGGED_BYTES)];
-    format!("{begin}… ({} bytes in all)", text.len()).into()
-}
-
-pub(crate) fn slow(ctx: &SessionContext, execution: &Execution<'_>) {
-    let previous_plan = ctx.engine.summary.note_slow(execution);
-    tracing::warn!(
-        connection = ctx.connection_id,
-        user = ctx.user,
-        took_ms = execution.totals.nanos / 1_000_000,
-        statement = &*shortened(&execution.parsed.text),
-        digest = digest_hex(execution.parsed.digest.hash),
-        plan_digest = execution.plan.map(|plan| digest_hex(plan.digest)),
-        prev_plan_digest = previous_plan.map(digest_hex),
-        "slow statement"
-    );
-}
+use ilmenite_session::slow_log::shortened;
 
 /// Returns whether the statement must be recorded in the audit log.
 pub(crate) fn is_audited(statement: &Statement) -> bool {
@@ -94,17 +68,4 @@ pub(crate) fn audit<T>(ctx: &SessionContext, text: &str, result: &Result<T>) {
         outcome = &*outcome,
         "audit"
     );
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_statements_are_truncated_at_a_character_boundary() {
-        assert_eq!(shortened("SELECT 1"), "SELECT 1");
-        let long = "ü".repeat(LOGGED_BYTES);
-        let cut = shortened(&long);
-        assert!(cut.len() < LOGGED_BYTES + 40 && cut.ends_with(&format!("… ({} bytes in all)", long.len())));
-    }
 }

@@ -9,8 +9,6 @@ use ilmenite_objstore::uri::{Scheme, StorageUri};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
-use crate::server_files::barred;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StorageAccess {
     Read,
@@ -30,7 +28,7 @@ pub(crate) async fn open_storage(
     let directory = (parsed.scheme == Scheme::File).then_some(&*parsed.prefix);
     for path in directory.into_iter().chain(parsed.get("credentials-file")) {
         ctx.check(Privilege::File, "", "")?;
-        if let Some(why) = barred(ctx, Path::new(path)) {
+        if let Some(why) = ctx.engine.files.barred(Path::new(path)) {
             return Err(refused(why));
         }
     }
@@ -46,7 +44,7 @@ pub(crate) async fn open_storage(
 /// Executes `ADMIN ALTER DDL JOBS id SOURCE_URI = uri`.
 pub(crate) async fn renew_source_credentials(ctx: &SessionContext, id: JobId, uri: &str) -> Result<()> {
     ctx.check(Privilege::File, "", "")?;
-    if let Some(reason) = ilmenite_import::local_path(uri)?.and_then(|path| barred(ctx, &path)) {
+    if let Some(reason) = ilmenite_import::local_path(uri)?.and_then(|path| ctx.engine.files.barred(&path)) {
         return Err(DdlError::CannotAlter { id, reason }.into());
     }
     // Try the credentials first, because an import that is denied access rolls back and loses its work.

@@ -70,7 +70,7 @@ fn derived_metrics(engine: &NodeServices) -> Result<Registry> {
     )?;
     counter(
         "ilmenite_slow_statements_total",
-        "Statements that exceeded ilmenite_slow_statement_ms.",
+        "Statements that exceeded ilmenite_slow_statement_ms or long_query_time.",
         Counter::Slow_queries,
     )?;
     let help = "Errors returned to clients, by error class.";

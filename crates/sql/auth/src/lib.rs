@@ -27,9 +27,9 @@ pub use account::{
 };
 pub use decoy_account::decoy;
 pub use login_throttle::LoginThrottle;
-pub use privilege::UserPrivileges;
 pub use privilege::grants::{ColumnGrants, Grants};
 pub use privilege::role_choice::roles_named;
 pub use privilege::set::PrivilegeSet;
+pub use privilege::{DIGEST_TABLE, UserPrivileges};
 pub use tls::{ClientCertificate, TlsClient};
 pub use tls_requirement::Requirement;

@@ -234,16 +234,20 @@ impl UserPrivileges {
     }
 }
 
+/// The Performance Schema table that shows the statements of all users, and therefore requires SELECT.
+pub const DIGEST_TABLE: &str = "events_statements_summary_by_digest";
+
 /// The tables of the `mysql` database that every user may read.
 const OPEN_TABLES: [&str; 3] = ["help_topic", "tidb_import_jobs", "time_zone_name"];
 
 impl ilmenite_plan::PrivilegeChecker for UserPrivileges {
-    /// Checks a privilege. Every user may read the virtual system tables, except the `mysql` tables that are
-    /// not in `OPEN_TABLES`, such as those with accounts and grants.
+    /// Checks a privilege. Every user may read the virtual system tables, except `DIGEST_TABLE`, the `sys`
+    /// views, and the `mysql` tables that are not in `OPEN_TABLES`, such as those with accounts and grants.
     fn check(&self, privilege: Privilege, database: &str, table: &str) -> Result<()> {
         let is_open = match virtual_schema(database) {
             Some("mysql") => OPEN_TABLES.iter().any(|open| open.eq_ignore_ascii_case(table)),
-            schema => schema.is_some(),
+            Some("sys") | None => false,
+            Some(_) => !table.eq_ignore_ascii_case(DIGEST_TABLE),
         };
         if is_open && privilege == Privilege::Select {
             return Ok(());

@@ -144,7 +144,7 @@ impl<'p> AggregateExecutor<'p> {
                         return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
                     }
                     let mut parts = (0..PARTS)
-                        .map(|_| SpillWriter::new(rt.env.spill_dir))
+                        .map(|_| SpillWriter::for_intermediate_result(rt.env))
                         .collect::<Result<Vec<_>>>()?;
                     let part = part_of(&round.hasher, &key);
                     let written = parts[part].write(&row);

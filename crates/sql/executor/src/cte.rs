@@ -48,7 +48,7 @@ impl RowMaterializer {
 
     pub(crate) async fn keep(&mut self, mut batch: Vec<Row>, rt: &Runtime<'_>) -> Result<()> {
         if self.file.is_none() && !self.memory.take(batch.iter().map(|row| row_bytes(row)).sum()) {
-            self.file = Some(SpillWriter::new(rt.env.spill_dir)?);
+            self.file = Some(SpillWriter::for_intermediate_result(rt.env)?);
         }
         let Some(writer) = &mut self.file else {
             rt.env.statement.detach_retained(&mut batch);

@@ -83,6 +83,6 @@ pub use shared_transaction::{ProgramHost, SharedTransaction, TriggerCall, TxnHan
 pub use spill::SpillDir;
 pub use spool::{Spool, SpoolFiles};
 pub use statement::{
-    LONG_BYTES, RunningPlan, StatementContext, StopReason, compute_blocking, compute_detached,
+    LONG_BYTES, RunningPlan, StatementContext, StopReason, WorkReport, compute_blocking, compute_detached,
 };
 pub use table_cache::TableCache;

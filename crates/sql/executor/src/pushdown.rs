@@ -153,7 +153,9 @@ impl PushedScan {
             self.open = None;
             return Ok(true);
         };
-        rt.env.statement.count_rows_read(page.scanned_rows as usize);
+        rt.env
+            .statement
+            .count_rows_scanned(&self.pushdown.scan, page.scanned_rows as usize);
         rt.env.statement.count_bytes_read(page.received_bytes as usize);
         let count = self.remaining.min(page.rows as u64);
         self.remaining -= count;

@@ -513,7 +513,7 @@ async fn gather_members(
                 if !may_spill {
                     memory.grow(bytes)?;
                 } else if !memory.take(bytes) {
-                    rest = Some(SpillWriter::new(rt.env.spill_dir)?);
+                    rest = Some(SpillWriter::for_intermediate_result(rt.env)?);
                 }
             }
         }

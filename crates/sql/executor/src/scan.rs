@@ -398,7 +398,7 @@ impl<'p> TableAccess<'p> {
         let before = out.len();
         let (data, entries) = batch.into_parts();
         let (count, named) = (entries.len(), pending.len());
-        rt.env.statement.count_rows_read(count);
+        rt.env.statement.count_rows_scanned(self.scan, count);
         rt.env.statement.count_bytes_read(data.len());
         if self.scan.filter.is_empty() && (self.entries().is_none() || self.covering()) {
             out.reserve(count);

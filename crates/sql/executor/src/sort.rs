@@ -60,6 +60,7 @@ impl<'p> SortExecutor<'p> {
         while self.input.next(rt, &mut batch).await? {
             rt.env.statement.turn().await?;
             rt.env.statement.detach_retained(&mut batch);
+            rt.env.statement.count_sorted_rows(batch.len());
             for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
                 let bytes = row_bytes(&row);
@@ -93,6 +94,7 @@ impl<'p> SortExecutor<'p> {
             runs.push(spill(&mut rows, self.keys, rt).await?);
         }
         drop(memory);
+        rt.env.statement.count_sort_merge();
         Ok(SortedOutput::Runs(Merge::new(
             merge_down(runs, self.keys, rt).await?,
         )?))
@@ -123,6 +125,7 @@ async fn merge_down(
 
 /// Merges several runs into one new run.
 async fn merge_runs(runs: Vec<SpillReader>, keys: &[SortKey], rt: &Runtime<'_>) -> Result<SpillReader> {
+    rt.env.statement.count_sort_merge();
     let mut merge = Merge::new(runs)?;
     let mut writer = SpillWriter::new(rt.env.spill_dir)?;
     while let Some(row) = merge.next(keys, &rt.eval)? {

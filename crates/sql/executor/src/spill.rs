@@ -10,6 +10,7 @@ pub use ilmenite_store::SpillDir;
 use ilmenite_store::SpillFile;
 use ilmenite_types::{Datum, Decimal, Duration, Json, Time, TimeKind};
 
+use crate::env::StatementEnv;
 use crate::result::Row;
 use ilmenite_error::{Error, Result};
 
@@ -77,6 +78,12 @@ fn damaged() -> Error {
 }
 
 impl SpillWriter {
+    /// Creates a file that the statement statistics report as a temporary table on disk.
+    pub(crate) fn for_intermediate_result(env: &StatementEnv<'_>) -> Result<Self> {
+        env.statement.note_spill();
+        SpillWriter::new(env.spill_dir)
+    }
+
     pub(crate) fn new(dir: &Arc<SpillDir>) -> Result<Self> {
         Ok(SpillWriter {
             file: BufWriter::with_capacity(BUFFER_BYTES, SpillFile::create(dir)?),

@@ -34,7 +34,7 @@ impl SpillPartitioner {
         if depth > MAX_DEPTH {
             return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
         }
-        let part = |_| SpillWriter::new(rt.env.spill_dir);
+        let part = |_| SpillWriter::for_intermediate_result(rt.env);
         Ok(SpillPartitioner {
             parts: (0..PARTS).map(part).collect::<Result<_>>()?,
             // Each depth uses a different hash seed. Otherwise all rows of a partition would hash to the same
@@ -122,7 +122,7 @@ pub(crate) struct PartitionOutput(SpillWriter);
 
 impl PartitionOutput {
     pub(crate) fn new(rt: &Runtime<'_>) -> Result<Self> {
-        SpillWriter::new(rt.env.spill_dir).map(PartitionOutput)
+        SpillWriter::for_intermediate_result(rt.env).map(PartitionOutput)
     }
 
     pub(crate) fn put(&mut self, mut row: Row, number: u64) -> Result<()> {

@@ -1,6 +1,6 @@
 //! The state of a running statement: its start time, SQL text, cancellation and cooperative scheduling.
 
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use ilmenite_base::memory::MemoryTracker;
 use ilmenite_base::{clock, off_the_runtime};
 use ilmenite_catalog::TableId;
 use ilmenite_error::{Error, Result};
-use ilmenite_plan::PlannedStatement;
+use ilmenite_plan::{PlannedStatement, TableScan};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -47,8 +47,8 @@ pub struct StatementContext {
     pub memory: Arc<MemoryTracker>,
     /// The progress of a writing statement.
     pub progress: Progress,
-    /// The amount of data read from the store. It is shared with worker tasks, and allocated on first use.
-    read: OnceLock<Arc<ReadCounts>>,
+    /// The work that the statement has done. It is shared with worker tasks, and allocated on first use.
+    read: OnceLock<Arc<WorkCounts>>,
     plan: OnceLock<Weak<RunningPlan>>,
     /// The tables for which push-down was allowed when their scans started, for EXPLAIN FOR CONNECTION.
     pushdown_tables: Mutex<Vec<TableId>>,
@@ -136,10 +136,28 @@ pub struct RunningPlan {
 }
 
 #[derive(Debug, Default)]
-struct ReadCounts {
+struct WorkCounts {
     /// The number of rows and index entries.
     rows: AtomicU64,
     bytes: AtomicU64,
+    sorted_rows: AtomicU64,
+    sort_merges: AtomicU64,
+    has_spilled: AtomicBool,
+    /// The rows that full scans have read from each table.
+    full_scans: OnceLock<Mutex<Vec<(TableId, u64)>>>,
+}
+
+/// The work that a statement has done, for the statement summary and the slow query log.
+#[derive(Default)]
+pub struct WorkReport {
+    pub rows_read: u64,
+    pub sorted_rows: u64,
+    /// The number of times that sorted runs on disk were merged.
+    pub sort_merges: u64,
+    /// Whether an intermediate result other than a sorted run went to disk.
+    pub has_spilled: bool,
+    /// The rows that full scans have read from each table.
+    pub full_scans: Vec<(TableId, u64)>,
 }
 
 impl StatementContext {
@@ -226,8 +244,54 @@ impl StatementContext {
     }
 
     pub(crate) fn count_rows_read(&self, rows: usize) {
-        let read = self.read.get_or_init(Arc::default);
-        read.rows.fetch_add(rows as u64, Ordering::Relaxed);
+        self.counts().rows.fetch_add(rows as u64, Ordering::Relaxed);
+    }
+
+    /// Counts a batch that `scan` has read from a key range.
+    pub(crate) fn count_rows_scanned(&self, scan: &TableScan, rows: usize) {
+        self.count_rows_read(rows);
+        if scan.is_full_table_scan() {
+            let mut scans = self.counts().full_scans.get_or_init(Mutex::default).lock();
+            match scans.iter_mut().find(|(table, _)| *table == scan.table.id) {
+                Some((_, total)) => *total += rows as u64,
+                None => scans.push((scan.table.id, rows as u64)),
+            }
+        }
+    }
+
+    pub(crate) fn count_sorted_rows(&self, rows: usize) {
+        self.counts()
+            .sorted_rows
+            .fetch_add(rows as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_sort_merge(&self) {
+        self.counts().sort_merges.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_spill(&self) {
+        self.counts().has_spilled.store(true, Ordering::Relaxed);
+    }
+
+    fn counts(&self) -> &WorkCounts {
+        self.read.get_or_init(Arc::default)
+    }
+
+    #[inline]
+    pub fn work(&self) -> WorkReport {
+        let Some(counts) = self.read.get() else {
+            return WorkReport::default();
+        };
+        WorkReport {
+            rows_read: counts.rows.load(Ordering::Relaxed),
+            sorted_rows: counts.sorted_rows.load(Ordering::Relaxed),
+            sort_merges: counts.sort_merges.load(Ordering::Relaxed),
+            has_spilled: counts.has_spilled.load(Ordering::Relaxed),
+            full_scans: counts
+                .full_scans
+                .get()
+                .map_or_else(Vec::new, |scans| scans.lock().clone()),
+        }
     }
 
     pub fn rows_read(&self) -> u64 {
@@ -237,8 +301,7 @@ impl StatementContext {
     }
 
     pub(crate) fn count_bytes_read(&self, bytes: usize) {
-        let read = self.read.get_or_init(Arc::default);
-        read.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.counts().bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn bytes_read(&self) -> u64 {

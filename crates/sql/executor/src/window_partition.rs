@@ -45,7 +45,7 @@ impl WindowPartitionBuilder {
             self.rows.push(row);
             return Ok(());
         }
-        let mut writer = SpillWriter::new(rt.env.spill_dir)?;
+        let mut writer = SpillWriter::for_intermediate_result(rt.env)?;
         let mut pieces = Vec::new();
         for (at, row) in self.rows.drain(..).chain([row]).enumerate() {
             rt.env.statement.turn_at(at).await?;

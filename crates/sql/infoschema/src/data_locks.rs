@@ -55,7 +55,7 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
     },
 ];
 
-fn transactions_by_connection(ctx: &SessionContext) -> HashMap<u64, OpenTransaction> {
+pub(crate) fn transactions_by_connection(ctx: &SessionContext) -> HashMap<u64, OpenTransaction> {
     let transactions = open_transactions(ctx);
     transactions.map(|open| (open.connection_id, open)).collect()
 }

@@ -8,6 +8,8 @@ use ilmenite_plan::{ResultColumn, VirtualColumn, VirtualTable};
 use ilmenite_session::SessionContext;
 use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, Time, TimeKind, TypeCode};
 
+use crate::sys::{self, ColumnFormat};
+
 /// The number of tables or partitions whose regions are fetched concurrently. Each fetch takes round trips if
 /// the store is remote.
 pub(crate) const MEASURED_AT_ONCE: usize = 8;
@@ -66,6 +68,8 @@ pub(crate) struct VirtualTableDefinition {
 pub struct Table {
     definition: VirtualTableDefinition,
     columns: Vec<VirtualColumn>,
+    /// For a readable `sys` view, the conversion of each column of its `x$` form.
+    formats: Option<Vec<ColumnFormat>>,
 }
 
 impl Table {
@@ -73,7 +77,22 @@ impl Table {
         Table {
             definition: *definition,
             columns: parse_columns(definition.columns),
+            formats: None,
         }
+    }
+
+    /// Returns the readable form of an `x$` view, or `None` for any other table.
+    pub(crate) fn readable(definition: &VirtualTableDefinition) -> Option<Table> {
+        let name = definition.name.strip_prefix(sys::RAW_PREFIX)?;
+        let raw = parse_columns(definition.columns);
+        Some(Table {
+            definition: VirtualTableDefinition { name, ..*definition },
+            formats: Some(raw.iter().map(ColumnFormat::of).collect()),
+            columns: raw
+                .into_iter()
+                .filter_map(|column| ColumnFormat::of(&column).column(column))
+                .collect(),
+        })
     }
 
     /// Returns the table's rows, with one datum per column. Rows that do not match `filter` may be omitted.
@@ -83,11 +102,23 @@ impl Table {
         filter: &'a VirtualFilter,
     ) -> BoxFuture<'a, Result<Vec<Row>>> {
         Box::pin(async move {
+            if self.schema() == sys::SCHEMA {
+                sys::check_sources(ctx, self.name())?;
+            }
             let mut rows = match self.definition.source {
                 VirtualRowSource::Empty => Vec::new(),
                 VirtualRowSource::Memory(make) => make(ctx, filter)?,
                 VirtualRowSource::Store(make) => make(ctx, filter).await?,
             };
+            if let Some(formats) = &self.formats {
+                for row in &mut rows {
+                    *row = formats
+                        .iter()
+                        .zip(row.drain(..))
+                        .filter_map(|(format, raw)| format.value(raw))
+                        .collect();
+                }
+            }
             rows.iter_mut().try_for_each(|row| self.fit(row))?;
             Ok(rows)
         })
@@ -122,7 +153,8 @@ impl VirtualTable for Table {
     }
 
     fn is_view(&self) -> bool {
-        self.definition.schema == "information_schema" && VIEWS.contains(&self.definition.name)
+        self.schema() == sys::SCHEMA
+            || (self.schema() == "information_schema" && VIEWS.contains(&self.name()))
     }
 
     fn columns(&self) -> &[VirtualColumn] {
@@ -174,6 +206,7 @@ fn field_type(spec: &str) -> Option<FieldType> {
         "bigint" => (TypeCode::LongLong, 20, 0),
         "float" => (TypeCode::Float, 12, -1),
         "double" => (TypeCode::Double, 22, -1),
+        "time" => (TypeCode::Duration, 10, 0),
         "decimal" => {
             let (precision, scale) = argument?.split_once(',')?;
             (

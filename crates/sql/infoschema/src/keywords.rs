@@ -1,11 +1,20 @@
 //! Lists the non-reserved keywords of MySQL 8.0. The parser provides the reserved ones.
 
+use std::collections::HashSet;
+use std::sync::LazyLock;
+
 use ilmenite_parser::reserved_words;
 
 /// Returns whether `name` is a keyword, reserved or not.
 pub(crate) fn is_keyword(name: &str) -> bool {
-    let mut words = reserved_words().iter().copied().chain(OTHER.split_whitespace());
-    words.any(|word| word.eq_ignore_ascii_case(name))
+    static KEYWORDS: LazyLock<HashSet<&str>> = LazyLock::new(|| {
+        reserved_words()
+            .iter()
+            .copied()
+            .chain(OTHER.split_whitespace())
+            .collect()
+    });
+    KEYWORDS.contains(&*name.to_ascii_uppercase())
 }
 
 /// Non-reserved keywords, which can be used as identifiers without quoting.

@@ -1,11 +1,12 @@
 //! Describes the server to clients through SHOW statements and the virtual tables of `information_schema`,
-//! `performance_schema` and `mysql`. Queries read virtual tables like ordinary tables.
+//! `performance_schema`, `sys` and `mysql`. Queries read virtual tables like ordinary tables.
 //!
 //! - `registry`: finds a virtual table by name. [`SystemTables`] makes the tables available to sessions.
 //! - `define`: builds a table from a list of column names and types.
 //! - `objects`, `tables`, `columns`, `constraints` and `views`: the tables that describe the schema.
 //! - `server`, `cluster`, `variables`, `status`, `connections`, `transactions`, `data_locks`, `statements`,
 //!   `hot_ranges` and `ddl`: the tables that describe the server and its activity.
+//! - `digests` and `sys`: the workload statistics in the form that MySQL's tools read.
 //! - `privileges` and `mysql`: the tables of accounts and grants, and the rest of the `mysql` schema.
 //! - `job_visibility` and `job_privileges`: which jobs an account may see and control.
 //! - `empty`: tables that exist only for client compatibility.
@@ -19,6 +20,7 @@ mod constraints;
 mod data_locks;
 mod ddl;
 mod define;
+mod digests;
 mod empty;
 mod events;
 mod hot_ranges;
@@ -40,6 +42,7 @@ mod skipped_objects;
 mod statements;
 mod status;
 mod stopwords;
+mod sys;
 mod tables;
 #[cfg(test)]
 mod tests;

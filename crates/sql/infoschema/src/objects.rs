@@ -63,6 +63,7 @@ impl TableLike {
         match self {
             TableLike::Virtual(table) if table.schema() == "information_schema" => "SYSTEM VIEW",
             TableLike::Stored(_, table) | TableLike::View(_, table) => table.kind(),
+            TableLike::Virtual(table) if table.is_view() => "VIEW",
             TableLike::Virtual(_) => "BASE TABLE",
         }
     }
@@ -164,9 +165,12 @@ pub(crate) struct SchemaEntry {
     pub collate: String,
 }
 
-/// Returns whether every user may read the schema. That holds for all virtual schemas except `mysql`.
+/// Returns whether every user may see the schema and its tables.
 fn is_open(schema: &str) -> bool {
-    virtual_schema(schema).is_some() && !schema.eq_ignore_ascii_case("mysql")
+    matches!(
+        virtual_schema(schema),
+        Some("information_schema" | "performance_schema")
+    )
 }
 
 /// Returns the schemas that the user may see, sorted by name. `column` is the filter column that holds the

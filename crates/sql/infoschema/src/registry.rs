@@ -48,12 +48,21 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
         crate::connections::TABLES,
         crate::status::TABLES,
         crate::stopwords::TABLES,
+        crate::digests::TABLES,
+        crate::sys::statements::TABLES,
+        crate::sys::indexes::TABLES,
+        crate::sys::lock_waits::TABLES,
         empty::TABLES,
     ];
     let all: Vec<Arc<Table>> = definitions
         .into_iter()
         .flatten()
-        .map(|definition| Arc::new(Table::new(definition)))
+        .flat_map(|definition| {
+            Table::readable(definition)
+                .into_iter()
+                .chain([Table::new(definition)])
+        })
+        .map(Arc::new)
         .collect();
     let by_name = all
         .iter()

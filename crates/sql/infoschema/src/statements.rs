@@ -117,22 +117,37 @@ fn slow_statements(ctx: &SessionContext) -> (Report<SummaryRow>, NodeRequest) {
     )
 }
 
-fn index_uses(ctx: &SessionContext) -> (Report<(IndexName, IndexUse)>, NodeRequest) {
+pub(crate) fn index_uses(ctx: &SessionContext) -> (Report<(IndexName, IndexUse)>, NodeRequest) {
     (ctx.engine.summary.index_uses(), NodeRequest::IndexUses)
 }
 
-/// Collects the rows from all nodes. Fails if a node does not respond, because partial totals would be
+/// Collects the reports of all nodes. Fails if a node does not respond, because partial totals would be
 /// indistinguishable from complete ones.
+pub(crate) async fn reports_of_all<T: DeserializeOwned>(
+    ctx: &SessionContext,
+    (own, request): (T, NodeRequest),
+) -> Result<Vec<(String, T)>> {
+    let answers = ctx.ask_all(own, request).await?.into_iter();
+    answers
+        .map(|(address, report)| match report {
+            Some(report) => Ok((address, report)),
+            None => Err(Error::other(
+                ErrorClass::Transient,
+                format!("node {address} did not answer"),
+            )),
+        })
+        .collect()
+}
+
 async fn of_all<T: DeserializeOwned>(
     ctx: &SessionContext,
     filter: &VirtualFilter,
-    (own, question): (T, NodeRequest),
+    request: (T, NodeRequest),
     rows_of: fn(&SessionContext, &VirtualFilter, T) -> Vec<Row>,
 ) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for (address, report) in ctx.ask_all(own, question).await? {
-        let silent = || Error::other(ErrorClass::Transient, format!("node {address} did not answer"));
-        for mut row in rows_of(ctx, filter, report.ok_or_else(silent)?) {
+    for (address, report) in reports_of_all(ctx, request).await? {
+        for mut row in rows_of(ctx, filter, report) {
             row.insert(0, Datum::text(&address));
             rows.push(row);
         }

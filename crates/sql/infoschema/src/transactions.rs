@@ -163,6 +163,10 @@ fn innodb_trx(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     Ok(rows.collect())
 }
 
+pub(crate) fn metadata_lock_type(writes: bool) -> &'static str {
+    if writes { "SHARED_WRITE" } else { "SHARED_READ" }
+}
+
 fn metadata_locks(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     let view = ctx.engine.catalog.view();
     let mut rows = Vec::new();
@@ -177,11 +181,7 @@ fn metadata_locks(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
                 Datum::text(&table.table.name.original),
                 Datum::Null,
                 Datum::UInt(table.table.id as u64),
-                Datum::text(if table.written {
-                    "SHARED_WRITE"
-                } else {
-                    "SHARED_READ"
-                }),
+                Datum::text(metadata_lock_type(table.written)),
                 Datum::text("TRANSACTION"),
                 Datum::text("GRANTED"),
                 Datum::Null,

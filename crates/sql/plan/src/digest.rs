@@ -27,31 +27,35 @@ impl PlannedStatement {
     /// Calls `look` for each step of the plan. An operator is visited before its inputs, and subqueries are
     /// visited last.
     pub fn outline<'p>(&'p self, look: &mut dyn FnMut(PlanStep<'p>)) {
-        let root = match &self.kind {
-            PlannedStatementKind::Query { plan, .. } => Some(&plan.root),
-            PlannedStatementKind::Update(plan) => Some(&plan.rows),
-            PlannedStatementKind::Delete(plan) => Some(&plan.rows),
-            PlannedStatementKind::Insert(plan) => {
-                look(PlanStep {
-                    operator: "Insert",
-                    table: Some(&plan.table.info),
-                    rows_read: 0.0,
-                    scan: None,
-                    index: None,
-                });
-                match &plan.source {
-                    InsertSource::Query(query) => Some(&query.root),
-                    InsertSource::Values(..) => None,
-                }
-            }
-        };
-        let mut steps = |node: &'p Node| {
+        if let PlannedStatementKind::Insert(plan) = &self.kind {
+            look(PlanStep {
+                operator: "Insert",
+                table: Some(&plan.table.info),
+                rows_read: 0.0,
+                scan: None,
+                index: None,
+            });
+        }
+        self.visit_operators(&mut |node| {
             step(node).into_iter().for_each(&mut *look);
             if let NodeKind::Table(scan) = &node.kind {
                 scan.intersected.iter().map(read).for_each(&mut *look);
             }
+        });
+    }
+
+    /// Calls `look` for each operator, in the order of `outline`.
+    pub fn visit_operators<'p>(&'p self, look: &mut dyn FnMut(&'p Node)) {
+        let root = match &self.kind {
+            PlannedStatementKind::Query { plan, .. } => Some(&plan.root),
+            PlannedStatementKind::Update(plan) => Some(&plan.rows),
+            PlannedStatementKind::Delete(plan) => Some(&plan.rows),
+            PlannedStatementKind::Insert(plan) => match &plan.source {
+                InsertSource::Query(query) => Some(&query.root),
+                InsertSource::Values(..) => None,
+            },
         };
-        let mut tree = |root: &'p Node| visit(root, &mut steps);
+        let mut tree = |root: &'p Node| visit(root, look);
         root.into_iter().for_each(&mut tree);
         for subquery in self.subqueries() {
             tree(&subquery.plan.root);
@@ -121,7 +125,7 @@ fn read(scan: &TableScan) -> PlanStep<'_> {
         AccessPath::Table { point: true, .. } | AccessPath::Index { point: true, .. } => "Point_Get",
         _ if scan.search_driver().is_some() => "FullTextSearch",
         AccessPath::Table { .. } if scan.skip.is_some() => "TableSkipScan",
-        AccessPath::Table { .. } if is_whole => "TableFullScan",
+        _ if scan.is_full_table_scan() => "TableFullScan",
         AccessPath::Table { .. } => "TableRangeScan",
         AccessPath::Index { .. } if scan.skip.is_some() => "IndexSkipScan",
         AccessPath::Index { .. } if is_whole => "IndexFullScan",
@@ -138,5 +142,15 @@ fn read(scan: &TableScan) -> PlanStep<'_> {
         scan: Some(scan),
         rows_read: scan.scan_rows,
         index,
+    }
+}
+
+impl TableScan {
+    /// Returns whether the scan reads the table's rows without any restriction by a key.
+    pub fn is_full_table_scan(&self) -> bool {
+        self.path.bounds().is_empty()
+            && matches!(self.path, AccessPath::Table { point: false, .. })
+            && self.skip.is_none()
+            && self.search_driver().is_none()
     }
 }

@@ -187,6 +187,12 @@ impl SessionContext {
         *self.planning_nanos.get_mut() = 0;
     }
 
+    /// Returns the time spent waiting for row and table locks since the previous call.
+    #[inline]
+    pub fn take_lock_wait_nanos(&self) -> u64 {
+        self.txn.row_locks.take_waited_nanos()
+    }
+
     /// Resets the session state to that of a new connection. The transaction must already have ended.
     pub fn reset(&mut self) {
         self.vars = SessionVars::new(&self.engine.globals);

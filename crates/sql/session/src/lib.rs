@@ -20,7 +20,7 @@
 //! The state that all sessions of a node share:
 //!
 //! - `node_services`: [`NodeServices`], with its startup, background tasks and shutdown. `version` holds
-//!   the version strings.
+//!   the version strings, and `fixed_variables` describes the process.
 //! - `login` and `roles`: the login steps and the initial roles.
 //! - `registry` and `connection_ids` track sessions, and `node_requests` sends KILL and other requests to all
 //!   nodes.
@@ -28,6 +28,7 @@
 //! - [`auto_analyze`], `analyze_task`, `modified_row_counts` and `table_stats_cache` maintain table
 //!   statistics.
 //! - [`summary`] aggregates statements by digest, and [`write_key_sampler`] samples the keys that they write.
+//! - [`slow_log`] logs slow statements, and `file_policy` restricts the paths that statements may name.
 //! - `status` holds the counters of SHOW STATUS, and `row_locks` records row locks and their waits.
 //! - [`programs`] connects running statements to the interpreter of triggers and stored functions.
 //! - `followed` tracks the tables that follow a replication source and are therefore read-only.
@@ -47,6 +48,8 @@ mod computed_variables;
 mod connection_ids;
 mod context;
 mod dump;
+mod file_policy;
+mod fixed_variables;
 mod followed;
 mod gtid_variables;
 mod import_services;
@@ -70,6 +73,7 @@ mod security_context;
 mod semi_sync;
 mod sequences;
 pub mod simulation;
+pub mod slow_log;
 pub mod statement;
 mod statement_variables;
 mod status;
@@ -91,7 +95,7 @@ pub use lex_mode::stored_lex_mode;
 pub use login::{Caller, PasswordCheck};
 pub use node_requests::NodeRequest;
 pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};
-pub use registry::{Process, SessionEntry};
+pub use registry::{AwaitedTable, Process, SessionEntry};
 pub use roles::first_roles;
 pub use row_locks::{LockedIndex, RowLock, RowLockListing};
 pub use security_context::SecurityContext;

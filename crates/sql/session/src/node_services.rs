@@ -3,15 +3,15 @@
 //! A worker opens the same services, because imports and ANALYZE need them, but it has no sessions.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use ilmenite_auth::{Account, Accounts, FailedLogins, FastAuthCache, Login, LoginThrottle, decoy};
-use ilmenite_base::{ErrorClass, clock, memory, open_file_limit};
-use ilmenite_catalog::{Catalog, CatalogConfig, NodeRole, Settings, SettingsMark, directory_of};
+use ilmenite_base::{ErrorClass, memory};
+use ilmenite_catalog::{Catalog, CatalogConfig, NodeRole, Settings, SettingsMark};
 use ilmenite_ddl::{BuildCost, Ddl, ThrottleLimits};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{SpillDir, StopReason, TableCache};
@@ -32,12 +32,15 @@ use crate::auto_analyze;
 use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
 use crate::context::VirtualTables;
+use crate::file_policy::FilePolicy;
+use crate::fixed_variables::fixed_variables;
 use crate::followed::FollowedState;
 use crate::import_services::ImportServices;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::registry::{Registry, SessionEntry};
 use crate::roles::with_mandatory_roles;
 use crate::row_locks::RowLocks;
+use crate::slow_log::SlowLog;
 use crate::summary::Summary;
 use crate::table_locks::release::release_abandoned;
 use crate::table_stats_cache::TableStatsCache;
@@ -137,7 +140,7 @@ pub struct NodeServices {
     pub node: Node,
     pub analyses: DistributedAnalyzer,
     pub importer: Arc<Importer>,
-    pub own_files: Vec<PathBuf>,
+    pub files: Arc<FilePolicy>,
     given: Vec<NodeSetting>,
     secret: String,
     shuffle_secret: String,
@@ -155,6 +158,7 @@ pub struct NodeServices {
     pub written_rows: Arc<ModifiedRowCounts>,
     pub registry: Arc<Registry>,
     pub summary: Summary,
+    pub slow_log: SlowLog,
     pub row_locks: Arc<RowLocks>,
     /// The number of prepared statements currently open on all connections.
     pub prepared_statements: AtomicU64,
@@ -195,6 +199,10 @@ impl NodeServices {
             let (local_id, spill_dir) = (local_id(&config.data_dir)?, config.data_dir.join("tmp"));
             let globals = Arc::new(Globals::new(&fixed_variables(&config, &local_id, &spill_dir)));
             let own_files = [config.own_files, vec![config.data_dir.clone(), "/proc".into()]].concat();
+            let files = Arc::new(FilePolicy {
+                globals: globals.clone(),
+                own_files,
+            });
             std::fs::create_dir_all(&spill_dir)
                 .and_then(|()| crate::scratch::remove_left(&spill_dir))
                 .map_err(|e| Error::other(ErrorClass::Permanent, format!("{}: {e}", spill_dir.display())))?;
@@ -241,12 +249,13 @@ impl NodeServices {
                 table_cache: TableCache::default(),
                 known_tables: TableStatsCache::new(written_rows.clone()),
                 written_rows,
+                slow_log: SlowLog::new(files.clone(), shared.registry.clone()),
                 registry: shared.registry,
                 summary: Summary::default(),
                 prepared_statements: AtomicU64::new(0),
                 temp_tables: Arc::default(),
                 spill_dir,
-                own_files,
+                files,
                 given: config.given,
                 known: Mutex::default(),
                 accounts_generation: AtomicU64::new(0),
@@ -349,7 +358,7 @@ impl NodeServices {
     }
 
     /// Passes global variables on to the components that do not read them directly: the index build memory
-    /// budget, build throttling, the service scope of tasks and the statement summary.
+    /// budget, build throttling, the service scope of tasks, the slow query log and the statement summary.
     fn apply_settings(&self) {
         let task_scope = self.globals.get("ilmenite_task_service_scope");
         self.catalog.set_task_scope(&task_scope);
@@ -363,6 +372,7 @@ impl NodeServices {
             target_p99: (target_ms > 0.0).then(|| Duration::from_secs_f64(target_ms / 1000.0)),
             max_percent: self.globals.number("ilmenite_ddl_max_time_percent") as u32,
         });
+        self.slow_log.configure(&self.globals);
         self.summary.configure(
             self.globals.flag("tidb_enable_stmt_summary"),
             self.globals.number("tidb_stmt_summary_max_stmt_count") as usize,
@@ -599,7 +609,13 @@ impl NodeServices {
         Box::pin(async move {
             self.stop.cancel();
             self.interrupt_all();
-            self.node.shutdown(HAND_OVER).await;
+            let flushed = tokio::time::timeout(HAND_OVER, self.slow_log.flush());
+            if !matches!(
+                tokio::join!(self.node.shutdown(HAND_OVER), flushed),
+                ((), Ok(Ok(())))
+            ) {
+                tracing::warn!("the last entries of the slow query log were not written");
+            }
         })
     }
 }
@@ -633,50 +649,4 @@ async fn stored_variables(catalog: &Catalog) -> Result<Vec<(String, String)>> {
     let stored = catalog.settings(Settings::Variables).await?.into_iter();
     let stored = stored.map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()));
     Ok(stored.collect())
-}
-
-/// Returns the name of the `SYSTEM` time zone, which drivers use to convert times. As in TiDB, the IANA name
-/// is preferred, because the abbreviations that MySQL reports are ambiguous.
-fn system_time_zone() -> String {
-    let zone = jiff::tz::TimeZone::system();
-    let now = jiff::Timestamp::from_millisecond(clock::wall_ms() as i64).unwrap_or_default();
-    match zone.iana_name() {
-        Some("Etc/UTC") => "UTC".to_owned(),
-        Some(name) => name.to_owned(),
-        None => (zone.to_offset_info(now).abbreviation()).to_owned(),
-    }
-}
-
-/// Returns the system variables whose values come from this process's configuration and host.
-fn fixed_variables(
-    config: &NodeServicesConfig,
-    local_id: &str,
-    spill_dir: &Path,
-) -> Vec<(&'static str, String)> {
-    let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
-        .unwrap_or_default()
-        .trim()
-        .to_string();
-    let mut fixed = vec![
-        ("version", SERVER_VERSION.to_string()),
-        (
-            "version_comment",
-            format!("Ilmenite {}", env!("CARGO_PKG_VERSION")),
-        ),
-        ("hostname", hostname),
-        ("system_time_zone", system_time_zone()),
-        ("datadir", config.data_dir.display().to_string()),
-        ("tmpdir", spill_dir.display().to_string()),
-        ("open_files_limit", open_file_limit::limit().to_string()),
-        ("version_compile_machine", std::env::consts::ARCH.to_owned()),
-        ("version_compile_os", std::env::consts::OS.to_owned()),
-    ];
-    // As in MySQL, `server_uuid` is tied to the data directory.
-    let uuid = uuid::Uuid::try_parse(directory_of(local_id));
-    fixed.extend(uuid.map(|uuid| ("server_uuid", uuid.to_string())));
-    fixed.extend(config.fixed.iter().cloned());
-    if let Some(bytes) = memory::limit().or_else(memory::machine_bytes) {
-        fixed.push(("ilmenite_ddl_memory_budget", (bytes / 3).to_string()));
-    }
-    fixed
 }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use ilmenite_catalog::TableId;
 use ilmenite_executor::{StatementContext, StopReason};
 
 use crate::dump::{DumpSlot, RegisteredReplica};
@@ -30,6 +31,7 @@ pub struct SessionEntry {
     pub attributes: Vec<(String, String)>,
     pub counters: StatusCounters,
     pub dump: DumpSlot,
+    pub awaited_table: Mutex<Option<AwaitedTable>>,
     awaits_command: AtomicBool,
     state: Mutex<State>,
     killed: CancellationToken,
@@ -60,6 +62,13 @@ pub struct Process {
     pub replica: Option<RegisteredReplica>,
 }
 
+/// The locked table for which a statement is waiting.
+#[derive(Debug, Clone, Copy)]
+pub struct AwaitedTable {
+    pub table: TableId,
+    pub writes: bool,
+}
+
 impl SessionEntry {
     pub fn new(user: String, host: String, memory: Arc<MemoryTracker>) -> Self {
         let state = State {
@@ -74,6 +83,7 @@ impl SessionEntry {
             memory,
             attributes: Vec::new(),
             counters: StatusCounters::default(),
+            awaited_table: Mutex::default(),
             dump: DumpSlot::default(),
             awaits_command: AtomicBool::new(false),
             state: Mutex::new(state),

@@ -61,7 +61,7 @@ counters! {
     }
     node {
         Aborted_clients Aborted_connects Connection_errors_max_connections Connections Flush_commands
-        Ilmenite_logins_refused Ssl_accepts
+        Ilmenite_logins_refused Ilmenite_slow_log_dropped Ssl_accepts
     }
 }
 

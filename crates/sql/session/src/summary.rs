@@ -3,8 +3,14 @@
 //!
 //! `recorder` records a session's executions, and `counters` defines the counters and report rows. The
 //! summary's lock is taken only by readers and when a session runs a statement for the first time.
+//!
+//! `by_digest` merges the entries as MySQL's Performance Schema groups them. It takes quantiles from
+//! `latency_histogram`, and the numbers of scans and sorts from `operator_counts`.
 
+mod by_digest;
 mod counters;
+mod latency_histogram;
+mod operator_counts;
 pub(crate) mod recorder;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,12 +19,14 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ilmenite_base::clock;
-use ilmenite_catalog::SchemaView;
+use ilmenite_catalog::{SchemaView, TableId};
 use parking_lot::Mutex;
 
+pub use by_digest::DigestStatistics;
 use counters::Counters;
 pub(crate) use counters::SummaryKey;
 pub use counters::{IndexName, IndexUse, Report, Sample, SummaryRow, Totals, digest_hex};
+pub use operator_counts::OperatorCounts;
 pub use recorder::{DigestedPlan, Execution, Recorder};
 
 /// The number of recent slow statements retained in memory. The log contains all slow statements.
@@ -29,14 +37,26 @@ pub struct Summary {
     is_on: AtomicBool,
     state: Mutex<State>,
     slow: Mutex<VecDeque<SummaryRow>>,
+    full_scans: Mutex<BTreeMap<TableId, FullScans>>,
+}
+
+/// The full scans of one table.
+#[derive(Clone, Copy, Default)]
+pub struct FullScans {
+    pub rows: u64,
+    /// The total time of the statements that ran the scans.
+    pub nanos: u64,
 }
 
 #[derive(Default)]
 struct State {
     since_ms: Option<u64>,
+    /// The time of the latest `clear_statements`.
+    cleared_ms: Option<u64>,
     max_entries: usize,
     entries: BTreeMap<SummaryKey, Entry>,
     evicted: Counters,
+    evicted_operators: OperatorCounts,
     /// The index usage counts of statements that were evicted from the summary. They are retained so that an
     /// index does not appear unused just because the statement that needs it is rare.
     evicted_uses: BTreeMap<IndexName, IndexUse>,
@@ -44,6 +64,10 @@ struct State {
 
 struct Entry {
     sample: Sample,
+    /// The duration of the execution that `sample` describes.
+    sample_nanos: u64,
+    /// The operators of one execution.
+    operators: OperatorCounts,
     counters: Arc<Counters>,
 }
 
@@ -67,6 +91,9 @@ impl Drop for Entry {
 impl Summary {
     /// Applies the summary's settings. Disabling the summary discards its data.
     pub(crate) fn configure(&self, is_on: bool, max_entries: usize, view: &SchemaView) {
+        self.full_scans
+            .lock()
+            .retain(|table, _| is_on && view.table_by_id(*table).is_some());
         let mut state = self.state.lock();
         self.is_on.store(is_on, Relaxed);
         if !is_on {
@@ -76,6 +103,29 @@ impl Summary {
         state.since_ms.get_or_insert_with(clock::wall_ms);
         state.max_entries = max_entries;
         state.keep_to_bound(view);
+    }
+
+    /// Discards the statistics of all statements. Index usage is retained, so that no index appears unused.
+    pub fn clear_statements(&self) {
+        let mut state = self.state.lock();
+        for entry in std::mem::take(&mut state.entries).values() {
+            entry.add_uses(&mut state.evicted_uses);
+        }
+        (state.evicted, state.evicted_operators) = Default::default();
+        state.cleared_ms = state.since_ms.map(|_| clock::wall_ms());
+    }
+
+    fn count_full_scans(&self, execution: &Execution<'_>) {
+        let mut tables = self.full_scans.lock();
+        for (table, rows) in execution.full_scans {
+            let scans = tables.entry(*table).or_default();
+            scans.rows += rows;
+            scans.nanos += execution.totals.nanos;
+        }
+    }
+
+    pub fn full_scans(&self) -> BTreeMap<TableId, FullScans> {
+        self.full_scans.lock().clone()
     }
 
     /// Records an execution and returns the counters for later executions of the same statement. Returns
@@ -90,19 +140,21 @@ impl Summary {
                 let sample = execution.sample(state.last_plan(&key));
                 let entry = Entry {
                     sample,
+                    sample_nanos: execution.totals.nanos,
+                    operators: execution.operators(),
                     counters: Arc::default(),
                 };
                 state.entries.entry(key).or_insert(entry).counters.clone()
             }
         };
-        counters.add(&execution.totals);
+        counters.record(&execution.totals);
         state.keep_to_bound(&view);
         Some(counters)
     }
 
     /// Adds an already recorded execution to the list of slow statements, and returns the digest of the
     /// statement's previous plan.
-    pub fn note_slow(&self, execution: &Execution<'_>) -> Option<u64> {
+    pub(crate) fn note_slow(&self, execution: &Execution<'_>) -> Option<u64> {
         let key = execution.key();
         let previous = self
             .state
@@ -140,7 +192,7 @@ impl Summary {
             totals,
         });
         Report {
-            since_ms: state.since_ms,
+            since_ms: state.cleared_ms.or(state.since_ms),
             rows: rows.chain(others).collect(),
         }
     }
@@ -197,7 +249,9 @@ impl State {
         ages.select_nth_unstable_by_key(going - 1, |(last_ms, _)| *last_ms);
         let oldest: Vec<SummaryKey> = ages.into_iter().take(going).map(|(_, key)| key.clone()).collect();
         for entry in oldest.iter().filter_map(|key| self.entries.remove(key)) {
-            self.evicted.add(&entry.counters.read());
+            self.evicted.merge(&entry.counters);
+            self.evicted_operators
+                .add(&entry.operators, entry.counters.read().count);
             entry.add_uses(&mut self.evicted_uses);
         }
         self.evicted_uses.retain(|(database, table, name), _| {

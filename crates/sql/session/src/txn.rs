@@ -60,7 +60,7 @@ pub struct SessionTxn {
     /// The connection's current statement. Killing it cancels the commit of a large transaction.
     pub(crate) current_statement: Arc<StatementContext>,
     written_rows: Arc<ModifiedRowCounts>,
-    row_locks: Arc<ConnectionLocks>,
+    pub(crate) row_locks: Arc<ConnectionLocks>,
     user_locks: Arc<UserLockTable>,
     /// The timestamp of the current statement's latest commit, or `Timestamp::MAX` if a job made the commit.
     pub last_commit: Mutex<Option<Timestamp>>,

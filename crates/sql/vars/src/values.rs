@@ -126,8 +126,11 @@ pub struct TypedVars {
     pub collation_connection: Collation,
     /// The value of `default_collation_for_utf8mb4`.
     pub utf8mb4_collation: Collation,
-    /// The slow query log threshold. 0 disables slow query logging.
-    pub slow_statement_ms: u64,
+    /// The value of `ilmenite_slow_statement_ms`, or `u64::MAX` if that is 0.
+    pub slow_statement_nanos: u64,
+    /// The value of `long_query_time`.
+    pub long_query_nanos: u64,
+    pub min_examined_row_limit: u64,
     /// The limits set by `sql_safe_updates`, `max_join_size` and `sql_big_selects`.
     pub guards: SafetyLimits,
     /// The flags of `optimizer_switch`.
@@ -188,7 +191,12 @@ impl TypedVars {
                 .unwrap_or(Collation::UTF8MB4_BIN),
             utf8mb4_collation: Collation::by_name(&value("default_collation_for_utf8mb4"))
                 .unwrap_or(Collation::UTF8MB4_BIN),
-            slow_statement_ms: number("ilmenite_slow_statement_ms"),
+            slow_statement_nanos: match number("ilmenite_slow_statement_ms") {
+                0 => u64::MAX,
+                millis => millis.saturating_mul(1_000_000),
+            },
+            long_query_nanos: (value("long_query_time").parse().unwrap_or(f64::MAX) * 1e9) as u64,
+            min_examined_row_limit: number("min_examined_row_limit"),
             keeps_text_plans: flag("tidb_enable_non_prepared_plan_cache"),
             switches: switches(&value("optimizer_switch")),
             guards: SafetyLimits {

@@ -19,6 +19,7 @@ use super::locale::NumberLocale;
 use super::math::round_real;
 use crate::node::{Args, Expr, FuncDef};
 use crate::options::BuildOptions;
+use crate::units::{format_bytes, format_pico_time};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("HEX", 1, 1, t_ascii_long, hex_of),
@@ -34,8 +35,12 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("SHA2", 2, 2, t_sha2, sha2),
     pure("CRC32", 1, 1, t_uint, crc32),
     pure("FORMAT", 2, 3, t_format, format_number),
-    pure("FORMAT_BYTES", 1, 1, t_ascii::<16>, format_bytes),
-    pure("FORMAT_PICO_TIME", 1, 1, t_ascii::<16>, format_pico_time),
+    pure("FORMAT_BYTES", 1, 1, t_ascii::<16>, |a| {
+        with_unit(a, format_bytes)
+    }),
+    pure("FORMAT_PICO_TIME", 1, 1, t_ascii::<16>, |a| {
+        with_unit(a, format_pico_time)
+    }),
     pure("COMPRESS", 1, 1, t_blob, compress),
     pure("UNCOMPRESS", 1, 1, t_blob, uncompress),
     pure("UNCOMPRESSED_LENGTH", 1, 1, t_uint, uncompressed_length),
@@ -254,55 +259,11 @@ fn md5(a: &Args<'_>) -> Result<Datum> {
     text(hex::encode(digest))
 }
 
-/// Formats the first argument in the largest unit that does not exceed it. `units` must be in ascending
-/// order.
-fn in_units(a: &Args<'_>, width: usize, units: &[(&str, f64)]) -> Result<Datum> {
+fn with_unit(a: &Args<'_>, format: fn(f64) -> String) -> Result<Datum> {
     if *a.datum(0)? == Datum::Null {
         return Ok(Datum::Null);
     }
-    let value = arg!(a.real(0));
-    let (name, size) = units
-        .iter()
-        .rev()
-        .find(|(_, size)| value.abs() >= *size)
-        .unwrap_or(&units[0]);
-    if *size == 1.0 {
-        return text(format!("{:>width$} {name}", value.trunc()));
-    }
-    let value = value / size;
-    if value.abs() < 100_000.0 {
-        return text(format!("{value:.2} {name}"));
-    }
-    // Format the exponent as C's `printf` does, with a sign and at least two digits.
-    let scientific = format!("{value:.2e}");
-    let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-    text(format!("{digits}e+{exponent:0>2} {name}"))
-}
-
-fn format_bytes(a: &Args<'_>) -> Result<Datum> {
-    const KIB: f64 = 1024.0;
-    let units = ["bytes", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    let mut size = 1.0 / KIB;
-    let units = units.map(|name| {
-        size *= KIB;
-        (name, size)
-    });
-    in_units(a, 4, &units)
-}
-
-fn format_pico_time(a: &Args<'_>) -> Result<Datum> {
-    const SECOND: f64 = 1e12;
-    let units = [
-        ("ps", 1.0),
-        ("ns", 1e3),
-        ("us", 1e6),
-        ("ms", 1e9),
-        ("s", SECOND),
-        ("min", 60.0 * SECOND),
-        ("h", 3_600.0 * SECOND),
-        ("d", 86_400.0 * SECOND),
-    ];
-    in_units(a, 3, &units)
+    text(format(arg!(a.real(0))))
 }
 
 /// The size of the header of a `COMPRESS` result. The header holds the uncompressed length in little-endian

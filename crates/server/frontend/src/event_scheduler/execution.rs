@@ -74,6 +74,8 @@ impl ScheduledEvent {
     /// `run_event` has found the definer's account.
     fn session(&self) -> Session {
         let (mut session, definer) = (Session::internal(&self.engine), &self.event.context.definer);
+        // An event is application load, so the statement summary and the slow query log include it.
+        session.recorder = Some(Default::default());
         let ctx = &mut session.ctx;
         (ctx.user, ctx.host) = (definer.user.clone(), definer.host.clone());
         ctx.act_as(UserPrivileges::none());

@@ -235,7 +235,10 @@ impl TableScanCursor {
                 self.locking = None;
                 return Ok(true);
             };
-            lock.rt.env.statement.count_rows_read(entries.len());
+            lock.rt
+                .env
+                .statement
+                .count_rows_scanned(access.scan, entries.len());
             if let Some(seen) = &mut self.seen {
                 for entry in &mut entries {
                     let mut new = Vec::from_iter(entry.row_key.clone());

@@ -204,7 +204,7 @@ impl TableSource {
         reading: &ScanReadContext,
         statement: &StatementContext,
     ) -> Result<(Batch, Vec<u32>)> {
-        statement.count_rows_read(stored.len());
+        statement.count_rows_scanned(&self.scan, stored.len());
         statement.count_bytes_read(stored.bytes());
         match &self.scan.readers.entries {
             None => self.decode_rows(stored, &reading.eval),

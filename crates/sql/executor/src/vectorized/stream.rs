@@ -354,7 +354,8 @@ impl SharedPipelineState {
         );
         let mut values = Vec::new();
         while let Some(page) = stream.next(&mut values).await? {
-            out.statement.count_rows_read(page.scanned_rows as usize);
+            out.statement
+                .count_rows_scanned(&table.scan, page.scanned_rows as usize);
             out.statement.count_bytes_read(page.received_bytes as usize);
             out.statement.turn().await?;
             let mut values = values.drain(..);

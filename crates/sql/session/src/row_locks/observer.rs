@@ -8,6 +8,7 @@
 //! state of other connections.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
@@ -37,6 +38,8 @@ pub(crate) struct ConnectionLocks {
     node: Arc<RowLocks>,
     registration: u64,
     record: SharedRecord,
+    /// The time that the current statement has waited for row and table locks.
+    waited_nanos: AtomicU64,
 }
 
 impl ConnectionLocks {
@@ -48,7 +51,21 @@ impl ConnectionLocks {
             node,
             registration,
             record,
+            waited_nanos: AtomicU64::new(0),
         })
+    }
+
+    pub(crate) fn count_wait(&self, since: Instant) {
+        self.waited_nanos
+            .fetch_add(since.elapsed().as_nanos() as u64, Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn take_waited_nanos(&self) -> u64 {
+        match self.waited_nanos.load(Relaxed) {
+            0 => 0,
+            _ => self.waited_nanos.swap(0, Relaxed),
+        }
     }
 
     /// Records the locks of `txn`, which is about to run `statement`.
@@ -194,6 +211,7 @@ impl Drop for RequestGuard<'_> {
         let mut record = record.lock();
         let is_held = self.is_granted && record.start_ts == self.observer.start_ts;
         if let Some(since) = record.end_request(self.slot, is_held) {
+            self.observer.connection.count_wait(since);
             let micros = since.elapsed().as_micros() as u64;
             node.wait_micros.fetch_add(micros, Relaxed);
             node.longest_wait_micros.fetch_max(micros, Relaxed);

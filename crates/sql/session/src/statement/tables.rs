@@ -287,7 +287,8 @@ impl StatementTables {
                 PinOutcome::Changed => attempts += 1,
                 PinOutcome::Deadlocked => return Err(Error::deadlock()),
                 PinOutcome::Locked => {
-                    let wait = lock_wait.get_or_insert_with(|| TableLockWait::begin(ctx));
+                    let wait =
+                        lock_wait.get_or_insert_with(|| TableLockWait::begin(ctx, found.id, access.writes));
                     wait.until_changed(ctx).await?;
                 }
             }

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use serde::{Deserialize, Serialize};
 
+use super::latency_histogram::LatencyHistogram;
+
 /// The key of a statement summary entry. It includes the user, so that one user is never shown sample SQL
 /// text that contains another user's values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,6 +52,19 @@ pub struct Totals {
     pub planning_nanos: u64,
     pub affected_rows: u64,
     pub result_rows: u64,
+    /// The rows and index entries that were read from the store.
+    #[serde(default)]
+    pub examined_rows: u64,
+    /// The time spent waiting for row and table locks.
+    #[serde(default)]
+    pub lock_nanos: u64,
+    #[serde(default)]
+    pub sorted_rows: u64,
+    #[serde(default)]
+    pub sort_merges: u64,
+    /// The number of executions that wrote an intermediate result to disk.
+    #[serde(default)]
+    pub spills: u64,
     pub last_ms: u64,
 }
 
@@ -67,6 +82,12 @@ pub(super) struct Counters {
     planning_nanos: AtomicU64,
     affected_rows: AtomicU64,
     result_rows: AtomicU64,
+    examined_rows: AtomicU64,
+    lock_nanos: AtomicU64,
+    sorted_rows: AtomicU64,
+    sort_merges: AtomicU64,
+    spills: AtomicU64,
+    pub latencies: LatencyHistogram,
     last_ms: AtomicU64,
     /// Whether the entry was evicted from the summary. A session that still holds these counters must then
     /// request new ones.
@@ -74,7 +95,18 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn add(&self, more: &Totals) {
+    /// Adds a single execution.
+    pub(super) fn record(&self, execution: &Totals) {
+        self.add(execution);
+        self.latencies.record(execution.nanos);
+    }
+
+    pub(super) fn merge(&self, other: &Counters) {
+        self.add(&other.read());
+        self.latencies.merge(&other.latencies);
+    }
+
+    fn add(&self, more: &Totals) {
         // Skip writes that would change nothing, to reduce cache line contention when all cores run the same
         // statement.
         let add = |counter: &AtomicU64, number| {
@@ -96,6 +128,11 @@ impl Counters {
         add(&self.planning_nanos, more.planning_nanos);
         add(&self.affected_rows, more.affected_rows);
         add(&self.result_rows, more.result_rows);
+        add(&self.examined_rows, more.examined_rows);
+        add(&self.lock_nanos, more.lock_nanos);
+        add(&self.sorted_rows, more.sorted_rows);
+        add(&self.sort_merges, more.sort_merges);
+        add(&self.spills, more.spills);
         add(&self.count, more.count);
     }
 
@@ -110,6 +147,11 @@ impl Counters {
             planning_nanos: self.planning_nanos.load(Relaxed),
             affected_rows: self.affected_rows.load(Relaxed),
             result_rows: self.result_rows.load(Relaxed),
+            examined_rows: self.examined_rows.load(Relaxed),
+            lock_nanos: self.lock_nanos.load(Relaxed),
+            sorted_rows: self.sorted_rows.load(Relaxed),
+            sort_merges: self.sort_merges.load(Relaxed),
+            spills: self.spills.load(Relaxed),
             last_ms: self.last_ms.load(Relaxed),
         }
     }

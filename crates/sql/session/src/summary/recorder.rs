@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ahash::AHashMap;
-use ilmenite_catalog::Catalog;
+use ilmenite_catalog::{Catalog, TableId};
 use ilmenite_parser::{Digest, ParsedStatement};
 use ilmenite_plan::PlannedStatement;
 
-use super::Summary;
 use super::counters::{Counters, Sample, SummaryKey, Totals};
+use super::{OperatorCounts, Summary};
 
 /// The maximum number of counters that a session caches. The whole cache is cleared when it is full.
 const KNOWN_MAX: usize = 1024;
@@ -43,9 +43,17 @@ pub struct Execution<'a> {
     pub user: &'a str,
     pub catalog: &'a Catalog,
     pub totals: Totals,
+    /// The rows that full scans have read from each table.
+    pub full_scans: &'a [(TableId, u64)],
 }
 
 impl Execution<'_> {
+    pub(crate) fn operators(&self) -> OperatorCounts {
+        self.plan
+            .map(|plan| OperatorCounts::of(&plan.planned))
+            .unwrap_or_default()
+    }
+
     pub(super) fn key(&self) -> SummaryKey {
         SummaryKey {
             digest: self.parsed.digest.hash,
@@ -106,13 +114,16 @@ impl Recorder {
         if !summary.is_on.load(Relaxed) {
             return;
         }
+        if !execution.full_scans.is_empty() {
+            summary.count_full_scans(execution);
+        }
         if self.database != *execution.database || self.known.len() >= KNOWN_MAX {
             self.database.clone_from(execution.database);
             self.known.clear();
         }
         let digests = execution.parsed.digest.hash ^ execution.plan.map_or(0, |plan| plan.digest);
         match self.known.get(&digests) {
-            Some(counters) if !counters.is_evicted.load(Relaxed) => counters.add(&execution.totals),
+            Some(counters) if !counters.is_evicted.load(Relaxed) => counters.record(&execution.totals),
             _ => self
                 .known
                 .extend(summary.enter(execution).map(|counters| (digests, counters))),

@@ -1,0 +1,111 @@
+//! Decides which statements are slow, and logs them while `slow_query_log` is on.
+//!
+//! [`observe`] sees every finished statement, and has two destinations with a threshold each:
+//!
+//! - `ilmenite_slow_statement_ms` selects statements for the server log and the SLOW_QUERY table.
+//! - `long_query_time` selects statements for `slow_query_log_file`. `entry` formats them as MySQL does,
+//!   `writer` queues them for a background thread, and `file` validates, opens and rotates the file.
+
+mod entry;
+mod file;
+mod writer;
+
+use std::borrow::Cow;
+
+use ilmenite_error::{Error, Result};
+use ilmenite_parser::Statement;
+use ilmenite_plan::Privilege;
+use ilmenite_types::Datum;
+
+use crate::context::SessionContext;
+use crate::summary::{Execution, digest_hex};
+use file::LogPath;
+pub use writer::SlowLog;
+
+pub const FILE_VARIABLE: &str = "slow_query_log_file";
+
+/// The maximum number of bytes of a statement in the server log. Longer statements are truncated and logged
+/// with their full length.
+const LOGGED_BYTES: usize = 4 << 10;
+
+pub fn shortened(text: &str) -> Cow<'_, str> {
+    if text.len() <= LOGGED_BYTES {
+        return text.into();
+    }
+    let begin = &text[..text.floor_char_boundary(LOGGED_BYTES)];
+    format!("{begin}… ({} bytes in all)", text.len()).into()
+}
+
+/// Logs a statement if it is slow, and returns whether it exceeded a threshold. `params` returns the values
+/// of its placeholders.
+#[inline]
+pub fn observe(ctx: &SessionContext, execution: &Execution<'_>, params: &dyn Fn() -> Vec<Datum>) -> bool {
+    let is_slow = execution.totals.nanos >= ctx.vars.slow_statement_nanos.min(ctx.vars.long_query_nanos);
+    if is_slow || ctx.engine.slow_log.includes_full_scans() {
+        log(ctx, execution, params);
+    }
+    is_slow
+}
+
+fn log(ctx: &SessionContext, execution: &Execution<'_>, params: &dyn Fn() -> Vec<Datum>) {
+    let (engine, totals) = (&ctx.engine, &execution.totals);
+    if !engine.globals.flag("slow_query_log") {
+        return;
+    }
+    if totals.nanos >= ctx.vars.slow_statement_nanos {
+        let previous_plan = engine.summary.note_slow(execution);
+        tracing::warn!(
+            connection = ctx.connection_id,
+            user = ctx.user,
+            took_ms = totals.nanos / 1_000_000,
+            statement = &*shortened(&execution.parsed.text),
+            digest = digest_hex(execution.parsed.digest.hash),
+            plan_digest = execution.plan.map(|plan| digest_hex(plan.digest)),
+            prev_plan_digest = previous_plan.map(digest_hex),
+            "slow statement"
+        );
+    }
+    let is_selected = totals.nanos >= ctx.vars.long_query_nanos
+        || (engine.slow_log.includes_full_scans() && execution.operators().without_index > 0);
+    let is_excluded = match execution.parsed.statement {
+        Statement::Ddl(_) | Statement::Maintain { .. } => !engine.globals.flag("log_slow_admin_statements"),
+        // The parser discards the text of an invalid statement, because it cannot locate secrets in it.
+        _ => execution.parsed.text.is_empty(),
+    };
+    if is_selected && !is_excluded && totals.examined_rows >= ctx.vars.min_examined_row_limit {
+        engine.slow_log.append(entry::format(ctx, execution, &params()));
+    }
+}
+
+/// Checks a new value of `slow_query_log_file`, and creates the file. An empty value selects no file.
+pub async fn check_file(ctx: &SessionContext, value: &str) -> Result<()> {
+    if value.is_empty() {
+        return Ok(());
+    }
+    let (files, value) = (ctx.engine.files.clone(), value.to_owned());
+    let file_privilege = ctx.check(Privilege::File, "", "");
+    let checking = ilmenite_executor::compute_detached(move || {
+        let refused = |error: std::io::Error| Error::variable_refused(FILE_VARIABLE, &value, error);
+        let path = LogPath::resolve(&files, &value);
+        if value.contains('/') && !path.as_ref().is_ok_and(|path| path.is_in_data_dir) {
+            file_privilege?;
+        }
+        path.and_then(|path| path.open(&files.globals))
+            .map(drop)
+            .map_err(refused)
+    });
+    ctx.interruptible(checking).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_statements_are_truncated_at_a_character_boundary() {
+        assert_eq!(shortened("SELECT 1"), "SELECT 1");
+        let long = "ü".repeat(LOGGED_BYTES);
+        let cut = shortened(&long);
+        assert!(cut.len() < LOGGED_BYTES + 40 && cut.ends_with(&format!("… ({} bytes in all)", long.len())));
+    }
+}
