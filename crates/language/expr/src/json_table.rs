@@ -295,6 +295,14 @@ pub(crate) fn typed(
         JsonKind::UInt(n) => Datum::UInt(n),
         JsonKind::Double(n) if !ty.is_string() => Datum::Double(n),
         JsonKind::Decimal(n) if !ty.is_string() => Datum::Decimal(n),
+        JsonKind::Time(_) | JsonKind::Duration(_)
+            if matches!(
+                types::eval_type(ty),
+                types::EvalType::Int | types::EvalType::Real | types::EvalType::Decimal
+            ) =>
+        {
+            return Err(invalid());
+        }
         JsonKind::Time(time) => Datum::Time(time),
         JsonKind::Duration(time) => Datum::Duration(time),
         // A string converts to an integer only if the whole string is an integer.
