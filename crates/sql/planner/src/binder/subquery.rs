@@ -8,7 +8,7 @@ use ilmenite_parser::sql::Query;
 
 use super::Binder;
 use super::query::QueryUse;
-use crate::logical::query::{LogicalQuery, Subquery};
+use crate::logical::query::{LogicalBody, LogicalQuery, Subquery};
 
 impl Binder<'_> {
     /// Opens the block that collects the outer references of a subquery of block `level`.
@@ -32,7 +32,14 @@ impl Binder<'_> {
             SubqueryUse::Exists { .. } => QueryUse::Existence,
             _ => QueryUse::Rows,
         };
-        let query = self.query(query, Some(carrier), wanted)?;
+        let mut query = self.query(query, Some(carrier), wanted)?;
+        // MySQL drops an order that cannot change the result, so the order need not be valid for DISTINCT.
+        if let LogicalBody::Select(select) = &mut query.body
+            && select.distinct
+            && (query.limit.is_none() || matches!(usage, SubqueryUse::Exists { .. }))
+        {
+            select.order.clear();
+        }
         let outer = self.close_block()?.outer;
         self.leave();
         let volatile = self.volatile_calls > calls_before;
