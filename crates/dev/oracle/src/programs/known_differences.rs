@@ -3,27 +3,6 @@
 use super::generator::Step;
 use super::replay::Difference;
 
-/// Returns a trial without the one feature whose effect SQL leaves open, and a description of that feature. It
-/// explains a difference only if the servers agree on the returned statement.
-pub(super) fn without_open_feature(trial: &Step) -> Option<(Step, &'static str)> {
-    let sql = &trial.sql;
-    let (sql, reason) = if sql.contains("RANK() OVER") {
-        (
-            sql.replace("RANK()", "ROW_NUMBER()")
-                .replace(")) FROM", "), id) FROM"),
-            "MySQL calls a function in a window's ORDER BY once to sort a row, and again to rank it.",
-        )
-    } else if sql.starts_with("UPDATE") && sql.contains("WHERE id IN") {
-        (
-            format!("{sql} ORDER BY id"),
-            "An UPDATE without ORDER BY can change its rows in any order.",
-        )
-    } else {
-        return None;
-    };
-    Some((Step { sql, ..trial.clone() }, reason))
-}
-
 /// Explains a difference in a statement during which a BEFORE trigger saw NULL in the NOT NULL column of `table`.
 pub(super) fn with_null_in_trigger(difference: &Difference, table: &str) -> Option<&'static str> {
     let statement = &difference.script.last()?.sql;
@@ -68,6 +47,15 @@ pub(super) fn of_effect(step: &Step, subject: &str, ours: &str, mysql: &str) -> 
     if mysql != ours && mysql.replace("(Error|1305)(Error|1456)", "(Error|1456)") == ours {
         return Some(
             "If a trigger's call exceeds the recursion limit, MySQL adds that the procedure does not exist.",
+        );
+    }
+    if subject == "warnings"
+        && ours.contains("(Error|")
+        && mysql != ours
+        && mysql.replacen("(Error|1364)", "", 1) == ours
+    {
+        return Some(
+            "After a value of INSERT … SELECT has failed, MySQL adds that the next column has no default.",
         );
     }
     let has_more_empty_sets = mysql.len() > ours.len() && mysql.replace("[] ", "") == ours.replace("[] ", "");

@@ -5,7 +5,9 @@ use std::fmt;
 
 use super::generator::{Step, TABLES};
 use super::known_differences;
-use super::variants::{FLUSH, PLANS, PROBE, WORKAROUNDS, variant, without_new_key};
+use super::variants::{
+    FLUSH, PLANS, PROBE, WORKAROUNDS, variant, with_row_order, with_stored_window_key, without_new_key,
+};
 use crate::client::{Client, Outcome, ServerEndpoint};
 
 /// The codes of errors that SIGNAL and RESIGNAL raise, whose messages the script chooses.
@@ -160,9 +162,18 @@ impl Replayer {
         if self.mysql_can_agree(step, ours).await {
             return Some("MySQL calls the functions as Ilmenite does when it uses another plan.");
         }
-        let (step, reason) = known_differences::without_open_feature(step)?;
+        if let Some(step) = with_stored_window_key(step)
+            && self.mysql_can_agree(&step, ours).await
+        {
+            return Some(
+                "MySQL calls a function in a window's ORDER BY once to sort a row, and again to rank it.",
+            );
+        }
+        let step = with_row_order(step)?;
         let ours = observe(&mut self.clients[0], &step, "").await;
-        self.mysql_can_agree(&step, &ours).await.then_some(reason)
+        self.mysql_can_agree(&step, &ours)
+            .await
+            .then_some("An UPDATE without ORDER BY can change its rows in any order.")
     }
 
     async fn mysql_can_agree(&mut self, step: &Step, ours: &Effects) -> bool {

@@ -49,6 +49,27 @@ pub(super) fn without_new_key(script: &[Step]) -> Option<Vec<Step>> {
     Some(script)
 }
 
+/// Returns a trial with a window's sort key moved into a materialized derived table, if it has such a key.
+pub(super) fn with_stored_window_key(trial: &Step) -> Option<Step> {
+    let (key, rest) = trial
+        .sql
+        .split_once("RANK() OVER (ORDER BY ")?
+        .1
+        .split_once(") FROM ")?;
+    let sql = format!(
+        "SELECT RANK() OVER (ORDER BY k) FROM (SELECT id, {key} k FROM {rest} LIMIT 1000) q ORDER BY id"
+    );
+    Some(Step { sql, ..trial.clone() })
+}
+
+/// Returns a trial with a defined order of rows, if it is an UPDATE that a subquery can drive.
+pub(super) fn with_row_order(trial: &Step) -> Option<Step> {
+    (trial.sql.starts_with("UPDATE") && trial.sql.contains("WHERE id IN")).then(|| Step {
+        sql: format!("{} ORDER BY id", trial.sql),
+        ..trial.clone()
+    })
+}
+
 /// Returns the variant `name` of a statement, without the comments of other variants.
 pub(super) fn variant(sql: &str, name: &str) -> String {
     let mut pieces = sql.split("/*");
