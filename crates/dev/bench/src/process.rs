@@ -3,7 +3,7 @@
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(crate) fn say(text: &str) {
 
 /// Creates a temporary directory for the data of all servers in a run, under `dir` or the system's temporary
 /// directory.
-pub(crate) fn workshop(dir: Option<&Path>) -> Result<tempfile::TempDir, String> {
+pub(crate) fn scratch_dir(dir: Option<&Path>) -> Result<tempfile::TempDir, String> {
     let mut builder = tempfile::Builder::new();
     builder.prefix("ilmenite-bench-");
     let made = match dir {
@@ -43,13 +43,6 @@ pub(crate) fn free_port() -> Result<u16, String> {
     let listener = TcpListener::bind("127.0.0.1:0").map_err(|e| format!("no free port: {e}"))?;
     let address = listener.local_addr().map_err(|e| format!("no free port: {e}"))?;
     Ok(address.port())
-}
-
-/// Searches `PATH` for a program.
-pub(crate) fn installed(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let dirs = std::env::split_paths(&path);
-    dirs.map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
 /// A server running as a child process. It has its own process group, so Ctrl-C reaches only the benchmark,
@@ -105,7 +98,7 @@ impl Server {
         }
     }
 
-    fn log_end(&self) -> String {
+    pub(crate) fn log_end(&self) -> String {
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
@@ -156,7 +149,7 @@ pub(crate) async fn run(name: &str, mut command: Command, patience: Duration) ->
 }
 
 /// Returns a program's standard output, or an error containing its output if it failed.
-pub(crate) fn finished(name: &str, output: &std::process::Output) -> Result<String, String> {
+fn finished(name: &str, output: &std::process::Output) -> Result<String, String> {
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         return Ok(said);
@@ -176,7 +169,7 @@ fn parse_stat(stat: &str) -> Option<(u32, u64)> {
 }
 
 /// Returns the total CPU ticks (hundredths of a second) used by the processes and their descendants.
-pub(crate) fn ticks_of(roots: &[u32]) -> u64 {
+fn ticks_of(roots: &[u32]) -> u64 {
     let Ok(entries) = std::fs::read_dir("/proc") else {
         return 0;
     };
@@ -200,9 +193,15 @@ pub(crate) fn ticks_of(roots: &[u32]) -> u64 {
     all.iter().filter(|p| members.contains(&p.0)).map(|p| p.2).sum()
 }
 
+/// Returns the CPU time that the processes have used, without their descendants, in steps of 10 ms.
+pub(crate) fn cpu_ms(pids: &[u32]) -> f64 {
+    let ticks = |pid| Some(parse_stat(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?.1);
+    pids.iter().filter_map(ticks).sum::<u64>() as f64 * 10.0
+}
+
 /// The CPU usage, as a fraction of one core, below which the servers count as idle.
-const REST: f64 = 0.05;
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const REST: f64 = 0.1;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Flushes the page cache and waits until the servers are idle, so that background work from one measurement
 /// does not affect the next. Returns `false` on timeout.
@@ -225,20 +224,19 @@ pub(crate) async fn settle(roots: &[u32], patience: Duration) -> bool {
     true
 }
 
-/// Resets the kernel's peak resident memory counter for a process.
-pub(crate) fn reset_peak(pid: u32) {
-    // Ignore errors, because a failed reset affects only the reported memory usage.
-    let _ = std::fs::write(format!("/proc/{pid}/clear_refs"), "5");
+/// Returns the disk space allocated to a file or directory. Files that are deleted meanwhile do not count.
+pub(crate) fn disk_bytes(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
+    }
 }
 
-/// Returns the peak resident memory of a process.
-pub(crate) fn peak_bytes(pid: u32) -> Option<u64> {
-    memory_bytes(pid, "VmHWM:")
-}
-
-/// Returns the total current resident memory of the processes.
-pub(crate) fn resident_bytes(pids: &[u32]) -> u64 {
-    pids.iter().filter_map(|&pid| memory_bytes(pid, "VmRSS:")).sum()
+/// Returns the anonymous memory of the processes, whether resident or swapped out.
+pub(crate) fn anonymous_bytes(pids: &[u32]) -> Result<u64, String> {
+    let bytes = |&pid| Some(memory_bytes(pid, "RssAnon:")? + memory_bytes(pid, "VmSwap:").unwrap_or(0));
+    let total: Option<u64> = pids.iter().map(bytes).sum();
+    total.ok_or_else(|| "cannot read the server's memory usage; it may have exited".into())
 }
 
 fn memory_bytes(pid: u32, name: &str) -> Option<u64> {
@@ -280,8 +278,8 @@ mod tests {
             Some(12 << 10)
         );
         let me = std::process::id();
-        assert!(peak_bytes(me).is_some_and(|bytes| bytes > 1 << 20));
-        assert!(resident_bytes(&[me]) > 1 << 20);
+        assert!(anonymous_bytes(&[me]).unwrap() > 1 << 16);
+        assert!(anonymous_bytes(&[u32::MAX]).is_err());
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -1,41 +1,16 @@
-//! Formats benchmark results as text tables.
+//! Collects measurements and formats them as Markdown tables.
 
 use std::io::Write;
 
-use crate::peers::{BLOCKING, CONCURRENTLY, MYSQL_SMALL_BUFFER};
-use crate::results::{ADD_INDEX, Record};
+use crate::database::System;
+use crate::process::say;
+use crate::stats::Summary;
 
-/// Prints to standard output. Unlike `println!`, returns an error if the pipe is closed.
+const MISSING: &str = "–";
+
 pub(crate) fn print(text: &str) -> Result<(), String> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}").map_err(|e| format!("standard output: {e}"))
-}
-
-/// Formats a table with the first column left-aligned and the other columns right-aligned.
-pub(crate) fn table(header: &[String], rows: &[Vec<String>]) -> String {
-    let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column));
-        cells
-            .chain(header.get(column))
-            .map(|cell| cell.chars().count())
-            .max()
-            .unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..header.len()).map(width).collect();
-    let line = |cells: &[String]| {
-        let padded = cells.iter().zip(&widths).enumerate().map(|(n, (cell, &width))| {
-            let space = " ".repeat(width.saturating_sub(cell.chars().count()));
-            if n == 0 {
-                format!("{cell}{space}")
-            } else {
-                format!("{space}{cell}")
-            }
-        });
-        padded.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
-    };
-    std::iter::once(line(header))
-        .chain(rows.iter().map(|row| line(row)))
-        .collect()
 }
 
 pub(crate) fn thousands(n: u64) -> String {
@@ -57,202 +32,198 @@ pub(crate) fn figure(value: f64) -> String {
         v if v >= 100.0 => format!("{value:.0}"),
         v if v >= 10.0 => format!("{value:.1}"),
         v if v >= 0.1 || v == 0.0 => format!("{value:.2}"),
-        _ => format!("{value:.4}"),
+        _ => format!("{value:.3}"),
     }
 }
 
-/// The systems used as baselines for ratios when they have results, each with its column title.
-const BASELINES: [(&str, &str); 6] = [
-    ("mysql", "× mysql"),
-    (MYSQL_SMALL_BUFFER, "× mysql-64m"),
-    ("mariadb", "× mariadb"),
-    // PostgreSQL is named plain `postgres` in workloads that do not distinguish blocking from concurrent
-    // index builds, such as the bulk load.
-    ("postgres", "× pg"),
-    (BLOCKING, "× pg"),
-    (CONCURRENTLY, "× pg conc."),
-];
-
-/// Returns the name of the lower-bound baseline (`bench limit`) to compare a system with: `limit-full` if the
-/// system verifies the finished index against its table, and otherwise `limit-sort`.
-fn limit_of(system: &str) -> Option<&'static str> {
-    match system {
-        _ if system.starts_with("limit") => None,
-        _ if system.ends_with("-full") => Some("limit-full"),
-        _ => Some("limit-sort"),
-    }
+pub(crate) fn mib(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
 }
 
-/// Formats one table per workload, with ratios to the baseline systems that ran the same workload.
-pub(crate) fn comparison(records: &[Record]) -> String {
-    let mut out = String::new();
-    let mut workloads: Vec<(&str, &str)> = Vec::new();
-    for record in records {
-        let workload = (&record.kind[..], &record.workload[..]);
-        if !workloads.contains(&workload) {
-            workloads.push(workload);
+pub(crate) fn row(cells: &[impl AsRef<str>]) -> String {
+    let cells: Vec<&str> = cells.iter().map(AsRef::as_ref).collect();
+    format!("| {} |\n", cells.join(" | "))
+}
+
+/// Formats the header of a table in which all columns but the first are right-aligned.
+pub(crate) fn header(titles: &[impl AsRef<str>]) -> String {
+    format!("{}|---|{}\n", row(titles), "---:|".repeat(titles.len() - 1))
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Better {
+    Lower,
+    Higher,
+}
+
+/// The values of one measure for one contender, which is a system or one of its methods.
+struct Series {
+    measure: String,
+    contender: String,
+    values: Vec<f64>,
+}
+
+/// The measurements of one table. Rows and columns are in the order of their first values.
+#[derive(Default)]
+pub(crate) struct Samples {
+    series: Vec<Series>,
+}
+
+impl Samples {
+    /// Adds a value and prints it, so that it survives a later failure. If `contender` is a system's method,
+    /// it must start with the system's name.
+    pub(crate) fn add(&mut self, measure: &str, contender: &str, value: f64) {
+        say(&format!("{measure}; {contender}: {}", figure(value)));
+        match self.position(measure, contender) {
+            Some(at) => self.series[at].values.push(value),
+            None => self.series.push(Series {
+                measure: measure.into(),
+                contender: contender.into(),
+                values: vec![value],
+            }),
         }
     }
-    for (kind, workload) in workloads {
-        let group: Vec<&Record> = records
+
+    fn position(&self, measure: &str, contender: &str) -> Option<usize> {
+        self.series
             .iter()
-            .filter(|r| r.kind == kind && r.workload == workload)
-            .collect();
-        if let Some(first) = group.first() {
-            out.push_str(&format!(
-                "\n{kind} {workload}: {} rows, {} runs\n",
-                thousands(first.rows),
-                first.summary.runs.len()
-            ));
-        }
-        out.push_str(&group_table(&group));
+            .position(|s| s.measure == measure && s.contender == contender)
     }
-    out.push_str(&beside_k(records));
-    out
-}
 
-/// Formats each system's build times for the other indexes as multiples of its build time for the index on
-/// `k`.
-fn beside_k(records: &[Record]) -> String {
-    let builds = || records.iter().filter(|r| r.kind == ADD_INDEX);
-    let mut workloads: Vec<&str> = builds().map(|r| &r.workload[..]).filter(|w| *w != "k").collect();
-    workloads.dedup();
-    let rows: Vec<Vec<String>> = builds()
-        .filter(|r| r.workload == "k")
-        .map(|of_k| {
-            let time = |workload: &&str| {
-                let other = builds().find(|r| r.workload == *workload && r.system == of_k.system);
-                other.map_or("–".into(), |other| figure(of_k.ratio_to(other)))
-            };
-            std::iter::once(of_k.system.clone())
-                .chain(workloads.iter().map(time))
-                .collect()
+    fn summary(&self, measure: &str, contender: &str) -> Option<Summary> {
+        Summary::of(&self.series[self.position(measure, contender)?].values)
+    }
+
+    fn distinct(&self, name: fn(&Series) -> &str) -> Vec<&str> {
+        let mut names = Vec::new();
+        for name in self.series.iter().map(name) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
+    fn cell(&self, measure: &str, contender: &str) -> String {
+        match self.summary(measure, contender) {
+            None => MISSING.into(),
+            Some(s) if s.min == s.max => figure(s.median),
+            Some(s) => format!("{} ({}–{})", figure(s.median), figure(s.min), figure(s.max)),
+        }
+    }
+
+    /// Returns the median of Ilmenite's default method.
+    fn ours(&self, measure: &str) -> Option<f64> {
+        Some(self.summary(measure, System::Ilmenite.name())?.median)
+    }
+
+    /// Returns the contender with the best median among all methods of `systems`.
+    fn best(&self, measure: &str, systems: &[System], better: Better) -> Option<(&str, f64)> {
+        let medians = self
+            .series
+            .iter()
+            .filter(|s| s.measure == measure)
+            .filter(|s| {
+                systems
+                    .iter()
+                    .any(|system| s.contender.starts_with(system.name()))
+            })
+            .filter_map(|s| Some((s.contender.as_str(), Summary::of(&s.values)?.median)));
+        medians.min_by(|a, b| match better {
+            Better::Lower => a.1.total_cmp(&b.1),
+            Better::Higher => b.1.total_cmp(&a.1),
         })
-        .collect();
-    if workloads.is_empty() || rows.is_empty() {
-        return String::new();
     }
-    let header = std::iter::once("system").chain(workloads.iter().copied());
-    let header: Vec<String> = header.map(str::to_owned).collect();
-    format!(
-        "\nbuild time relative to the index on k\n{}",
-        table(&header, &rows)
-    )
+
+    /// Formats a table with a row for each contender.
+    pub(crate) fn by_contender(&self) -> String {
+        let measures = self.distinct(|s| &s.measure);
+        let mut titles = vec!["System"];
+        titles.extend(
+            measures
+                .iter()
+                .flat_map(|measure| [measure, "Relative to Ilmenite"]),
+        );
+        let mut text = header(&titles);
+        for contender in self.distinct(|s| &s.contender) {
+            let mut cells = vec![contender.to_owned()];
+            for measure in &measures {
+                let median = self.summary(measure, contender).map(|s| s.median);
+                cells.extend([self.cell(measure, contender), ratio(median, self.ours(measure))]);
+            }
+            text += &row(&cells);
+        }
+        text
+    }
+
+    /// Formats a table with a row for each measure. With `better`, a last column shows Ilmenite's speedup.
+    pub(crate) fn by_measure(&self, better: Option<Better>) -> String {
+        let contenders = self.distinct(|s| &s.contender);
+        let mut titles = [&["Measurement"], &contenders[..]].concat();
+        titles.extend(better.map(|_| "Speedup over the fastest peer"));
+        let mut text = header(&titles);
+        for measure in self.distinct(|s| &s.measure) {
+            let mut cells = vec![measure.to_owned()];
+            cells.extend(contenders.iter().map(|contender| self.cell(measure, contender)));
+            if let Some(better) = better {
+                let peer = self.best(measure, &System::PEERS, better).map(|best| best.1);
+                cells.push(match better {
+                    Better::Lower => ratio(peer, self.ours(measure)),
+                    Better::Higher => ratio(self.ours(measure), peer),
+                });
+            }
+            text += &row(&cells);
+        }
+        text
+    }
+
+    /// Returns the cells of a row in the README: the title, Ilmenite, MySQL and the fastest peer.
+    pub(crate) fn headline(&self, title: String, measure: &str, better: Better) -> Option<[String; 4]> {
+        let (_, mysql) = self.best(measure, &[System::Mysql], better)?;
+        let (name, fastest) = self.best(measure, &System::PEERS, better)?;
+        Some([
+            title,
+            figure(self.ours(measure)?),
+            figure(mysql),
+            format!("{} ({name})", figure(fastest)),
+        ])
+    }
 }
 
-fn group_table(group: &[&Record]) -> String {
-    let find = |system: &str| group.iter().find(|r| r.system == system);
-    let baselines: Vec<_> = BASELINES
-        .iter()
-        .filter(|(system, _)| find(system).is_some())
-        .collect();
-    let limits = find("limit-sort").is_some() || find("limit-full").is_some();
-    let times = group.first().is_some_and(|r| r.is_time());
-    let unit = if times { "s" } else { "/s" };
-    let mut header: Vec<String> = ["system", &format!("median {unit}"), "min", "max"]
-        .map(str::to_owned)
-        .into();
-    if times {
-        header.push("rows/s".into());
-        header.push("peak MiB".into());
+fn ratio(dividend: Option<f64>, divisor: Option<f64>) -> String {
+    match dividend.zip(divisor) {
+        Some((dividend, divisor)) if divisor > 0.0 => format!("{}×", figure(dividend / divisor)),
+        _ => MISSING.into(),
     }
-    header.extend(baselines.iter().map(|(_, title)| (*title).to_owned()));
-    if limits {
-        header.push("time ÷ limit".into());
-    }
-    let mut names: Vec<&String> = group.iter().flat_map(|r| r.figures.keys()).collect();
-    names.sort();
-    names.dedup();
-    header.extend(names.iter().map(|name| name.replace('_', " ")));
-
-    let dash = || "–".to_owned();
-    let row = |record: &&Record| {
-        let summary = &record.summary;
-        let mut row = vec![record.system.clone()];
-        row.extend([summary.median, summary.min, summary.max].map(figure));
-        if times {
-            row.push(record.rows_per_s().map_or_else(dash, figure));
-            row.push(
-                record
-                    .peak_bytes
-                    .map_or_else(dash, |bytes| thousands(bytes >> 20)),
-            );
-        }
-        for (system, _) in &baselines {
-            row.push(find(system).map_or_else(dash, |other| figure(record.ratio_to(other))));
-        }
-        if limits {
-            let limit = limit_of(&record.system).and_then(find);
-            row.push(limit.map_or_else(dash, |limit| figure(limit.ratio_to(record))));
-        }
-        for name in &names {
-            row.push(
-                record
-                    .figures
-                    .get(*name)
-                    .map_or_else(dash, |value| figure(*value)),
-            );
-        }
-        row
-    };
-    let rows: Vec<Vec<String>> = group.iter().map(row).collect();
-    table(&header, &rows)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::results::{OLTP, record};
 
     #[test]
-    fn numbers_are_readable() {
-        let shown: Vec<String> = [0.0, 0.0123, 0.5, 12.34, 123.4, 1234567.8].map(figure).into();
-        assert_eq!(shown, ["0.00", "0.0123", "0.50", "12.3", "123", "1,234,568"]);
-        assert_eq!(thousands(100), "100");
-    }
-
-    #[test]
-    fn comparison_has_ratios_to_the_baselines_that_ran() {
-        let mut records = vec![
-            record(ADD_INDEX, "k", "mariadb", 3_000_000, &[6.0, 5.0, 7.0]),
-            record(ADD_INDEX, "k", "ilmenite-none-full", 3_000_000, &[3.0]),
-            record(ADD_INDEX, "k", "limit-sort", 3_000_000, &[1.0]),
-            record(ADD_INDEX, "k", "limit-full", 3_000_000, &[2.0]),
-            record(OLTP, "read_write", "mariadb", 1000, &[700.0]),
-            record(ADD_INDEX, "three", "mariadb", 3_000_000, &[9.0]),
-        ];
-        records[4].figures = [("p99_ms".to_string(), 31.25)].into();
-        let text = comparison(&records);
-        let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines[1], "add_index k: 3,000,000 rows, 3 runs");
-        let cells = |line: &str| -> Vec<String> {
-            line.split("  ")
-                .map(|c| c.trim().to_owned())
-                .filter(|c| !c.is_empty())
-                .collect()
-        };
+    fn the_default_method_is_compared_with_the_best_method_of_the_peers() {
+        let mut samples = Samples::default();
+        for (contender, value) in [
+            ("Ilmenite", 2.0),
+            ("Ilmenite", 1.0),
+            ("Ilmenite", 9.0),
+            ("Ilmenite, tuned", 1.0),
+            ("MySQL", 8.0),
+            ("MySQL, tuned", 6.0),
+            ("DuckDB", 3.0),
+            ("Machine limit", 0.5),
+        ] {
+            samples.add("m", contender, value);
+        }
         assert_eq!(
-            cells(lines[2]),
-            [
-                "system",
-                "median s",
-                "min",
-                "max",
-                "rows/s",
-                "peak MiB",
-                "× mariadb",
-                "time ÷ limit"
-            ]
+            samples.headline("t".into(), "m", Better::Lower).unwrap(),
+            ["t", "2.00", "6.00", "3.00 (DuckDB)"]
         );
-        assert_eq!(
-            cells(lines[3]),
-            ["mariadb", "6.00", "5.00", "7.00", "500,000", "1", "1.00", "6.00"]
-        );
-        assert_eq!(cells(lines[4])[6..], ["2.00", "1.50"]);
-        assert_eq!(cells(lines[5])[7], "–");
-        assert!(
-            lines[9].ends_with("p99 ms") && lines[10].ends_with("31.2"),
-            "{text}"
-        );
+        assert!(samples.by_measure(Some(Better::Lower)).ends_with("| 1.50× |\n"));
+        assert!(samples.by_measure(Some(Better::Higher)).ends_with("| 0.25× |\n"));
+        let table = samples.by_contender();
+        assert!(table.contains("| Ilmenite | 2.00 (1.00–9.00) | 1.00× |"));
+        assert!(table.contains("| MySQL | 8.00 | 4.00× |"));
     }
 }

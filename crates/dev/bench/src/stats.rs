@@ -1,11 +1,8 @@
 //! Summary statistics and latency histograms.
 
-use serde::{Deserialize, Serialize};
-
-/// Repeated measurements in chronological order, with their median, minimum and maximum.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+/// The median, minimum and maximum of repeated measurements.
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Summary {
-    pub runs: Vec<f64>,
     pub median: f64,
     pub min: f64,
     pub max: f64,
@@ -18,7 +15,6 @@ impl Summary {
         sorted.sort_by(f64::total_cmp);
         let (min, max) = (*sorted.first()?, *sorted.last()?);
         Some(Summary {
-            runs: runs.to_vec(),
             median: median_of_sorted(&sorted),
             min,
             max,
@@ -75,17 +71,6 @@ impl Histogram {
         self.max_us = self.max_us.max(us);
     }
 
-    pub(crate) fn add(&mut self, other: &Histogram) {
-        if other.counts.len() > self.counts.len() {
-            self.counts.resize(other.counts.len(), 0);
-        }
-        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += theirs;
-        }
-        self.total += other.total;
-        self.max_us = self.max_us.max(other.max_us);
-    }
-
     pub(crate) fn max_ms(&self) -> f64 {
         self.max_us as f64 / 1e3
     }
@@ -105,14 +90,6 @@ impl Histogram {
     }
 }
 
-/// Formats the median, minimum and maximum as `1.25 (1.10 to 1.40)`.
-pub(crate) fn spread(values: impl IntoIterator<Item = f64>) -> String {
-    let values: Vec<f64> = values.into_iter().collect();
-    Summary::of(&values).map_or_else(String::new, |of| {
-        format!("{:.2} ({:.2} to {:.2})", of.median, of.min, of.max)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,7 +99,6 @@ mod tests {
         assert_eq!(Summary::of(&[]), None);
         let odd = Summary::of(&[3.0, 1.0, 2.0]).unwrap();
         assert_eq!((odd.median, odd.min, odd.max), (2.0, 1.0, 3.0));
-        assert_eq!(odd.runs, [3.0, 1.0, 2.0]);
         assert_eq!(Summary::of(&[4.0, 1.0, 3.0, 2.0]).unwrap().median, 2.5);
     }
 
@@ -142,15 +118,8 @@ mod tests {
 
     #[test]
     fn percentiles_are_approximate_and_the_maximum_is_exact() {
-        let (mut all, mut part) = (Histogram::default(), Histogram::default());
-        for us in 1..=10_000 {
-            if us % 2 == 0 {
-                all.record(us);
-            } else {
-                part.record(us);
-            }
-        }
-        all.add(&part);
+        let mut all = Histogram::default();
+        (1..=10_000).for_each(|us| all.record(us));
         assert_eq!(all.total, 10_000);
         assert_eq!(all.max_ms(), 10.0);
         let p99 = all.percentile_ms(0.99);
