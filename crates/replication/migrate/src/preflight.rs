@@ -4,6 +4,7 @@ use ilmenite_error::Result;
 
 use crate::context::JobContext;
 use crate::job::{Finding, Severity};
+use crate::source_server::Flavor;
 use crate::{accounts, check, settings, switch};
 
 /// Returns the problems of the copy, and those that a later cut-over would have.
@@ -25,6 +26,15 @@ pub(crate) async fn run(job: &JobContext) -> Result<Vec<Finding>> {
         });
     }
     drop(source);
+    if matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb)
+        && &*job.services.globals.get("ilmenite_explain_style") != "mysql"
+    {
+        findings.warning(
+            "EXPLAIN has TiDB's columns here, which tools such as Percona Toolkit and mydumper cannot read; \
+             run SET GLOBAL ilmenite_explain_style = 'mysql'"
+                .to_owned(),
+        );
+    }
     if job.request.follow {
         switch::plan::preview(job, &mut findings).await?;
     }

@@ -38,7 +38,9 @@ pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
         JoinMethod::Hash { keys } => Box::new(HashJoin::new(join, keys)?),
         JoinMethod::Merge { keys } => Box::new(MergeJoin::new(join, keys)?),
         JoinMethod::Loop => Box::new(HashJoin::new(join, &[])?),
-        JoinMethod::Apply { subquery, columns } => Box::new(ApplyExecutor {
+        JoinMethod::Apply {
+            subquery, columns, ..
+        } => Box::new(ApplyExecutor {
             subquery: [SubqueryId(*subquery)],
             columns,
             left: build_node(&join.left)?,

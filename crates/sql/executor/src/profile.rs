@@ -33,6 +33,8 @@ pub(crate) struct OperatorCounters {
     spilled_bytes: AtomicU64,
     loops: AtomicU64,
     time_ns: AtomicU64,
+    first_row_ns: AtomicU64,
+    scanned: AtomicU64,
     in_columns: AtomicBool,
 }
 
@@ -49,6 +51,10 @@ pub struct OperatorStatistics {
     /// The execution time. For a row-based operator it includes the inputs. For a vectorized operator it
     /// excludes the inputs and is summed over all threads.
     pub time: Duration,
+    /// The part of `time` until the first batch of rows was complete.
+    pub first_row_time: Duration,
+    /// For a table scan, the number of stored rows and index entries that it read, including those of its subqueries.
+    pub scanned: u64,
     pub in_columns: bool,
 }
 
@@ -82,6 +88,8 @@ impl Profile {
             spilled_bytes: operator.spilled_bytes.load(Ordering::Relaxed),
             loops: operator.loops.load(Ordering::Relaxed),
             time: Duration::from_nanos(operator.time_ns.load(Ordering::Relaxed)),
+            first_row_time: Duration::from_nanos(operator.first_row_ns.load(Ordering::Relaxed)),
+            scanned: operator.scanned.load(Ordering::Relaxed),
             in_columns: operator.in_columns.load(Ordering::Relaxed),
         };
         (measured.loops > 0).then_some(measured)
@@ -104,9 +112,15 @@ impl OperatorCounters {
     }
 
     pub(crate) fn add(&self, rows: usize, began: Instant) {
-        self.rows.fetch_add(rows as u64, Ordering::Relaxed);
-        self.time_ns
-            .fetch_add(began.elapsed().as_nanos() as u64, Ordering::Relaxed);
+        let nanos = began.elapsed().as_nanos() as u64;
+        self.time_ns.fetch_add(nanos, Ordering::Relaxed);
+        if self.rows.fetch_add(rows as u64, Ordering::Relaxed) == 0 {
+            self.first_row_ns.fetch_add(nanos, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn add_scanned(&self, rows: u64) {
+        self.scanned.fetch_add(rows, Ordering::Relaxed);
     }
 
     /// Marks the operator as vectorized. Its counters are then updated by the worker tasks that run its
@@ -142,9 +156,11 @@ impl Executor for ProfiledExecutor<'_> {
     }
 
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
-        let began = Instant::now();
+        let (began, read_before) = (Instant::now(), rt.env.statement.rows_read());
         let (more, spilled) = counting_spills(self.inner.next(rt, out)).await;
         self.operator.spilled_bytes.fetch_add(spilled, Ordering::Relaxed);
+        self.operator
+            .add_scanned(rt.env.statement.rows_read().saturating_sub(read_before));
         self.operator.add(out.len(), began);
         more
     }

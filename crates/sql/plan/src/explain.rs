@@ -11,9 +11,9 @@ use ilmenite_expr::{EvalContext, Expr};
 
 use crate::expr_format::{expr_text, list_text};
 use crate::{
-    Aggregate, AggregatePushdown, Candidate, CteScan, EvalRequirements, InsertSource, Join, JoinKind,
-    JoinMethod, Limit, Node, NodeId, NodeKind, PlannedStatement, PlannedStatementKind, Pushdown, Reduction,
-    SemiJoin, SetKind, SetOp, SortKey, SubqueryPlan, SubqueryResultMode, TableScan, Union, VirtualScan,
+    Aggregate, AggregatePushdown, Candidate, CteScan, EvalRequirements, Join, JoinKind, JoinMethod, Limit,
+    Node, NodeId, NodeKind, PlannedStatement, PlannedStatementKind, Pushdown, Reduction, SemiJoin, SetKind,
+    SetOp, SortKey, SubqueryPlan, SubqueryResultMode, TableScan, Union, VirtualScan,
 };
 
 #[derive(Debug, Clone)]
@@ -37,14 +37,11 @@ pub fn explain(
 ) -> Vec<ExplainRow> {
     let is_plain_read = !planned.has_locking_reads && !planned.writes();
     // A DML statement has a root operator, such as `Insert`, above the plan that produces its input rows.
-    let (statement, input) = match &planned.kind {
-        PlannedStatementKind::Query { plan, .. } => (None, Some(&plan.root)),
-        PlannedStatementKind::Insert(plan) => match &plan.source {
-            InsertSource::Query(query) => (Some("Insert"), Some(&query.root)),
-            InsertSource::Values(..) => (Some("Insert"), None),
-        },
-        PlannedStatementKind::Update(plan) => (Some("Update"), Some(&plan.rows)),
-        PlannedStatementKind::Delete(plan) => (Some("Delete"), Some(&plan.rows)),
+    let statement = match &planned.kind {
+        PlannedStatementKind::Query { .. } => None,
+        PlannedStatementKind::Insert(_) => Some("Insert"),
+        PlannedStatementKind::Update(_) => Some("Update"),
+        PlannedStatementKind::Delete(_) => Some("Delete"),
     };
     let mut writer = ExplainWriter {
         rows: Vec::new(),
@@ -60,22 +57,10 @@ pub fn explain(
     if let Some(statement) = statement {
         place = writer.parent(&place, Operator::new(statement, None).info("N/A"));
     }
-    if let Some(input) = input {
+    if let Some(input) = planned.input() {
         writer.node(input, &place);
     }
-    match &planned.kind {
-        PlannedStatementKind::Insert(plan) => {
-            if let InsertSource::Values(rows, _) = &plan.source {
-                writer.meet(rows.iter().flatten().flatten());
-            }
-            let assignments = plan.on_duplicate.iter().flat_map(|plan| &plan.assignments);
-            writer.meet(assignments.map(|assignment| &assignment.value));
-        }
-        PlannedStatementKind::Update(plan) => {
-            writer.meet(plan.assignments.iter().map(|assignment| &assignment.value))
-        }
-        PlannedStatementKind::Query { .. } | PlannedStatementKind::Delete(_) => {}
-    }
+    writer.meet(planned.assigned_values());
     writer.apart();
     writer.rows
 }

@@ -83,6 +83,7 @@ impl TableScan {
             scan_rows: rows,
             table_rows: Some(rows),
             statistics: None,
+            notes: None,
         })
     }
 }

@@ -11,7 +11,7 @@ use ilmenite_types::{Datum, FieldType};
 
 use crate::table::VirtualTable;
 pub use fulltext::{FulltextScan, FulltextSearch, SearchDriver};
-pub use scan::{AccessPath, SkipScanSpec, TableScan};
+pub use scan::{AccessPath, ScanNotes, SkipScanSpec, TableScan};
 
 /// One column of a result set, with all the metadata of a column definition in the MySQL protocol.
 #[derive(Debug, Clone, PartialEq)]
@@ -381,6 +381,7 @@ pub struct VirtualScan {
 
 #[derive(Debug)]
 pub struct DerivedScan {
+    pub alias: String,
     pub query: QueryPlan,
     pub width: usize,
     /// For each column that is read, its position in the query's output and its destination slot.
@@ -464,6 +465,7 @@ pub enum JoinMethod {
     /// An apply (lateral) join, which runs a subquery for each left row. `columns` maps positions in the
     /// subquery's output to slots.
     Apply {
+        alias: String,
         subquery: usize,
         columns: Vec<(usize, Slot)>,
     },

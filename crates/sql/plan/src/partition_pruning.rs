@@ -117,7 +117,7 @@ impl PartitionedScan {
 
     /// Returns the indexes of the partitions to read, or `None` if they cannot be determined at planning
     /// time.
-    fn known_places(&self, ctx: &EvalContext) -> Option<Vec<usize>> {
+    pub fn known_places(&self, ctx: &EvalContext) -> Option<Vec<usize>> {
         let mut exprs = Vec::new();
         self.bounds.iter().for_each(|bound| bound.exprs(&mut exprs));
         let known = exprs.iter().all(|expr| is_fixed(expr) && !expr.has_outer());

@@ -6,7 +6,7 @@ use ilmenite_error::Error;
 use ilmenite_expr::{Comparer, Expr, Op, StoredFunctionCall};
 
 use crate::dml::{DeletePlan, InsertPlan, InsertSource, UpdatePlan};
-use crate::node::{AccessPath, NodeKind, QueryPlan, SubqueryPlan};
+use crate::node::{AccessPath, Node, NodeKind, QueryPlan, SubqueryPlan};
 use crate::traversal::visit;
 
 /// The plan of a statement, with the information collected while planning it.
@@ -40,6 +40,41 @@ impl PlannedStatement {
             PlannedStatementKind::Insert(plan) => &plan.subqueries,
             PlannedStatementKind::Update(plan) => &plan.subqueries,
             PlannedStatementKind::Delete(plan) => &plan.subqueries,
+        }
+    }
+
+    /// Returns the operator that produces the rows to send or write. INSERT … VALUES has none.
+    pub fn input(&self) -> Option<&Node> {
+        match &self.kind {
+            PlannedStatementKind::Query { plan, .. } => Some(&plan.root),
+            PlannedStatementKind::Insert(plan) => match &plan.source {
+                InsertSource::Query(query) => Some(&query.root),
+                InsertSource::Values(..) => None,
+            },
+            PlannedStatementKind::Update(plan) => Some(&plan.rows),
+            PlannedStatementKind::Delete(plan) => Some(&plan.rows),
+        }
+    }
+
+    /// Returns the expressions of VALUES, SET and ON DUPLICATE KEY UPDATE.
+    pub fn assigned_values(&self) -> Vec<&Expr> {
+        match &self.kind {
+            PlannedStatementKind::Insert(plan) => {
+                let rows = match &plan.source {
+                    InsertSource::Values(rows, _) => &rows[..],
+                    InsertSource::Query(_) => &[],
+                };
+                let updates = plan.on_duplicate.iter().flat_map(|plan| &plan.assignments);
+                rows.iter()
+                    .flatten()
+                    .flatten()
+                    .chain(updates.map(|update| &update.value))
+                    .collect()
+            }
+            PlannedStatementKind::Update(plan) => {
+                plan.assignments.iter().map(|update| &update.value).collect()
+            }
+            PlannedStatementKind::Query { .. } | PlannedStatementKind::Delete(_) => Vec::new(),
         }
     }
 

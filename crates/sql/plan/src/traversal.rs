@@ -22,7 +22,7 @@ pub fn levels(root: &Node, of_shared: impl Fn(usize) -> usize) -> usize {
     most
 }
 
-fn each_input<'n>(node: &'n Node, each: &mut dyn FnMut(&'n Node)) {
+pub fn each_input<'n>(node: &'n Node, each: &mut dyn FnMut(&'n Node)) {
     match &node.kind {
         NodeKind::Dual { .. }
         | NodeKind::Empty

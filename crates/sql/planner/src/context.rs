@@ -93,6 +93,8 @@ pub struct PlanMode {
     pub keep: bool,
     /// Whether each operator records the alternative plans that were compared.
     pub weighs: bool,
+    /// Whether each table scan records its `ScanNotes`.
+    pub explains: bool,
     /// Whether the query's results are stored in variables. If so, quotients and averages keep more decimal
     /// digits than they display.
     pub all_digits: bool,

@@ -37,6 +37,7 @@ pub use binder::view::{is_updatable, view_options};
 pub use context::{PlanContext, PlanEnv, PlanMode};
 pub use logical::source::same_name;
 pub use optimizer_switch::OptimizerSwitches;
+pub use physical::plan_cost::plan_cost;
 pub use rewrite::rewrite_names;
 pub use safety_limits::SafetyLimits;
 pub use statement::{plan, plan_expression, plan_load};

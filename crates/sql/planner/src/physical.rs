@@ -13,6 +13,7 @@ mod generated_column_substitution;
 mod join;
 mod multi_valued_index;
 mod node_builders;
+pub(crate) mod plan_cost;
 mod query;
 mod select;
 mod set_operations;
@@ -22,6 +23,7 @@ mod unique_keys;
 
 use std::collections::BTreeMap;
 
+use ilmenite_expr::Expr;
 use ilmenite_plan::{QueryPlan, Slot, SubqueryPlan};
 
 use crate::context::PlanEnv;
@@ -48,6 +50,9 @@ struct Planner<'p> {
     arrays: Vec<IndexedArray>,
     /// The index of the FROM entry that provides all ORDER BY columns, if they all come from one table.
     ordered_by: Option<usize>,
+    /// The WHERE and ON predicates, each with the set of FROM entries whose rows it can exclude. They are recorded
+    /// only if `PlanMode::explains` is set.
+    predicates: Vec<(Expr, u64)>,
 }
 
 /// The plans of a statement's subqueries and materialized queries.

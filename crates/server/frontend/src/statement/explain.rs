@@ -6,6 +6,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OperatorStatistics, Profile, ResultSink, Row, StatementOutcome};
+use ilmenite_explain::{ExplainResult, MysqlFormat, RangeCounts, requested_format};
+use ilmenite_expr::UserVariable;
 use ilmenite_parser::sql::Statement;
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
 use ilmenite_plan::{ExplainRow, Privilege, ResultColumn};
@@ -37,7 +39,13 @@ pub(crate) async fn explain(
             "FORMAT = 'candidates' with ANALYZE, FOR CONNECTION or a schema change",
         )),
         ExplainTarget::Query(statement) => {
-            explain_inner(ctx, statement, params, explain.format, explain.analyze).await
+            let named = explain.database.clone();
+            let current = named.map(|database| ctx.database.replace(database));
+            let result = of_statement(ctx, explain, statement, params).await;
+            if let Some(database) = current {
+                ctx.database = database;
+            }
+            result
         }
         ExplainTarget::Ddl(ddl) if !explain.analyze => of_change(ctx, ddl)
             .await
@@ -47,13 +55,16 @@ pub(crate) async fn explain(
                 .boxed()
                 .await
         }
-        ExplainTarget::Connection(id) if !explain.analyze => {
-            shown(of_connection(ctx, *id)?, None, explain.format)
-        }
+        ExplainTarget::Connection(id) if !explain.analyze => of_connection(ctx, explain, *id),
         _ => Err(Error::not_supported_yet("EXPLAIN of this statement")),
     };
     ctx.txn.statement_done();
     let (columns, rows) = result?;
+    if let Some(name) = &explain.into {
+        let plan = UserVariable::new(rows[0][0].clone(), &columns[0].field_type);
+        ctx.user_vars.insert(name.clone(), plan);
+        return Ok(StatementOutcome::default());
+    }
     send(columns, rows, sink).await
 }
 
@@ -81,10 +92,7 @@ pub(crate) async fn send(
 }
 
 /// Formats the preview of a schema change or a data load as a result set.
-pub(crate) fn changes_shown(
-    rows: Vec<PreviewRow>,
-    format: ExplainFormat,
-) -> Result<(Vec<ResultColumn>, Vec<Row>)> {
+pub(crate) fn changes_shown(rows: Vec<PreviewRow>, format: ExplainFormat) -> Result<ExplainResult> {
     if format == ExplainFormat::Json {
         let text = serde_json::to_string_pretty(&rows).map_err(|e| Error::bug(e.to_string()))?;
         return Ok((vec![text_column("EXPLAIN")], vec![vec![text_datum(text)]]));
@@ -116,13 +124,13 @@ pub(super) fn text_column(name: &str) -> ResultColumn {
     ResultColumn::computed(name, ty)
 }
 
-async fn explain_inner(
+async fn of_statement(
     ctx: &mut SessionContext,
+    explain: &Explain,
     statement: &Statement,
     params: &[Datum],
-    format: ExplainFormat,
-    analyze: bool,
-) -> Result<(Vec<ResultColumn>, Vec<Row>)> {
+) -> Result<ExplainResult> {
+    let (format, mysql_format) = (requested_format(ctx, explain)?, MysqlFormat::of(ctx, explain)?);
     let read_ts = match ctx.txn.start_ts() {
         Some(ts) => ts,
         None => ctx.engine.store.timestamp().await?,
@@ -131,16 +139,25 @@ async fn explain_inner(
     let eval = eval_context(ctx, is_dml(statement), params);
     let mode = PlanMode {
         weighs: format == ExplainFormat::Candidates,
+        explains: mysql_format.is_some(),
         ..PlanMode::default()
     };
     let planned = plan(ctx, statement, &tables, &eval, read_ts, mode).await?;
     check_views_shown(ctx, &tables)?;
+    if let Some(format) = mysql_format {
+        let counts = match format {
+            _ if explain.analyze => return ilmenite_explain::analyze(ctx, statement, params).boxed().await,
+            MysqlFormat::Tree => RangeCounts::default(),
+            _ => RangeCounts::of(ctx, &planned, &eval, read_ts).boxed().await?,
+        };
+        return format.describe(&planned, &eval, &counts);
+    }
     let mut rows = ilmenite_plan::explain(&planned, &eval, &|table| ctx.would_push_down(table));
     if may_copy(ctx, statement, params) && Box::pin(BulkCopy::of(ctx, &planned)).await?.is_some() {
         rows[0].info = TRIED.into();
     }
     let mut profile = None;
-    if analyze {
+    if explain.analyze {
         let ran = Arc::<Profile>::default();
         let mut nowhere = DiscardSink;
         let run = run_query_or_dml(ctx, statement, params, &mut nowhere);
@@ -168,7 +185,7 @@ fn check_views_shown(ctx: &SessionContext, tables: &StatementTables) -> Result<(
 
 /// Returns the plan that a connection on this node is running. The result is empty if the connection is not
 /// running a query or DML.
-fn of_connection(ctx: &SessionContext, id: u64) -> Result<Vec<ExplainRow>> {
+fn of_connection(ctx: &SessionContext, explain: &Explain, id: u64) -> Result<ExplainResult> {
     let entry = ctx
         .engine
         .registry
@@ -180,14 +197,23 @@ fn of_connection(ctx: &SessionContext, id: u64) -> Result<Vec<ExplainRow>> {
     let running = entry
         .statement()
         .and_then(|statement| Some((statement.running_plan()?, statement)));
+    let (format, mysql_format) = (requested_format(ctx, explain)?, MysqlFormat::of(ctx, explain)?);
     let Some((running, statement)) = running else {
-        return Ok(Vec::new());
+        return match mysql_format {
+            Some(format) => Ok((format.columns(), Vec::new())),
+            None => shown(Vec::new(), None, format),
+        };
     };
-    Ok(ilmenite_plan::explain(
+    let (planned, eval) = (
         (*running.plan).as_ref(),
-        &eval_context(ctx, false, &running.params),
-        &|table| statement.has_allowed_pushdown(table.id),
-    ))
+        eval_context(ctx, false, &running.params),
+    );
+    if let Some(format) = mysql_format {
+        // No rows are counted, because this user may have no privileges on the tables.
+        return format.describe(planned, &eval, &RangeCounts::default());
+    }
+    let rows = ilmenite_plan::explain(planned, &eval, &|table| statement.has_allowed_pushdown(table.id));
+    shown(rows, None, format)
 }
 
 const BRANCHES: [char; 5] = ['│', '├', '└', '─', ' '];
@@ -234,7 +260,7 @@ fn shown(
     mut rows: Vec<ExplainRow>,
     profile: Option<(Arc<Profile>, u64)>,
     format: ExplainFormat,
-) -> Result<(Vec<ResultColumn>, Vec<Row>)> {
+) -> Result<ExplainResult> {
     if format == ExplainFormat::Candidates {
         return Ok(as_candidates(&rows));
     }
@@ -314,6 +340,7 @@ fn measured(
         loops,
         time,
         in_columns,
+        ..
     }) = profile.measured(node)
     else {
         return (None, None);

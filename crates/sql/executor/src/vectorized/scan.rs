@@ -205,6 +205,9 @@ impl TableSource {
         statement: &StatementContext,
     ) -> Result<(Batch, Vec<u32>)> {
         statement.count_rows_scanned(&self.scan, stored.len());
+        if let Some(operator) = &self.operator {
+            operator.add_scanned(stored.len() as u64);
+        }
         statement.count_bytes_read(stored.bytes());
         match &self.scan.readers.entries {
             None => self.decode_rows(stored, &reading.eval),

@@ -61,6 +61,17 @@ pub struct TableScan {
     /// The table's statistics and its current row count, if the statistics are usable.
     pub statistics: Option<(Arc<TableStatistics>, f64)>,
     pub readers: ScanDecoders,
+    /// Set only if the planner's `PlanMode::explains` is.
+    pub notes: Option<Box<ScanNotes>>,
+}
+
+/// The facts about a scan that only MySQL's EXPLAIN formats need.
+#[derive(Debug)]
+pub struct ScanNotes {
+    /// The names of the keys that a predicate could restrict, in any join order.
+    pub possible_keys: Vec<String>,
+    /// Whether the query asked for an order, and the key provides it.
+    pub provides_order: bool,
 }
 
 /// The parameters of a loose index scan, which reads only the first row for each distinct value of the

@@ -7,6 +7,7 @@ mod index_intersection;
 mod index_merge;
 mod key;
 mod keyset_pagination;
+mod possible_keys;
 mod skip_scan;
 
 use std::cell::OnceCell;
@@ -234,6 +235,7 @@ impl Planner<'_> {
             table_rows: (!is_asked_for).then_some(table.rows),
             statistics: table.statistics_of_use().map(|known| (known.clone(), table.rows)),
             readers,
+            notes: self.env.mode.explains.then(|| self.scan_notes(source_at, table)),
         })
     }
 }

@@ -85,6 +85,9 @@ impl Planner<'_> {
                 self.inner_first(&mut tree);
             }
         }
+        if self.env.mode.explains {
+            self.record_predicates(&tree, &conditions);
+        }
         let FromPlan { node, ordered } = self.plan_tree(tree, conditions, order, limit)?;
         let node = super::node_builders::filter(node, last);
         Ok(FromPlan { node, ordered })

@@ -64,8 +64,14 @@ pub(super) async fn holds(
     match compared {
         Err(error) if ACCESS_DENIED.contains(&error.code) => {
             // The source's account may not use a function or table of the query, so this server's plans decide.
-            let plan = sides.rows(Side::Local, &format!("EXPLAIN {theirs}")).await?;
-            Ok(plan == sides.rows(Side::Local, &format!("EXPLAIN {ours}")).await?)
+            // MySQL's formats would not show the expressions.
+            let plan = sides
+                .rows(Side::Local, &format!("EXPLAIN FORMAT = ROW {theirs}"))
+                .await?;
+            Ok(plan
+                == sides
+                    .rows(Side::Local, &format!("EXPLAIN FORMAT = ROW {ours}"))
+                    .await?)
         }
         Err(error) if is_about_object(&error) => Ok(false),
         compared => compared,

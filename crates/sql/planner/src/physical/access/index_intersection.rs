@@ -108,5 +108,6 @@ pub(super) fn scan_of_entries(
         scan_rows: entries,
         table_rows: None,
         statistics: None,
+        notes: None,
     })
 }

@@ -58,6 +58,7 @@ impl Planner<'_> {
             few_wanted: false,
             right_slots: block.slots_of(source),
             method: JoinMethod::Apply {
+                alias: block.sources[source].alias.clone(),
                 subquery,
                 columns: block.used_columns(source),
             },

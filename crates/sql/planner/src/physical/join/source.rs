@@ -85,6 +85,9 @@ impl Planner<'_> {
             (choice.rows, choice.ordered, choice.ordered_by_partition);
         let candidates = std::mem::take(&mut choice.candidates);
         let mut scan = self.table_scan(request.source, choice)?;
+        if let Some(notes) = &mut scan.notes {
+            notes.provides_order = ordered && !request.order.is_empty();
+        }
         let selects = scan.readers.entries.as_ref().is_some_and(EntryReader::selects);
         let exact = scan.filter.is_empty() && scan.index_filter.is_empty() && !selects;
         if !request.about && !self.may_lose_rows {
@@ -136,6 +139,7 @@ impl Planner<'_> {
         forget_others(&mut query.root, wanted);
 
         let scan = DerivedScan {
+            alias: self.block.sources[source].alias.clone(),
             query,
             width,
             columns,
