@@ -96,6 +96,12 @@ pub(crate) struct ServerArgs {
     #[arg(help_heading = "Storage")]
     pub default_collation: Option<DefaultCollation>,
 
+    /// Give a new store MySQL's EXPLAIN output and, unless --default-collation is set, MySQL's case-insensitive
+    /// collation. An existing store keeps its defaults [default: off]
+    #[arg(long, env = "ILMENITE_MYSQL_DEFAULTS", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(help_heading = "Storage")]
+    pub mysql_defaults: Option<bool>,
+
     /// Directory for the spill files of large queries and transactions [default: the store's directory; with
     /// a tikv:// store, ilmenite-PORT in the system's temporary directory]
     #[arg(long, env = "ILMENITE_TEMP_DIR", value_name = "DIR", help_heading = "Storage")]
@@ -392,6 +398,7 @@ impl ServerArgs {
             config: self.config,
             store: self.store.or(file.store),
             default_collation: self.default_collation.or(file.default_collation),
+            mysql_defaults: self.mysql_defaults.or(file.mysql_defaults),
             temp_dir: self.temp_dir.or(file.temp_dir),
             tmp_storage_quota: self.tmp_storage_quota.or(file.tmp_storage_quota),
             secure_file_priv: self.secure_file_priv.or(file.secure_file_priv),

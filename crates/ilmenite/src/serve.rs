@@ -18,6 +18,7 @@ use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio::runtime::Runtime;
 
 use crate::config::{ServerArgs, Switch};
+use crate::default_collation::StoreDefaults;
 use crate::shipping::InProcessStore;
 use crate::startup::{self, CheckedInputs, STOP, shutdown_signal};
 use crate::units::ByteSize;
@@ -218,8 +219,8 @@ async fn start_server(
         ran.map_err(|e| format!("--init-file {}: {e}", path.display()))?;
         tracing::warn!(file = %path.display(), "ran the statements of --init-file without authentication");
     }
-    if let Some(collation) = args.default_collation {
-        collation.warn_if_not_in_effect(engine);
+    if let Some(defaults) = StoreDefaults::of(args) {
+        defaults.warn_if_not_in_effect(engine);
     }
     let (runtimes, statements) = StatementRuntimes::start().map_err(|e| e.to_string())?;
     let config = ServerConfig {

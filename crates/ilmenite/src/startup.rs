@@ -14,6 +14,7 @@ use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::ServerArgs;
+use crate::default_collation::StoreDefaults;
 use crate::systemd;
 
 /// The shutdown timeout, chosen so that the process exits within 10 s of SIGTERM. Work that is still running
@@ -98,8 +99,8 @@ pub(crate) async fn open_engine(
     is_replicated: bool,
     data_dir: PathBuf,
 ) -> Result<Arc<NodeServices>, String> {
-    if let Some(collation) = args.default_collation {
-        collation.apply_to_new_store(&store).await?;
+    if let Some(defaults) = StoreDefaults::of(args) {
+        defaults.apply_to_new_store(&store).await?;
     }
     let url = args.store();
     let mut config = NodeServicesConfig::new(store, data_dir);

@@ -154,7 +154,10 @@ pub(super) struct QueryMeasurement {
 }
 
 pub(super) async fn measure_query(conn: &mut Conn, sql: &str) -> Result<QueryMeasurement, String> {
-    let plan: Vec<Row> = conn.query(format!("EXPLAIN {sql}")).await.map_err(text)?;
+    let plan: Vec<Row> = conn
+        .query(format!("EXPLAIN FORMAT = ROW {sql}"))
+        .await
+        .map_err(text)?;
     // An operator's id looks like `└─IndexRangeScan(Build)_4`.
     let ids: Vec<String> = plan.iter().map(|row| cell(row, "id")).collect();
     let words = ids

@@ -1,6 +1,8 @@
-//! Tests `--default-collation`, and the note about character sets that default to a binary collation.
+//! Tests `--default-collation`, `--mysql-defaults`, and the note about character sets that default to a binary
+//! collation.
 
-use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Row, Value};
 
 use crate::support::{Server, rows, run, value};
 
@@ -32,6 +34,39 @@ async fn default_collation_is_stored_in_a_new_store() {
         let query = format!("SELECT COLLATION(a) FROM {table} WHERE a = 'A'");
         assert_eq!(value(&mut conn, &query).await, collation);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql_defaults_apply_only_to_a_new_store() {
+    let mut server = Server::with_args(&["--mysql-defaults"]).await;
+    assert!(!server.log().contains("applies only to a new store"));
+    let mut conn = server.connect().await;
+    assert_eq!(
+        value(&mut conn, "SELECT @@collation_server").await,
+        "utf8mb4_0900_ai_ci"
+    );
+    run(&mut conn, "CREATE TABLE test.t (id INT PRIMARY KEY)").await;
+    run(&mut conn, "INSERT INTO test.t VALUES (1), (2), (3)").await;
+    let plan: Vec<Row> = conn
+        .exec("EXPLAIN SELECT * FROM test.t WHERE id > ?", (1,))
+        .await
+        .unwrap();
+    let numbers = ["id", "rows", "filtered"].map(|column| plan[0][column].clone());
+    assert_eq!(numbers, [Value::Int(1), Value::Int(2), Value::Double(100.0)]);
+
+    run(&mut conn, "SET GLOBAL ilmenite_explain_style = 'tidb'").await;
+    drop(conn);
+    server.stop().await;
+    server.restart().await;
+    assert_eq!(
+        value(&mut server.connect().await, "SELECT @@ilmenite_explain_style").await,
+        "tidb"
+    );
+    assert!(
+        server
+            .log()
+            .contains("--mysql-defaults applies only to a new store")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
