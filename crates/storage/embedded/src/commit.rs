@@ -24,7 +24,7 @@ use crate::key_gap::KeyGapCache;
 use crate::metrics::count_conflict;
 use crate::read_watch::ReadWatch;
 use crate::staged::{StagedCommit, View};
-use crate::{memtables, read};
+use crate::{delta, memtables, read};
 use ilmenite_locks::CommitLocks;
 use ilmenite_store::{
     Check, CommitRequest, Durability, Error, LeaseEnd, Mutation, Precondition, Result, Timestamp,
@@ -65,6 +65,7 @@ pub(crate) async fn commit(
         core.transactions.end(start_ts);
         return core.oracle.timestamp();
     }
+    core.sync_log().map_or(Ok(()), |log| log.check_progress())?;
     memtables::apply_backpressure(&core.keyspaces, bytes, &mutations, || core.check_open()).await?;
     let room = core.queue.room(bytes).await?;
     let (locks, existed) = core
@@ -77,9 +78,17 @@ pub(crate) async fn commit(
     let view = core.keyspaces.view_of(start_ts);
     let mut versions = Vec::with_capacity(mutations.len());
     let mut gap = KeyGapCache::for_keys(mutations.len());
+    let mut gc_pin = None;
     for (m, existed) in mutations.into_iter().zip(existed) {
         let hides = check(core, start_ts, &m, existed, &view, &mut gap).inspect_err(count_conflict)?;
-        let raw = format::encode_value(m.value.as_deref());
+        let delta = match &m.value {
+            Some(value) if value.len() >= delta::MIN_VALUE_BYTES && hides => {
+                gc_pin.get_or_insert_with(|| core.gc.pin_holds());
+                delta::encode(core, &m.key, value)?
+            }
+            _ => None,
+        };
+        let raw = delta.unwrap_or_else(|| format::encode_value(m.value.as_deref()));
         versions.push(VersionWrite::new(&core.keyspaces, m.key, raw, hides));
     }
     drop(view);
@@ -103,7 +112,7 @@ pub(crate) async fn commit(
             drop::<CommitLocks>(locks);
         }),
     };
-    queue(core, request, room).await
+    queue(core, request, room, start_ts).await
 }
 
 /// Validates key, value and transaction sizes, and rejects duplicate keys. Returns the size of the request in
@@ -194,14 +203,20 @@ pub(crate) fn check(
 /// Submits the request for group commit and returns its commit timestamp. Once queued, the request is written
 /// even if the future is dropped.
 pub(crate) async fn submit(core: &Core, request: WriteRequest) -> Result<Timestamp> {
+    core.sync_log().map_or(Ok(()), |log| log.check_progress())?;
     let room = core.queue.room(request.bytes()).await?;
-    queue(core, request, room).await
+    queue(core, request, room, Timestamp::ZERO).await
 }
 
-async fn queue(core: &Core, mut request: WriteRequest, room: QueueReservation) -> Result<Timestamp> {
+async fn queue(
+    core: &Core,
+    request: WriteRequest,
+    room: QueueReservation,
+    start_ts: Timestamp,
+) -> Result<Timestamp> {
     let log = core.log.as_ref().filter(|_| request.sync);
-    request.sync &= core.options.sync;
-    let outcome = match core.queue.push(request, room)? {
+    let may_stall = core.sync_log().is_some() || core.memtable_limit.is_exceeded(&core.keyspaces);
+    let outcome = match core.queue.push(request, room, may_stall)? {
         PushOutcome::Queued(outcome) => outcome,
         PushOutcome::Yours(queued, outcome) => {
             lanes::block_briefly(|| committer::write(core, vec![queued]));
@@ -213,11 +228,16 @@ async fn queue(core: &Core, mut request: WriteRequest, room: QueueReservation) -
             "the commit thread dropped the request without reporting a result".into(),
         ))
     };
-    let commit_ts = outcome.await.unwrap_or_else(gave_up)?;
-    if let Some(log) = log {
+    let outcome = match core.sync_log() {
         // The future is boxed because few commits wait for log shipping, and it would otherwise enlarge every
         // commit's future.
-        Box::pin(log.acknowledge()).await?;
+        Some(log) => Box::pin(log.await_commit(start_ts, outcome, &core.shutdown)).await?,
+        None => outcome.await,
+    };
+    let commit_ts = outcome.unwrap_or_else(gave_up)?;
+    if let Some(log) = log {
+        log.check_lease()
+            .map_err(|e| Error::Undetermined(e.to_string()))?;
     }
     Ok(commit_ts)
 }

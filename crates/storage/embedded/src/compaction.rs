@@ -25,6 +25,7 @@ use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::damage::DamageTracker;
 use crate::fjall_internals::hidden_api;
+use crate::keyspaces::DataSize;
 use filter::LiveSlots;
 use ilmenite_store::Error;
 
@@ -71,9 +72,9 @@ struct TreeState {
     writers: usize,
     /// Whether all SSTs are being merged, which excludes other compactions.
     is_merging_all: bool,
-    /// The approximate bytes of the entries that were removed since all SSTs were last merged.
-    reclaimable_bytes: u64,
-    /// The earliest time for the next attempt to reclaim those bytes.
+    /// The approximate size of the entries that were removed since all SSTs were last merged.
+    reclaimable: DataSize,
+    /// The earliest time for the next attempt to reclaim their space.
     reclaim_at: Option<Instant>,
     /// The lowest id of an SST that a failed writer may have left behind.
     first_orphan: Option<u64>,
@@ -123,9 +124,25 @@ impl CompactionScheduler {
     }
 
     /// Records that entries of this size were removed from the keyspace, but still use disk space.
-    pub(crate) fn add_reclaimable(&self, keyspace: &Keyspace, bytes: u64) {
+    pub(crate) fn add_reclaimable(&self, keyspace: &Keyspace, removed: DataSize) {
         if let Some(tree) = self.tree(keyspace) {
-            tree.state.lock().reclaimable_bytes += bytes;
+            let reclaimable = &mut tree.state.lock().reclaimable;
+            reclaimable.entries += removed.entries;
+            reclaimable.bytes += removed.bytes;
+        }
+    }
+
+    pub(crate) fn reclaimable(&self, keyspace: &Keyspace) -> DataSize {
+        self.tree(keyspace)
+            .map(|tree| tree.state.lock().reclaimable)
+            .unwrap_or_default()
+    }
+
+    /// Reclaims no space in the keyspace for at least `delay`.
+    pub(crate) fn delay_reclaim(&self, keyspace: &Keyspace, delay: Duration) {
+        if let Some(tree) = self.tree(keyspace) {
+            let mut state = tree.state.lock();
+            state.reclaim_at = state.reclaim_at.max(Some(Instant::now() + delay));
         }
     }
 

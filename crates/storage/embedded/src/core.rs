@@ -13,8 +13,10 @@ use crate::fjall_internals::preallocate::Preallocation;
 use crate::gc::Gc;
 use crate::keyspaces::Keyspaces;
 use crate::log::{Log, LogRecordBuilder};
+use crate::memtables::MemtableLimit;
 use crate::options::EmbeddedOptions;
 use crate::oracle::Oracle;
+use crate::scan::OpenScans;
 use crate::shutdown::Shutdown;
 use crate::staged::PendingIngestTable;
 use crate::transactions::Transactions;
@@ -31,6 +33,8 @@ pub(crate) struct Core {
     pub pending: PendingIngestTable,
     pub gc: Gc,
     pub queue: Queue,
+    pub memtable_limit: MemtableLimit,
+    pub scans: OpenScans,
     pub subscribers: Subscribers,
     /// The highest allocated timestamp and fjall's sequence number at the time when the store was opened.
     pub opened_at: (Timestamp, fjall::SeqNo),
@@ -52,6 +56,11 @@ impl Core {
             true => Err(error::closed()),
             false => self.log.as_ref().map_or(Ok(()), |log| log.check_lease()),
         }
+    }
+
+    /// Returns the replication log if it is shipped synchronously.
+    pub(crate) fn sync_log(&self) -> Option<&Arc<Log>> {
+        self.log.as_ref().filter(|log| log.is_sync())
     }
 
     /// Starts the replication log record for a new batch. Returns `None` if the log is disabled.
@@ -78,7 +87,10 @@ impl Core {
     /// Begins a transaction and returns its start timestamp.
     pub(crate) async fn begin(&self) -> Result<Timestamp> {
         self.check_open()?;
-        let start_ts = self.oracle.begin().await?;
+        let start_ts = match self.sync_log() {
+            Some(log) => Box::pin(log.limit_wait(self.oracle.begin())).await??,
+            None => self.oracle.begin().await?,
+        };
         self.transactions.begin(start_ts);
         Ok(start_ts)
     }

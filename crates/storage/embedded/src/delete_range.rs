@@ -150,7 +150,7 @@ fn delete_segment(keyspaces: &Keyspaces, segment: &Segment) -> Result<bool> {
         }
         drop(snapshot);
         let committed = batch.commit().map_err(|e| keyspaces.map_error(e));
-        keyspace.cache.clear();
+        keyspace.clear_caches();
         committed?;
         if ended {
             keyspaces.note_removed(&keyspace, removed);

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | 2 | Staged writes (`staged`) | It would treat uncommitted versions as committed. |
 //! | 3 | The shared keyspace, and compaction by the store | It would miss tables, and never compact. |
+//! | 4 | Deltas (`delta`) | It would report them as corrupt values. |
 //!
 //! Opening a directory upgrades it. The upgrade first syncs the new format row, and then changes fjall's
 //! compaction settings atomically. If a crash separates the two steps, the next startup repeats both.
@@ -17,7 +18,7 @@ use crate::meta;
 use ilmenite_store::Result;
 use ilmenite_store::format::Format;
 
-const CURRENT: u32 = 3;
+const CURRENT: u32 = 4;
 
 /// Returns the value of the format row that this program writes.
 pub(crate) fn current_row() -> Vec<u8> {

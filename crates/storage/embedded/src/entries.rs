@@ -46,9 +46,23 @@ impl EntryIter {
     ) -> fjall::Result<EntryIter> {
         // Pass the end bound to fjall only in the default keyspace. In the keyspace of a table or index, a
         // key below the bound can sort after it once its timestamp suffix is appended. See `Cursor`.
+        match keyspace.is_default() {
+            true => EntryIter::open_exact(keyspaces, snapshot, keyspace, reach),
+            false => EntryIter::up_to(keyspaces, snapshot, keyspace, reach, || Bound::Unbounded),
+        }
+    }
+
+    /// Works like `open` for an exact end bound (see `dead_spans`), and reads no tombstones beyond it.
+    pub(crate) fn open_exact(
+        keyspaces: &Keyspaces,
+        snapshot: &Snapshot,
+        keyspace: &VersionedKeyspace,
+        reach: ReadBounds<'_>,
+    ) -> fjall::Result<EntryIter> {
         let last = || match reach.end {
-            Some(end) if keyspace.is_default() && reach.from < end => Bound::Excluded(end.to_vec()),
-            _ => Bound::Unbounded,
+            Some(end) if reach.from < end => Bound::Excluded(end.to_vec()),
+            Some(_) => Bound::Included(reach.from.to_vec()),
+            None => Bound::Unbounded,
         };
         EntryIter::up_to(keyspaces, snapshot, keyspace, reach, last)
     }
@@ -121,6 +135,10 @@ impl EntryIter {
                 // If the current entry is already at or after the target, keep it, to avoid scanning the
                 // tombstones before it again.
                 if engine.at.as_ref().is_none_or(|(entry, _)| **entry >= *to) {
+                    return Ok(());
+                }
+                if matches!(&engine.last, Bound::Excluded(end) if **end <= *to) {
+                    engine.at = None;
                     return Ok(());
                 }
                 let range = (Bound::Included(to), engine.last.as_ref().map(Vec::as_slice));

@@ -15,6 +15,8 @@ pub(crate) const KIND_DELETE: u8 = 0;
 /// The kind byte of a lock record, which shows that a transaction locked the key and committed without
 /// writing it. Readers skip the record, but writers conflict with it as with any other version.
 const KIND_LOCK: u8 = 2;
+/// The kind byte of a value that is stored as the difference from an older version (see `delta`).
+pub(crate) const KIND_DELTA: u8 = 3;
 pub(crate) const SUFFIX_LEN: usize = 8;
 
 /// The maximum length of a fjall key. fjall stores key lengths in 16 bits and does not check for overflow.
@@ -36,13 +38,29 @@ pub(crate) fn split(entry: &[u8]) -> Option<(&[u8], Timestamp)> {
 }
 
 /// Decodes an entry's value. Returns `Some(None)` for a delete marker, and `None` for a lock record (see
-/// `is_lock_record`) or invalid bytes.
+/// `is_lock_record`), a delta (see `ValueReader`) or invalid bytes.
 pub(crate) fn decode_value(value: &[u8]) -> Option<Option<&[u8]>> {
     match value.split_first() {
         Some((&KIND_PUT, rest)) => Some(Some(rest)),
         Some((&KIND_DELETE, [])) => Some(None),
         _ => None,
     }
+}
+
+/// Splits a delta into the timestamp of its base and its steps. Returns `None` for any other value.
+pub(crate) fn split_delta(value: &[u8]) -> Option<(Timestamp, &[u8])> {
+    let (base_ts, steps) = value.strip_prefix(&[KIND_DELTA])?.split_first_chunk()?;
+    Some((Timestamp(u64::from_be_bytes(*base_ts)), steps))
+}
+
+/// Returns whether the entry's value is a user's value, in full or as a delta.
+pub(crate) fn has_value(value: &[u8]) -> bool {
+    matches!(value.first(), Some(&(KIND_PUT | KIND_DELTA)))
+}
+
+/// Returns a bound that is above the stored key and all its entries, and below all later keys.
+pub(crate) fn after(key: &[u8]) -> Vec<u8> {
+    [key, &suffix(Timestamp::ZERO)].concat()
 }
 
 /// Returns whether the value is a lock record, which shows that a transaction locked the key without writing

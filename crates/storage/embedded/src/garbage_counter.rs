@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::keyspaces::DataSize;
 use ilmenite_store::Timestamp;
 
 /// Garbage collection sweeps a keyspace when at least `1 / GARBAGE_RATIO` of its entries are obsolete
@@ -41,8 +42,7 @@ impl GarbageCounter {
         }
     }
 
-    /// Creates the counter for a copy of this counter's keyspace. It counts at least one entry, because a
-    /// running sweep has reset this counter and cannot finish on the copy.
+    /// Creates the counter for a copy of this counter's keyspace.
     pub(crate) fn inherited(&self) -> Self {
         let copy = GarbageCounter::unknown();
         copy.add(self.entries.load(Ordering::Relaxed), Timestamp::ZERO);
@@ -57,24 +57,43 @@ impl GarbageCounter {
         }
     }
 
-    /// Returns whether a keyspace with `in_all` entries and `all_bytes` bytes is worth sweeping at
-    /// `safe_point`. If `any` is set, any amount of garbage is enough.
-    pub(crate) fn due(&self, safe_point: Timestamp, (in_all, all_bytes): (u64, u64), any: bool) -> bool {
+    /// Estimates the size of the garbage in a keyspace of size `all`.
+    pub(crate) fn size(&self, all: DataSize) -> DataSize {
         let entries = self.entries.load(Ordering::Relaxed);
+        DataSize {
+            entries,
+            bytes: entries.saturating_mul(all.bytes / all.entries.max(1)),
+        }
+    }
+
+    /// Returns whether a keyspace of size `all` is worth sweeping at `safe_point`. If `any` is set, any amount
+    /// of garbage is enough.
+    pub(crate) fn due(&self, safe_point: Timestamp, all: DataSize, any: bool) -> bool {
+        let DataSize { entries, bytes } = self.size(all);
         if entries == 0 || self.since.load(Ordering::Relaxed) > safe_point.0 {
             return false;
         }
         let rounds = self.rounds.fetch_add(1, Ordering::Relaxed);
-        let bytes = entries.saturating_mul(all_bytes / in_all.max(1));
-        let is_much = entries >= GARBAGE_ENTRIES || bytes >= GARBAGE_BYTES;
-        any || rounds >= STALE_ROUNDS || (is_much && entries >= in_all / GARBAGE_RATIO)
+        // A slot that has not been measured since a restart seems to have fewer entries than garbage.
+        let is_much = entries >= GARBAGE_ENTRIES || bytes >= GARBAGE_BYTES || entries > 2 * all.entries + 1;
+        any || rounds >= STALE_ROUNDS || (is_much && entries >= all.entries / GARBAGE_RATIO)
     }
 
-    /// Resets the counter at the start of a sweep. Garbage from later commits is counted, even though the
-    /// running sweep may also remove it.
-    pub(crate) fn reset(&self) {
-        self.entries.store(0, Ordering::Relaxed);
+    /// Starts a sweep, and returns the count to pass to `end_sweep`. Garbage from later commits stays counted,
+    /// even though the running sweep may also remove it.
+    pub(crate) fn begin_sweep(&self) -> u64 {
+        let entries = self.entries.load(Ordering::Relaxed);
         self.since.store(u64::MAX, Ordering::Relaxed);
         self.rounds.store(0, Ordering::Relaxed);
+        entries
+    }
+
+    /// Subtracts the garbage that a sweep has processed. After an interruption, that garbage stays due.
+    pub(crate) fn end_sweep(&self, entries: u64, is_interrupted: bool) {
+        if is_interrupted {
+            self.since.store(0, Ordering::Relaxed);
+        } else {
+            self.entries.fetch_sub(entries, Ordering::Relaxed);
+        }
     }
 }

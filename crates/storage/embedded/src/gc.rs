@@ -4,6 +4,10 @@
 //! passes a GC hold, a running ingest, or an active transaction that is within the maximum transaction age.
 //! The safe point is stored before it takes effect, so that a restart does not make collected snapshots
 //! readable again.
+//!
+//! A SQL node replaces the life time with a callback, which also covers its running statements. That retention
+//! can be a few seconds, so the safe point then also stays behind every timestamp that was read since the
+//! previous round. This protects background work that reads without a transaction or a hold.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +21,7 @@ use crate::meta;
 use crate::shutdown::Shutdown;
 use crate::sweep::sweep;
 use crate::transactions::Transactions;
-use ilmenite_store::{Error, Result, Timestamp};
+use ilmenite_store::{Error, GcRetention, Result, Timestamp};
 
 /// A GC hold, which keeps the safe point from passing a timestamp, as it is kept in memory and on disk. It
 /// has the fields of `GcHold` and an optional expiry time.
@@ -43,10 +47,15 @@ struct State {
     holds: BTreeMap<String, GcHoldRow>,
     ingests: BTreeMap<u64, Timestamp>,
     next_ingest: u64,
+    /// The timestamps of the `HoldPin` guards.
+    pins: Vec<Timestamp>,
 }
 
 pub(crate) struct Gc {
     life: Duration,
+    retention: Mutex<Option<GcRetention>>,
+    /// The oldest timestamp that was read since the previous round.
+    oldest_read: AtomicU64,
     max_transaction_age: Duration,
     state: Mutex<State>,
     safe_point: AtomicU64,
@@ -55,6 +64,18 @@ pub(crate) struct Gc {
     goal: AtomicU64,
     /// A mutex that serializes garbage collection rounds.
     round: Mutex<()>,
+}
+
+/// A guard from `Gc::pin_holds`.
+pub(crate) struct HoldPin<'g>(&'g Gc, Timestamp);
+
+impl Drop for HoldPin<'_> {
+    fn drop(&mut self) {
+        let pins = &mut self.0.state.lock().pins;
+        if let Some(at) = pins.iter().position(|ts| *ts == self.1) {
+            pins.swap_remove(at);
+        }
+    }
 }
 
 impl Gc {
@@ -66,12 +87,34 @@ impl Gc {
     ) -> Self {
         Gc {
             life,
+            retention: Mutex::default(),
+            oldest_read: AtomicU64::new(u64::MAX),
             max_transaction_age,
             state: Mutex::default(),
             safe_point: AtomicU64::new(safe_point.0),
             goal: AtomicU64::new(goal.0),
             round: Mutex::new(()),
         }
+    }
+
+    pub(crate) fn set_retention(&self, retention: GcRetention) {
+        *self.retention.lock() = Some(retention);
+    }
+
+    /// Returns the current result of the retention callback, if there is one.
+    pub(crate) fn retention(&self) -> Option<Duration> {
+        let retention = self.retention.lock().clone();
+        retention.map(|retention| retention())
+    }
+
+    /// Keeps the safe point from passing the current holds and ingests until the guard is dropped, even if they
+    /// end earlier.
+    pub(crate) fn pin_holds(&self) -> Option<HoldPin<'_>> {
+        let mut state = self.state.lock();
+        let holds = state.holds.values().map(|hold| hold.ts);
+        let oldest = holds.chain(state.ingests.values().copied()).min()?;
+        state.pins.push(oldest);
+        Some(HoldPin(self, oldest))
     }
 
     pub(crate) fn safe_point(&self) -> Timestamp {
@@ -84,6 +127,9 @@ impl Gc {
         let safe_point = self.safe_point();
         if ts < safe_point {
             return Err(Error::SnapshotTooOld { ts, safe_point });
+        }
+        if ts.0 < self.oldest_read.load(Ordering::Relaxed) {
+            self.oldest_read.fetch_min(ts.0, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -151,6 +197,8 @@ impl Gc {
     /// Advances the safe point as far as GC holds, ingests and transactions allow, and returns it.
     fn advance(&self, keyspaces: &Keyspaces, transactions: &Transactions, now_ms: u64) -> Result<Timestamp> {
         let ago = |age: Duration| Timestamp::from_millis(now_ms.saturating_sub(age.as_millis() as u64));
+        let retention = self.retention();
+        let oldest_read = Timestamp(self.oldest_read.swap(u64::MAX, Ordering::Relaxed));
         let mut state = self.state.lock();
         let current = self.safe_point();
         debug_assert!(
@@ -159,11 +207,13 @@ impl Gc {
         );
         state.holds.retain(|_, hold| !hold.has_ended(now_ms));
         let wanted = match self.goal() {
-            Timestamp::ZERO => ago(self.life),
+            Timestamp::ZERO => ago(retention.unwrap_or(self.life)),
             goal => goal,
         };
         let target = [
             Some(wanted),
+            retention.map(|_| oldest_read.max(ago(self.max_transaction_age))),
+            state.pins.iter().min().copied(),
             transactions.oldest(ago(self.max_transaction_age)),
             state.holds.values().map(|hold| hold.ts).min(),
             state.ingests.values().min().copied(),
@@ -226,10 +276,15 @@ impl Gc {
         // Keep only the prefixes, because the files of a dropped keyspace remain while it has a handle.
         let prefixes: Vec<_> = keyspaces.all().iter().map(|of| of.prefix.clone()).collect();
         for keyspace in prefixes.iter().filter_map(|prefix| keyspaces.lookup(prefix)) {
+            keyspace.dead_spans.compact(safe_point);
             let size = keyspace.known_size();
             let rolled_back = keyspaces.staged.garbage(&keyspace.prefix);
-            if keyspace.garbage.due(safe_point, (size.entries, size.bytes), any) || !rolled_back.is_empty() {
-                match sweep(keyspaces, &keyspace, safe_point, &rolled_back, shutdown) {
+            if keyspace.garbage.due(safe_point, size, any) || !rolled_back.is_empty() {
+                let counted = keyspace.garbage.begin_sweep();
+                let swept = sweep(keyspaces, &keyspace, safe_point, &rolled_back, shutdown);
+                let has_ended = matches!(swept, Ok(_) | Err(Error::Damaged { .. })) && !shutdown.has_begun();
+                keyspace.garbage.end_sweep(counted, !has_ended);
+                match swept {
                     Ok(count) => removed += count,
                     // One corrupt table must not stop the collection of the others.
                     Err(error @ Error::Damaged { .. }) => {

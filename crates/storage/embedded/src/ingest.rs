@@ -510,7 +510,7 @@ fn finish(
     let current = keyspaces.current(keyspace, &pin).ok_or_else(range_deleted)?;
     keyspaces.check_writable(&current.inner, &current.prefix)?;
     attach(&current).map_err(|e| keyspaces.map_error(e))?;
-    current.cache.clear();
+    current.clear_caches();
     fail::fail_point!("embedded::ingest::after", |kind| Err(Error::injected(
         kind,
         Error::Io("injected after the ingest was finished".into())

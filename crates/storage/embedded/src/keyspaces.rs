@@ -7,10 +7,11 @@
 //! - `creating` serializes the creation of keyspaces and slots.
 //! - `map` is held briefly, to look up or change the keyspace map.
 
+mod layout;
 mod shared;
 mod versioned;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -25,16 +26,18 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 
 use crate::compaction::CompactionScheduler;
+use crate::dead_spans::{DeadSpans, SharedSpanState};
 use crate::error::map_error;
 use crate::fjall_internals::sst::SstVersionTracker;
-use crate::fjall_internals::{hidden_api, keyspace_list, layout, merges, sst_files, sst_writer};
+use crate::fjall_internals::{hidden_api, keyspace_list, merges, sst_files, sst_writer};
 use crate::garbage_counter::GarbageCounter;
-use crate::meta;
 use crate::metrics::METRICS;
 use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
 use crate::shutdown::Shutdown;
 use crate::staged::{PieceRegistry, View};
+pub(crate) use layout::prefix_of;
+use layout::{damaged, keyspace_name, open_partitions, open_two_phase, registered_key};
 use versioned::Slot;
 pub(crate) use versioned::{ALL_ENTRIES, DataSize, Entries, EntryLocation, VersionedKeyspace};
 
@@ -107,6 +110,7 @@ pub(crate) struct Keyspaces {
     pub compactions: Arc<CompactionScheduler>,
     /// The memory budget and read history that the range caches of all keyspaces share.
     pub range_cache: Arc<RangeCaches>,
+    pub span_state: Arc<SharedSpanState>,
     /// The registry of the uncommitted and recently committed writes that large transactions stored (staged)
     /// ahead of their commits.
     pub staged: PieceRegistry,
@@ -130,109 +134,11 @@ fn row_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
         .data_block_size_policy(BlockSizePolicy::all(sst_writer::BLOCK_BYTES))
 }
 
-fn keyspace_name(prefix: &[u8]) -> String {
-    format!("p{}", hex::encode(prefix))
-}
-
-/// Returns the key prefix that belongs to the name of a versioned keyspace. It is empty for the default
-/// keyspace.
-pub(crate) fn prefix_of(name: &[u8]) -> Option<Vec<u8>> {
-    if name == DEFAULT_NAME.as_bytes() {
-        return Some(Vec::new());
-    }
-    let prefix = hex::decode(name.strip_prefix(b"p")?).ok()?;
-    (!prefix.is_empty()).then_some(prefix)
-}
-
-fn registered_key(name: &str) -> Vec<u8> {
-    [meta::REGISTERED, name.as_bytes()].concat()
-}
-
-fn damaged(path: &Path, detail: String) -> Error {
-    Error::Damaged {
-        path: path.join(layout::KEYSPACES).display().to_string(),
-        detail,
-    }
-}
-
-/// Opens the dedicated keyspaces and the shared keyspace, whose prefix is empty, and completes interrupted
-/// drops. Returns `Damaged` if a registered keyspace is missing.
-fn open_partitions(
-    db: &Database,
-    path: &Path,
-    meta: &Keyspace,
-    memtable_bytes: u64,
-) -> Result<BTreeMap<Bytes, Keyspace>> {
-    let map_err = |e| map_error(path, e);
-    let mut registered = BTreeSet::new();
-    for row in meta.prefix(meta::REGISTERED) {
-        let key = row.key().map_err(map_err)?;
-        registered.insert(String::from_utf8_lossy(&key[meta::REGISTERED.len()..]).into_owned());
-    }
-    let mut map = BTreeMap::new();
-    for name in db.list_keyspace_names() {
-        let name: &str = &name;
-        if [META_NAME, DEFAULT_NAME].contains(&name) {
-            continue;
-        }
-        if [LOCKS_NAME, STATUS_NAME].contains(&name) {
-            registered.remove(name);
-            continue;
-        }
-        let prefix = prefix_of(name.as_bytes()).or((name == SHARED_NAME).then(Vec::new));
-        let Some(prefix) = prefix.map(Bytes::from) else {
-            return Err(damaged(
-                path,
-                format!("found a keyspace with the unrecognized name {name:?}"),
-            ));
-        };
-        let inner = db
-            .keyspace(name, || row_options(memtable_bytes))
-            .map_err(map_err)?;
-        if !registered.remove(name) {
-            tracing::info!(name, "completing an interrupted keyspace drop");
-            db.delete_keyspace(inner).map_err(map_err)?;
-            continue;
-        }
-        map.insert(prefix, inner);
-    }
-    match registered.first() {
-        None => Ok(map),
-        Some(name) => Err(damaged(
-            path,
-            format!(
-                "{} keyspaces are missing, including {name}: their directories or manifest files were \
-                 removed",
-                registered.len()
-            ),
-        )),
-    }
-}
-
-/// Opens the keyspaces for two-phase commit if they exist. If `wanted` is set, missing keyspaces are created.
-fn open_two_phase(db: &Database, meta: &Keyspace, wanted: bool) -> fjall::Result<Option<TwoPhaseKeyspaces>> {
-    let exist = db.keyspace_exists(LOCKS_NAME) && db.keyspace_exists(STATUS_NAME);
-    if !wanted && !exist {
-        return Ok(None);
-    }
-    let open = |name| -> fjall::Result<Keyspace> {
-        let keyspace = db.keyspace(name, merges::keyspace_options)?;
-        let row = registered_key(name);
-        if !meta.contains_key(&row)? {
-            meta.insert(row, [])?;
-        }
-        Ok(keyspace)
-    };
-    Ok(Some(TwoPhaseKeyspaces {
-        locks: open(LOCKS_NAME)?,
-        status: open(STATUS_NAME)?,
-    }))
-}
-
 fn new_handle(
     (prefix, inner, slot): (Bytes, Keyspace, Option<Slot>),
     garbage: GarbageCounter,
     range_cache: &Arc<RangeCaches>,
+    span_state: &Arc<SharedSpanState>,
     compactions: &CompactionScheduler,
 ) -> VersionedKeyspace {
     let name = match prefix.is_empty() {
@@ -247,6 +153,7 @@ fn new_handle(
         promoted_from: None,
         garbage,
         cache: RangeCache::new(range_cache.clone()),
+        dead_spans: DeadSpans::new(span_state.clone()),
         seen: SstVersionTracker::default(),
         damage: compactions.damage.clone(),
     }
@@ -260,7 +167,8 @@ impl Keyspaces {
     /// A row without a keyspace means data loss. A keyspace without a row means that a crash interrupted a
     /// drop, or interrupted a creation before any data was written.
     ///
-    /// `range_cache_bytes` is the total memory budget for the range caches of all keyspaces.
+    /// `range_cache_bytes` is the total memory budget for the range caches of all keyspaces. Dead spans may
+    /// use half as much again.
     pub(crate) fn open(
         db: Database,
         path: Arc<Path>,
@@ -270,6 +178,7 @@ impl Keyspaces {
     ) -> Result<Self> {
         let (thresholds, memtable_bytes) = (options.read_thresholds, options.memtable_bytes);
         let range_cache = RangeCaches::new(range_cache_bytes, thresholds.cache_range_rows);
+        let span_state = SharedSpanState::new(range_cache_bytes / 2);
         let map_err = |e| map_error(&path, e);
         let existed = db.keyspace_exists(META_NAME);
         let meta = db
@@ -286,7 +195,13 @@ impl Keyspaces {
         let shared = dedicated.remove(&b""[..]);
         let two_phase = open_two_phase(&db, &meta, options.two_phase).map_err(map_err)?;
         let default = (Bytes::new(), default, None);
-        let default = new_handle(default, GarbageCounter::unknown(), &range_cache, &compactions);
+        let default = new_handle(
+            default,
+            GarbageCounter::unknown(),
+            &range_cache,
+            &span_state,
+            &compactions,
+        );
         let keyspaces = Keyspaces {
             db,
             path: path.clone(),
@@ -298,6 +213,7 @@ impl Keyspaces {
             default: Arc::new(default),
             shared: shared.map_or_else(OnceLock::new, OnceLock::from),
             range_cache,
+            span_state,
             meta,
             two_phase,
             compactions,
@@ -331,6 +247,7 @@ impl Keyspaces {
             (prefix, inner, slot),
             garbage,
             &self.range_cache,
+            &self.span_state,
             &self.compactions,
         )
     }
@@ -476,7 +393,7 @@ impl Keyspaces {
     /// Records that entries were removed from the keyspace, so that their disk space is reclaimed.
     pub(crate) fn note_removed(&self, keyspace: &VersionedKeyspace, removed: DataSize) {
         keyspace.shrink(removed);
-        self.compactions.add_reclaimable(&keyspace.inner, removed.bytes);
+        self.compactions.add_reclaimable(&keyspace.inner, removed);
     }
 
     /// Drops the partition and all its data. Open scans can still read their snapshots.

@@ -35,7 +35,8 @@
 //! fjall snapshot. A `scan` splits its range by keyspace (`segment`) and iterates over each part with a
 //! cursor (`scan::cursor`), which switches to the range cache where most entries are old versions. `lookup`
 //! reads many keys or short ranges in one pass. Forward reads get their `entries` directly from SSTs (`sst`)
-//! where possible, bypassing fjall's slower iterator.
+//! where possible, bypassing fjall's slower iterator. Scans in both directions jump over `dead_spans`, which are
+//! runs of deleted keys. A small change to a large value is stored as a `delta`, which reads expand.
 //!
 //! **Bulk operations.** `ingest` writes sorted pairs at a given timestamp directly to SSTs, bypassing the
 //! journal and the memtable. The pairs become visible atomically at the end, and newer versions still take
@@ -48,7 +49,8 @@
 //!
 //! **Garbage collection.** `gc` advances the safe point, which is the oldest timestamp that can be read. GC
 //! holds (`gc_holds`), running ingests and active transactions stop it from advancing. `sweep` removes
-//! versions that no reader can see, and `maintenance` runs it periodically.
+//! versions that no reader can see, and `maintenance` runs it periodically. `cleanup_ledger` carries the
+//! pending work across restarts.
 //!
 //! **Opening and closing.** `open` locks and validates the directory before fjall opens it (`watermark`,
 //! `journal`). It then loads the keyspaces, the oracle and the GC holds, and starts the background threads,
@@ -73,11 +75,14 @@
 pub mod twophase;
 
 mod change_feed;
+mod cleanup_ledger;
 mod commit;
 mod compaction;
 mod core;
 mod damage;
+mod dead_spans;
 mod delete_range;
+mod delta;
 mod directory_format;
 mod disk_space;
 mod engine_log;

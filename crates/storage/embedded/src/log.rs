@@ -18,13 +18,14 @@ mod record;
 mod replica;
 mod shipping;
 mod spool;
+mod synchronous;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use fjall::OwnedWriteBatch;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 use crate::error::map_io;
@@ -32,7 +33,7 @@ use crate::keyspaces::Keyspaces;
 use crate::meta;
 use crate::options::LogOptions;
 use ilmenite_base::rng;
-use ilmenite_store::{Error, LogShippingStatus, Result};
+use ilmenite_store::{Error, LogShippingStatus, Result, Timestamp};
 
 pub use base_backup::BaseBackupReader;
 pub use position::LogPosition;
@@ -44,8 +45,6 @@ use spool::Spool;
 const DIRECTORY: &str = "log";
 /// The maximum number of bytes read for shipping at a time, unless a single record is larger.
 const RECORDS_BYTES: usize = 8 << 20;
-/// The maximum time that a commit waits for synchronous log shipping.
-const SHIP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after each ingest batch while the spool (the on-disk buffer of unshipped log records) is more
 /// than half full.
 const INGEST_REST: Duration = Duration::from_millis(100);
@@ -78,6 +77,8 @@ pub(crate) struct Log {
     wanted: Notify,
     /// A signal that shipping has made progress or that the timeline has changed.
     progressed: Notify,
+    /// The same signal for the committer thread, which waits with the mutex `state`.
+    wake_committer: Condvar,
     opened: Instant,
     /// The time at which this store's lease on the replication log expires, in milliseconds after `opened`.
     /// No standby can take over before then.
@@ -95,6 +96,9 @@ struct State {
     /// so that the store can be restored from the shipped data.
     has_base: bool,
     shown: LogShippingStatus,
+    /// The transactions whose callers have stopped waiting for synchronous shipping, and whose commits are
+    /// still queued or unshipped.
+    undecided: Vec<Timestamp>,
 }
 
 fn is_replica(keyspaces: &Keyspaces) -> Result<bool> {
@@ -160,9 +164,11 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
             applied: end.offset,
             has_base: false,
             shown: LogShippingStatus::default(),
+            undecided: Vec::new(),
         }),
         wanted: Notify::new(),
         progressed: Notify::new(),
+        wake_committer: Condvar::new(),
         opened: Instant::now(),
         lease_end_ms: AtomicU64::new(u64::MAX),
     }))
@@ -240,7 +246,7 @@ impl Log {
         (state.spool, state.end, state.applied, state.shipped) = (spool, end, 0, 0);
         state.has_base = false;
         drop(state);
-        self.progressed.notify_waiters();
+        self.notify_progress();
     }
 
     /// Registers a running ingest. No base backup can start until the returned guard is dropped. An ingest
@@ -261,27 +267,29 @@ impl Log {
             return Ok(());
         }
         Err(Error::Unavailable(format!(
-            "the lease on the replication log has expired, and a standby may have taken over{}",
-            self.last_error()
+            "the lease on the replication log has expired, and a standby may have taken over; {}",
+            self.archive_failure()
         )))
     }
 
-    fn last_error(&self) -> String {
-        let error = self.state.lock().shown.error.clone();
-        error.map_or_else(String::new, |error| format!(": {error}"))
+    /// Describes the object store's failure, for the errors of the requests that depend on it.
+    fn archive_failure(&self) -> String {
+        let shown = &self.state.lock().shown;
+        match &shown.error {
+            Some(error) => format!(
+                "the log archive {} in the object store cannot be written: {error}",
+                shown.archive_uri
+            ),
+            None => format!(
+                "the object store has not confirmed a write to the log archive {}",
+                shown.archive_uri
+            ),
+        }
     }
 
-    /// Waits for synchronous shipping, if it is enabled, and checks the lease. It must be called before a
-    /// write is acknowledged as durable. Returns `Undetermined` on a timeout or an expired lease.
-    pub(crate) async fn acknowledge(&self) -> Result<()> {
-        if self.options.sync && tokio::time::timeout(SHIP_TIMEOUT, self.shipped()).await.is_err() {
-            return Err(Error::Undetermined(format!(
-                "the commit was written locally, but its log record was not shipped within {} s{}",
-                SHIP_TIMEOUT.as_secs(),
-                self.last_error()
-            )));
-        }
-        self.check_lease().map_err(|e| Error::Undetermined(e.to_string()))
+    fn notify_progress(&self) {
+        self.progressed.notify_waiters();
+        self.wake_committer.notify_all();
     }
 
     /// Waits until the store's current state can be restored from a base backup and the shipped log.
@@ -298,21 +306,23 @@ impl Log {
         let mut wanted = self.state.lock().end;
         loop {
             let progressed = self.progressed.notified();
-            {
-                let state = self.state.lock();
-                if state.end.timeline != wanted.timeline {
-                    wanted = state.end;
-                }
-                if state.shipped < wanted.offset {
-                    if is_urgent {
-                        self.wanted.notify_one();
-                    }
-                } else if state.has_base {
-                    return;
-                }
+            if self.has_shipped(&self.state.lock(), &mut wanted, is_urgent) {
+                return;
             }
             progressed.await;
         }
+    }
+
+    /// Returns whether the archive can restore the position `wanted`, which it moves to the current timeline
+    /// after a gap. Otherwise it wakes the shipper if `is_urgent` is set.
+    fn has_shipped(&self, state: &State, wanted: &mut LogPosition, is_urgent: bool) -> bool {
+        if state.end.timeline != wanted.timeline {
+            *wanted = state.end;
+        }
+        if state.shipped < wanted.offset && is_urgent {
+            self.wanted.notify_one();
+        }
+        state.shipped >= wanted.offset && state.has_base
     }
 }
 

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::core::Core;
+use crate::delta::ValueReader;
 use crate::entries::EntryIter;
 use crate::fjall_internals::sst::{ReadBounds, RowCopyOptions};
 use crate::format;
-use crate::keyspaces::VersionedKeyspace;
+use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::staged::View;
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
 /// A forward-only reader of one partition's rows at a timestamp.
-pub(crate) struct Lookup {
+pub(crate) struct Lookup<'c> {
+    keyspaces: &'c Keyspaces,
     keyspace: Arc<VersionedKeyspace>,
     view: View,
     iter: EntryIter,
@@ -24,6 +26,8 @@ pub(crate) struct Lookup {
     /// Reusable buffers for the seek target (`place`) and for the last key that was read (`last`).
     place: Vec<u8>,
     last: Vec<u8>,
+    /// The buffer into which deltas are expanded.
+    value: Vec<u8>,
 }
 
 /// The reason why reading a range stopped.
@@ -34,11 +38,11 @@ enum RangeReadEnd {
     OfBatch,
 }
 
-impl Lookup {
+impl<'c> Lookup<'c> {
     /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in the keyspace of an
     /// existing table or index. `is_long` marks a long read, which must not evict other blocks from the block
     /// cache.
-    pub(crate) fn open(core: &Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Lookup>> {
+    pub(crate) fn open(core: &'c Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Self>> {
         let keyspaces = &core.keyspaces;
         let prefix = keyspaces.partition_of(first);
         let view = keyspaces.view();
@@ -54,6 +58,7 @@ impl Lookup {
         };
         let iter = EntryIter::open(keyspaces, &view, &keyspace, reach).map_err(|e| keyspace.read_error(e))?;
         Ok(Some(Lookup {
+            keyspaces,
             keyspace,
             view,
             iter,
@@ -61,6 +66,7 @@ impl Lookup {
             seek_after_entries: keyspaces.thresholds.seek_after_entries,
             place: Vec::new(),
             last: Vec::new(),
+            value: Vec::new(),
         }))
     }
 
@@ -90,7 +96,7 @@ impl Lookup {
         let Some((_, raw)) = self.iter.entry() else {
             return Ok(None);
         };
-        format::decode_value(raw).ok_or_else(|| self.keyspace.damaged("cannot decode a stored value"))
+        ValueReader::new(self.keyspaces, &self.view, &self.keyspace).decode(stored, raw, &mut self.value)
     }
 
     /// Reads the rows from `start` to `end` until the batch holds `batch_bytes` bytes, or only the first row
@@ -132,9 +138,8 @@ impl Lookup {
             if format::is_lock_record(raw) {
                 continue;
             }
-            let Some(value) = format::decode_value(raw) else {
-                return Err(self.keyspace.damaged("cannot decode a stored value"));
-            };
+            let values = ValueReader::new(self.keyspaces, &self.view, &self.keyspace);
+            let value = values.decode(key, raw, &mut self.value)?;
             passed = 0;
             decided = true;
             self.last.clear();
@@ -148,6 +153,11 @@ impl Lookup {
                 if batch.bytes() >= batch_bytes {
                     return Ok(RangeReadEnd::OfBatch);
                 }
+            } else if let Some(next) = self.keyspace.dead_spans.skip(key, self.ts) {
+                if end.is_some_and(|end| *next >= *end) {
+                    break;
+                }
+                self.iter.seek(&next).map_err(|e| self.keyspace.read_error(e))?;
             }
         }
         Ok(RangeReadEnd::OfRange)

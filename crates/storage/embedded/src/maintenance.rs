@@ -3,8 +3,10 @@
 use std::time::{Duration, Instant};
 
 use crate::change_feed::records;
+use crate::cleanup_ledger;
 use crate::core::Core;
 use crate::damage;
+use crate::dead_spans::discovery;
 use crate::disk_space::{self, WritePurpose};
 use crate::log::LogRecordBuilder;
 use crate::staged;
@@ -14,10 +16,13 @@ use ilmenite_store::{Result, Timestamp};
 /// The interval at which the watermark file, which records the newest synced commit batch, is updated while
 /// commits arrive.
 const WATERMARK_INTERVAL: Duration = Duration::from_secs(2);
+/// The intervals at which dead spans are searched for, and at which the cleanup ledger is saved.
+const HINT_INTERVAL: Duration = Duration::from_millis(100);
+const LEDGER_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs the maintenance thread. Every few seconds, it saves the number of the newest synced commit batch,
 /// evicts idle ranges from the range caches, checks for write failures and reports corrupt files. It runs
-/// garbage collection every `gc_interval`.
+/// garbage collection every `gc_interval`, or more often if the retention is shorter.
 pub(crate) fn run(core: &Core) {
     let mut last_gc = Instant::now();
     let pause = WATERMARK_INTERVAL.min(core.options.gc_interval);
@@ -36,7 +41,8 @@ pub(crate) fn run(core: &Core) {
             tracing::warn!(error = %e, "cannot reclaim the disk space of dropped tables and indexes");
         }
         damage::search::run(&core.keyspaces, &core.shutdown);
-        let due = last_gc.elapsed() >= core.options.gc_interval;
+        let retention = core.gc.retention().unwrap_or(Duration::MAX);
+        let due = last_gc.elapsed() >= core.options.gc_interval.min(retention);
         if due && core.check_space(WritePurpose::Upkeep).is_ok() {
             match collect_garbage(core, false) {
                 Ok(0) => {}
@@ -44,6 +50,19 @@ pub(crate) fn run(core: &Core) {
                 Err(e) => tracing::warn!(error = %e, "garbage collection failed"),
             }
             last_gc = Instant::now();
+        }
+    }
+}
+
+/// Runs the thread that records dead spans and saves the cleanup ledger. Both must continue during a long
+/// garbage collection round.
+pub(crate) fn track_deletions(core: &Core) {
+    let mut saved = Instant::now();
+    while !core.shutdown.sleep(HINT_INTERVAL) {
+        discovery::follow_hints(&core.keyspaces, &core.shutdown);
+        if saved.elapsed() >= LEDGER_INTERVAL {
+            cleanup_ledger::save(core);
+            saved = Instant::now();
         }
     }
 }
@@ -59,7 +78,8 @@ fn free_dropped(core: &Core) -> Result<()> {
 /// every keyspace that has any garbage.
 pub(crate) fn collect_garbage(core: &Core, any: bool) -> Result<u64> {
     let transactions = &core.transactions;
-    let now_ms = core.oracle.now_millis();
+    // Use the readers' time, which stands still while a commit waits for log shipping.
+    let now_ms = core.oracle.timestamp()?.millis();
     let removed = core
         .gc
         .run(&core.keyspaces, transactions, now_ms, any, &core.shutdown)?;

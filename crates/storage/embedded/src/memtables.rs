@@ -7,13 +7,15 @@
 //! **In total.** fjall has no limit on the combined size of all memtables. While no memtable is full, it
 //! flushes nothing and starts no new journal. A monitor thread therefore bounds both the memtables and the
 //! journals. Large journals slow down a restart, which replays them, and they keep the memtables of dropped
-//! keyspaces in memory.
+//! keyspaces in memory. If writes outrun that thread or the disk, the committer waits (`MemtableLimit`).
 
 use std::cmp::Reverse;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use fjall::Keyspace;
 
+use crate::core::Core;
 use crate::disk_space;
 use crate::fjall_internals::hidden_api::{self, memtable_bytes};
 use crate::fjall_internals::layout::JOURNAL_BYTES;
@@ -35,6 +37,8 @@ const PAUSES: usize = 3000;
 /// The limit on the total size of all memtables, as a multiple of one full memtable. The same limit applies
 /// to the sealed journals.
 const FULL_MEMTABLES: u64 = 4;
+/// The total size of the active and sealed memtables at which all commits wait, in full memtables.
+const STALL_MEMTABLES: u64 = 6;
 /// The interval between checks of the memtable sizes of all keyspaces: `BUSY_PAUSE` under heavy writes, and
 /// `QUIET_PAUSE` otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
@@ -77,11 +81,77 @@ pub(crate) async fn apply_backpressure(
     Ok(())
 }
 
+/// The hard limit on the total size of the unflushed memtables.
+#[derive(Default)]
+pub(crate) struct MemtableLimit {
+    /// The part of fjall's total that no flush will free, such as the memtables of dropped keyspaces.
+    phantom_bytes: AtomicU64,
+}
+
+impl MemtableLimit {
+    pub(crate) fn is_exceeded(&self, keyspaces: &Keyspaces) -> bool {
+        let limit = STALL_MEMTABLES * keyspaces.memtable_bytes + self.phantom_bytes.load(Ordering::Relaxed);
+        hidden_api::total_memtable_bytes(&keyspaces.db) > limit
+    }
+
+    /// Flushes memtables and blocks until the limit is met, for at most `PAUSES` pauses.
+    pub(crate) fn enforce(&self, keyspaces: &Keyspaces, shutdown: &Shutdown) {
+        for _ in 0..PAUSES {
+            // After an error the commit proceeds, because it reports a failed or full disk itself.
+            if !self.is_exceeded(keyspaces)
+                || !self.flush(keyspaces, shutdown).unwrap_or(false)
+                || shutdown.sleep(PAUSE)
+            {
+                return;
+            }
+        }
+    }
+
+    /// Starts flushes unless some are running. Returns whether there is a flush to wait for.
+    fn flush(&self, keyspaces: &Keyspaces, shutdown: &Shutdown) -> Result<bool> {
+        // `persist` is called only because it fails after a failed write, when memtables are not flushed.
+        keyspaces
+            .db
+            .persist(fjall::PersistMode::Buffer)
+            .map_err(|e| keyspaces.map_error(e))?;
+        let mut all = keyspaces.of_engine();
+        let Some(active_bytes) = self.calibrate(keyspaces, &all) else {
+            return Ok(true);
+        };
+        if !self.is_exceeded(keyspaces) || active_bytes > disk_space::free_bytes(&keyspaces.path)? {
+            return Ok(false);
+        }
+        keep_largest(&mut all, active_bytes / 2);
+        keyspaces.seal(&all, shutdown).map(|()| true)
+    }
+
+    /// Updates `phantom_bytes` and returns the size of the active memtables, unless a flush is running.
+    fn calibrate(&self, keyspaces: &Keyspaces, all: &[Keyspace]) -> Option<u64> {
+        let active_bytes = all.iter().map(memtable_bytes).sum();
+        if all
+            .iter()
+            .any(|keyspace| hidden_api::sealed_memtables(keyspace) > 0)
+        {
+            return None;
+        }
+        let counted_bytes = hidden_api::total_memtable_bytes(&keyspaces.db);
+        self.phantom_bytes
+            .store(counted_bytes.saturating_sub(active_bytes), Ordering::Relaxed);
+        Some(active_bytes)
+    }
+}
+
 /// Runs the thread that monitors memtable and journal sizes.
-pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {
+pub(crate) fn run(core: &Core) {
+    let (keyspaces, shutdown) = (&*core.keyspaces, &core.shutdown);
     let mut watch = MemtableMonitor::new(Instant::now(), shutdown);
     while !shutdown.sleep(BUSY_PAUSE) {
+        core.scans.renew_idle(&core.gc, Instant::now());
         keyspaces.delete_dropped_files();
+        // A calibration overestimates if it coincides with the end of a flush, so it is repeated.
+        if core.memtable_limit.phantom_bytes.load(Ordering::Relaxed) > 0 {
+            core.memtable_limit.calibrate(keyspaces, &keyspaces.of_engine());
+        }
         if let Err(error) = watch.look(keyspaces, Instant::now()) {
             tracing::warn!(%error, "cannot flush or free memtables");
         }
@@ -279,6 +349,23 @@ mod tests {
         assert_eq!(sealed(&all), [0, 0, 0, 0, 0, 1, 1]);
         watch.look(&keyspaces, began + IDLE_TIME).unwrap();
         assert_eq!(sealed(&all), [1; 7]);
+    }
+
+    #[test]
+    fn hard_limit_waits_for_flushes_and_ignores_dropped_keyspaces() {
+        let dir = tempfile::tempdir().unwrap();
+        let (keyspaces, limit) = (open(dir.path(), 2), MemtableLimit::default());
+        for names in [0..8, 8..16] {
+            let all: Vec<Keyspace> = names.clone().map(|name| filled(&keyspaces, name, 9)).collect();
+            assert!(limit.is_exceeded(&keyspaces));
+            let drops = names.start == 0;
+            for name in names.filter(|_| drops) {
+                keyspaces.drop_keyspace(&[name]).unwrap();
+            }
+            limit.enforce(&keyspaces, &Shutdown::default());
+            assert!(!limit.is_exceeded(&keyspaces));
+            assert!(drops || all.iter().any(|keyspace| keyspace.disk_space() > 0));
+        }
     }
 
     #[test]

@@ -8,6 +8,8 @@ pub(crate) const TIMESTAMP_BOUND: &[u8] = b"timestamp_bound";
 pub(crate) const GC_SAFE_POINT: &[u8] = b"gc_safe_point";
 /// The target GC safe point that a client requested (8 bytes, big-endian).
 pub(crate) const GC_GOAL: &[u8] = b"gc_goal";
+/// The amounts of garbage and of reclaimable disk space, as JSON. See `cleanup_ledger`.
+pub(crate) const CLEANUP: &[u8] = b"cleanup";
 /// The prefix of the metadata rows that belong to the network server.
 pub(crate) const SERVER: &[u8] = b"server/";
 /// The number of the newest commit batch, and of the newest batch that was synced when it was written. See

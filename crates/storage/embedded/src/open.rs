@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fjall::{Database, DatabaseBuilder, Keyspace, PersistMode};
 
+use crate::cleanup_ledger;
 use crate::commit::committer;
 use crate::commit::queue::Queue;
 use crate::compaction::worker::CompactionThreads;
@@ -97,6 +98,8 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
             Timestamp(goal),
         ),
         queue: Queue::new(),
+        memtable_limit: Default::default(),
+        scans: Default::default(),
         subscribers: Default::default(),
         opened_at: (bound, hidden_api::next_snapshot_seqno(&keyspaces.db)),
         batches,
@@ -111,6 +114,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
         keyspaces,
     };
     gc_holds::load(&core)?;
+    cleanup_ledger::load(&core.keyspaces)?;
     staged::load(&core.keyspaces, Timestamp::MAX)?;
     staged::pending::resume(&core)?;
     twophase::load(&core)?;
@@ -159,6 +163,7 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
 fn upgrade(path: &Path, opened: &LockedDirectory) -> Result<()> {
     let is_needed = watermark::guarded(path, || {
         keyspace_list::compact(path)?;
+        keyspace_list::unpin_indexes(path)?;
         Ok(keyspace_list::has_worker_merges(path)?)
     })?;
     if !is_needed {
@@ -236,13 +241,12 @@ fn persist_bound(keyspaces: Arc<Keyspaces>, options: &EmbeddedOptions, sync: boo
 
 fn start_threads(core: &Arc<Core>) -> Result<()> {
     type Main = fn(&Core);
-    let mains: [(&str, Main); 3] = [
+    let mains: [(&str, Main); 4] = [
         ("store-commit", committer::run),
         ("store-maintenance", maintenance::run),
         // Memtables are monitored on a separate thread, because a garbage collection round can take minutes.
-        ("store-memtables", |core| {
-            memtables::run(&core.keyspaces, &core.shutdown)
-        }),
+        ("store-memtables", memtables::run),
+        ("store-deletions", maintenance::track_deletions),
     ];
     for (name, main) in mains {
         let shared = core.clone();
@@ -259,6 +263,7 @@ pub(crate) fn close(core: &Core) -> Result<()> {
     if !core.shutdown.join() {
         return Ok(());
     }
+    cleanup_ledger::save(core);
     // Persist the last allocated timestamp, so that the next startup resumes from it and not from the stored
     // upper bound, which is set ahead of the clock.
     let last = core.oracle.last();

@@ -28,7 +28,7 @@ pub struct EmbeddedOptions {
     /// The size in bytes at which a partition moves from the shared keyspace to a dedicated keyspace. All
     /// commits wait while it is copied.
     pub shared_partition_bytes: u64,
-    /// The time for which old versions remain readable.
+    /// The time for which old versions remain readable, until `Store::set_gc_retention` is called.
     pub gc_life_time: Duration,
     /// The interval between garbage collection rounds.
     pub gc_interval: Duration,
@@ -76,10 +76,20 @@ impl Default for EmbeddedOptions {
     }
 }
 
+impl EmbeddedOptions {
+    /// Reduces the caches, the memtables and the lock table to fit a process with this memory limit.
+    pub fn fit_memory(&mut self, limit_bytes: u64) {
+        self.cache_bytes = self.cache_bytes.min(limit_bytes / 8);
+        self.max_lock_bytes = self.max_lock_bytes.min((limit_bytes / 8) as usize);
+        // Six full memtables can be unflushed, and each uses up to twice the size that fjall counts.
+        self.memtable_bytes = self.memtable_bytes.min(limit_bytes / 64);
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 pub struct LogOptions {
-    /// Whether shipping is synchronous, so that a durable commit is acknowledged only after it has been
-    /// shipped.
+    /// Whether shipping is synchronous, so that a durable commit is visible and acknowledged only after it
+    /// has been shipped.
     pub sync: bool,
     /// The maximum size of the unshipped log on disk, in bytes. If it is exceeded, the unshipped records are
     /// discarded and the log restarts on a new timeline, which needs a new base backup.
@@ -108,6 +118,8 @@ pub struct ReadThresholds {
     /// The minimum number of keys or ranges for a batched lookup. Fewer are read individually, because their
     /// rows may be in the range cache.
     pub min_lookups: usize,
+    /// The minimum number of consecutive deleted keys that are remembered as a dead span.
+    pub min_span_keys: u32,
 }
 
 impl Default for ReadThresholds {
@@ -118,6 +130,7 @@ impl Default for ReadThresholds {
             cache_range_rows: 64,
             max_memtable_entries: 32 << 10,
             min_lookups: 4,
+            min_span_keys: 16,
         }
     }
 }

@@ -325,6 +325,17 @@ impl RangeCache {
         }
     }
 
+    /// Invalidates the range of a key whose new value is not cached. It replaces `write` for that key.
+    pub(crate) fn invalidate(&self, stored_key: &[u8]) {
+        if let Some(range) = find(&self.ranges.read(), stored_key) {
+            let mut state = range.state.lock();
+            let ends_before = |rows: &CachedRows| rows.end.as_ref().is_some_and(|end| **end <= *stored_key);
+            if !matches!(&*state, State::Filled(states) if ends_before(&states[0])) {
+                *state = State::Stale;
+            }
+        }
+    }
+
     /// Evicts all ranges. It must be called after any change that bypasses `write`.
     pub(crate) fn clear(&self) {
         let mut ranges = self.ranges.write();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::delta::ValueReader;
 use crate::entries::EntryIter;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
@@ -48,18 +49,20 @@ fn versions_between(
         if entry.len() != bound.len() {
             continue;
         }
-        let is_lock_record = format::is_lock_record(raw);
-        let value = format::decode_value(raw).or(is_lock_record.then_some(None));
-        let (Some((_, place)), Some(value)) = (format::split(entry), value) else {
+        let Some((key, place)) = format::split(entry) else {
             return Err(keyspace.damaged("an entry is not a valid MVCC version"));
         };
-        if let Some(ts) = view.times.of(place).filter(|ts| *ts <= at)
-            && !goes_on(Version {
-                ts,
-                value: value.map(Bytes::copy_from_slice),
-                is_lock_record,
-            })
-        {
+        let Some(ts) = view.times.of(place).filter(|ts| *ts <= at) else {
+            continue;
+        };
+        let mut buffer = Vec::new();
+        let value = ValueReader::new(keyspaces, view, &keyspace).decode(key, raw, &mut buffer)?;
+        let version = Version {
+            ts,
+            value: value.map(Bytes::copy_from_slice),
+            is_lock_record: format::is_lock_record(raw),
+        };
+        if !goes_on(version) {
             break;
         }
     }

@@ -1,14 +1,16 @@
 //! Forward and reverse range scans at an MVCC timestamp.
 
 mod cursor;
+mod reverse;
 mod snapshot_renewal;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use fjall::{UserKey, UserValue};
 
+use crate::dead_spans::discovery;
+use crate::delta::ValueReader;
 use crate::entries::EntryIter;
 use crate::fjall_internals::sst::RowCopyOptions;
 use crate::format::{self, SUFFIX_LEN};
@@ -20,13 +22,26 @@ use crate::staged::View;
 use cursor::Cursor;
 use ilmenite_base::background;
 use ilmenite_store::{KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
-pub(crate) use snapshot_renewal::RenewedScan;
+pub(crate) use snapshot_renewal::{OpenScans, RenewedScan};
 
 /// The maximum number of ranges that one scan loads into the range cache. A long scan reads most rows only
 /// once, so caching all of them would not help.
 const MAX_FILLS: u32 = 16;
 /// The maximum initial capacity of a result batch, in bytes. It is enough for short ranges.
 const FIRST_BYTES: usize = 32 << 10;
+/// The maximum number of consecutive deleted keys that a scan passes between two searches for dead spans.
+const MAX_SEARCH_INTERVAL: u32 = 4096;
+
+#[cfg(test)]
+thread_local! {
+    /// The number of entries that the scans of this thread have read.
+    pub(crate) static STEPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+#[cfg(test)]
+fn count_step() {
+    STEPS.set(STEPS.get() + 1);
+}
 
 /// Reserves capacity in an empty batch for up to `rows` rows of `row_bytes` bytes each, to avoid repeated
 /// reallocation as the batch grows.
@@ -47,8 +62,8 @@ pub(crate) struct EmbeddedScan {
     ts: Timestamp,
     options: ScanOptions,
     remaining: usize,
-    /// In a forward scan, the last key whose visible version was found. The remaining entries of that key are
-    /// older and are skipped.
+    /// The last key whose visible version was found. A forward scan skips the remaining entries of that key,
+    /// which are older.
     decided: Option<Vec<u8>>,
     /// In a forward scan, the number of entries skipped since the last visible version or seek.
     passed: u32,
@@ -56,8 +71,14 @@ pub(crate) struct EmbeddedScan {
     /// number of rows returned.
     wasted: u32,
     fills: u32,
-    /// In a reverse scan, the newest visible version found so far for the current key.
-    candidate: Option<(UserKey, UserValue)>,
+    /// The number of consecutive deleted keys just passed, and the lowest of them.
+    deleted: u32,
+    lowest_deleted: Vec<u8>,
+    /// The value of `deleted` at which the scan searches for dead spans. It doubles each time, because a
+    /// search does not help a reader that is older than the deletions.
+    search_at: u32,
+    /// The buffer into which deltas are expanded.
+    value: Vec<u8>,
     scratch: Vec<u8>,
 }
 
@@ -72,6 +93,7 @@ impl EmbeddedScan {
         EmbeddedScan {
             segments: segments(&keyspaces, &view, range),
             thresholds: keyspaces.thresholds,
+            search_at: keyspaces.thresholds.min_span_keys,
             keyspaces,
             view,
             cursor: None,
@@ -82,7 +104,9 @@ impl EmbeddedScan {
             passed: 0,
             wasted: 0,
             fills: 0,
-            candidate: None,
+            deleted: 0,
+            lowest_deleted: Vec::new(),
+            value: Vec::new(),
             scratch: Vec::new(),
         }
     }
@@ -105,9 +129,14 @@ impl EmbeddedScan {
         Ok(!batch.is_empty())
     }
 
-    /// Switches a forward scan to a new snapshot between two batches, unless garbage collection has passed
-    /// the scan's timestamp.
-    fn renew(&mut self, is_readable: impl Fn(Timestamp) -> bool) -> Result<()> {
+    /// Returns whether the scan is known to have no more rows.
+    fn is_finished(&self) -> bool {
+        self.remaining == 0 || (self.cursor.is_none() && self.segments.is_empty())
+    }
+
+    /// Switches to a new snapshot between two batches, unless garbage collection has passed the scan's
+    /// timestamp.
+    fn renew(&mut self, is_readable: impl Fn(Timestamp) -> bool) {
         let view = self.keyspaces.view();
         // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
         // from an open snapshot.
@@ -115,21 +144,71 @@ impl EmbeddedScan {
         let current = self.cursor.iter().map(|cursor| &cursor.segment);
         let mut left = current.chain(&self.segments);
         if !is_readable(self.ts) || left.any(|segment| segment.keyspace.is_retired_slot()) {
-            return Ok(());
+            return;
         }
         self.view = view;
-        // Resume after all entries of the last returned key. A batch ends at a visible version, so the key's
-        // remaining entries are older.
-        if let (Some(cursor), Some(key)) = (&mut self.cursor, &self.decided)
-            && cursor.iter.is_some()
-        {
-            let behind = [&key[..], &[0xff; SUFFIX_LEN]].concat();
-            cursor.iter = Some(cursor.entries(&self.keyspaces, &self.view, &behind)?);
+        if self.cursor.as_ref().is_some_and(|cursor| cursor.cached.is_none()) {
+            self.close_cursor();
         }
-        Ok(())
     }
 
-    /// Opens the part of the key range that is in the next keyspace. Returns `false` if no parts remain.
+    /// Closes a cursor that is not in a cached range, and queues the keys after `decided` as a segment.
+    fn close_cursor(&mut self) {
+        let Some(Cursor { segment, .. }) = self.cursor.take() else {
+            return;
+        };
+        let rest = match self.decided.take() {
+            None => Some(segment),
+            Some(key) if self.options.reverse => segment.before(&key),
+            Some(key) => segment.onward(&format::after(&key)),
+        };
+        self.read_next(rest);
+    }
+
+    fn read_next(&mut self, segment: Option<Segment>) {
+        match segment {
+            Some(segment) if self.options.reverse => self.segments.push_back(segment),
+            Some(segment) => self.segments.push_front(segment),
+            None => {}
+        }
+    }
+
+    /// Returns whether the scan may use dead spans, which ignore a transaction's own staged writes.
+    fn uses_spans(&self) -> bool {
+        (!self.options.bypass_cache || self.options.skips_known_deletions) && !self.view.times.has_own()
+    }
+
+    /// Returns the part of the segment up to its first dead span, and queues the part beyond that span.
+    fn until_dead_span(&mut self, segment: Segment) -> Option<Segment> {
+        let (spans, reverse) = (&segment.keyspace.dead_spans, self.options.reverse);
+        let dead = spans.first_in(&segment.start, segment.end.as_deref(), reverse, self.ts);
+        let Some(dead) = dead.filter(|_| self.uses_spans()) else {
+            return Some(segment);
+        };
+        let (low, high) = (segment.before(&dead.start), segment.onward(&dead.end));
+        let (near, far) = if reverse { (high, low) } else { (low, high) };
+        self.read_next(far);
+        near
+    }
+
+    /// Counts the deleted key `decided`. After a run of such keys, it searches for dead spans and reopens the
+    /// rest of the segment, which skips them.
+    fn pass_deleted(&mut self) {
+        let (Some(cursor), Some(key), true) = (&self.cursor, &self.decided, self.uses_spans()) else {
+            return;
+        };
+        if self.deleted == 0 || self.options.reverse {
+            self.lowest_deleted.clone_from(key);
+        }
+        self.deleted += 1;
+        if self.deleted >= self.search_at {
+            self.search_at = MAX_SEARCH_INTERVAL.min(2 * self.search_at);
+            discovery::search_near(&self.keyspaces, &cursor.segment.keyspace, &self.lowest_deleted);
+            self.close_cursor();
+        }
+    }
+
+    /// Opens the next segment, unless it starts with a dead span. Returns `false` if no segments remain.
     fn advance(&mut self) -> Result<bool> {
         let next = if self.options.reverse {
             self.segments.pop_back()
@@ -138,8 +217,12 @@ impl EmbeddedScan {
         };
         self.cursor = None;
         self.decided = None;
+        self.deleted = 0;
         let Some(segment) = next else {
             return Ok(false);
+        };
+        let Some(segment) = self.until_dead_span(segment) else {
+            return Ok(true);
         };
         self.cursor = Some(Cursor::open(
             &self.keyspaces,
@@ -219,6 +302,8 @@ impl EmbeddedScan {
             }
             background::at(walked);
             walked += 1;
+            #[cfg(test)]
+            count_step();
             let next = cursor.iter.as_mut().map_or(Ok(None), EntryIter::next);
             let Some((entry, raw)) = next.map_err(|e| cursor.segment.keyspace.read_error(e))? else {
                 self.cursor = None;
@@ -232,6 +317,7 @@ impl EmbeddedScan {
             if !decided {
                 if !cursor.started {
                     if key < &cursor.segment.start[..] {
+                        self.pass(true)?;
                         continue;
                     }
                     cursor.started = true;
@@ -250,11 +336,10 @@ impl EmbeddedScan {
             if format::is_lock_record(raw) {
                 continue;
             }
-            let Some(value) = format::decode_value(raw) else {
-                return Err(keyspace.damaged("cannot decode a stored value"));
-            };
+            let value =
+                ValueReader::new(&self.keyspaces, &self.view, keyspace).decode(key, raw, &mut self.value)?;
             self.passed = 0;
-            let rows_may_follow = value.is_some() && !keyspace.is_default();
+            let (is_deleted, rows_may_follow) = (value.is_none(), !keyspace.is_default());
             if let Some(value) = value {
                 let value = if self.options.key_only { &[] } else { value };
                 let row_bytes = keyspace.prefix.len() + key.len() + value.len();
@@ -267,6 +352,7 @@ impl EmbeddedScan {
                 }
                 self.remaining -= 1;
                 self.wasted = self.wasted.saturating_sub(1);
+                self.deleted = 0;
             } else {
                 // Deleted rows count towards the threshold for switching to the range cache, as old versions
                 // do.
@@ -275,7 +361,9 @@ impl EmbeddedScan {
             let decided = self.decided.get_or_insert_default();
             decided.clear();
             decided.extend_from_slice(key);
-            if rows_may_follow {
+            if is_deleted {
+                self.pass_deleted();
+            } else if rows_may_follow {
                 let copied = self.copy_rows(batch);
                 if walked % 64 + copied >= 64 {
                     background::let_others_run();
@@ -364,60 +452,41 @@ impl EmbeddedScan {
         Ok(())
     }
 
-    /// Fills the batch in descending key order. In this direction, a key's versions arrive oldest first, so
-    /// the last visible version is the result.
+    /// Fills the batch in descending key order.
     fn backward(&mut self, batch: &mut KvBatch) -> Result<()> {
         while !self.full(batch) {
-            let Some(cursor) = &mut self.cursor else {
+            let Some(Cursor {
+                backward: Some(iter),
+                segment,
+                ..
+            }) = &mut self.cursor
+            else {
                 if self.advance()? {
                     continue;
                 }
                 return Ok(());
             };
-            let Some((entry, raw)) = cursor.previous()? else {
-                self.emit(batch)?;
+            let key = self.decided.get_or_insert_default();
+            let Some(raw) = iter.previous(&self.keyspaces, &self.view, segment, self.ts, key)? else {
                 self.cursor = None;
                 continue;
             };
-            let Some((key, ts)) = format::split(&entry) else {
-                return Err(cursor
-                    .segment
-                    .keyspace
-                    .damaged("an entry is not a valid MVCC version"));
+            let values = ValueReader::new(&self.keyspaces, &self.view, &segment.keyspace);
+            let Some(value) = values.decode(key, &raw, &mut self.value)? else {
+                self.pass_deleted();
+                continue;
             };
-            if key < &cursor.segment.start[..] {
-                continue;
-            }
-            if !self.view.times.sees(ts, self.ts) || format::is_lock_record(&raw) {
-                continue;
-            }
-            let same = self
-                .candidate
-                .as_ref()
-                .is_some_and(|(c, _)| c.len() == entry.len() && c[..key.len()] == *key);
-            if !same {
-                self.emit(batch)?;
-            }
-            self.candidate = Some((entry, raw));
-        }
-        Ok(())
-    }
-
-    fn emit(&mut self, batch: &mut KvBatch) -> Result<()> {
-        let (Some((entry, raw)), Some(cursor)) = (self.candidate.take(), &self.cursor) else {
-            return Ok(());
-        };
-        let keyspace = &cursor.segment.keyspace;
-        let (Some((key, _)), Some(value)) = (format::split(&entry), format::decode_value(&raw)) else {
-            return Err(keyspace.damaged("cannot decode a stored value"));
-        };
-        if let Some(value) = value {
             let value = if self.options.key_only { &[] } else { value };
-            cursor.segment.decode_key(key, &mut self.scratch)?;
-            let row_bytes = self.scratch.len() + value.len();
-            reserve_batch(batch, row_bytes, self.remaining, &self.options);
+            segment.decode_key(key, &mut self.scratch)?;
+            reserve_batch(
+                batch,
+                self.scratch.len() + value.len(),
+                self.remaining,
+                &self.options,
+            );
             batch.push(&self.scratch, value);
             self.remaining -= 1;
+            self.deleted = 0;
         }
         Ok(())
     }

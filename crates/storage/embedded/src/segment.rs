@@ -16,6 +16,8 @@ pub(crate) struct Segment {
     pub start: Vec<u8>,
     /// The exclusive end bound, encoded like the keys of the keyspace. `None` means the end of the keyspace.
     pub end: Option<Vec<u8>>,
+    /// Whether `end` is known to order entries as it orders their keys. See `Cursor`.
+    pub is_end_exact: bool,
 }
 
 impl Segment {
@@ -29,6 +31,7 @@ impl Segment {
             return Segment {
                 start: bound(start),
                 end: (!end.is_empty()).then(|| bound(end)),
+                is_end_exact: true,
                 keyspace,
             };
         }
@@ -36,8 +39,28 @@ impl Segment {
         Segment {
             start: start.strip_prefix(&prefix[..]).unwrap_or_default().to_vec(),
             end: end.strip_prefix(&prefix[..]).map(<[u8]>::to_vec),
+            is_end_exact: false,
             keyspace,
         }
+    }
+
+    /// Returns the part before an exact bound, unless it is empty. The bound must not exceed the end.
+    pub(crate) fn before(&self, end: &[u8]) -> Option<Segment> {
+        (*self.start < *end).then(|| Segment {
+            keyspace: self.keyspace.clone(),
+            start: self.start.clone(),
+            end: Some(end.to_vec()),
+            is_end_exact: true,
+        })
+    }
+
+    /// Returns the part from `start` onwards, unless it is empty. The bound must not precede the start.
+    pub(crate) fn onward(self, start: &[u8]) -> Option<Segment> {
+        let has_keys = self.end.as_deref().is_none_or(|end| start < end);
+        has_keys.then(|| Segment {
+            start: start.to_vec(),
+            ..self
+        })
     }
 
     /// Returns the user key at which the segment begins.

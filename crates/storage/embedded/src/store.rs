@@ -179,8 +179,7 @@ impl Store for EmbeddedStore {
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
         self.core.check_open()?;
         let keyspaces = self.core.keyspaces.clone();
-        let reverse = options.reverse;
-        if options.bypass_cache && !reverse {
+        if options.bypass_cache && !options.reverse {
             let partitions = keyspaces.overlapping(&range);
             let partitions = partitions.iter().map(|keyspace| &keyspace.inner);
             seal_long_memtables(partitions, keyspaces.thresholds.max_memtable_entries);
@@ -190,10 +189,7 @@ impl Store for EmbeddedStore {
         // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
         // from an open snapshot.
         self.core.gc.check_readable(ts)?;
-        Ok(match reverse {
-            true => Box::new(scan),
-            false => Box::new(RenewedScan::new(self.core.clone(), scan)),
-        })
+        Ok(Box::new(RenewedScan::new(self.core.clone(), scan)))
     }
 
     async fn read_ranges(
@@ -249,6 +245,9 @@ impl Store for EmbeddedStore {
                 // find them still active.
                 self.core.keyspaces.staged.roll_back(start_ts);
                 self.core.transactions.end(start_ts);
+                if let Some(log) = self.core.sync_log() {
+                    log.check_decided(start_ts)?;
+                }
             }
         }
         Ok(())
@@ -348,6 +347,10 @@ impl Store for EmbeddedStore {
             ts: row.ts,
         };
         Ok(holds.map(hold).collect())
+    }
+
+    fn set_gc_retention(&self, retention: ilmenite_store::GcRetention) {
+        self.core.gc.set_retention(retention);
     }
 
     async fn gc_safe_point(&self) -> Result<Timestamp> {

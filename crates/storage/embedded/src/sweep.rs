@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fjall::{OwnedWriteBatch, UserKey, UserValue};
 
+use crate::dead_spans::discovery;
 use crate::fjall_internals::hidden_api;
 use crate::format;
 use crate::keyspaces::{DataSize, Keyspaces, VersionedKeyspace};
@@ -18,9 +19,11 @@ use ilmenite_store::{Result, Timestamp};
 const CHUNK_ENTRIES: usize = 4096;
 const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_PAUSE: Duration = Duration::from_millis(2);
-/// The number of memtable entries above which a sweep triggers a flush. fjall's own limit counts only key and
-/// value bytes. Tombstones have few of those, yet millions of tombstones use a gigabyte of memory.
-const MAX_MEMTABLE_ENTRIES: usize = 500_000;
+/// The time after each chunk for which disk space is not reclaimed, so that one merge follows the whole sweep.
+const RECLAIM_DELAY: Duration = Duration::from_millis(300);
+/// The number of delete markers in a chunk from which they are first recorded as dead spans. Scans cannot find
+/// them afterwards, but must pass their tombstones until a compaction.
+const MANY_MARKERS: usize = 256;
 
 /// Removes the keyspace's versions that are invisible at or above `safe_point`, and all versions stored at
 /// the `rolled_back` timestamps, which must be sorted in ascending order. Returns the number of versions
@@ -33,7 +36,6 @@ pub(crate) fn sweep(
     shutdown: &Shutdown,
 ) -> Result<u64> {
     keyspaces.check_writable(&keyspace.inner, &keyspace.prefix)?;
-    keyspace.garbage.reset();
     let mut sweep = Sweep {
         keyspace,
         safe_point,
@@ -42,14 +44,21 @@ pub(crate) fn sweep(
         covered: false,
         markers: Vec::new(),
         marker: None,
+        bases: Vec::new(),
         removed: DataSize::default(),
         left: 0,
         left_since: Timestamp::MAX,
     };
     let mut resume: Option<UserKey> = None;
+    let mut total = 0;
     loop {
         let mut batch = keyspaces.db.batch();
         let ended = sweep.chunk(keyspaces, &mut batch, &mut resume)?;
+        if sweep.markers.len() >= MANY_MARKERS
+            && let Some((key, _)) = format::split(&sweep.markers[0])
+        {
+            discovery::search_near(keyspaces, keyspace, key);
+        }
         // Remove delete markers in a separate, later batch. A snapshot can see a partly applied batch (see
         // `Keyspaces::view`), so a reverse scan could otherwise read an old version and then miss the marker
         // that deletes it.
@@ -71,6 +80,11 @@ pub(crate) fn sweep(
             .and_then(|()| markers.commit())
             .map_err(|e| keyspaces.map_error(e))?;
         METRICS.gc_versions_removed.inc_by(count);
+        total += count;
+        keyspaces
+            .compactions
+            .delay_reclaim(&keyspace.inner, RECLAIM_DELAY);
+        keyspaces.note_removed(keyspace, std::mem::take(&mut sweep.removed));
         if ended {
             keyspaces.staged.removed(&keyspace.prefix, rolled_back);
             break;
@@ -78,10 +92,9 @@ pub(crate) fn sweep(
         drop(pin);
         keyspaces.check_writable(&keyspace.inner, &keyspace.prefix)?;
         if shutdown.has_begun() {
-            sweep.leave(Timestamp::ZERO);
-            break;
+            return Ok(total);
         }
-        if hidden_api::memtable_entries(&keyspace.inner) > MAX_MEMTABLE_ENTRIES {
+        if hidden_api::memtable_bytes(&keyspace.inner) > keyspaces.memtable_bytes {
             hidden_api::seal_memtable(&keyspace.inner).map_err(|e| keyspaces.map_error(e))?;
         }
         if count > 0 {
@@ -89,8 +102,7 @@ pub(crate) fn sweep(
         }
     }
     keyspace.garbage.add(sweep.left, sweep.left_since);
-    keyspaces.note_removed(keyspace, sweep.removed);
-    Ok(sweep.removed.entries)
+    Ok(total)
 }
 
 /// The state of a sweep, including its progress through the versions of the current key.
@@ -107,6 +119,9 @@ struct Sweep<'k> {
     marker: Option<UserKey>,
     /// The delete markers to remove for the keys that were finished in this chunk.
     markers: Vec<UserKey>,
+    /// The timestamps of the bases that the key's retained deltas refer to.
+    bases: Vec<Timestamp>,
+    /// The entries removed in this chunk.
     removed: DataSize,
     /// The number of obsolete versions that cannot be removed yet, and the oldest commit timestamp that
     /// created such garbage.
@@ -157,6 +172,7 @@ impl Sweep<'_> {
     /// the marker's key in bytes.
     fn end_key(&mut self) -> usize {
         self.covered = false;
+        self.bases.clear();
         self.marker.take().map_or(0, |marker| {
             let bytes = marker.len();
             self.markers.push(marker);
@@ -173,11 +189,9 @@ impl Sweep<'_> {
         batch: &mut OwnedWriteBatch,
     ) -> Result<usize> {
         let lock_record = format::is_lock_record(raw);
-        let value = match lock_record {
-            true => Some(None),
-            false => format::decode_value(raw),
-        };
-        let (Some((key, ts)), Some(value)) = (format::split(entry), value) else {
+        let base = format::split_delta(raw).map(|(base, _)| base);
+        let is_valid = lock_record || base.is_some() || format::decode_value(raw).is_some();
+        let Some((key, ts)) = format::split(entry).filter(|_| is_valid) else {
             return Err(self.keyspace.damaged("an entry is not a valid MVCC version"));
         };
         if self.rolled_back.binary_search(&ts).is_ok() {
@@ -195,22 +209,28 @@ impl Sweep<'_> {
         // Use the commit timestamp, not the stored timestamp. A large transaction stores its versions before
         // it commits, and the safe point can be between the two timestamps.
         if !times.sees(ts, self.safe_point) {
-            if !first || value.is_none() {
+            if !first || !format::has_value(raw) {
                 self.leave(times.of(ts).unwrap_or(ts));
             }
+        } else if self.covered && self.bases.contains(&ts) {
+            // The base stays, so a delete marker above it must stay too.
+            self.marker = None;
         } else if self.covered || lock_record {
             // This is a superseded version or a lock record (left by a transaction that locked the key
             // without writing it). A lock record at or below the safe point is garbage, because only
             // transactions older than the safe point could conflict with it.
-            bytes += entry.len();
             self.remove(batch, entry, raw);
+            return Ok(bytes + entry.len());
         } else {
             self.covered = true;
-            if value.is_none() {
+            if !format::has_value(raw) {
                 self.marker = Some(entry.clone());
             } else if !first {
-                self.leave(ts);
+                self.leave(self.safe_point.next());
             }
+        }
+        if base != self.bases.last().copied() {
+            self.bases.extend(base);
         }
         Ok(bytes)
     }

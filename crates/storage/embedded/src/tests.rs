@@ -20,6 +20,7 @@ mod disk_space;
 mod faults;
 mod gc;
 mod model;
+mod old_versions;
 mod pending;
 mod range_locks;
 mod shared;
@@ -40,6 +41,7 @@ pub(crate) const SMALL_THRESHOLDS: ReadThresholds = ReadThresholds {
     cache_range_rows: 3,
     max_memtable_entries: 4,
     min_lookups: 2,
+    min_span_keys: 1,
 };
 
 pub(crate) fn test_options() -> EmbeddedOptions {

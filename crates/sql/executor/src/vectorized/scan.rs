@@ -158,7 +158,8 @@ impl TableSource {
     /// Returns the scan options. Index entries that require row lookups are read in small batches, because
     /// the rows may be many times larger.
     pub(super) fn scan_options(&self, statement: &StatementContext) -> ScanOptions {
-        let options = stored_scan_options();
+        let mut options = stored_scan_options();
+        options.skips_known_deletions = true;
         let fetches = self.scan.readers.entries.is_some() && !self.is_covering();
         ScanOptions {
             batch_bytes: if fetches { 64 << 10 } else { options.batch_bytes },

@@ -33,7 +33,7 @@ fn number(core: &Core, bytes: &[u8]) -> Result<u64> {
     Ok(u64::from_be_bytes(*bytes.last_chunk().ok_or_else(damaged)?))
 }
 
-pub(super) fn is_ingested(core: &Core, ts: Timestamp) -> Result<bool> {
+pub(crate) fn is_ingested(core: &Core, ts: Timestamp) -> Result<bool> {
     let found = core.keyspaces.meta.contains_key(row_key(meta::INGESTED, ts));
     found.map_err(|e| core.keyspaces.map_error(e))
 }

@@ -36,6 +36,7 @@ pub(crate) fn run(core: &Core) {
         if requests.is_empty() {
             return;
         }
+        core.memtable_limit.enforce(&core.keyspaces, &core.shutdown);
         write(core, requests);
     }
 }
@@ -48,8 +49,8 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
     let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| process(core, requests)));
     if outcome.is_err() {
         tracing::error!("panic while writing a commit batch; the outcome of its transactions is unknown");
-        for keyspace in core.keyspaces.dedicated() {
-            keyspace.cache.clear();
+        for keyspace in core.keyspaces.all() {
+            keyspace.clear_caches();
         }
         core.subscribers.mark_incomplete();
         core.oracle.end_commit_batch(None);
@@ -299,6 +300,8 @@ impl<'c> GroupCommitBatch<'c> {
         if let Some(bound) = self.new_bound {
             batch.insert(&core.keyspaces.meta, meta::TIMESTAMP_BOUND, bound.0.to_be_bytes());
         }
+        let is_durable = self.sync;
+        self.sync &= core.options.sync;
         let mode = match self.sync {
             true => PersistMode::SyncData,
             false => PersistMode::Buffer,
@@ -313,7 +316,7 @@ impl<'c> GroupCommitBatch<'c> {
         if let Err(e) = outcome {
             // The batch may have been written despite the error, so the range caches may be stale.
             let keyspaces = self.accepted.iter().flat_map(|a| &a.keyspaces);
-            keyspaces.for_each(|keyspace| keyspace.cache.clear());
+            keyspaces.for_each(|keyspace| keyspace.clear_caches());
             // Decide the outcome of staged writes before a change feed looks for them.
             for accepted in &mut self.accepted {
                 accepted.queued.request.staged = None;
@@ -322,6 +325,10 @@ impl<'c> GroupCommitBatch<'c> {
             core.subscribers.mark_incomplete();
             core.oracle.end_commit_batch(None);
             return reject_all(self.accepted.into_iter().map(|a| a.queued).collect(), &e);
+        }
+        if is_durable && let Some(log) = core.sync_log() {
+            // The pin is released, because shipping may need a base backup, which waits for running ingests.
+            RwLockReadGuard::unlocked(&mut self.pin, || log.block_until_shipped(&core.shutdown));
         }
         // Mark the writes that large transactions staged earlier as committed, and update the range caches,
         // before readers can use the commit timestamps.
@@ -362,7 +369,7 @@ impl<'c> GroupCommitBatch<'c> {
 }
 
 impl AcceptedRequest {
-    /// Applies the request's writes to the range caches.
+    /// Applies the request's writes to the range caches and the dead spans.
     fn write_to_caches(&self) {
         debug_assert_eq!(
             self.keyspaces.len(),
@@ -373,7 +380,17 @@ impl AcceptedRequest {
         for same in self.keyspaces.chunk_by(Arc::ptr_eq) {
             let entries = &self.entries[at..at + same.len()];
             at += same.len();
-            same[0].cache.write(entries.iter().filter_map(|(entry, raw)| {
+            let keyspace = &same[0];
+            keyspace.dead_spans.write(&keyspace.prefix, entries);
+            for (entry, _) in entries
+                .iter()
+                .filter(|(_, raw)| format::split_delta(raw).is_some())
+            {
+                keyspace
+                    .cache
+                    .invalidate(&entry[..entry.len() - format::SUFFIX_LEN]);
+            }
+            keyspace.cache.write(entries.iter().filter_map(|(entry, raw)| {
                 let (key, ts) = format::split(entry)?;
                 Some((key, ts, format::decode_value(raw)?))
             }));

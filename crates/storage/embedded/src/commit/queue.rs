@@ -108,15 +108,22 @@ impl Queue {
     /// between threads costs as much as the write.
     ///
     /// A low-priority background thread never writes directly, because all other commits would have to wait
-    /// while that thread waits for a CPU.
-    pub(crate) fn push(&self, request: WriteRequest, room: QueueReservation) -> Result<PushOutcome> {
+    /// while that thread waits for a CPU. Neither does a caller whose write `may_stall`, because it would block
+    /// its runtime.
+    pub(crate) fn push(
+        &self,
+        request: WriteRequest,
+        room: QueueReservation,
+        may_stall: bool,
+    ) -> Result<PushOutcome> {
         let (done, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, done, room };
         let mut state = self.state.lock();
         if state.closed {
             return Err(closed());
         }
-        if !state.writing && !state.busy && state.requests.is_empty() && !background::entered() {
+        if !state.writing && !state.busy && state.requests.is_empty() && !may_stall && !background::entered()
+        {
             state.writing = true;
             return Ok(PushOutcome::Yours(queued, outcome));
         }
@@ -178,14 +185,17 @@ impl Queue {
 async fn background_thread_queues_its_commit_instead_of_writing_it() {
     let queue = Queue::new();
     let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_| {}));
-    let pushed = queue.push(request(), queue.room(0).await.unwrap());
+    let pushed = queue.push(request(), queue.room(0).await.unwrap(), false);
     assert!(matches!(pushed, Ok(PushOutcome::Yours(..))));
     queue.written();
     let room = queue.room(0).await.unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             background::enter();
-            assert!(matches!(queue.push(request(), room), Ok(PushOutcome::Queued(_))));
+            assert!(matches!(
+                queue.push(request(), room, false),
+                Ok(PushOutcome::Queued(_))
+            ));
         });
     });
     assert_eq!(queue.take().len(), 1);

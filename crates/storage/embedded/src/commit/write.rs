@@ -64,7 +64,7 @@ impl VersionWrite {
     }
 
     fn has_value(&self) -> bool {
-        matches!(format::decode_value(&self.raw), Some(Some(_)))
+        format::has_value(&self.raw)
     }
 
     fn bytes(&self) -> usize {

@@ -15,6 +15,7 @@ use super::{CompactionScheduler, SstWriterGuard, Tree};
 use crate::disk_space::{self, WritePurpose};
 use crate::error::map_error;
 use crate::fjall_internals::{hidden_api, merges, sst_files};
+use crate::keyspaces::DataSize;
 use ilmenite_store::{Error, Result};
 
 const MAX_MERGING: usize = 3;
@@ -27,6 +28,10 @@ const RETRY_CORRUPT: Duration = Duration::from_secs(3600);
 /// been removed. The ratio bounds the write amplification.
 const RECLAIM_BYTES: u64 = 4 << 20;
 const RECLAIM_RATIO: u64 = 4;
+/// The same minimum as a number of entries, because even small tombstones slow scans down.
+const RECLAIM_ENTRIES: u64 = 4096;
+/// An interrupted rewrite is retried after this multiple of its duration, which bounds the wasted work.
+const RECLAIM_BACKOFF: u32 = 10;
 /// The number of sorted runs in level 0 at which such a rewrite gives way to leveled compaction.
 const RECLAIM_YIELD_RUNS: usize = 12;
 
@@ -221,24 +226,34 @@ impl Worker {
     /// needs that twice in a row.
     fn reclaim_round(&self) -> bool {
         for tree in self.trees() {
-            let (bytes, at) = {
+            let (DataSize { entries, bytes }, at) = {
                 let state = tree.state.lock();
-                (state.reclaimable_bytes, state.reclaim_at)
+                (state.reclaimable, state.reclaim_at)
             };
-            if bytes < RECLAIM_BYTES || at.is_some_and(|at| at > Instant::now()) {
+            if (bytes < RECLAIM_BYTES && entries < RECLAIM_ENTRIES)
+                || at.is_some_and(|at| at > Instant::now())
+            {
                 continue;
             }
             let size = tree.keyspace.disk_space() + hidden_api::memtable_bytes(&tree.keyspace);
-            if bytes < size / RECLAIM_RATIO {
+            // Each removed entry is stored twice, because it also has a tombstone.
+            let stored_entries = tree.keyspace.approximate_len() as u64;
+            if bytes < size / RECLAIM_RATIO && 2 * entries < stored_entries / RECLAIM_RATIO {
                 continue;
             }
+            let began = Instant::now();
             let outcome = self.reclaim(&tree, size.saturating_sub(bytes));
             let mut state = tree.state.lock();
             state.is_merging_all = false;
             match outcome {
                 Ok(false) => {}
-                // If the rewrite gave way, the writes that it gave way to cause enough compactions.
-                Ok(true) | Err(Error::Cancelled) => state.reclaimable_bytes -= bytes,
+                Ok(true) => {
+                    state.reclaimable.entries -= entries;
+                    state.reclaimable.bytes -= bytes;
+                }
+                Err(Error::Cancelled) => {
+                    state.reclaim_at = Some(Instant::now() + RETRY.max(began.elapsed() * RECLAIM_BACKOFF))
+                }
                 Err(error) => state.reclaim_at = Some(retry_time(&error)),
             }
         }

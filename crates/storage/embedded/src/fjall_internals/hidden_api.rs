@@ -43,11 +43,6 @@ pub(crate) fn memtable_bytes(keyspace: &Keyspace) -> u64 {
 }
 
 #[inline]
-pub(crate) fn memtable_entries(keyspace: &Keyspace) -> usize {
-    keyspace.tree.active_memtable().len()
-}
-
-#[inline]
 pub(crate) fn memtable_is_empty(keyspace: &Keyspace) -> bool {
     keyspace.tree.active_memtable().is_empty()
 }

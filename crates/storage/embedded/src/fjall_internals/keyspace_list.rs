@@ -23,6 +23,9 @@ const MAX_TOMBSTONES: u64 = 1000;
 
 /// The end of the key under which fjall stores a keyspace's threshold for merging level 0.
 const THRESHOLD_SETTING: &[u8] = b"leveled_l0_threshold";
+/// The same for the levels whose SST indexes stay in memory, and its value for no level.
+const PINNING_SETTING: &[u8] = b"index_block_pinning_policy";
+const NO_PINNING: &[u8] = &[1, 0];
 
 /// Opens the list. Returns `None` if the store is new or corrupt, which fjall reports itself. The caller must
 /// have locked the directory, and fjall must not be open.
@@ -47,13 +50,12 @@ pub(crate) fn compact(store: &Path) -> lsm_tree::Result<()> {
     }
 }
 
-/// Returns the keys of the settings whose threshold for merging level 0 is not `threshold`, in ascending
-/// order.
-fn other_thresholds(tree: &AnyTree, threshold: u8) -> lsm_tree::Result<Vec<UserKey>> {
+/// Returns the keys under which the setting has a value other than `wanted`, in ascending order.
+fn differing(tree: &AnyTree, setting: &[u8], wanted: &[u8]) -> lsm_tree::Result<Vec<UserKey>> {
     let mut keys = Vec::new();
     for row in tree.prefix(b"c", SeqNo::MAX, None) {
         let (key, value) = row.into_inner()?;
-        if key.ends_with(THRESHOLD_SETTING) && value[..] != [threshold] {
+        if key.ends_with(setting) && *value != *wanted {
             keys.push(key);
         }
     }
@@ -63,7 +65,7 @@ fn other_thresholds(tree: &AnyTree, threshold: u8) -> lsm_tree::Result<Vec<UserK
 /// Returns whether fjall's workers would compact any keyspace (see `merges`). fjall must not be open.
 pub(crate) fn has_worker_merges(store: &Path) -> lsm_tree::Result<bool> {
     match open(store)? {
-        Some(tree) => Ok(!other_thresholds(&tree, WORKER_THRESHOLD)?.is_empty()),
+        Some(tree) => Ok(!differing(&tree, THRESHOLD_SETTING, &[WORKER_THRESHOLD])?.is_empty()),
         None => Ok(false),
     }
 }
@@ -75,13 +77,25 @@ pub(crate) fn disable_worker_merges(store: &Path) -> lsm_tree::Result<()> {
 }
 
 pub(super) fn set_merge_threshold(store: &Path, threshold: u8) -> lsm_tree::Result<()> {
+    set_everywhere(store, THRESHOLD_SETTING, &[threshold])
+}
+
+/// Moves the SST indexes of keyspaces that older programs created into the block cache. fjall must not be open.
+pub(crate) fn unpin_indexes(store: &Path) -> lsm_tree::Result<()> {
+    set_everywhere(store, PINNING_SETTING, NO_PINNING)
+}
+
+fn set_everywhere(store: &Path, setting: &[u8], value: &[u8]) -> lsm_tree::Result<()> {
     let Some(tree) = open(store)? else {
         return Ok(());
     };
-    let keys = other_thresholds(&tree, threshold)?;
+    let keys = differing(&tree, setting, value)?;
+    if keys.is_empty() {
+        return Ok(());
+    }
     let mut ingestion = tree.ingestion()?;
     for key in keys {
-        ingestion.write(key, [threshold])?;
+        ingestion.write(key, value)?;
     }
     ingestion.finish()
 }

@@ -7,16 +7,20 @@
 
 use std::sync::Arc;
 
+use fjall::config::PinningPolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, SeqNo};
 use lsm_tree::compaction::{Leveled, PullDown};
 
 /// The number of SSTs in level 0 at which fjall's workers would merge them.
 pub(super) const WORKER_THRESHOLD: u8 = u8::MAX;
 
-/// Returns fjall's default options for a new keyspace, except that fjall's workers do not compact it.
+/// Returns fjall's default options for a new keyspace, except that fjall's workers do not compact it, and
+/// that the indexes of its SSTs are in the block cache. Pinned indexes would grow with the data.
 pub(crate) fn keyspace_options() -> KeyspaceCreateOptions {
     let strategy = Leveled::default().with_l0_threshold(WORKER_THRESHOLD);
-    KeyspaceCreateOptions::default().compaction_strategy(Arc::new(strategy))
+    KeyspaceCreateOptions::default()
+        .compaction_strategy(Arc::new(strategy))
+        .index_block_pinning_policy(PinningPolicy::all(false))
 }
 
 /// Returns a number that changes whenever the keyspace's set of SSTs does.

@@ -105,7 +105,8 @@ impl Keyspaces {
         if let Some(slot) = &keyspace.slot {
             slot.is_retired.store(true, Ordering::SeqCst);
             self.compactions.live_slots.remove(slot.id);
-            self.compactions.add_reclaimable(&keyspace.inner, size.bytes);
+            self.compactions
+                .add_reclaimable(&keyspace.inner, DataSize { entries: 0, ..size });
         }
     }
 
@@ -163,6 +164,7 @@ impl Keyspaces {
         batch.commit().map_err(|e| self.map_error(e))?;
         let keyspace = VersionedKeyspace {
             promoted_from: Some((slot.clone(), hidden_api::next_snapshot_seqno(&self.db))),
+            dead_spans: slot.dead_spans.clone(),
             ..self.handle(slot.prefix.clone(), inner, None, slot.garbage.inherited())
         };
         self.map.write().insert(Arc::new(keyspace));

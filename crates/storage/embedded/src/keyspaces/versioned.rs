@@ -11,6 +11,7 @@ use bytes::Bytes;
 use fjall::{Keyspace, OwnedWriteBatch, Readable, SeqNo, Snapshot, UserKey, UserValue};
 
 use crate::damage::DamageTracker;
+use crate::dead_spans::DeadSpans;
 use crate::fjall_internals::hidden_api;
 use crate::fjall_internals::sst::SstVersionTracker;
 use crate::format;
@@ -38,6 +39,8 @@ pub(crate) struct VersionedKeyspace {
     pub garbage: GarbageCounter,
     /// The range cache. It stays empty for a partition in the shared keyspace.
     pub cache: RangeCache,
+    /// The dead spans, which a promoted partition shares with its former slot.
+    pub dead_spans: Arc<DeadSpans>,
     pub seen: SstVersionTracker,
     pub(super) damage: Arc<DamageTracker>,
 }
@@ -157,6 +160,12 @@ impl DoubleEndedIterator for Entries {
 impl VersionedKeyspace {
     pub(crate) fn is_default(&self) -> bool {
         self.prefix.is_empty()
+    }
+
+    /// Clears the range cache and the dead spans, after a change that bypasses the commit path.
+    pub(crate) fn clear_caches(&self) {
+        self.cache.clear();
+        self.dead_spans.clear();
     }
 
     pub(crate) fn is_shared(&self) -> bool {

@@ -123,7 +123,7 @@ impl StoreLog {
         let needed = state.shipped.min(state.applied);
         let gone = state.spool.trim(needed);
         drop(state);
-        self.log.progressed.notify_waiters();
+        self.log.notify_progress();
         for (path, _open) in gone {
             if let Err(error) = std::fs::remove_file(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot delete a log spool file that has been shipped");
@@ -153,7 +153,7 @@ impl StoreLog {
         let mut state = self.log.state.lock();
         state.has_base = timeline == Some(state.end.timeline);
         drop(state);
-        self.log.progressed.notify_waiters();
+        self.log.notify_progress();
     }
 
     /// Waits until the log should be shipped ahead of schedule, because a commit is waiting or much data has

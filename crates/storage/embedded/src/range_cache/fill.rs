@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{CachedRows, RANGE_BYTES};
 use crate::entries::EntryIter;
 use crate::fjall_internals::sst::ReadBounds;
-use crate::format::{self, SUFFIX_LEN};
+use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::meta;
 use crate::metrics::METRICS;
@@ -72,7 +72,7 @@ pub(super) fn read(
             passed += 1;
             if passed >= thresholds.seek_after_entries {
                 passed = 0;
-                let behind = [key, &[0xff; SUFFIX_LEN]].concat();
+                let behind = format::after(key);
                 iter.seek(&behind).map_err(map_error)?;
             }
             continue;
@@ -92,7 +92,12 @@ pub(super) fn read(
             continue;
         };
         let Some(value) = format::decode_value(raw) else {
-            return Ok(None);
+            // Deltas are not cached, because their values are large.
+            if pairs.is_empty() {
+                return Ok(None);
+            }
+            end = Some(Arc::from(key));
+            break;
         };
         since = since.max(ts);
         passed = 0;

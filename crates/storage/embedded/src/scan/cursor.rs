@@ -1,15 +1,14 @@
 //! The cursor that a scan uses to iterate over one segment, which is the part of its key range in one
 //! keyspace.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
-use fjall::{Snapshot, UserKey, UserValue};
+use fjall::Snapshot;
 
+use super::reverse::ReverseIter;
 use crate::entries::EntryIter;
 use crate::fjall_internals::sst::ReadBounds;
-use crate::format::{self, SUFFIX_LEN};
-use crate::keyspaces::{Entries, Keyspaces, VersionedKeyspace};
+use crate::keyspaces::Keyspaces;
 use crate::range_cache::CachedRows;
 use crate::segment::Segment;
 use ilmenite_store::{Result, ScanOptions, Timestamp};
@@ -25,8 +24,8 @@ pub(super) struct Cursor {
     is_long: bool,
     /// The iterator of a forward scan. It is `None` while rows are read from `cached`.
     pub(super) iter: Option<EntryIter>,
-    /// The iterator of a reverse scan. It is `None` if the segment is empty.
-    backward: Option<Entries>,
+    /// The iterator of a reverse scan.
+    pub(super) backward: Option<Box<ReverseIter>>,
     pub(super) started: bool,
     /// In a forward scan, the cached rows being read and the index of the next row.
     pub(super) cached: Option<(Arc<CachedRows>, usize)>,
@@ -50,7 +49,7 @@ impl Cursor {
         };
         let segment = &cursor.segment;
         if options.reverse {
-            cursor.backward = backward(snapshot, segment)?;
+            cursor.backward = Some(Box::new(ReverseIter::open(snapshot, segment)?));
             return Ok(cursor);
         }
         if !options.bypass_cache {
@@ -75,7 +74,11 @@ impl Cursor {
             is_long: self.is_long,
             ..ReadBounds::onward(from)
         };
-        EntryIter::open(keyspaces, snapshot, &self.segment.keyspace, reach)
+        let open = match self.segment.is_end_exact {
+            true => EntryIter::open_exact,
+            false => EntryIter::open,
+        };
+        open(keyspaces, snapshot, &self.segment.keyspace, reach)
             .map_err(|e| self.segment.keyspace.read_error(e))
     }
 
@@ -108,53 +111,4 @@ impl Cursor {
         }
         Ok(())
     }
-
-    /// Returns the next entry of a reverse scan.
-    pub(super) fn previous(&mut self) -> Result<Option<(UserKey, UserValue)>> {
-        let previous = self.backward.as_mut().and_then(Entries::next_back);
-        previous
-            .transpose()
-            .map_err(|e| self.segment.keyspace.read_error(e))
-    }
-}
-
-fn backward(snapshot: &Snapshot, segment: &Segment) -> Result<Option<Entries>> {
-    let end = match &segment.end {
-        None => Bound::Unbounded,
-        Some(end) if segment.keyspace.is_default() => Bound::Excluded(end.clone()),
-        Some(end) => match key_below(snapshot, &segment.keyspace, end)? {
-            Some(last) => Bound::Included(last),
-            None => Bound::Excluded(end.clone()),
-        },
-    };
-    let is_empty = match &end {
-        Bound::Included(end) => segment.start > *end,
-        Bound::Excluded(end) => segment.start >= *end,
-        Bound::Unbounded => false,
-    };
-    let range = (
-        Bound::Included(&segment.start[..]),
-        end.as_ref().map(Vec::as_slice),
-    );
-    Ok((!is_empty).then(|| segment.keyspace.range(snapshot, range)))
-}
-
-/// Finds an existing key that is a proper prefix of the bound `end`, and returns that key with the greatest
-/// possible timestamp suffix. Such a key is below `end`, but its versions can sort after `end`. No key is a
-/// prefix of another key, so only the first entry at or after `end` needs checking.
-fn key_below(snapshot: &Snapshot, keyspace: &VersionedKeyspace, end: &[u8]) -> Result<Option<Vec<u8>>> {
-    let Some(first) = keyspace
-        .range(snapshot, (Bound::Included(end), Bound::Unbounded))
-        .next()
-    else {
-        return Ok(None);
-    };
-    let (entry, _) = first.map_err(|e| keyspace.read_error(e))?;
-    let Some((key, _)) = format::split(&entry) else {
-        return Err(keyspace.damaged("an entry is not a valid MVCC version"));
-    };
-    if key.len() < end.len() && end.starts_with(key) {
-        return Ok(Some([key, &[0xff; SUFFIX_LEN]].concat()));
-    }
-    Ok(None)
 }

@@ -72,12 +72,12 @@ fn read(
     let mut batch = KvBatch::new();
     while scan.read_batch(&mut batch).unwrap() {
         rows.extend(batch.iter().map(|(k, v)| (text(k), text(v))));
-        if renew {
-            scan.renew(|_| true).unwrap();
-        }
         let entries = scan.cursor.as_ref().and_then(|cursor| cursor.iter.as_ref());
         if let Some(entries) = entries {
             in_tables = matches!(entries, EntryIter::Tables(_));
+        }
+        if renew {
+            scan.renew(|_| true);
         }
     }
     (rows, in_tables)
@@ -200,7 +200,7 @@ async fn snapshot_renewal_does_not_change_scan_results() {
             &[(&first, Some("later")), (&expected[ROWS - 1].0, Some("later"))],
         )
         .await;
-        scan.renew(|_| true).unwrap();
+        scan.renew(|_| true);
     }
     assert_eq!(count, ROWS);
 }

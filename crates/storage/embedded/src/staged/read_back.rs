@@ -16,6 +16,7 @@ use ilmenite_base::background;
 use super::View;
 use crate::compaction::IngestPriorityGuard;
 use crate::core::Core;
+use crate::delta::ValueReader;
 use crate::entries::EntryIter;
 use crate::fjall_internals::sst::ReadBounds;
 use crate::format;
@@ -119,12 +120,15 @@ impl EmbeddedReadBack {
                 entries
             }
         };
+        let (values, mut buffer) = (
+            ValueReader::new(keyspaces, &self.view, &segment.keyspace),
+            Vec::new(),
+        );
         let (mut of_key, mut passed) = (KeyVersionState::default(), 0);
         while let Some((entry, raw)) = entries.entry() {
             background::at(passed);
             passed += 1;
-            let value = format::decode_value(raw).or(format::is_lock_record(raw).then_some(None));
-            let (Some((key, place)), Some(value)) = (format::split(entry), value) else {
+            let Some((key, place)) = format::split(entry) else {
                 return Err(segment.keyspace.damaged("an entry is not a valid MVCC version"));
             };
             if !of_key.key.is_empty() && of_key.key != key {
@@ -146,11 +150,13 @@ impl EmbeddedReadBack {
             }
             if of_key.key.is_empty() {
             } else if place == self.ts {
+                let value = values.decode(key, raw, &mut buffer)?;
                 batch.push_prefixed(&segment.keyspace.prefix, key, value.unwrap_or_default());
                 of_key.is_ingested = true;
             } else if !of_key.is_decided && !times.is_rolled_back(place) && !format::is_lock_record(raw) {
                 of_key.is_decided = times.of(place).is_some();
                 of_key.is_contested |= place > self.ts || !of_key.is_decided;
+                let value = values.decode(key, raw, &mut buffer)?;
                 of_key.committed = value.filter(|_| of_key.is_decided).map(Bytes::copy_from_slice);
             }
             if !entries.advance().map_err(map_error)? {

@@ -173,7 +173,7 @@ impl StagedCommit {
             let written = partitions
                 .iter()
                 .filter_map(|prefix| self.keyspaces.lookup(prefix));
-            written.for_each(|keyspace| keyspace.cache.clear());
+            written.for_each(|keyspace| keyspace.clear_caches());
         };
         self.keyspaces
             .staged

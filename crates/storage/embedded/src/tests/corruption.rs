@@ -139,7 +139,7 @@ async fn older_directory_is_upgraded_although_its_next_compaction_would_fail() {
         try_write(&s, &["pB0"]).await.unwrap();
         assert!(get_now(&s, "pB5").await.unwrap().is_some());
         let row = s.core.keyspaces.meta.get(meta::FORMAT).unwrap().unwrap();
-        assert!(row.starts_with(b"3 "), "{row:?}");
+        assert!(row.starts_with(b"4 "), "{row:?}");
         drop(s);
         assert!(!keyspace_list::has_worker_merges(&path).unwrap());
     }
