@@ -61,9 +61,6 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
     ended.map_or(Ok(()), |ended| Err(ended.act()))
 }
 
-/// The store's block cache and its locks may each use at most 1/8 of the process's memory limit.
-const STORE_SHARE: u64 = 8;
-
 /// A running SQL node: the store, the SQL engine and the network server of one process.
 pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
@@ -239,16 +236,12 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBu
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),
+        // Nothing is collected until the node has loaded `tidb_gc_life_time`.
+        gc_life_time: Duration::MAX,
         ..Default::default()
     };
     if let Some(limit) = memory::limit() {
-        options.cache_bytes = options.cache_bytes.min(limit / STORE_SHARE);
-        // Derive the memtable size from the memory limit. A heavily written table can have four memtables
-        // waiting to be flushed plus an active one, and a memtable uses about twice the size of its keys and
-        // values.
-        let memtable_bytes = (limit / STORE_SHARE / 8).max(16 << 20);
-        options.memtable_bytes = options.memtable_bytes.min(memtable_bytes);
-        options.max_lock_bytes = options.max_lock_bytes.min((limit / STORE_SHARE) as usize);
+        options.fit_memory(limit);
     }
     if let Some(ByteSize(bytes)) = args.cache_bytes {
         options.cache_bytes = bytes;

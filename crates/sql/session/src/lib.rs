@@ -32,6 +32,7 @@
 //! - `status` holds the counters of SHOW STATUS, and `row_locks` records row locks and their waits.
 //! - [`programs`] connects running statements to the interpreter of triggers and stored functions.
 //! - `followed` tracks the tables that follow a replication source and are therefore read-only.
+//! - `gc_retention` tells garbage collection which old versions the node needs.
 //! - `semi_sync` holds the acknowledgements of semisynchronous replicas.
 //! - [`secrets`] encrypts the stored passwords of replication sources.
 //! - `import_services` shares sequences and named locks with the expressions of import jobs.
@@ -51,6 +52,7 @@ mod dump;
 mod file_policy;
 mod fixed_variables;
 mod followed;
+mod gc_retention;
 mod gtid_variables;
 mod import_services;
 mod lex_mode;

@@ -272,6 +272,8 @@ impl NodeServices {
                 stop: CancellationToken::new(),
             });
             engine.load_settings().await?;
+            let retention = crate::gc_retention::callback(engine.globals.clone(), &engine.registry);
+            engine.store.set_gc_retention(retention);
             if config.role == NodeRole::Sql {
                 engine.start_sql_services().await?;
             }

@@ -60,6 +60,8 @@ pub enum VariableKind {
     Roles,
     /// A daily time window such as `01:00-05:00`. An empty value means the whole day.
     Window,
+    /// A duration with units, such as `10m0s`.
+    Duration,
 }
 
 /// The effect of setting a variable.
@@ -297,6 +299,11 @@ impl VarDef {
                 exact(text)
             }
             VariableKind::Window => exact(self.well_formed(value).ok_or_else(wrong)?),
+            VariableKind::Duration => exact(
+                crate::parse_duration(&value.text())
+                    .map(|_| value.text())
+                    .ok_or_else(wrong)?,
+            ),
             VariableKind::Roles => {
                 mandatory_roles(&value.text()).map_err(|_| wrong())?;
                 exact(value.text())

@@ -5,15 +5,18 @@
 //!
 //! - `table` and `tidb`: the name, scope, type and default of each variable.
 //! - `kind`: variable metadata, and the validation of assigned values.
+//! - `duration`: the notation of `tidb_gc_life_time`.
 //! - `values`: lookup by name, a node's [`Globals`] and a session's [`SessionVars`].
 //! - `webhook_target`: validation of `ilmenite_ddl_webhook_url`.
 
+mod duration;
 mod kind;
 mod table;
 mod tidb;
 mod values;
 mod webhook_target;
 
+pub use duration::parse_duration;
 pub use kind::{
     SetValue, VarDef, VariableEffect, VariableKind, VariableScopes, check_client_charset, parse_bytes,
 };

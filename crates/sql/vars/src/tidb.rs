@@ -109,7 +109,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("tidb_force_priority", Text, "NO_PRIORITY").no_effect(),
     global("tidb_gc_concurrency", NUMBER, "-1").no_effect(),
     global("tidb_gc_enable", Bool, "ON").no_effect(),
-    global("tidb_gc_life_time", Text, "10m0s").no_effect(),
+    global("tidb_gc_life_time", VariableKind::Duration, "10m0s"),
     global("tidb_gc_max_wait_time", NUMBER, "86400").no_effect(),
     global("tidb_gc_run_interval", Text, "10m0s").no_effect(),
     global("tidb_gc_scan_lock_mode", Text, "LEGACY").no_effect(),

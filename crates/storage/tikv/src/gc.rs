@@ -29,7 +29,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ilmenite_base::rng;
 use ilmenite_store::{
-    Check, CommitRequest, Error, GcHold, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions, Timestamp,
+    Check, CommitRequest, Error, GcHold, GcRetention, KeyRange, KvBatch, Mutation, Result, Scan, ScanOptions,
+    Timestamp,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -75,6 +76,7 @@ struct State {
     /// The ID of a GC hold that may be orphaned: in the last GC round, it was the minimum service safe point
     /// in PD, but no stored row recorded it.
     orphan: Option<String>,
+    retention: Option<GcRetention>,
 }
 
 fn hold_key(id: &str) -> Bytes {
@@ -103,6 +105,11 @@ impl Gc {
                 .to_string(),
             state: Mutex::default(),
         }
+    }
+
+    /// Sets the callback that can extend `gc_life_time`.
+    pub(crate) fn set_retention(&self, retention: GcRetention) {
+        self.state.lock().retention = Some(retention);
     }
 
     fn cluster(&self) -> &Arc<Cluster> {
@@ -332,7 +339,9 @@ impl Gc {
     /// `before`.
     async fn target(&self, now: Timestamp, before: Timestamp) -> Result<Option<Timestamp>> {
         let cluster = self.cluster();
-        let life = cluster.options.gc_life_time.as_millis() as u64;
+        let retention = self.state.lock().retention.clone();
+        let retention = retention.map_or(Duration::ZERO, |retention| retention());
+        let life = retention.max(cluster.options.gc_life_time).as_millis() as u64;
         let mut target = Timestamp::from_millis(now.millis().saturating_sub(life));
         let holds = self.holds().await?;
         for hold in &holds {

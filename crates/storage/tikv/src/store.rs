@@ -281,6 +281,10 @@ impl Store for TikvStore {
         self.gc.holds().await
     }
 
+    fn set_gc_retention(&self, retention: ilmenite_store::GcRetention) {
+        self.gc.set_retention(retention);
+    }
+
     async fn gc_safe_point(&self) -> Result<Timestamp> {
         self.cluster().check_open()?;
         self.gc.refresh().await
