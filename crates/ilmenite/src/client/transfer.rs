@@ -436,9 +436,8 @@ async fn answer(
 ) -> Result<(Option<Row>, u64), String> {
     let id = conn.id();
     let watching = async {
-        if std::io::stderr().is_terminal()
-            && let Ok(conn) = server.connect(None).await
-        {
+        tokio::time::sleep(EVERY).await;
+        if let Ok(conn) = server.connect(None).await {
             watch(conn, watched, id).await;
         }
         std::future::pending::<()>().await
@@ -458,27 +457,40 @@ async fn answer(
     Ok((row, affected))
 }
 
-/// Polls the progress of the statement that connection `id` is running, and redraws the percentage on one
-/// line of stderr.
+/// Polls the progress of the statement that connection `id` is running, and prints why it waits, if it does.
+/// On a terminal, it also redraws the percentage on one line of stderr.
 async fn watch(mut conn: Conn, watched: TransferProgressSource<'_>, id: u32) {
-    let (show, own, state, percent) = match watched {
-        TransferProgressSource::Task(show) => (show, ("Connection", id.to_string()), "State", "Progress"),
+    let (show, own, state, percent, message) = match watched {
+        TransferProgressSource::Task(show) => (
+            show,
+            ("Connection", id.to_string()),
+            "State",
+            "Progress",
+            "Message",
+        ),
         TransferProgressSource::Import(table) => (
             "SHOW IMPORT JOBS",
             ("Target_Table", table.to_owned()),
             "Status",
             "Progress_Pct",
+            "Result_Message",
         ),
     };
     let is_own = |row: &&Row| cell(row, own.0) == own.1 && cell(row, state).eq_ignore_ascii_case("running");
+    let mut reported = String::new();
     while let Ok(rows) = conn.query::<Row, _>(show).await {
-        if let Some(Ok(percent)) = rows
-            .iter()
-            .find(is_own)
-            .map(|row| cell(row, percent).parse::<u32>())
-        {
+        if let Some(row) = rows.iter().find(is_own) {
+            let (mut stderr, message) = (std::io::stderr(), cell(row, message));
             // A failure to display progress must not affect the transfer.
-            drop(write!(std::io::stderr(), "\r{percent} %  \r"));
+            if message != reported && !message.is_empty() {
+                drop(writeln!(stderr, "{message}"));
+            }
+            reported = message;
+            if stderr.is_terminal()
+                && let Ok(percent) = cell(row, percent).parse::<u32>()
+            {
+                drop(write!(stderr, "\r{percent} %  \r"));
+            }
         }
         tokio::time::sleep(EVERY).await;
     }

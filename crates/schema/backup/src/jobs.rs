@@ -106,6 +106,8 @@ pub struct JobStatus {
     pub task: Task,
     /// The completed fraction of the job, from 0 to 1.
     pub done: f64,
+    /// The reason for the wait, if no live node may run the job's subtasks.
+    pub missing_node: Option<String>,
 }
 
 /// Erases the storage URIs of all jobs in a cloned store. Jobs that were running belong to the original
@@ -291,6 +293,7 @@ impl Backups {
                         // which has not been planned yet.
                         _ => done / f64::from(planned + 1),
                     },
+                    missing_node: status.missing_node(),
                     task: status.task,
                 });
             }

@@ -68,6 +68,8 @@ pub struct JobRow {
     pub baseline_p99_micros: Option<u64>,
     /// The start and end of each recorded pause, in Unix milliseconds. A pause in progress has no end.
     pub pauses: Vec<(u64, Option<u64>)>,
+    /// The reason for the wait, if no live node may run the job's subtasks.
+    pub missing_node: Option<String>,
 }
 
 /// One row of information_schema.ddl_blockers.
@@ -290,7 +292,8 @@ impl Ddl {
             active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
         });
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
-        comments.extend(tasks.iter().find_map(missing_node_comment));
+        let missing_node = tasks.iter().find_map(TaskStatus::missing_node);
+        comments.extend(missing_node.clone());
         let way_back = self.undo_comment(job, now).await?;
         let available_action = available_action(job, way_back.as_deref());
         comments.extend(way_back);
@@ -345,6 +348,7 @@ impl Ddl {
             blocked_by_jobs: blocked_by,
             baseline_p99_micros: job.baseline_p99_micros,
             pauses: pauses(job),
+            missing_node,
         };
         let rows_of_children = subjob_rows(job, &parent);
         rows.push(parent);
@@ -509,17 +513,6 @@ fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
         },
     });
     rows.collect()
-}
-
-/// Returns a comment if no live node may run the task's subtasks.
-fn missing_node_comment(status: &TaskStatus) -> Option<String> {
-    status.waits_for_node.then(|| match &status.task.pinned_node {
-        Some(_) => "waiting for the node that holds the job's local files".to_owned(),
-        None => format!(
-            "waiting for a node with service scope {}",
-            status.task.service_scope
-        ),
-    })
 }
 
 fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {

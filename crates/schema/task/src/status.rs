@@ -54,6 +54,17 @@ pub struct TaskStatus {
 }
 
 impl TaskStatus {
+    /// Returns the reason for the wait if no live node may run the task's subtasks.
+    pub fn missing_node(&self) -> Option<String> {
+        self.waits_for_node.then(|| match &self.task.pinned_node {
+            Some(_) => "waiting for the node that holds the job's local files".to_owned(),
+            None => format!(
+                "waiting for a node with service scope {}",
+                self.task.service_scope
+            ),
+        })
+    }
+
     /// Returns the name of the current step.
     pub fn step_name(&self) -> Option<&'static str> {
         self.task

@@ -274,3 +274,43 @@ async fn a_worker_refuses_an_embedded_or_empty_store() {
     }
     assert!(!dir.path().join("data").exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transfers_say_that_they_wait_for_a_worker() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE t (a INT PRIMARY KEY); INSERT INTO t VALUES (1); CREATE TABLE u LIKE t",
+    )
+    .await;
+    let (uri, port) = (server.objects_uri(), server.address().port().to_string());
+    run(conn, &format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}/sort'")).await;
+    run(conn, "SET GLOBAL ilmenite_task_service_scope = 'builds'").await;
+    let printed = server.dir().join("printed");
+    for args in [
+        format!("backup {uri}/backup --table test.t"),
+        format!("restore {uri}/backup --table test.t --as test.copy"),
+        format!("export {uri}/export --table test.t"),
+        format!("import test.u {uri}/export/*.csv"),
+    ] {
+        run(conn, "SET GLOBAL tidb_service_scope = ''").await;
+        let stderr = std::fs::File::create(&printed).expect("a file");
+        let mut command = tokio::process::Command::from(binary());
+        command
+            .args(args.split(' '))
+            .args(["--port", &port])
+            .stderr(stderr);
+        let mut client = command.kill_on_drop(true).spawn().expect("starts");
+        crate::support::wait_until(60, &args, || async {
+            std::fs::read_to_string(&printed)
+                .is_ok_and(|text| text.contains("waiting for a node with service scope builds"))
+        })
+        .await;
+        run(conn, "SET GLOBAL tidb_service_scope = 'builds'").await;
+        assert!(
+            within(60, &args, client.wait()).await.expect("ends").success(),
+            "{args}"
+        );
+    }
+}

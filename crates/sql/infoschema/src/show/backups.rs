@@ -148,7 +148,7 @@ pub(crate) async fn show(ctx: &SessionContext, what: Transfer) -> Result<RowSet>
             at(task.start_time_ms)?,
             at(task.end_time_ms)?,
             Datum::UInt(job.connection),
-            Datum::text(message.unwrap_or_default()),
+            Datum::text(message.or(job.missing_node.as_deref()).unwrap_or_default()),
         ]);
     }
     Ok(shown)

@@ -104,7 +104,12 @@ impl VisibleImport {
                 "{rows} conflicting rows are in `{}`.`{}`",
                 name.schema, name.table
             ),
-            None => self.row.error.clone().unwrap_or_default(),
+            None => self
+                .row
+                .error
+                .clone()
+                .or_else(|| self.row.missing_node.clone())
+                .unwrap_or_default(),
         }
     }
 
