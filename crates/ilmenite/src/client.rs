@@ -17,6 +17,9 @@ pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backu
 fn text(e: mysql_async::Error) -> String {
     match e {
         mysql_async::Error::Server(e) => format!("error {}: {}", e.code, e.message),
+        // The library would put "Input/output error" before the cause twice.
+        mysql_async::Error::Io(mysql_async::IoError::Io(cause)) => cause.to_string(),
+        mysql_async::Error::Io(cause) => cause.to_string(),
         other => other.to_string(),
     }
 }

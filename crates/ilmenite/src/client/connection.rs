@@ -8,7 +8,7 @@ use mysql_async::{ClientIdentity, Conn, DriverError, Error, OptsBuilder, SslOpts
 /// The server's address and the credentials to log in with.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ClientArgs {
-    /// Host name or IP address of the server
+    /// Host name or IP address of the server; also -h HOST
     #[arg(long, env = "ILMENITE_HOST", default_value = "127.0.0.1")]
     #[arg(help_heading = "Connection")]
     host: String,
@@ -96,9 +96,9 @@ impl ClientArgs {
             }
             connected => connected,
         };
-        connected.map_err(|e| match &self.socket {
-            Some(path) => format!("{path}: {e}"),
-            None => format!("{}:{}: {e}", self.host, self.port),
+        connected.map_err(super::text).map_err(|e| match &self.socket {
+            Some(path) => format!("cannot connect to {path}: {e}"),
+            None => format!("cannot connect to {}:{}: {e}", self.host, self.port),
         })
     }
 

@@ -111,7 +111,12 @@ impl StorageUri {
             return Err(invalid("parameters must follow a '?'".into()));
         }
         // Object stores have no URL fragments, so treat '#' as an ordinary character.
-        let url = Url::parse(&uri.trim().replace('#', "%23")).map_err(|error| invalid(error.to_string()))?;
+        let url = Url::parse(&uri.trim().replace('#', "%23")).map_err(|error| match error {
+            url::ParseError::RelativeUrlWithoutBase => {
+                invalid("no scheme; write file:///PATH for a directory, or s3://, gcs:// or azure://".into())
+            }
+            error => invalid(error.to_string()),
+        })?;
         let scheme = match url.scheme() {
             "s3" => Scheme::S3,
             "gcs" | "gs" => Scheme::Gcs,

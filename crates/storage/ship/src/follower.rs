@@ -266,8 +266,8 @@ impl Standby {
             let opened = Follower::open(archive, &self.path, &self.options).await;
             let mut follower = opened.map_err(|error| match error {
                 Error::Store(ilmenite_store::Error::Invalid(reason)) => Error::Refused(format!(
-                    "{reason}, and was not the last writer of the archived log, so it may have commits \
-                     that the log lacks; move the directory away to start a standby"
+                    "{reason}. This directory did not write the end of the archived log, so it may have \
+                     commits that the log lacks. Move it away to start a standby"
                 )),
                 error => error,
             })?;

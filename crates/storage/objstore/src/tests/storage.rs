@@ -111,8 +111,8 @@ fn cloud_clients_open_without_a_request() {
 #[test]
 fn unusable_uris_are_refused_without_their_secrets() {
     for (uri, words) in [
-        ("", "relative URL"),
-        ("no uri", "relative URL"),
+        ("", "no scheme"),
+        ("no uri", "no scheme"),
         ("ftp://bucket/x?secret-access-key=hidden", "unknown scheme 'ftp'"),
         ("s3://", "bucket is missing"),
         ("s3://bucket/x#secret-access-key=hidden", "must follow a '?'"),
