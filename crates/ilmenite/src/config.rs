@@ -1,24 +1,28 @@
 //! Settings of `ilmenite server`, `worker` and `store`. In increasing order of precedence, they come from the
 //! defaults, the TOML file, `ILMENITE_…` environment variables and flags.
+//!
+//! `file` turns the file's entries into flags, so that the same parser reads all values. `sources` merges
+//! them, and `validation` checks the result before anything starts.
 
+mod file;
+mod sources;
 #[cfg(test)]
 mod tests;
+mod validation;
 mod worker;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, Command};
-use ilmenite_base::redact::redact_uri;
+use clap::Args;
 use ilmenite_server::ListenConfig;
 use ilmenite_session::NodeSetting;
 use ilmenite_tls::PemFiles;
-use serde::Deserialize;
 
 use crate::default_collation::DefaultCollation;
 use crate::logging::LogFormat;
 use crate::shipping::LogShippingArgs;
 use crate::units::ByteSize;
+pub(crate) use sources::merge;
 pub(crate) use worker::{WorkerArgs, WorkerSettings};
 
 /// The smallest allowed `--memory-limit`. An idle server with an empty store uses about half of it.
@@ -29,8 +33,7 @@ const TOKEN_LEAST: usize = 16;
 // Cluster TLS settings. They have the same names as in TiDB and, as in TiDB, belong in the file's
 // `[security]` section. This is not a doc comment, because clap would use it as the help text of the
 // enclosing command.
-#[derive(Debug, Clone, Default, Args, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ClusterTlsArgs {
     /// PEM file with the CA certificates for cluster TLS. With this flag, nodes connect to PD and TiKV over
     /// TLS, and a store accepts only clients with a certificate signed by one of these CAs. In the config
@@ -56,14 +59,6 @@ pub(crate) struct ClusterTlsArgs {
 }
 
 impl ClusterTlsArgs {
-    fn or(self, file: ClusterTlsArgs) -> ClusterTlsArgs {
-        ClusterTlsArgs {
-            cluster_ssl_ca: self.cluster_ssl_ca.or(file.cluster_ssl_ca),
-            cluster_ssl_cert: self.cluster_ssl_cert.or(file.cluster_ssl_cert),
-            cluster_ssl_key: self.cluster_ssl_key.or(file.cluster_ssl_key),
-        }
-    }
-
     /// Returns the PEM files for cluster TLS, or `None` if TLS is not configured.
     pub(crate) fn files(&self) -> Result<Option<PemFiles>, String> {
         let certificate = match (self.cluster_ssl_cert.clone(), self.cluster_ssl_key.clone()) {
@@ -77,12 +72,10 @@ impl ClusterTlsArgs {
 }
 
 /// Settings of `ilmenite server`.
-#[derive(Debug, Clone, Default, Args, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ServerArgs {
     /// TOML configuration file, which may contain any of these settings
     #[arg(long, env = "ILMENITE_CONFIG", value_name = "FILE")]
-    #[serde(skip)]
     pub config: Option<PathBuf>,
 
     /// Data location: a directory for the embedded store (created if missing), or tikv://PD1:2379[,PD2:2379…]
@@ -264,29 +257,24 @@ pub(crate) struct ServerArgs {
 
     /// For tests: the grace period for running statements after SIGTERM [default: 4000]
     #[arg(long, value_name = "MS", hide = true)]
-    #[serde(skip)]
     pub drain_ms: Option<u64>,
 
     /// For tests: the duration of the node's lease [default: 15000, or 45000 on a replicated TiKV cluster]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1000..=600_000))]
     #[arg(hide = true)]
-    #[serde(skip)]
     pub node_lease_ms: Option<u64>,
 
     // The settings that were specified explicitly, each with its source (flag, environment or file).
     #[arg(skip)]
-    #[serde(skip)]
     pub given: Vec<NodeSetting>,
 }
 
 /// Settings of `ilmenite store`, which serves the embedded store to several SQL nodes over the PD and TiKV
 /// protocols.
-#[derive(Debug, Clone, Default, Args, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct StoreArgs {
     /// TOML configuration file, which may contain any of these settings
     #[arg(long, env = "ILMENITE_CONFIG", value_name = "FILE")]
-    #[serde(skip)]
     pub config: Option<PathBuf>,
 
     /// Data directory, created if missing [default: ./ilmenite-data]
@@ -376,71 +364,13 @@ pub(crate) struct StoreArgs {
     pub log_format: Option<LogFormat>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Switch {
     On,
     Off,
 }
 
 impl ServerArgs {
-    /// Merges in the settings of the config file. Flags and environment variables, which clap has already
-    /// merged, take precedence. `matches` records which of these two supplied each value.
-    pub(crate) fn with_file(self, matches: Option<&ArgMatches>) -> Result<ServerArgs, String> {
-        let (file, written) = match &self.config {
-            Some(path) => read_file::<ServerArgs>(path)?,
-            None => Default::default(),
-        };
-        let merged = ServerArgs {
-            given: given(matches, &written),
-            drain_ms: self.drain_ms,
-            node_lease_ms: self.node_lease_ms,
-            config: self.config,
-            store: self.store.or(file.store),
-            default_collation: self.default_collation.or(file.default_collation),
-            mysql_defaults: self.mysql_defaults.or(file.mysql_defaults),
-            temp_dir: self.temp_dir.or(file.temp_dir),
-            tmp_storage_quota: self.tmp_storage_quota.or(file.tmp_storage_quota),
-            secure_file_priv: self.secure_file_priv.or(file.secure_file_priv),
-            host: self.host.or(file.host),
-            advertise_address: self.advertise_address.or(file.advertise_address),
-            port: self.port.or(file.port),
-            socket: self.socket.or(file.socket),
-            status_port: self.status_port.or(file.status_port),
-            metrics_token_file: self.metrics_token_file.or(file.metrics_token_file),
-            service_scope: self.service_scope.or(file.service_scope),
-            build_resource_group: self.build_resource_group.or(file.build_resource_group),
-            sync: self.sync.or(file.sync),
-            memory_limit: self.memory_limit.or(file.memory_limit),
-            cache_bytes: self.cache_bytes.or(file.cache_bytes),
-            reserve_bytes: self.reserve_bytes.or(file.reserve_bytes),
-            slots: self.slots.or(file.slots),
-            tls_cert: self.tls_cert.or(file.tls_cert),
-            tls_key: self.tls_key.or(file.tls_key),
-            tls_ca: self.tls_ca.or(file.tls_ca),
-            security: self.security.or(file.security),
-            shipping: self.shipping.or(file.shipping)?,
-            log_bin: self.log_bin.or(file.log_bin),
-            server_id: self.server_id.or(file.server_id),
-            init_file: self.init_file.or(file.init_file),
-            log_level: self.log_level.or(file.log_level),
-            log_format: self.log_format.or(file.log_format),
-        };
-        merged.check()?;
-        Ok(merged)
-    }
-
-    /// Checks the rules that span several settings, which may come from different sources.
-    fn check(&self) -> Result<(), String> {
-        if self.server_id == Some(0) {
-            return Err("--server-id must not be 0".into());
-        }
-        match self.tls_cert.is_some() == self.tls_key.is_some() {
-            true => Ok(()),
-            false => Err("--tls-cert and --tls-key must be specified together".into()),
-        }
-    }
-
     pub(crate) fn store(&self) -> &str {
         self.store.as_deref().unwrap_or("./ilmenite-data")
     }
@@ -479,48 +409,15 @@ impl ServerArgs {
         }
         Ok(Some(token.to_owned()))
     }
-
-    pub(crate) fn log_level(&self) -> &str {
-        self.log_level.as_deref().unwrap_or("info")
-    }
-
-    pub(crate) fn log_format(&self) -> LogFormat {
-        self.log_format.unwrap_or(LogFormat::Text)
-    }
 }
 
 impl StoreArgs {
-    /// Merges in the settings of the config file. Flags and environment variables, which clap has already
-    /// merged, take precedence.
-    pub(crate) fn with_file(self) -> Result<StoreArgs, String> {
-        let file = match &self.config {
-            Some(path) => read_file::<StoreArgs>(path)?.0,
-            None => StoreArgs::default(),
-        };
-        Ok(StoreArgs {
-            config: self.config,
-            path: self.path.or(file.path),
-            listen: self.listen.or(file.listen),
-            advertise: self.advertise.or(file.advertise),
-            sync: self.sync.or(file.sync),
-            cache_bytes: self.cache_bytes.or(file.cache_bytes),
-            reserve_bytes: self.reserve_bytes.or(file.reserve_bytes),
-            region_bytes: self.region_bytes.or(file.region_bytes),
-            security: self.security.or(file.security),
-            shipping: self.shipping.or(file.shipping)?,
-            testing: self.testing.or(file.testing),
-            pretend_stores: self.pretend_stores.or(file.pretend_stores),
-            log_level: self.log_level.or(file.log_level),
-            log_format: self.log_format.or(file.log_format),
-        })
+    pub(crate) fn listen(&self) -> &str {
+        self.listen.as_deref().unwrap_or("127.0.0.1:2379")
     }
 
-    pub(crate) fn log_level(&self) -> &str {
-        self.log_level.as_deref().unwrap_or("info")
-    }
-
-    pub(crate) fn log_format(&self) -> LogFormat {
-        self.log_format.unwrap_or(LogFormat::Text)
+    pub(crate) fn path(&self) -> PathBuf {
+        self.path.clone().unwrap_or_else(|| "./ilmenite-data".into())
     }
 }
 
@@ -529,51 +426,4 @@ fn parse_memory_limit(text: &str) -> Result<ByteSize, String> {
         ByteSize(..MEMORY_LIMIT_LEAST) => Err(format!("the minimum is {}MiB", MEMORY_LIMIT_LEAST >> 20)),
         limit => Ok(limit),
     }
-}
-
-/// Reads a config file and returns both the parsed settings and the raw TOML table.
-fn read_file<T: serde::de::DeserializeOwned>(path: &Path) -> Result<(T, toml::Table), String> {
-    let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let both = toml::from_str(&text).and_then(|settings| Ok((settings, toml::from_str(&text)?)));
-    // Build our own message, because the TOML error quotes the offending line and could leak a secret into
-    // the log.
-    both.map_err(|e: toml::de::Error| {
-        let before = e.span().and_then(|span| text.get(..span.start));
-        let line = before.map(|before| format!(", line {}", before.matches('\n').count() + 1));
-        let why = redact_uri(e.message());
-        format!("{}{}: {why}", path.display(), line.unwrap_or_default())
-    })
-}
-
-/// Lists the server settings that were specified explicitly, with their source. The default shown for a
-/// setting is parsed from its help text. Secrets occur only in URIs, which are redacted.
-fn given(matches: Option<&ArgMatches>, file: &toml::Table) -> Vec<NodeSetting> {
-    let at_start = |id: &str| {
-        let value = matches?.get_raw(id)?.next()?.to_string_lossy().into_owned();
-        Some(match matches?.value_source(id)? {
-            ValueSource::EnvVariable => (value, "environment"),
-            _ => (value, "flag"),
-        })
-    };
-    let in_file = |name: &str| {
-        let in_section = || file.values().find_map(|section| section.as_table()?.get(name));
-        let value = file.get(name).or_else(in_section)?;
-        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        Some((text, "file"))
-    };
-    let command = ServerArgs::augment_args(Command::new("server"));
-    let settings = command.get_arguments().filter_map(|arg| {
-        let name = arg.get_long()?;
-        let mut names = arg.get_long_and_visible_aliases()?.into_iter();
-        let (value, source) = at_start(arg.get_id().as_str()).or_else(|| names.find_map(in_file))?;
-        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-        let default = help.rsplit_once("[default: ");
-        Some(NodeSetting {
-            name: name.to_owned(),
-            value: redact_uri(&value),
-            source: source.to_owned(),
-            default: default.map(|(_, words)| words.trim_end_matches(']').to_owned()),
-        })
-    });
-    settings.collect()
 }

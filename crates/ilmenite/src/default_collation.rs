@@ -6,14 +6,12 @@ use ilmenite_catalog::{InitialSettings, bootstrap_with};
 use ilmenite_session::NodeServices;
 use ilmenite_store::StoreRef;
 use ilmenite_types::Collation;
-use serde::Deserialize;
 
 use crate::config::ServerArgs;
 
 const EXPLAIN_STYLE: &str = "ilmenite_explain_style";
 
-#[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct DefaultCollation(Collation);
 
 impl FromStr for DefaultCollation {
@@ -24,14 +22,6 @@ impl FromStr for DefaultCollation {
             "unknown collation; MySQL's default is utf8mb4_0900_ai_ci, and SHOW COLLATION lists all";
         let collation = Collation::by_name(name).ok_or(unknown)?;
         Ok(DefaultCollation(collation))
-    }
-}
-
-impl TryFrom<String> for DefaultCollation {
-    type Error = String;
-
-    fn try_from(name: String) -> Result<Self, String> {
-        name.parse()
     }
 }
 

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::ServerArgs;
 use crate::logging::{self, LogFormat};
 use crate::serve::Node;
+use crate::startup::CheckedInputs;
 
 const WRITERS: u32 = 6;
 const READERS: u32 = 2;
@@ -106,7 +107,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), String> {
         status_port: Some(0),
         ..Default::default()
     };
-    let node = Node::start(&server).await?;
+    let node = Node::start(&server, CheckedInputs::read(&server)?).await?;
     if args.open {
         show_in_browser(&format!("http://{}/", node.server.status_address()));
     }

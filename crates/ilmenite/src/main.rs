@@ -5,6 +5,7 @@
 //! - `shipping` opens the embedded store, with optional log shipping, and implements `restore-store`.
 //! - `client` contains the subcommands that connect to a running server over the MySQL protocol.
 //! - `check` compares tables with their indexes by reading directly from TiKV.
+//! - `help` adds examples to `--help`.
 //! - `demo` builds indexes on a generated TPC-H table under load.
 //!
 //! `units` and `default_collation` implement settings. The remaining modules handle process-wide concerns:
@@ -22,6 +23,7 @@ mod default_collation;
 mod demo;
 mod exposure;
 mod file_permissions;
+mod help;
 mod logging;
 mod partition_names;
 mod reload;
@@ -38,8 +40,12 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, FromArgMatches, Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
+
+use config::{ServerArgs, StoreArgs, WorkerArgs, WorkerSettings};
+use logging::LogFormat;
+use startup::CheckedInputs;
 
 /// The number of the "file size limit exceeded" signal on Linux and macOS.
 const SIGXFSZ: i32 = 25;
@@ -66,7 +72,7 @@ enum Command {
     /// Every flag can also be set in an environment variable or, under its long name, in the TOML file given
     /// by --config. Flags override environment variables, which override the file. Sizes and durations take
     /// units, such as 2GiB or 10s. SIGHUP reloads the TLS files and the log level.
-    Server(Box<config::ServerArgs>),
+    Server(Box<ServerArgs>),
     /// Run a node that executes index builds, imports, backups and ANALYZE, and serves no SQL
     ///
     /// A worker joins a cluster that a server has initialized, and takes subtasks of running jobs
@@ -76,14 +82,14 @@ enum Command {
     /// Every flag can also be set in an environment variable or, under its long name, in the TOML file given
     /// by --config. Flags override environment variables, which override the file. Sizes and durations take
     /// units, such as 2GiB or 10s. SIGHUP reloads the TLS files and the log level.
-    Worker(Box<config::WorkerArgs>),
+    Worker(Box<WorkerArgs>),
     /// Run a store that several SQL nodes can share over the PD and TiKV protocols
     ///
     /// The store is a single process on one port and is not replicated. Every flag can also be set in an
     /// environment variable or, under its long name, in the TOML file given by --config. Flags override
     /// environment variables, which override the file. Sizes and durations take units, such as 2GiB or 10s.
     /// SIGHUP reloads the TLS files and the log level.
-    Store(Box<config::StoreArgs>),
+    Store(Box<StoreArgs>),
     /// Check that indexes match their tables on a running Ilmenite or TiDB cluster
     ///
     /// Finds both missing and dangling index entries, using one consistent snapshot. The check is read-only.
@@ -162,7 +168,7 @@ fn arm_failpoints() -> Option<fail::FailScenario<'static>> {
 }
 
 fn main() -> ExitCode {
-    let matches = Cli::command().try_get_matches().unwrap_or_else(|error| {
+    let matches = help::parse(std::env::args_os().collect()).unwrap_or_else(|error| {
         // A usage error quotes the offending argument, which can be a storage URI with credentials.
         let message = error.to_string();
         let redacted: Vec<String> = message.lines().map(ilmenite_base::redact::redact_text).collect();
@@ -183,20 +189,18 @@ fn main() -> ExitCode {
     // Keep this handler until exit. Without it, a write beyond `ulimit -f` kills the process instead of
     // failing like a write to a full disk.
     let _file_size = runtime.block_on(async { signal(SignalKind::from_raw(SIGXFSZ)) });
+    let flags = matches.subcommand().map_or(&matches, |(_, flags)| flags);
     let result = match cli.command {
-        Command::Store(args) => match runtime.block_on(async { configure_store(*args) }) {
+        Command::Store(_) => match runtime.block_on(async { configure_store(flags) }) {
             Ok(args) => runtime.block_on(store::run(args)),
             Err(e) => return invalid_usage(&e),
         },
-        Command::Server(args) => {
-            let matches = matches.subcommand_matches("server");
-            match runtime.block_on(async { configure_server(*args, matches) }) {
-                Ok(args) => runtime.block_on(serve::run(args)),
-                Err(e) => return invalid_usage(&e),
-            }
-        }
-        Command::Worker(args) => match runtime.block_on(async { configure_worker(*args) }) {
-            Ok(settings) => runtime.block_on(worker::run(settings)),
+        Command::Server(_) => match runtime.block_on(async { configure_server(flags) }) {
+            Ok((args, inputs)) => runtime.block_on(serve::run(args, inputs)),
+            Err(e) => return invalid_usage(&e),
+        },
+        Command::Worker(_) => match runtime.block_on(async { configure_worker(flags) }) {
+            Ok((settings, inputs)) => runtime.block_on(worker::run(settings, inputs)),
             Err(e) => return invalid_usage(&e),
         },
         Command::Check(args) => {
@@ -232,46 +236,55 @@ fn main() -> ExitCode {
     }
 }
 
-/// Reads the config file, starts logging, and installs the SIGHUP handler. Must be called within the runtime.
-fn configure_server(
-    flags: config::ServerArgs,
-    matches: Option<&ArgMatches>,
-) -> Result<config::ServerArgs, String> {
-    let args = flags.clone().with_file(matches)?;
-    let log = logging::init(args.log_level(), args.log_format())?;
-    reload::reload_on_sighup(log, move || {
-        Ok(flags.clone().with_file(None)?.log_level().to_owned())
-    })?;
-    Ok(args)
+/// Reads and checks the settings and the files that they name, and starts logging.
+fn configure_server(matches: &ArgMatches) -> Result<(ServerArgs, CheckedInputs), String> {
+    let (args, given) = config::merge(matches)?;
+    let args = ServerArgs { given, ..args };
+    args.validate()?;
+    start_logging(matches, &args, args.log_format, |args| args.log_level.as_deref())?;
+    let inputs = CheckedInputs::read(&args)?;
+    Ok((args, inputs))
 }
 
 /// Does the same as `configure_server` for `ilmenite store`.
-fn configure_store(flags: config::StoreArgs) -> Result<config::StoreArgs, String> {
-    let args = flags.clone().with_file()?;
-    let log = logging::init(args.log_level(), args.log_format())?;
-    reload::reload_on_sighup(log, move || Ok(flags.clone().with_file()?.log_level().to_owned()))?;
+fn configure_store(matches: &ArgMatches) -> Result<StoreArgs, String> {
+    let (args, _) = config::merge::<StoreArgs>(matches)?;
+    args.validate()?;
+    start_logging(matches, &args, args.log_format, |args| args.log_level.as_deref())?;
     Ok(args)
 }
 
 /// Does the same as `configure_server` for `ilmenite worker`.
-fn configure_worker(flags: config::WorkerArgs) -> Result<config::WorkerSettings, String> {
-    let settings = flags.clone().with_file()?;
-    let log = logging::init(settings.node.log_level(), settings.node.log_format())?;
-    reload::reload_on_sighup(log, move || {
-        Ok(flags.clone().with_file()?.node.log_level().to_owned())
-    })?;
-    Ok(settings)
+fn configure_worker(matches: &ArgMatches) -> Result<(WorkerSettings, CheckedInputs), String> {
+    let (args, _) = config::merge::<WorkerArgs>(matches)?;
+    start_logging(matches, &args, args.log_format, |args| args.log_level.as_deref())?;
+    let settings = args.validated()?;
+    let inputs = CheckedInputs::read(&settings.node)?;
+    Ok((settings, inputs))
+}
+
+/// Starts logging, and installs the SIGHUP handler. Must be called within the runtime.
+fn start_logging<T: clap::Args + 'static>(
+    matches: &ArgMatches,
+    args: &T,
+    format: Option<LogFormat>,
+    level_of: fn(&T) -> Option<&str>,
+) -> Result<(), String> {
+    let level = move |args: &T| level_of(args).unwrap_or("info").to_owned();
+    let log = logging::init(&level(args), format.unwrap_or(LogFormat::Text))?;
+    let matches = matches.clone();
+    reload::reload_on_sighup(log, move || Ok(level(&config::merge(&matches)?.0)))
 }
 
 fn man_pages(dir: &Path) -> Result<(), String> {
-    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
+    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(help::command(), dir));
     written.map_err(|e| format!("{}: {e}", dir.display()))
 }
 
 fn completions(shell: clap_complete::Shell) -> Result<(), String> {
     // Generate into a buffer, because the generator panics if it writes to a closed stdout.
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "ilmenite", &mut script);
+    clap_complete::generate(shell, &mut help::command(), "ilmenite", &mut script);
     std::io::stdout().write_all(&script).map_err(|e| e.to_string())
 }
 

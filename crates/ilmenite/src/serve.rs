@@ -27,10 +27,10 @@ use crate::{exposure, file_permissions, systemd};
 /// The default grace period for running statements after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(4);
 
-pub(crate) async fn run(args: ServerArgs) -> Result<(), String> {
+pub(crate) async fn run(args: ServerArgs, inputs: CheckedInputs) -> Result<(), String> {
     let mut shutdown_signal = std::pin::pin!(shutdown_signal()?);
     let node = tokio::select! {
-        node = Node::start(&args) => node?,
+        node = Node::start(&args, inputs) => node?,
         // A standby does not finish starting until it takes over as leader, so it must also handle stop
         // signals during startup.
         () = &mut shutdown_signal, if args.shipping.is_asked_for() => return Ok(()),
@@ -120,28 +120,18 @@ impl Drop for StatementRuntimes {
 }
 
 impl Node {
-    pub(crate) async fn start(args: &ServerArgs) -> Result<Node, String> {
+    pub(crate) async fn start(args: &ServerArgs, inputs: CheckedInputs) -> Result<Node, String> {
         startup::prepare_process(args);
-        let inputs = CheckedInputs::read(args).await?;
+        inputs.check_addresses(args).await?;
         let url = args.store();
         let (mut own, mut is_replicated) = (None, false);
-        let (store, data_dir): (StoreRef, PathBuf) = match url.split_once("://") {
-            Some(("tikv", _)) => {
-                let (store, data_dir) = connect(url, args).await?;
+        let (store, data_dir): (StoreRef, PathBuf) = match url.starts_with("tikv://") {
+            true => {
+                let (store, data_dir) = connect(args).await?;
                 is_replicated = store.is_replicated();
                 (store, data_dir)
             }
-            Some((scheme, _)) => {
-                return Err(format!(
-                    "store {url}: unsupported scheme '{scheme}'; specify a directory or tikv://HOST:PORT"
-                ));
-            }
-            None if args.security.files()?.is_some() => {
-                return Err(format!(
-                    "--cluster-ssl-ca, -cert and -key are for connections to a tikv:// store; {url} is a directory"
-                ));
-            }
-            None => {
+            false => {
                 let (opened, data_dir) = open(url.into(), args).await?;
                 (own.insert(opened).store.clone(), data_dir)
             }
@@ -260,17 +250,7 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBu
 }
 
 /// Connects to a shared `tikv://` store. Returns the store and this node's directory for temporary files.
-async fn connect(url: &str, args: &ServerArgs) -> Result<(Arc<TikvStore>, PathBuf), String> {
-    if args.sync.is_some()
-        || args.cache_bytes.is_some()
-        || args.reserve_bytes.is_some()
-        || args.shipping.is_asked_for()
-    {
-        return Err(format!(
-            "--ship*, --standby, --sync, --cache-bytes and --reserve-bytes configure the store process and \
-             cannot be set on a node that connects to {url}"
-        ));
-    }
+async fn connect(args: &ServerArgs) -> Result<(Arc<TikvStore>, PathBuf), String> {
     let store = startup::connect(args, TikvOptions::default()).await?;
     let (temp_dir, made) = match &args.temp_dir {
         Some(dir) => (dir.clone(), std::fs::create_dir_all(dir)),

@@ -10,9 +10,9 @@ use clap::{Args, ValueEnum};
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_objstore::ObjectStorage;
+use ilmenite_objstore::uri::StorageUri;
 use ilmenite_ship::{Leader, ShipOptions, Standby};
 use ilmenite_store::{Store, StoreRef, Timestamp};
-use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::units::{ByteSize, DurationOrHours, DurationOrMillis};
@@ -25,8 +25,7 @@ const MIN_RETENTION: Duration = Duration::from_secs(3600);
 
 // Log shipping settings. This is not a doc comment, because clap would use it as the help text of the
 // enclosing command.
-#[derive(Debug, Clone, Default, PartialEq, Args, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(crate) struct LogShippingArgs {
     /// Archive the store's log of changes to this s3://, gcs://, azure:// or file:// URI, for point-in-time
     /// recovery and for standbys. In the config file, the --ship* and --standby settings belong in the
@@ -50,14 +49,12 @@ pub(crate) struct LogShippingArgs {
     /// lease; the leader keeps serving, and a standby takes over on SIGUSR1]
     #[arg(long, env = "ILMENITE_SHIP_LEASE_MS", value_name = "DURATION")]
     #[arg(visible_alias = "ship-lease", help_heading = "Log shipping and failover")]
-    #[serde(alias = "ship-lease")]
     ship_lease_ms: Option<DurationOrMillis>,
 
     /// How far back point-in-time recovery can go, in hours or with a unit such as 30d [default: 168]
     #[arg(long, env = "ILMENITE_SHIP_RETENTION_HOURS", value_name = "DURATION")]
     #[arg(visible_alias = "ship-retention")]
     #[arg(help_heading = "Log shipping and failover")]
-    #[serde(alias = "ship-retention")]
     ship_retention_hours: Option<DurationOrHours>,
 
     /// Maximum size of unshipped changes buffered on the store's disk. If it is exceeded, a full copy of the
@@ -73,34 +70,39 @@ pub(crate) struct LogShippingArgs {
     standby: Option<bool>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum ShipMode {
     Async,
     Sync,
 }
 
 impl LogShippingArgs {
-    /// Merges in the settings of the config file, and checks the ranges of the values.
-    pub(crate) fn or(self, file: LogShippingArgs) -> Result<LogShippingArgs, String> {
-        let merged = LogShippingArgs {
-            ship_to: self.ship_to.or(file.ship_to),
-            ship: self.ship.or(file.ship),
-            ship_lease_ms: self.ship_lease_ms.or(file.ship_lease_ms),
-            ship_retention_hours: self.ship_retention_hours.or(file.ship_retention_hours),
-            ship_spool_bytes: self.ship_spool_bytes.or(file.ship_spool_bytes),
-            standby: self.standby.or(file.standby),
-        };
-        if merged
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        if self
             .ship_retention_hours
             .is_some_and(|period| period.0 < MIN_RETENTION)
         {
             return Err("--ship-retention-hours must be at least one hour".into());
         }
-        if merged.ship_spool_bytes == Some(ByteSize(0)) {
+        if self.ship_lease_ms.is_some_and(|period| period.0 < MIN_LEASE) {
+            return Err(format!(
+                "--ship-lease-ms must be at least {}",
+                MIN_LEASE.as_millis()
+            ));
+        }
+        if self.ship_spool_bytes == Some(ByteSize(0)) {
             return Err("--ship-spool-bytes must not be 0".into());
         }
-        Ok(merged)
+        if self.is_asked_for() {
+            StorageUri::parse(self.uri()?).map_err(|e| format!("--ship-to: {e}"))?;
+        }
+        Ok(())
+    }
+
+    fn uri(&self) -> Result<&str, &'static str> {
+        self.ship_to
+            .as_deref()
+            .ok_or("the --ship* and --standby flags require --ship-to")
     }
 
     pub(crate) fn is_standby(&self) -> bool {
@@ -108,21 +110,17 @@ impl LogShippingArgs {
     }
 
     pub(crate) fn is_asked_for(&self) -> bool {
-        *self != LogShippingArgs::default()
+        let standby = self.standby.filter(|is_on| !is_on);
+        *self
+            != LogShippingArgs {
+                standby,
+                ..Default::default()
+            }
     }
 
     fn options(&self) -> Result<ShipOptions, String> {
-        let uri = self
-            .ship_to
-            .as_deref()
-            .ok_or("the --ship* and --standby flags require --ship-to")?;
+        let uri = self.uri()?;
         let lease = self.ship_lease_ms.map(|period| period.0);
-        if lease.is_some_and(|lease| lease < MIN_LEASE) {
-            return Err(format!(
-                "--ship-lease-ms must be at least {}",
-                MIN_LEASE.as_millis()
-            ));
-        }
         let plain = ShipOptions::new(ObjectStorage::from_uri(uri).map_err(|e| format!("--ship-to: {e}"))?);
         Ok(ShipOptions {
             sync: self.ship == Some(ShipMode::Sync),

@@ -59,14 +59,10 @@ pub(crate) struct CheckedInputs {
 }
 
 impl CheckedInputs {
-    pub(crate) async fn read(args: &ServerArgs) -> Result<CheckedInputs, String> {
+    pub(crate) fn read(args: &ServerArgs) -> Result<CheckedInputs, String> {
         let metrics_token = args.metrics_token()?;
         let listen = args.listen_config()?;
         listen.check_tls().map_err(|e| e.to_string())?;
-        // A standby listens only after it takes over. Until then, its leader may use the same addresses.
-        if !args.shipping.is_standby() {
-            listen.check_addresses().await.map_err(|e| e.to_string())?;
-        }
         let read = |path: &PathBuf| match std::fs::read(path) {
             Ok(text) => Ok((path.clone(), text)),
             Err(e) => Err(format!("--init-file {}: {e}", path.display())),
@@ -76,6 +72,15 @@ impl CheckedInputs {
             metrics_token,
             init_file: args.init_file.as_ref().map(read).transpose()?,
         })
+    }
+
+    /// Fails if another process uses one of the node's addresses.
+    pub(crate) async fn check_addresses(&self, args: &ServerArgs) -> Result<(), String> {
+        // A standby listens only after it takes over. Until then, its leader may use the same addresses.
+        if args.shipping.is_standby() {
+            return Ok(());
+        }
+        self.listen.check_addresses().await.map_err(|e| e.to_string())
     }
 }
 

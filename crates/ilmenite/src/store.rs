@@ -48,27 +48,14 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     }
     let testing = args.testing == Some(true);
     let stores = args.pretend_stores.unwrap_or(1);
-    if stores > 1 && !testing {
-        return Err("--pretend-stores is for tests: it needs --testing".into());
-    }
-    let listen = args.listen.clone().unwrap_or_else(|| "127.0.0.1:2379".into());
+    let listen = args.listen().to_owned();
     let advertise = args.advertise.clone().unwrap_or_else(|| listen.clone());
-    if args.advertise.is_none() && (listen.starts_with("0.0.0.0:") || listen.starts_with("[::]:")) {
-        return Err(format!(
-            "clients cannot connect to the wildcard address in --listen {listen}; specify a reachable \
-             address with --advertise"
-        ));
-    }
-    // Find the likely mistakes before the store is opened, which creates its directory.
     let tls = args.security.files()?;
-    if let Some(files) = &tls {
-        let loaded = files.identity().and_then(|_| files.authorities());
-        loaded.map_err(|e| format!("cannot set up TLS: {e}"))?;
-    }
+    // Try the address before the store is opened, which creates its directory.
     if !args.shipping.is_standby() {
         std::net::TcpListener::bind(&listen).map_err(|e| format!("cannot listen on {listen}: {e}"))?;
     }
-    let dir = args.path.clone().unwrap_or_else(|| "./ilmenite-data".into());
+    let dir = args.path();
     let own = tokio::select! {
         own = InProcessStore::open(&dir, options, &args.shipping) => own?,
         // Opening a standby does not return until it takes over, so it must handle signals here too.

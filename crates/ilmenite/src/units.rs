@@ -1,11 +1,9 @@
 //! Parses sizes and durations with units, in flags, environment variables and the configuration file.
 
-use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
-use serde::de::{self, Deserialize, Deserializer, Visitor};
 
 /// A number of bytes, such as `1048576`, `512MiB` or `2G`. Every unit is a power of 1024, as in MySQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,43 +45,6 @@ impl<const UNIT_MS: u64> FromStr for Period<UNIT_MS> {
         };
         let expected = "expected a whole number, or a duration with a unit such as 500ms, 10s, 12h or 7d";
         duration.map(Period).ok_or_else(|| expected.into())
-    }
-}
-
-impl<'de> Deserialize<'de> for ByteSize {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = deserializer.deserialize_any(NumberOrText)?;
-        text.parse().map_err(de::Error::custom)
-    }
-}
-
-impl<'de, const UNIT_MS: u64> Deserialize<'de> for Period<UNIT_MS> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = deserializer.deserialize_any(NumberOrText)?;
-        text.parse().map_err(de::Error::custom)
-    }
-}
-
-/// Reads a TOML integer or string as text.
-struct NumberOrText;
-
-impl Visitor<'_> for NumberOrText {
-    type Value = String;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a whole number, or a quoted value with a unit")
-    }
-
-    fn visit_i64<E: de::Error>(self, number: i64) -> Result<String, E> {
-        Ok(number.to_string())
-    }
-
-    fn visit_u64<E: de::Error>(self, number: u64) -> Result<String, E> {
-        Ok(number.to_string())
-    }
-
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<String, E> {
-        Ok(text.to_owned())
     }
 }
 

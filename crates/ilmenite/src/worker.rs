@@ -23,9 +23,9 @@ const FINISH_START: Duration = Duration::from_secs(2);
 /// The maximum number of workers that can share one parent directory.
 const MAX_DIRECTORIES: u32 = 4096;
 
-pub(crate) async fn run(settings: WorkerSettings) -> Result<(), String> {
+pub(crate) async fn run(settings: WorkerSettings, inputs: CheckedInputs) -> Result<(), String> {
     let mut shutdown_signal = pin!(shutdown_signal()?);
-    let mut starting = pin!(Worker::start(&settings.node));
+    let mut starting = pin!(Worker::start(&settings.node, inputs));
     let worker = tokio::select! {
         worker = &mut starting => worker?,
         () = &mut shutdown_signal => {
@@ -60,9 +60,9 @@ struct Worker {
 }
 
 impl Worker {
-    async fn start(args: &ServerArgs) -> Result<Worker, String> {
+    async fn start(args: &ServerArgs, inputs: CheckedInputs) -> Result<Worker, String> {
         startup::prepare_process(args);
-        let inputs = CheckedInputs::read(args).await?;
+        inputs.check_addresses(args).await?;
         let parent = args.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
         let (directory, _directory_lock) =
             lock_directory(&parent).map_err(|e| format!("--temp-dir {}: {e}", parent.display()))?;

@@ -5,19 +5,16 @@ use std::time::Duration;
 
 use clap::Args;
 use ilmenite_base::redact::redact_uri;
-use serde::Deserialize;
 
-use super::{ClusterTlsArgs, ServerArgs, parse_memory_limit, read_file};
+use super::{ClusterTlsArgs, ServerArgs, parse_memory_limit};
 use crate::logging::LogFormat;
 use crate::units::{ByteSize, DurationOrSeconds};
 
 /// Settings of `ilmenite worker`.
-#[derive(Debug, Clone, Default, Args, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct WorkerArgs {
     /// TOML configuration file, which may contain any of these settings
     #[arg(long, env = "ILMENITE_CONFIG", value_name = "FILE")]
-    #[serde(skip)]
     pub config: Option<PathBuf>,
 
     /// The cluster to join: tikv://PD1:2379[,PD2:2379…] for a TiKV cluster or an `ilmenite store` process.
@@ -111,7 +108,6 @@ pub(crate) struct WorkerArgs {
     /// For tests: the duration of the node's lease [default: 15000, or 45000 on a replicated TiKV cluster]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1000..=600_000))]
     #[arg(hide = true)]
-    #[serde(skip)]
     pub node_lease_ms: Option<u64>,
 }
 
@@ -124,40 +120,35 @@ pub(crate) struct WorkerSettings {
 }
 
 impl WorkerArgs {
-    /// Merges in the settings of the config file. Flags and environment variables, which clap has already
-    /// merged, take precedence.
-    pub(crate) fn with_file(self) -> Result<WorkerSettings, String> {
-        let file = match &self.config {
-            Some(path) => read_file::<WorkerArgs>(path)?.0,
-            None => WorkerArgs::default(),
-        };
+    /// Converts and checks the merged settings.
+    pub(crate) fn validated(self) -> Result<WorkerSettings, String> {
         let node = ServerArgs {
-            store: Some(shared_store(self.store.or(file.store))?),
-            temp_dir: self.temp_dir.or(file.temp_dir),
-            service_scope: self.service_scope.or(file.service_scope),
-            slots: self.slots.or(file.slots),
-            build_resource_group: self.build_resource_group.or(file.build_resource_group),
-            memory_limit: self.memory_limit.or(file.memory_limit),
-            host: self.host.or(file.host),
-            advertise_address: self.advertise_address.or(file.advertise_address),
+            store: Some(shared_store(self.store)?),
+            temp_dir: self.temp_dir,
+            service_scope: self.service_scope,
+            slots: self.slots,
+            build_resource_group: self.build_resource_group,
+            memory_limit: self.memory_limit,
+            host: self.host,
+            advertise_address: self.advertise_address,
             port: Some(0),
-            status_port: self.status_port.or(file.status_port).or(Some(0)),
-            metrics_token_file: self.metrics_token_file.or(file.metrics_token_file),
-            tls_cert: self.tls_cert.or(file.tls_cert),
-            tls_key: self.tls_key.or(file.tls_key),
-            security: self.security.or(file.security),
-            log_level: self.log_level.or(file.log_level),
-            log_format: self.log_format.or(file.log_format),
+            status_port: self.status_port.or(Some(0)),
+            metrics_token_file: self.metrics_token_file,
+            tls_cert: self.tls_cert,
+            tls_key: self.tls_key,
+            security: self.security,
+            log_level: self.log_level,
+            log_format: self.log_format,
             node_lease_ms: self.node_lease_ms,
             ..ServerArgs::default()
         };
-        node.check()?;
+        node.validate()?;
         if node.slots == Some(0) {
             return Err("--slots must be at least 1".into());
         }
         Ok(WorkerSettings {
             node,
-            exit_when_idle: self.exit_when_idle.or(file.exit_when_idle).map(|period| period.0),
+            exit_when_idle: self.exit_when_idle.map(|period| period.0),
         })
     }
 }

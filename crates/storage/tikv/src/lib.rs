@@ -57,6 +57,6 @@ mod store_message;
 mod transport;
 mod version;
 
-pub use options::TikvOptions;
+pub use options::{TikvOptions, parse_url};
 pub use store::TikvStore;
 pub use transport::InProcessTransport;

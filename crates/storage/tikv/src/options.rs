@@ -92,7 +92,7 @@ impl Default for TikvOptions {
 const SCHEME: &str = "tikv://";
 
 /// Parses `tikv://HOST:PORT[,HOST:PORT…]` into a list of PD addresses.
-pub(crate) fn parse_url(url: &str) -> Result<Vec<String>> {
+pub fn parse_url(url: &str) -> Result<Vec<String>> {
     let bad = |why: String| Error::Invalid(format!("store URL {url:?}: {why}"));
     let Some(rest) = url.strip_prefix(SCHEME) else {
         return Err(bad(format!("it must begin with {SCHEME}")));

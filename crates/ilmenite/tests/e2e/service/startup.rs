@@ -41,20 +41,20 @@ async fn failed_start_creates_no_data_directory() {
             2,
             "at least one hour",
         ),
-        (format!("{server} {archive} --ship-lease 0.4s"), 1, "at least 500"),
+        (format!("{server} {archive} --ship-lease 0.4s"), 2, "at least 500"),
         (
             format!("{server} --tls-cert no.pem --tls-key no.key"),
-            1,
+            2,
             "no.key",
         ),
-        (format!("{server} --init-file no.sql"), 1, "no.sql"),
+        (format!("{server} --init-file no.sql"), 2, "no.sql"),
         (format!("{server} --init-file bad.sql"), 1, "bad.sql"),
         (
             format!("{server} --secure-file-priv bad.sql/files"),
-            1,
+            2,
             "bad.sql/files",
         ),
-        (format!("{server} --socket no/socket"), 1, "no/socket"),
+        (format!("{server} --socket no/socket"), 2, "no/socket"),
         (
             format!("server --store new/data --port {used} --status-port 0 {archive}"),
             1,
@@ -70,7 +70,7 @@ async fn failed_start_creates_no_data_directory() {
             1,
             "cannot listen",
         ),
-        (format!("{store} --cluster-ssl-ca no.pem {archive}"), 1, "no.pem"),
+        (format!("{store} --cluster-ssl-ca no.pem {archive}"), 2, "no.pem"),
     ];
     for (args, code, message) in cases {
         let mut command = binary();
@@ -134,5 +134,67 @@ async fn sizes_and_durations_take_units_in_flags_and_in_the_file() {
     assert!(
         !server.log().contains("SECURITY"),
         "a loopback address needs no warning"
+    );
+}
+
+/// Each line has a subcommand, the content of its file with `;` between lines, and a part of the error.
+const MISTAKES: &str = "\
+server | memory-limit = 8 | line 1: invalid value for `memory-limit`: the minimum is 256MiB
+worker | store = 'tikv://127.0.0.1:1'; memory-limit = '8MiB' | line 2: invalid value
+server | prot = 1 | unknown field `prot`
+server | status_port = 1 | write `status-port`
+server | standby = true | move it to the section [shipping]
+server | [shipping]; port = 1 | above the first section
+server | [shipping]; ship-lease = 900; ship-lease-ms = 900 | set twice
+server | [shipping]; standby = true | require --ship-to
+store | [shipping]; ship-to = 'ftp://127.0.0.1/log' | unknown scheme
+store | [shipping]; ship-to = '/mnt/log' | file:///
+server | store = '' | specify a directory
+server | store = true | a string in quotes
+server | store = '~/data' | only a shell expands
+server | store = 'c.toml/data' | is not a directory
+server | store = 'pd://127.0.0.1:1' | unsupported scheme
+server | store = 'tikv://127.0.0.1' | has no port
+server | store = 'tikv://127.0.0.1:1'; sync = 'on' | configure the store process
+server | sync = 'yes' | expected on or off
+server | server-id = 0 | 0 is not in 1..
+server | port = 10080 | must differ
+server | host = '127.0.0.1:4000' | without a port
+server | temp-dir = '' | the value is empty
+server | tls-key = 'a.key' | together
+worker | store = 'tikv://127.0.0.1:1'; tls-cert = 'a.pem' | together
+server | metrics-token-file = 'no.token' | no.token
+store | [security]; cluster-ssl-key = 'a.key' | together
+store | listen = '2379' | expected HOST:PORT
+store | testing = true; pretend-stores = 9 | 9 is not in 1..=3";
+
+#[tokio::test]
+async fn mistake_in_the_file_exits_with_2_before_anything_is_created() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    for case in MISTAKES.lines() {
+        let parts: Vec<&str> = case.split(" | ").collect();
+        std::fs::write(dir.path().join("c.toml"), parts[1].replace("; ", "\n"))
+            .expect("the file is writable");
+        let mut command = binary();
+        command
+            .args([parts[0], "--config", "c.toml"])
+            .current_dir(dir.path());
+        let (status, text) = output(command, 60).await;
+        assert!(
+            status == Some(2) && text.contains(parts[2]),
+            "{case}: {status:?} {text}"
+        );
+        assert_eq!(dir.path().read_dir().expect("a directory").count(), 1, "{case}");
+    }
+}
+
+#[tokio::test]
+async fn client_names_the_cause_of_a_failed_connection_once() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let socket = path_in(dir.path(), "none.sock");
+    let (_, text) = ilmenite(&["jobs", "--socket", &socket]).await;
+    assert!(
+        text.contains(&format!("cannot connect to {socket}: No such file")),
+        "{text}"
     );
 }
