@@ -182,4 +182,12 @@ async fn log_rotates_and_never_changes_another_file() {
     fs::rename(path("a.log"), path("moved")).expect("movable");
     run(conn, "FLUSH LOGS").await;
     assert_eq!(read("a.log").lines().count(), 3);
+    let outside = server.objects_dir().join("slow");
+    fs::create_dir_all(server.objects_dir()).expect("a directory");
+    run(
+        conn,
+        &format!("SET GLOBAL slow_query_log_file = '{}'", outside.display()),
+    )
+    .await;
+    assert!(outside.exists());
 }

@@ -1,7 +1,8 @@
 //! Opens and rotates the slow query log file.
 //!
-//! An SQL user chooses both the path and much of the content. So the name must end in `.log`, which none of
-//! the store's files does, and an existing file is appended to or replaced only if it is a slow query log.
+//! An SQL user chooses both the path and much of the content. So a name in the data directory must end in
+//! `.log`, which none of the store's files does, and an existing file is appended to or replaced only if it is
+//! a slow query log.
 //! These rules are checked whenever the file is opened, because the stored path may have been set on another
 //! node or by a version that did not check it.
 
@@ -29,13 +30,16 @@ impl LogPath {
     pub(super) fn resolve(files: &FilePolicy, value: &str) -> Result<LogPath> {
         let data_dir = Path::new(&*files.globals.get("datadir")).canonicalize()?;
         let path = data_dir.join(value);
-        let (Some(dir), Some(name), true) = (path.parent(), path.file_name(), value.ends_with(".log")) else {
-            return Err(Error::other("the file name must end in .log"));
+        let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
+            return Err(Error::other("the path has no file name"));
         };
         let dir = dir.canonicalize()?;
         let (path, is_in_data_dir) = (dir.join(name), dir == data_dir);
         match files.barred(&path) {
             Some(reason) if !is_in_data_dir => Err(Error::other(reason)),
+            _ if is_in_data_dir && !value.ends_with(".log") => Err(Error::other(
+                "in the data directory, the file name must end in .log",
+            )),
             _ => Ok(LogPath { path, is_in_data_dir }),
         }
     }
@@ -76,7 +80,7 @@ impl LogFile {
     fn rotate(&self, retained: u64) -> Result<()> {
         let mut paths = vec![self.path.clone()];
         for number in 1..=retained {
-            let path = self.path.with_extension(format!("log.{number}"));
+            let path = self.path.with_added_extension(number.to_string());
             let existing = open_if_slow_log(&path, false);
             paths.push(path);
             match existing {
