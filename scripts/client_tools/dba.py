@@ -52,6 +52,7 @@ class DbaTools:
         return self.output(
             [str(root / "usr/bin" / program), *options],
             LD_LIBRARY_PATH=f"{root}/lib/{machine}:{root}/usr/lib/{machine}",
+            MYSQL_TCP_PORT=str(self.port),
             PERL5LIB=":".join(map(str, root.glob("usr/lib/*/perl5/*"))),
         )
 
@@ -72,6 +73,8 @@ class DbaTools:
 
     def mydumper(self) -> str:
         """Returns the number of files for each table, and all rows."""
+        # Without a unique key, mydumper chooses an index by its cardinality, which needs statistics.
+        self.sql("ANALYZE TABLE store.visits")
         dump = self.home / "dump"
         options = ["--database=store", f"--rows={CHUNK_ROWS}", f"--outputdir={dump}"]
         self.debian("mydumper", *self.address(), *options)
@@ -105,14 +108,17 @@ class DbaTools:
         return "\n".join(sorted(lines))
 
     def duplicate_keys(self) -> str:
-        return self.percona("pt-duplicate-key-checker", "--databases=store")
+        report = self.percona("pt-duplicate-key-checker", "--databases=store")
+        # The size is key_len times rows, and MySQL reports one row for a range with FORCE INDEX.
+        return re.sub(r"(Size Duplicate Indexes +)\d{5}\b", r"\1five digits", report)
 
     def online_schema_change(self) -> str:
         """Returns the number of chunks, and the definition and rows of each changed table."""
         lines = []
         for table in ["coupons", "customers", "events", "items"]:
             change = "--alter=ADD flag INT NOT NULL DEFAULT 7, ADD KEY by_flag (flag)"
-            options = [change, "--execute", "--statistics", f"D=store,t={table}"]
+            # This tool disregards --port.
+            options = [change, "--execute", "--statistics", f"h={HOST},P={self.port},D=store,t={table}"]
             report = self.in_chunks("pt-online-schema-change", *options)
             lines += re.findall(r"^# .*|^Successfully.*|Analyzing.*", report, re.MULTILINE)
             lines.append(self.sql(f"USE store; SHOW CREATE TABLE {table}; TABLE {table} ORDER BY 1, 2"))
