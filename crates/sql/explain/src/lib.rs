@@ -6,7 +6,7 @@
 //!    table scan, and `text` formats expressions and key ranges.
 //! 4. `traditional` and `json` print that model. `tree` prints the operators themselves.
 //!
-//! `analyze` runs a statement for EXPLAIN ANALYZE. The tests are the frontend's `explain_mysql*.slt` scripts.
+//! `analyze` runs a statement for EXPLAIN ANALYZE. The tests are in the frontend's `explain_mysql.slt`.
 
 mod access;
 mod analyze;
