@@ -5,20 +5,20 @@ use std::path::Path;
 use ilmenite_base::{clock, memory, open_file_limit};
 use ilmenite_catalog::directory_of;
 
-use crate::node_services::NodeServicesConfig;
 use crate::version::SERVER_VERSION;
 
 /// Returns the system variables whose values come from this process's configuration and host.
 pub(crate) fn fixed_variables(
-    config: &NodeServicesConfig,
+    configured: &[(&'static str, String)],
     local_id: &str,
+    data_dir: &Path,
     spill_dir: &Path,
 ) -> Vec<(&'static str, String)> {
     let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
         .unwrap_or_default()
         .trim()
         .to_string();
-    let slow_log = config.data_dir.join("slow.log");
+    let slow_log = data_dir.join("slow.log");
     let slow_log = std::path::absolute(&slow_log).unwrap_or(slow_log);
     let mut fixed = vec![
         ("version", SERVER_VERSION.to_string()),
@@ -28,7 +28,7 @@ pub(crate) fn fixed_variables(
         ),
         ("hostname", hostname),
         ("system_time_zone", system_time_zone()),
-        ("datadir", config.data_dir.display().to_string()),
+        ("datadir", data_dir.display().to_string()),
         ("slow_query_log_file", slow_log.display().to_string()),
         ("tmpdir", spill_dir.display().to_string()),
         ("open_files_limit", open_file_limit::limit().to_string()),
@@ -38,7 +38,7 @@ pub(crate) fn fixed_variables(
     // As in MySQL, `server_uuid` is tied to the data directory.
     let uuid = uuid::Uuid::try_parse(directory_of(local_id));
     fixed.extend(uuid.map(|uuid| ("server_uuid", uuid.to_string())));
-    fixed.extend(config.fixed.iter().cloned());
+    fixed.extend(configured.iter().cloned());
     if let Some(bytes) = memory::limit().or_else(memory::machine_bytes) {
         fixed.push(("ilmenite_ddl_memory_budget", (bytes / 3).to_string()));
     }

@@ -28,7 +28,8 @@
 //! - [`auto_analyze`], `analyze_task`, `modified_row_counts` and `table_stats_cache` maintain table
 //!   statistics.
 //! - [`summary`] aggregates statements by digest, and [`write_key_sampler`] samples the keys that they write.
-//! - [`slow_log`] logs slow statements, and `file_policy` restricts the paths that statements may name.
+//! - [`slow_log`] selects slow statements, and `slow_log_writer` writes their file.
+//! - `file_policy` restricts the paths that statements may name.
 //! - `status` holds the counters of SHOW STATUS, and `row_locks` records row locks and their waits.
 //! - [`programs`] connects running statements to the interpreter of triggers and stored functions.
 //! - `followed` tracks the tables that follow a replication source and are therefore read-only.
@@ -76,6 +77,7 @@ mod semi_sync;
 mod sequences;
 pub mod simulation;
 pub mod slow_log;
+mod slow_log_writer;
 pub mod statement;
 mod statement_variables;
 mod status;

@@ -40,7 +40,7 @@ use crate::modified_row_counts::ModifiedRowCounts;
 use crate::registry::{Registry, SessionEntry};
 use crate::roles::with_mandatory_roles;
 use crate::row_locks::RowLocks;
-use crate::slow_log::SlowLog;
+use crate::slow_log_writer::SlowLog;
 use crate::summary::Summary;
 use crate::table_locks::release::release_abandoned;
 use crate::table_stats_cache::TableStatsCache;
@@ -197,7 +197,8 @@ impl NodeServices {
     ) -> BoxFuture<'static, Result<Arc<NodeServices>>> {
         Box::pin(async move {
             let (local_id, spill_dir) = (local_id(&config.data_dir)?, config.data_dir.join("tmp"));
-            let globals = Arc::new(Globals::new(&fixed_variables(&config, &local_id, &spill_dir)));
+            let fixed = fixed_variables(&config.fixed, &local_id, &config.data_dir, &spill_dir);
+            let globals = Arc::new(Globals::new(&fixed));
             let own_files = [config.own_files, vec![config.data_dir.clone(), "/proc".into()]].concat();
             let files = Arc::new(FilePolicy {
                 globals: globals.clone(),

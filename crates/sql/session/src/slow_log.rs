@@ -4,11 +4,9 @@
 //!
 //! - `ilmenite_slow_statement_ms` selects statements for the server log and the SLOW_QUERY table.
 //! - `long_query_time` selects statements for `slow_query_log_file`. `entry` formats them as MySQL does,
-//!   `writer` queues them for a background thread, and `file` validates, opens and rotates the file.
+//!   and `slow_log_writer` writes them.
 
 mod entry;
-mod file;
-mod writer;
 
 use std::borrow::Cow;
 
@@ -18,11 +16,9 @@ use ilmenite_plan::Privilege;
 use ilmenite_types::Datum;
 
 use crate::context::SessionContext;
+pub use crate::slow_log_writer::FILE_VARIABLE;
+use crate::slow_log_writer::file::LogPath;
 use crate::summary::{Execution, digest_hex};
-use file::LogPath;
-pub use writer::SlowLog;
-
-pub const FILE_VARIABLE: &str = "slow_query_log_file";
 
 /// The maximum number of bytes of a statement in the server log. Longer statements are truncated and logged
 /// with their full length.

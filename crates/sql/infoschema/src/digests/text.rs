@@ -11,7 +11,7 @@ const KEYWORD_FUNCTIONS: &str = "ADDDATE BIT_AND BIT_OR BIT_XOR CAST COUNT CURDA
 const VALUES: &str = "?, ...";
 const MORE_ROWS: &str = "/* , ... */";
 /// The words after which a sign belongs to a number.
-const BEFORE_SIGN: [&str; 8] = ["(", ",", "=", "SELECT", "AND", "BETWEEN", "THEN", "ELSE"];
+const BEFORE_SIGN: [&str; 7] = ["(", ",", "SELECT", "AND", "BETWEEN", "THEN", "ELSE"];
 
 pub(super) fn normalize(statement: &str) -> String {
     let tokens = source_tokens(statement.as_bytes(), LexMode::default());
@@ -41,6 +41,7 @@ fn spelling(tokens: &[SourceToken], at: usize) -> String {
         _ if text.starts_with('@') => "@?".into(),
         _ if follows(".") || precedes(".") => identifier(text),
         _ if tokens[at].is("NULL") && ["(", ",", "="].into_iter().any(follows) => "?".into(),
+        _ if tokens[at].is("DISTINCT") => "DISTINCTROW".into(),
         _ if is_keyword(text) || is_function() => text.to_ascii_uppercase(),
         _ => identifier(text),
     }

@@ -8,9 +8,9 @@ use ilmenite_parser::{LexMode, ParsedStatement, SourceTokenKind, Statement, sour
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use crate::context::SessionContext;
+use crate::slow_log_writer::file::ENTRY_START;
 use crate::summary::Execution;
 
-pub(super) const ENTRY_START: &str = "# Time: ";
 /// The maximum size of a logged statement, including the values of its parameters.
 const MAX_TEXT_BYTES: usize = 128 << 10;
 const MASK: &str = "'***'";

@@ -14,20 +14,20 @@ use std::path::{Path, PathBuf};
 use ilmenite_vars::Globals;
 use rustix::fs::OFlags;
 
-use super::entry::ENTRY_START;
 use crate::file_policy::FilePolicy;
 
+pub(crate) const ENTRY_START: &str = "# Time: ";
 const HEADER_START: &str = "ilmenite, Version: ";
 
 /// A path at which the log may be written.
-pub(super) struct LogPath {
+pub(crate) struct LogPath {
     path: PathBuf,
     pub is_in_data_dir: bool,
 }
 
 impl LogPath {
     /// Resolves a value of `slow_query_log_file`, which is absolute or relative to the data directory.
-    pub(super) fn resolve(files: &FilePolicy, value: &str) -> Result<LogPath> {
+    pub(crate) fn resolve(files: &FilePolicy, value: &str) -> Result<LogPath> {
         let data_dir = Path::new(&*files.globals.get("datadir")).canonicalize()?;
         let path = data_dir.join(value);
         let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
@@ -44,7 +44,7 @@ impl LogPath {
         }
     }
 
-    pub(super) fn open(self, globals: &Globals) -> Result<LogFile> {
+    pub(crate) fn open(self, globals: &Globals) -> Result<LogFile> {
         let file = open_for_appending(&self.path, globals)?;
         Ok(LogFile {
             path: self.path,
@@ -53,14 +53,14 @@ impl LogPath {
     }
 }
 
-pub(super) struct LogFile {
+pub(crate) struct LogFile {
     path: PathBuf,
     file: File,
 }
 
 impl LogFile {
     /// Appends an entry with a single write, so that nodes which share the file do not mix their entries.
-    pub(super) fn append(&mut self, entry: &str, globals: &Globals) -> Result<()> {
+    pub(crate) fn append(&mut self, entry: &str, globals: &Globals) -> Result<()> {
         let (max_bytes, metadata) = (
             globals.number("ilmenite_slow_log_max_size"),
             self.file.metadata()?,

@@ -1,6 +1,8 @@
 //! Passes entries to the thread that writes the slow query log file. A statement never waits for the disk: if
 //! the queue is full, its entry is dropped and counted.
 
+pub(crate) mod file;
+
 use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,11 +14,12 @@ use ilmenite_error::{Error, Result};
 use ilmenite_vars::Globals;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::FILE_VARIABLE;
-use super::file::{LogFile, LogPath};
 use crate::file_policy::FilePolicy;
 use crate::registry::Registry;
 use crate::status::Counter;
+use file::{LogFile, LogPath};
+
+pub const FILE_VARIABLE: &str = "slow_query_log_file";
 
 const MAX_QUEUED_BYTES: usize = 8 << 20;
 const MAX_QUEUED_REQUESTS: usize = 32 << 10;
@@ -60,11 +63,11 @@ impl SlowLog {
     }
 
     #[inline]
-    pub(super) fn includes_full_scans(&self) -> bool {
+    pub(crate) fn includes_full_scans(&self) -> bool {
         self.includes_full_scans.load(Relaxed)
     }
 
-    pub(super) fn append(&self, entry: String) {
+    pub(crate) fn append(&self, entry: String) {
         let destination = self.files.globals.get(FILE_VARIABLE);
         if destination.is_empty() {
             return;
