@@ -26,7 +26,7 @@ async fn sighup_reloads_the_log_level_and_survives_an_invalid_file() {
         run(&mut conn, &statement).await;
         let log = server.log();
         log.lines()
-            .any(|line| line.contains(&statement) && line.contains("[user=root]"))
+            .any(|line| line.contains(&statement) && line.contains("[outcome=done]"))
     };
     assert!(!is_audited("first").await);
     configure("log-level = 'info'");
