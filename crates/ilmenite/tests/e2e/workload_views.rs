@@ -100,6 +100,16 @@ async fn digests_and_views_report_the_work_of_statements() {
         select(conn, "*", "sys.schema_unused_indexes").await,
         ["test u cb"]
     );
+    // The first round's earlier use was before the TRUNCATE, and the second round's is still in the summary.
+    for _ in 0..2 {
+        run(conn, "DROP INDEX b ON u; CREATE INDEX b ON u (b)").await;
+        assert_eq!(select(conn, "COUNT(*)", "sys.schema_unused_indexes").await, ["2"]);
+        run(conn, "select id from u force index (b) where b > 2").await;
+        assert_eq!(
+            select(conn, "index_name", "sys.schema_unused_indexes").await,
+            ["cb"]
+        );
+    }
     run(conn, "SET GLOBAL tidb_enable_stmt_summary = OFF").await;
     assert_eq!(code(conn, "TABLE sys.schema_unused_indexes").await.0, 1105);
 }

@@ -19,7 +19,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ilmenite_base::clock;
-use ilmenite_catalog::{SchemaView, TableId};
+use ilmenite_catalog::{SchemaState, SchemaVersion, SchemaView, TableId};
 use parking_lot::Mutex;
 
 pub use by_digest::DigestStatistics;
@@ -53,6 +53,8 @@ struct State {
     since_ms: Option<u64>,
     /// The time of the latest `clear_statements`.
     cleared_ms: Option<u64>,
+    /// The schema version up to which the usage of dropped indexes has been discarded.
+    schema_version: SchemaVersion,
     max_entries: usize,
     entries: BTreeMap<SummaryKey, Entry>,
     evicted: Counters,
@@ -69,14 +71,20 @@ struct Entry {
     /// The operators of one execution.
     operators: OperatorCounts,
     counters: Arc<Counters>,
+    /// The number of executions that used an earlier index of the same name.
+    obsolete_uses: BTreeMap<IndexName, u64>,
 }
 
 impl Entry {
     fn add_uses(&self, uses: &mut BTreeMap<IndexName, IndexUse>) {
         let totals = self.counters.read();
         for index in &self.sample.indexes {
+            let count = totals.count - self.obsolete_uses.get(index).unwrap_or(&0);
+            if count == 0 {
+                continue;
+            }
             let used = uses.entry(index.clone()).or_default();
-            used.count += totals.count;
+            used.count += count;
             used.last_ms = used.last_ms.max(totals.last_ms);
         }
     }
@@ -91,6 +99,7 @@ impl Drop for Entry {
 impl Summary {
     /// Applies the summary's settings. Disabling the summary discards its data.
     pub(crate) fn configure(&self, is_on: bool, max_entries: usize, view: &SchemaView) {
+        self.forget_dropped_indexes(view);
         self.full_scans
             .lock()
             .retain(|table, _| is_on && view.table_by_id(*table).is_some());
@@ -102,7 +111,32 @@ impl Summary {
         }
         state.since_ms.get_or_insert_with(clock::wall_ms);
         state.max_entries = max_entries;
-        state.keep_to_bound(view);
+        state.keep_to_bound();
+    }
+
+    /// Discards the usage of the indexes that `view` lacks, so that a new index of the same name starts unused.
+    pub fn forget_dropped_indexes(&self, view: &SchemaView) {
+        let mut state = self.state.lock();
+        if view.version() <= state.schema_version {
+            return;
+        }
+        state.schema_version = view.version();
+        let exists = |(database, table, name): &IndexName| {
+            view.table(database, table).is_some_and(|table| {
+                table
+                    .indexes
+                    .iter()
+                    .any(|index| index.state == SchemaState::Public && index.name.original == *name)
+            })
+        };
+        state.evicted_uses.retain(|index, _| exists(index));
+        for entry in state.entries.values_mut() {
+            for index in entry.sample.indexes.iter().filter(|index| !exists(index)) {
+                entry
+                    .obsolete_uses
+                    .insert(index.clone(), entry.counters.read().count);
+            }
+        }
     }
 
     /// Discards the statistics of all statements. Index usage is retained, so that no index appears unused.
@@ -131,7 +165,7 @@ impl Summary {
     /// Records an execution and returns the counters for later executions of the same statement. Returns
     /// `None` if the summary has just been disabled.
     fn enter(&self, execution: &Execution<'_>) -> Option<Arc<Counters>> {
-        let (key, view) = (execution.key(), execution.catalog.view());
+        let key = execution.key();
         let mut state = self.state.lock();
         state.since_ms?;
         let counters = match state.entries.get(&key) {
@@ -143,12 +177,13 @@ impl Summary {
                     sample_nanos: execution.totals.nanos,
                     operators: execution.operators(),
                     counters: Arc::default(),
+                    obsolete_uses: BTreeMap::new(),
                 };
                 state.entries.entry(key).or_insert(entry).counters.clone()
             }
         };
         counters.record(&execution.totals);
-        state.keep_to_bound(&view);
+        state.keep_to_bound();
         Some(counters)
     }
 
@@ -236,7 +271,7 @@ impl State {
     /// Evicts the least recently run statements when the summary exceeds its maximum number of entries. An
     /// extra tenth of that maximum is evicted each time, because finding the oldest entries requires a full
     /// scan.
-    fn keep_to_bound(&mut self, view: &SchemaView) {
+    fn keep_to_bound(&mut self) {
         if self.entries.len() <= self.max_entries {
             return;
         }
@@ -254,9 +289,5 @@ impl State {
                 .add(&entry.operators, entry.counters.read().count);
             entry.add_uses(&mut self.evicted_uses);
         }
-        self.evicted_uses.retain(|(database, table, name), _| {
-            let table = view.table(database, table);
-            table.is_some_and(|table| table.indexes.iter().any(|index| index.name.original == *name))
-        });
     }
 }
