@@ -71,8 +71,16 @@ fn convert(block: &mut QueryBlock, condition: &mut Expr) -> Result<bool> {
         let reference = Expr::outer(outer.len(), x.field_type().clone(), &expr_text(&x))
             .with_coercibility(x.coercibility());
         outer.push(x);
-        let equal = comparison(CmpOp::Eq, reference, y)?;
+        let equal = comparison(CmpOp::Eq, reference.clone(), y)?;
         let ty = equal.field_type().clone();
+        if !negated && equal.has_effect() {
+            // NULL matches no row, so the function need not run for it.
+            select.conditions.push(Expr::new(
+                Op::IsNull { negated: true },
+                vec![reference],
+                ty.clone(),
+            ));
+        }
         // An unknown comparison also keeps NOT IN from being true.
         select.conditions.push(match negated {
             true => Expr::new(
