@@ -7,11 +7,11 @@ use ilmenite_base::clock;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
-use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
@@ -48,10 +48,7 @@ pub(crate) fn init(level: &str, format: LogFormat) -> Result<LogLevelHandle, Str
             .flatten_event(true)
             .boxed(),
     };
-    let logger = tracing_subscriber::registry()
-        .with(filter)
-        .with(HarmlessWarnings)
-        .with(output);
+    let logger = tracing_subscriber::registry().with(filter).with(output);
     logger.try_init().map_err(|e| e.to_string())?;
     Ok(LogLevelHandle(handle))
 }
@@ -72,22 +69,6 @@ fn parse_filter(level: &str) -> Result<EnvFilter, String> {
         ));
     }
     EnvFilter::try_new(level).map_err(|e| format!("log level '{level}': {e}"))
-}
-
-/// Drops the storage library's warning that an obsolete file no longer exists. The library deletes the
-/// directory of a dropped keyspace before it releases the files in it.
-struct HarmlessWarnings;
-
-impl<S: Subscriber> Layer<S> for HarmlessWarnings {
-    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        if *event.metadata().level() != Level::WARN || event.metadata().target() != "log" {
-            return true;
-        }
-        let mut fields = Fields::default();
-        event.record(&mut fields);
-        !(fields.message.starts_with("Failed to cleanup deleted")
-            && fields.message.contains("kind: NotFound"))
-    }
 }
 
 struct UnifiedLogFormatter;

@@ -26,9 +26,11 @@ impl Log for EngineLogger {
         if !self.enabled(record.metadata()) {
             return;
         }
-        let (source, text) = (record.target(), record.args());
+        let (source, text) = (record.target(), record.args().to_string());
         match record.level() {
             Level::Error => tracing::error!(source, "storage engine: {text}"),
+            // An obsolete file that is already gone needs no attention.
+            _ if text.starts_with("Failed to cleanup deleted") && text.contains("kind: NotFound") => {}
             _ => tracing::warn!(source, "storage engine: {text}"),
         }
     }
