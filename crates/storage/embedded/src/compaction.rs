@@ -223,16 +223,20 @@ impl Drop for IngestPriorityGuard {
 }
 
 #[cfg(test)]
-#[test]
-fn compactions_wait_for_ingests_unless_an_ingest_waits_for_them() {
-    let scheduler = CompactionScheduler::new();
-    let _ingest = scheduler.ingest();
-    std::thread::scope(|scope| {
-        let compaction = scope.spawn(|| scheduler.wait_for_ingests());
-        std::thread::sleep(Duration::from_millis(20));
-        assert!(!compaction.is_finished());
-        let (began, _hurry) = (Instant::now(), scheduler.hurry());
-        assert!(compaction.join().unwrap());
-        assert!(began.elapsed() < INGESTS_FIRST / 2);
-    });
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compactions_wait_for_ingests_unless_an_ingest_waits_for_them() {
+        let scheduler = CompactionScheduler::new();
+        let _ingest = scheduler.ingest();
+        std::thread::scope(|scope| {
+            let compaction = scope.spawn(|| scheduler.wait_for_ingests());
+            std::thread::sleep(Duration::from_millis(20));
+            assert!(!compaction.is_finished());
+            let (began, _hurry) = (Instant::now(), scheduler.hurry());
+            assert!(compaction.join().unwrap());
+            assert!(began.elapsed() < INGESTS_FIRST / 2);
+        });
+    }
 }

@@ -31,10 +31,10 @@ pub(crate) struct Core {
     pub oracle: Oracle,
     pub transactions: Transactions,
     pub pending: PendingIngestTable,
-    pub gc: Gc,
+    pub gc: Arc<Gc>,
     pub queue: Queue,
     pub memtable_limit: MemtableLimit,
-    pub scans: OpenScans,
+    pub scans: Arc<OpenScans>,
     pub subscribers: Subscribers,
     /// The highest allocated timestamp and fjall's sequence number at the time when the store was opened.
     pub opened_at: (Timestamp, fjall::SeqNo),

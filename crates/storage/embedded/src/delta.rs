@@ -13,8 +13,6 @@ mod codec;
 
 use fjall::Snapshot;
 
-use crate::change_feed::records;
-use crate::core::Core;
 use crate::entries::EntryIter;
 use crate::format::{self, KIND_DELTA};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
@@ -27,8 +25,7 @@ const MIN_RATIO: usize = 8;
 
 /// Encodes `value` as a delta for the next version of `key`, which must be locked. Returns `None` if the value
 /// must be stored in full.
-pub(crate) fn encode(core: &Core, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
-    let keyspaces = &*core.keyspaces;
+pub(crate) fn encode(keyspaces: &Keyspaces, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>> {
     let (prefix, view) = (keyspaces.partition_of(key), keyspaces.view());
     let Some(keyspace) = keyspaces.lookup_in(&view, prefix).filter(|of| !of.is_default()) else {
         return Ok(None);
@@ -53,7 +50,7 @@ pub(crate) fn encode(core: &Core, key: &[u8], value: &[u8]) -> Result<Option<Vec
         return reader.with_base(key, base_ts, |base| against(base_ts, base));
     }
     Ok(match format::decode_value(raw) {
-        Some(Some(base)) if !records::is_ingested(core, ts)? => against(ts, base),
+        Some(Some(base)) if !keyspaces.is_ingested(ts)? => against(ts, base),
         _ => None,
     })
 }

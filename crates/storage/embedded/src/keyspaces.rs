@@ -31,6 +31,7 @@ use crate::error::map_error;
 use crate::fjall_internals::sst::SstVersionTracker;
 use crate::fjall_internals::{hidden_api, keyspace_list, merges, sst_files, sst_writer};
 use crate::garbage_counter::GarbageCounter;
+use crate::meta;
 use crate::metrics::METRICS;
 use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
@@ -286,6 +287,12 @@ impl Keyspaces {
             Ok(u64::from_be_bytes(bytes))
         })
         .transpose()
+    }
+
+    /// Returns whether the versions at `ts` were ingested. See `change_feed::records`.
+    pub(crate) fn is_ingested(&self, ts: Timestamp) -> Result<bool> {
+        let row = [meta::INGESTED, &ts.0.to_be_bytes()].concat();
+        self.meta.contains_key(row).map_err(|e| self.map_error(e))
     }
 
     /// Returns the prefix that identifies the partition of `key`. The prefix is empty for keys of the default

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use fjall::Keyspace;
 
-use crate::core::Core;
 use crate::disk_space;
 use crate::fjall_internals::hidden_api::{self, memtable_bytes};
 use crate::fjall_internals::layout::JOURNAL_BYTES;
@@ -141,16 +140,20 @@ impl MemtableLimit {
     }
 }
 
-/// Runs the thread that monitors memtable and journal sizes.
-pub(crate) fn run(core: &Core) {
-    let (keyspaces, shutdown) = (&*core.keyspaces, &core.shutdown);
+/// Runs the thread that monitors memtable and journal sizes. It calls `renew_snapshots` before each check.
+pub(crate) fn run(
+    keyspaces: &Keyspaces,
+    limit: &MemtableLimit,
+    shutdown: &Shutdown,
+    renew_snapshots: impl Fn(),
+) {
     let mut watch = MemtableMonitor::new(Instant::now(), shutdown);
     while !shutdown.sleep(BUSY_PAUSE) {
-        core.scans.renew_idle(&core.gc, Instant::now());
+        renew_snapshots();
         keyspaces.delete_dropped_files();
         // A calibration overestimates if it coincides with the end of a flush, so it is repeated.
-        if core.memtable_limit.phantom_bytes.load(Ordering::Relaxed) > 0 {
-            core.memtable_limit.calibrate(keyspaces, &keyspaces.of_engine());
+        if limit.phantom_bytes.load(Ordering::Relaxed) > 0 {
+            limit.calibrate(keyspaces, &keyspaces.of_engine());
         }
         if let Err(error) = watch.look(keyspaces, Instant::now()) {
             tracing::warn!(%error, "cannot flush or free memtables");

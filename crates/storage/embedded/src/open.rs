@@ -28,6 +28,7 @@ use crate::memtables;
 use crate::meta;
 use crate::options::EmbeddedOptions;
 use crate::oracle::{Clock, Oracle, PersistBound};
+use crate::scan::OpenScans;
 use crate::shutdown::Shutdown;
 use crate::staged;
 use crate::transactions::Transactions;
@@ -87,19 +88,20 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
         options.max_lock_bytes,
         options.partition,
     );
+    let gc = Arc::new(Gc::new(
+        options.gc_life_time,
+        options.max_transaction_age,
+        Timestamp(safe_point),
+        Timestamp(goal),
+    ));
     let core = Core {
         oracle,
         transactions: Transactions::new(locks),
         pending: Default::default(),
-        gc: Gc::new(
-            options.gc_life_time,
-            options.max_transaction_age,
-            Timestamp(safe_point),
-            Timestamp(goal),
-        ),
+        scans: OpenScans::new(gc.clone()),
+        gc,
         queue: Queue::new(),
         memtable_limit: Default::default(),
-        scans: Default::default(),
         subscribers: Default::default(),
         opened_at: (bound, hidden_api::next_snapshot_seqno(&keyspaces.db)),
         batches,
@@ -245,7 +247,10 @@ fn start_threads(core: &Arc<Core>) -> Result<()> {
         ("store-commit", committer::run),
         ("store-maintenance", maintenance::run),
         // Memtables are monitored on a separate thread, because a garbage collection round can take minutes.
-        ("store-memtables", memtables::run),
+        ("store-memtables", |core| {
+            let renew = || core.scans.renew_idle(std::time::Instant::now());
+            memtables::run(&core.keyspaces, &core.memtable_limit, &core.shutdown, renew);
+        }),
         ("store-deletions", maintenance::track_deletions),
     ];
     for (name, main) in mains {

@@ -189,7 +189,7 @@ impl Store for EmbeddedStore {
         // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
         // from an open snapshot.
         self.core.gc.check_readable(ts)?;
-        Ok(Box::new(RenewedScan::new(self.core.clone(), scan)))
+        Ok(Box::new(RenewedScan::new(self.core.scans.clone(), scan)))
     }
 
     async fn read_ranges(

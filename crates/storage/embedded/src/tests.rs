@@ -16,6 +16,7 @@ mod basic;
 mod change_feed;
 mod concurrent;
 mod corruption;
+mod deltas;
 mod disk_space;
 mod faults;
 mod gc;

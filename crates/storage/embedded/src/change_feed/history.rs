@@ -136,7 +136,7 @@ impl VersionScan {
                 segment.decode_key(stored, &mut key)?;
                 if !(self.excludes)(&key) {
                     if self.last_found.0 != ts {
-                        self.last_found = (ts, records::is_ingested(&self.core, ts)?);
+                        self.last_found = (ts, self.core.keyspaces.is_ingested(ts)?);
                     }
                     versions.push(StoredVersion {
                         key: Bytes::copy_from_slice(&key),

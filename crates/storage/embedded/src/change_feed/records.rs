@@ -33,16 +33,11 @@ fn number(core: &Core, bytes: &[u8]) -> Result<u64> {
     Ok(u64::from_be_bytes(*bytes.last_chunk().ok_or_else(damaged)?))
 }
 
-pub(crate) fn is_ingested(core: &Core, ts: Timestamp) -> Result<bool> {
-    let found = core.keyspaces.meta.contains_key(row_key(meta::INGESTED, ts));
-    found.map_err(|e| core.keyspaces.map_error(e))
-}
-
 /// Records that the versions at `ts` are ingested. It must return before the first one is written. The row
 /// needs no sync of its own, because an ingest either follows it in the journal or syncs the journal before
 /// it attaches its SSTs.
 pub(crate) async fn add_ingest(core: &Core, ts: Timestamp) -> Result<()> {
-    if is_ingested(core, ts)? {
+    if core.keyspaces.is_ingested(ts)? {
         return Ok(());
     }
     let row = PlainWrite {

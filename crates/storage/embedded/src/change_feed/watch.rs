@@ -7,7 +7,6 @@ use bytes::Bytes;
 use fjall::PersistMode;
 
 use super::history::VersionScan;
-use super::records;
 use super::subscribers::{QueuedCommits, Subscriber};
 use crate::commit;
 use crate::commit::write::WriteRequest;
@@ -93,7 +92,7 @@ impl CommitWatch {
 
     /// Returns whether the versions at `ts` belong to an ingest.
     pub fn is_ingested(&self, ts: Timestamp) -> Result<bool> {
-        records::is_ingested(&self.core, ts)
+        self.core.keyspaces.is_ingested(ts)
     }
 
     /// Opens a scan of the versions in `range` that are newer than `after`.

@@ -181,22 +181,26 @@ impl Queue {
 }
 
 #[cfg(test)]
-#[tokio::test]
-async fn background_thread_queues_its_commit_instead_of_writing_it() {
-    let queue = Queue::new();
-    let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_| {}));
-    let pushed = queue.push(request(), queue.room(0).await.unwrap(), false);
-    assert!(matches!(pushed, Ok(PushOutcome::Yours(..))));
-    queue.written();
-    let room = queue.room(0).await.unwrap();
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            background::enter();
-            assert!(matches!(
-                queue.push(request(), room, false),
-                Ok(PushOutcome::Queued(_))
-            ));
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn background_thread_queues_its_commit_instead_of_writing_it() {
+        let queue = Queue::new();
+        let request = || WriteRequest::of_rows(Vec::new(), false, Box::new(|_| {}));
+        let pushed = queue.push(request(), queue.room(0).await.unwrap(), false);
+        assert!(matches!(pushed, Ok(PushOutcome::Yours(..))));
+        queue.written();
+        let room = queue.room(0).await.unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                background::enter();
+                assert!(matches!(
+                    queue.push(request(), room, false),
+                    Ok(PushOutcome::Queued(_))
+                ));
+            });
         });
-    });
-    assert_eq!(queue.take().len(), 1);
+        assert_eq!(queue.take().len(), 1);
+    }
 }

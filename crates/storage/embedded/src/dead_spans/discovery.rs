@@ -170,26 +170,30 @@ impl Drop for Search<'_> {
 }
 
 #[cfg(test)]
-#[tokio::test]
-async fn write_during_a_search_is_not_hidden() {
-    use ilmenite_store::conformance::{ingest, write};
-    use ilmenite_store::{KeyRange, Store};
+mod tests {
+    use super::*;
 
-    for is_ingest in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
-        let s = crate::tests::open(&dir);
-        write(&*s, &[("pA1", None), ("pA3", None), ("pA5", None)]).await;
-        let keyspace = s.core.keyspaces.lookup(b"pA").unwrap();
-        let search = Search::begin(&keyspace.dead_spans, UserKey::empty()).unwrap();
-        let span = search.read(&s.core.keyspaces, &keyspace).unwrap().unwrap();
-        if is_ingest {
-            let ts = s.ingest_timestamp().await.unwrap();
-            ingest(&*s, KeyRange::prefix(b"pA"), ts, &[("pA4", "new")]).await;
-        } else {
-            write(&*s, &[("pA4", Some("new"))]).await;
+    #[tokio::test]
+    async fn write_during_a_search_is_not_hidden() {
+        use ilmenite_store::conformance::{ingest, write};
+        use ilmenite_store::{KeyRange, Store};
+
+        for is_ingest in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let s = crate::tests::open(&dir);
+            write(&*s, &[("pA1", None), ("pA3", None), ("pA5", None)]).await;
+            let keyspace = s.core.keyspaces.lookup(b"pA").unwrap();
+            let search = Search::begin(&keyspace.dead_spans, UserKey::empty()).unwrap();
+            let span = search.read(&s.core.keyspaces, &keyspace).unwrap().unwrap();
+            if is_ingest {
+                let ts = s.ingest_timestamp().await.unwrap();
+                ingest(&*s, KeyRange::prefix(b"pA"), ts, &[("pA4", "new")]).await;
+            } else {
+                write(&*s, &[("pA4", Some("new"))]).await;
+            }
+            search.record(span);
+            let end = keyspace.dead_spans.skip(b"1", Timestamp::MAX);
+            assert_eq!(end.as_deref(), (!is_ingest).then_some(&b"4"[..]));
         }
-        search.record(span);
-        let end = keyspace.dead_spans.skip(b"1", Timestamp::MAX);
-        assert_eq!(end.as_deref(), (!is_ingest).then_some(&b"4"[..]));
     }
 }

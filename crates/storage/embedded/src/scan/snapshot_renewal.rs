@@ -12,7 +12,6 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use super::EmbeddedScan;
-use crate::core::Core;
 use crate::gc::Gc;
 use ilmenite_store::{KvBatch, Result, Scan};
 
@@ -33,16 +32,25 @@ impl LongScan {
 }
 
 /// The scans that did not end with their first batch.
-#[derive(Default)]
-pub(crate) struct OpenScans(Mutex<Vec<Weak<Mutex<LongScan>>>>);
+pub(crate) struct OpenScans {
+    gc: Arc<Gc>,
+    all: Mutex<Vec<Weak<Mutex<LongScan>>>>,
+}
 
 impl OpenScans {
+    pub(crate) fn new(gc: Arc<Gc>) -> Arc<Self> {
+        Arc::new(OpenScans {
+            gc,
+            all: Mutex::default(),
+        })
+    }
+
     fn add(&self, scan: EmbeddedScan) -> Arc<Mutex<LongScan>> {
         let scan = Arc::new(Mutex::new(LongScan {
             scan,
             renewed: Instant::now(),
         }));
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         if all.len() == all.capacity() {
             all.retain(|scan| scan.strong_count() > 0);
             let open = all.len();
@@ -52,26 +60,26 @@ impl OpenScans {
         scan
     }
 
-    pub(crate) fn renew_idle(&self, gc: &Gc, now: Instant) {
-        let open: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+    pub(crate) fn renew_idle(&self, now: Instant) {
+        let open: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
         for mut scan in open.iter().filter_map(|scan| scan.try_lock()) {
-            scan.renew_if_due(gc, now);
+            scan.renew_if_due(&self.gc, now);
         }
     }
 }
 
 /// A scan that renews its snapshot between batches, and releases it with the last batch.
 pub(crate) struct RenewedScan {
-    core: Arc<Core>,
+    scans: Arc<OpenScans>,
     /// The scan until its first batch is read. It then moves to `long`, unless it is finished.
     new: Option<EmbeddedScan>,
     long: Option<Arc<Mutex<LongScan>>>,
 }
 
 impl RenewedScan {
-    pub(crate) fn new(core: Arc<Core>, scan: EmbeddedScan) -> Self {
+    pub(crate) fn new(scans: Arc<OpenScans>, scan: EmbeddedScan) -> Self {
         RenewedScan {
-            core,
+            scans,
             new: Some(scan),
             long: None,
         }
@@ -84,12 +92,12 @@ impl Scan for RenewedScan {
         if let Some(scan) = &mut self.new {
             scan.read_batch(batch)?;
             if !scan.is_finished() {
-                self.long = self.new.take().map(|scan| self.core.scans.add(scan));
+                self.long = self.new.take().map(|scan| self.scans.add(scan));
             }
             self.new = None;
         } else if let Some(long) = &self.long {
             let mut long = long.lock();
-            long.renew_if_due(&self.core.gc, Instant::now());
+            long.renew_if_due(&self.scans.gc, Instant::now());
             long.scan.read_batch(batch)?;
             if long.scan.is_finished() {
                 drop(long);

@@ -21,6 +21,16 @@ fn key(i: u8) -> Vec<u8> {
     }
 }
 
+/// Returns a value for a key. In the first partition, most values are large and similar, and become deltas.
+fn value(key: u8, v: u8) -> Vec<u8> {
+    let padding = if key < 4 && v >= 32 {
+        crate::delta::MIN_VALUE_BYTES
+    } else {
+        0
+    };
+    [vec![v; 3], vec![7; padding]].concat()
+}
+
 /// A read of a random key range at the timestamp of an earlier operation.
 #[derive(Debug, Clone)]
 struct Read {
@@ -170,7 +180,7 @@ async fn step(dir: &tempfile::TempDir, store: &mut Option<EmbeddedStore>, model:
 async fn commit(s: &EmbeddedStore, model: &mut Model, pairs: &[(u8, Option<u8>)]) {
     let unique: BTreeMap<_, _> = pairs
         .iter()
-        .map(|(k, v)| (key(*k), v.map(|v| vec![v; 3])))
+        .map(|(k, v)| (key(*k), v.map(|v| value(*k, v))))
         .collect();
     let start_ts = s.begin_timestamp().await.unwrap();
     let mutations = unique.iter().map(|(k, v)| Mutation {
@@ -209,7 +219,7 @@ async fn write_large(
     for pairs in pieces {
         let mut unique: Writes = pairs
             .iter()
-            .map(|(k, v)| (key(*k), v.map(|v| vec![v; 3])))
+            .map(|(k, v)| (key(*k), v.map(|v| value(*k, v))))
             .collect();
         let mutations = unique.iter().map(|(k, v)| Mutation {
             key: b(k),

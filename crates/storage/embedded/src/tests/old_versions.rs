@@ -119,7 +119,7 @@ impl Model {
             while scan.next_batch(&mut batch).await? {
                 found.extend(batch.iter().map(|(key, value)| (b(key), b(value))));
                 let later = std::time::Instant::now() + Duration::from_secs(rng.random_range(0..9));
-                s.core.scans.renew_idle(&s.core.gc, later);
+                s.core.scans.renew_idle(later);
             }
             if reverse {
                 found.reverse();
