@@ -21,6 +21,18 @@ pub(crate) fn purge() {
     mi_collect(true);
 }
 
+/// Disables transparent huge pages if the memory limit is small. A partly used huge page is resident in full,
+/// which adds up to 100 MiB to a busy server.
+#[cfg(target_os = "linux")]
+pub(crate) fn fit_memory(limit_bytes: u64) {
+    const MIN_LIMIT_FOR_HUGE_PAGES: u64 = 1 << 30;
+    if limit_bytes < MIN_LIMIT_FOR_HUGE_PAGES
+        && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
+    {
+        tracing::warn!(%error, "cannot disable transparent huge pages; the process may use more memory");
+    }
+}
+
 /// The minimum interval between two collections of a thread's freed memory.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -46,6 +46,8 @@ pub(crate) fn prepare_process(args: &ServerArgs) {
     let share = || Some(memory::machine_bytes()? / 100 * MEMORY_PERCENT);
     if let Some(bytes) = args.memory_limit.map(|size| size.0).or_else(share) {
         memory::set_limit(bytes, crate::allocator::purge);
+        #[cfg(target_os = "linux")]
+        crate::allocator::fit_memory(bytes);
     }
 }
 
