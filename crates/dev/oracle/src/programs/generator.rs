@@ -188,7 +188,13 @@ impl Generator {
             level,
             is_top_level,
         });
-        format!("CREATE PROCEDURE {name}(x INT, OUT y {output}, INOUT z INT) BEGIN\n{body}END")
+        // After a first result set, the client expects more even if it cannot parse the end of the next one.
+        let first = if is_top_level {
+            "/*result: SELECT 1 LIMIT 0;*/"
+        } else {
+            ""
+        };
+        format!("CREATE PROCEDURE {name}(x INT, OUT y {output}, INOUT z INT) BEGIN{first}\n{body}END")
     }
 
     fn create_trigger(&mut self) -> String {

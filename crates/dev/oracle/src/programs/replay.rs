@@ -14,7 +14,7 @@ use crate::client::{Client, Outcome, ServerEndpoint};
 const SIGNAL_CODES: [u16; 2] = [1643, 1644];
 
 /// The codes of the invalid values in scripts, which are errors only in strict mode.
-const STRICT_MODE_CODES: [&str; 5] = ["1048", "1264", "1265", "1364", "1406"];
+const STRICT_MODE_CODES: [&str; 4] = ["1048", "1264", "1364", "1406"];
 
 pub(super) struct Difference {
     /// The statements up to and including the one that differs.
@@ -112,7 +112,7 @@ impl Replayer {
             return None;
         }
         let tables = variable(&mut self.clients[1], "@null_in").await;
-        if self.only_mysql_fails_despite_ignore(&difference.script).await {
+        if self.only_mysql_fails_despite_ignore(difference).await {
             return Some(
                 "A strict caller turns the warnings of IGNORE in MySQL's triggers and functions into errors.",
             );
@@ -135,9 +135,14 @@ impl Replayer {
 
     /// Returns whether, during the last statement, an IGNORE in a program fails only on MySQL, and with an error that
     /// IGNORE is documented to downgrade.
-    async fn only_mysql_fails_despite_ignore(&mut self, script: &[Step]) -> bool {
+    async fn only_mysql_fails_despite_ignore(&mut self, difference: &Difference) -> bool {
+        let script = &difference.script;
         if !script.iter().any(|step| step.sql.contains(PROBE)) {
             return false;
+        }
+        // Only IGNORE reports a long string as 1265 instead of 1406. Its SQLSTATE is a warning's, so the probe misses it.
+        if difference.reference.ends_with("error 1265") {
+            return true;
         }
         let probed = Vec::from_iter(script.iter().map(|step| Step {
             sql: variant(&step.sql, PROBE),
@@ -168,6 +173,12 @@ impl Replayer {
             return Some(
                 "MySQL calls a function in a window's ORDER BY once to sort a row, and again to rank it.",
             );
+        }
+        if step.sql.contains("JOIN_ORDER")
+            && observe(&mut self.clients[0], step, "a").await
+                == observe(&mut self.clients[1], step, "a").await
+        {
+            return Some("The servers agree when a hint gives both the same join order.");
         }
         let step = with_row_order(step)?;
         let ours = observe(&mut self.clients[0], &step, "").await;

@@ -12,7 +12,11 @@ pub(super) const PLANS: [&str; 4] = ["a", "b", "c", ""];
 pub(super) const FLUSH: &str = "flush";
 
 /// The variants of whole scripts that avoid a bug of MySQL, each with a description of the bug.
-pub(super) const WORKAROUNDS: [(&str, &str); 2] = [
+pub(super) const WORKAROUNDS: [(&str, &str); 3] = [
+    (
+        "result",
+        "MySQL ends a failed query's result with an obsolete EOF packet, so the client misses the later results.",
+    ),
     (
         FLUSH,
         "MySQL rejects a row for the NULL that a BEFORE trigger saw in an earlier statement.",
