@@ -253,7 +253,7 @@ impl Binder<'_> {
                 && match (&other.database, &source.database) {
                     (Some(a), Some(b)) => same_name(a, b),
                     // A derived table is in no database, so it can share its alias with a base table.
-                    (a, b) => a == b,
+                    (a, b) => a == b || matches!(source.kind, SourceKind::NewRow { .. }),
                 }
         };
         if sources[first..].iter().any(same) {
