@@ -1,5 +1,7 @@
 //! A database connection that returns each statement's outcome as text, for both the text and the binary
-//! protocol.
+//! protocol. [`compare`] decides whether two outcomes are equivalent.
+
+pub mod compare;
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -32,7 +32,6 @@ mod arbiter;
 mod chain;
 mod check;
 mod collation_order;
-mod compare;
 mod fulltext;
 mod generator;
 mod history;
@@ -51,7 +50,7 @@ mod time_zones;
 mod tree;
 mod type_pairs;
 
-use ilmenite_oracle_client as client;
+use ilmenite_oracle_client::{self as client, compare};
 
 pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;

@@ -3,30 +3,30 @@
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
-use crate::client::{Outcome, Row};
+use crate::{Outcome, Row};
 
 /// The aspects of a result that are deterministic and therefore compared.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ComparisonMode {
+pub struct ComparisonMode {
     /// Whether row order is compared.
-    pub(crate) order: bool,
+    pub order: bool,
     /// Whether strings are compared exactly. If not, strings that some collation treats as equal are
     /// interchangeable.
-    pub(crate) strings: bool,
+    pub strings: bool,
     /// Whether trailing zeros in a fraction are compared.
-    pub(crate) zeros: bool,
+    pub zeros: bool,
 }
 
 impl ComparisonMode {
     /// Compares all values exactly and ignores row order.
-    pub(crate) const ROWS: ComparisonMode = ComparisonMode {
+    pub const ROWS: ComparisonMode = ComparisonMode {
         order: false,
         strings: true,
         zeros: true,
     };
 
     /// The most tolerant way to compare results, which is valid for any query.
-    pub(crate) const LOOSE: ComparisonMode = ComparisonMode {
+    pub const LOOSE: ComparisonMode = ComparisonMode {
         order: false,
         strings: false,
         zeros: false,
@@ -34,7 +34,7 @@ impl ComparisonMode {
 
     /// Returns the comparison mode for `sql`, which test case minimization may have simplified. Row order is
     /// ignored if the statement no longer has a top-level ORDER BY.
-    pub(crate) fn of_statement(self, sql: &str) -> ComparisonMode {
+    pub fn of_statement(self, sql: &str) -> ComparisonMode {
         let last = sql.rsplit_once(" ORDER BY ");
         ComparisonMode {
             order: self.order && last.is_some_and(|(_, keys)| !keys.contains(')')),
@@ -44,7 +44,7 @@ impl ComparisonMode {
 }
 
 /// The kind of difference for results that contain the same rows in a different order.
-pub(crate) const BY_ORDER: &str = "other values by order alone";
+pub const BY_ORDER: &str = "other values by order alone";
 
 /// The codes of data-dependent errors. Whether such an error occurs depends on the order in which rows and
 /// predicates are evaluated.
@@ -56,7 +56,7 @@ const OF_VALUES: &[u16] = &[
 const UNKNOWN: u16 = 1105;
 
 /// Describes an outcome that is a bug regardless of any other result: a broken response or an unknown error.
-pub(crate) fn fault(of: &Outcome) -> Option<String> {
+pub fn fault(of: &Outcome) -> Option<String> {
     match of {
         Outcome::Broken(text) => Some(format!("no valid response: {text}")),
         Outcome::Error { code: UNKNOWN, text } => {
@@ -71,7 +71,7 @@ pub(crate) fn fault(of: &Outcome) -> Option<String> {
 }
 
 /// Returns the kind of difference between two outcomes, or `None` if they are equivalent.
-pub(crate) fn difference(one: &Outcome, other: &Outcome, given: ComparisonMode) -> Option<String> {
+pub fn difference(one: &Outcome, other: &Outcome, given: ComparisonMode) -> Option<String> {
     match (one, other) {
         // Fast path for identical results, which are the common case and may have millions of rows.
         (Outcome::Rows(one), Outcome::Rows(other)) if one == other => None,
@@ -108,7 +108,7 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: ComparisonMode) 
 
 /// Returns whether two outcomes are the same. Unlike `difference`, this function does not tolerate a
 /// data-dependent error on one side.
-pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: ComparisonMode) -> bool {
+pub fn is_repeated(before: &Outcome, now: &Outcome, given: ComparisonMode) -> bool {
     match (before, now) {
         (Outcome::Error { code: before, .. }, Outcome::Error { code: now, .. }) => before == now,
         (Outcome::Error { .. } | Outcome::Broken(_), _) | (_, Outcome::Error { .. } | Outcome::Broken(_)) => {
