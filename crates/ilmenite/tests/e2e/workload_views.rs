@@ -115,6 +115,27 @@ async fn digests_and_views_report_the_work_of_statements() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn indirect_uses_of_an_index_count_and_survive_schema_changes() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    for statement in [
+        "CREATE TABLE t (a INT, b INT, c INT, d INT, e INT, KEY (a), KEY (b), KEY (c), KEY (d), KEY (e))",
+        "CREATE TABLE copy AS SELECT a FROM t FORCE INDEX (a) WHERE a = 1",
+        "CREATE TRIGGER fired AFTER INSERT ON copy FOR EACH ROW UPDATE t FORCE INDEX (b) SET a = 0 WHERE b = 1",
+        "CREATE FUNCTION f() RETURNS INT RETURN (SELECT c FROM t FORCE INDEX (c) WHERE c = 1)",
+        "INSERT INTO copy VALUES (f())",
+        "SET @d = (SELECT d FROM t FORCE INDEX (d) WHERE d = 1)",
+        "RENAME TABLE t TO r",
+        "ALTER TABLE r RENAME INDEX a TO first",
+        "ALTER TABLE r MODIFY b CHAR(20)",
+        "TRUNCATE r",
+    ] {
+        run(conn, statement).await;
+    }
+    assert_eq!(select(conn, "*", "sys.schema_unused_indexes").await, ["test r e"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn digests_and_views_need_mysqls_privileges() {
     let (server, root) = &mut server_with_table().await;
     run(root, "CREATE USER ann; GRANT SELECT ON test.* TO ann").await;

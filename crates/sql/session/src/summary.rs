@@ -9,6 +9,7 @@
 
 mod by_digest;
 mod counters;
+mod index_usage;
 mod latency_histogram;
 mod operator_counts;
 pub(crate) mod recorder;
@@ -19,13 +20,15 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ilmenite_base::clock;
-use ilmenite_catalog::{SchemaState, SchemaVersion, SchemaView, TableId};
+use ilmenite_catalog::{Catalog, SchemaView, TableId};
+use ilmenite_plan::PlannedStatement;
 use parking_lot::Mutex;
 
 pub use by_digest::DigestStatistics;
 use counters::Counters;
 pub(crate) use counters::SummaryKey;
 pub use counters::{IndexName, IndexUse, Report, Sample, SummaryRow, Totals, digest_hex};
+use index_usage::IndexUsage;
 pub use operator_counts::OperatorCounts;
 pub use recorder::{DigestedPlan, Execution, Recorder};
 
@@ -36,6 +39,7 @@ const SLOW_KEPT: usize = 200;
 pub struct Summary {
     is_on: AtomicBool,
     state: Mutex<State>,
+    indexes: IndexUsage,
     slow: Mutex<VecDeque<SummaryRow>>,
     full_scans: Mutex<BTreeMap<TableId, FullScans>>,
 }
@@ -53,15 +57,10 @@ struct State {
     since_ms: Option<u64>,
     /// The time of the latest `clear_statements`.
     cleared_ms: Option<u64>,
-    /// The schema version up to which the usage of dropped indexes has been discarded.
-    schema_version: SchemaVersion,
     max_entries: usize,
     entries: BTreeMap<SummaryKey, Entry>,
     evicted: Counters,
     evicted_operators: OperatorCounts,
-    /// The index usage counts of statements that were evicted from the summary. They are retained so that an
-    /// index does not appear unused just because the statement that needs it is rare.
-    evicted_uses: BTreeMap<IndexName, IndexUse>,
 }
 
 struct Entry {
@@ -71,23 +70,6 @@ struct Entry {
     /// The operators of one execution.
     operators: OperatorCounts,
     counters: Arc<Counters>,
-    /// The number of executions that used an earlier index of the same name.
-    obsolete_uses: BTreeMap<IndexName, u64>,
-}
-
-impl Entry {
-    fn add_uses(&self, uses: &mut BTreeMap<IndexName, IndexUse>) {
-        let totals = self.counters.read();
-        for index in &self.sample.indexes {
-            let count = totals.count - self.obsolete_uses.get(index).unwrap_or(&0);
-            if count == 0 {
-                continue;
-            }
-            let used = uses.entry(index.clone()).or_default();
-            used.count += count;
-            used.last_ms = used.last_ms.max(totals.last_ms);
-        }
-    }
 }
 
 impl Drop for Entry {
@@ -99,7 +81,7 @@ impl Drop for Entry {
 impl Summary {
     /// Applies the summary's settings. Disabling the summary discards its data.
     pub(crate) fn configure(&self, is_on: bool, max_entries: usize, view: &SchemaView) {
-        self.forget_dropped_indexes(view);
+        self.follow_schema(view);
         self.full_scans
             .lock()
             .retain(|table, _| is_on && view.table_by_id(*table).is_some());
@@ -107,6 +89,7 @@ impl Summary {
         self.is_on.store(is_on, Relaxed);
         if !is_on {
             *state = State::default();
+            self.indexes.clear();
             return;
         }
         state.since_ms.get_or_insert_with(clock::wall_ms);
@@ -114,37 +97,21 @@ impl Summary {
         state.keep_to_bound();
     }
 
-    /// Discards the usage of the indexes that `view` lacks, so that a new index of the same name starts unused.
-    pub fn forget_dropped_indexes(&self, view: &SchemaView) {
-        let mut state = self.state.lock();
-        if view.version() <= state.schema_version {
-            return;
-        }
-        state.schema_version = view.version();
-        let exists = |(database, table, name): &IndexName| {
-            view.table(database, table).is_some_and(|table| {
-                table
-                    .indexes
-                    .iter()
-                    .any(|index| index.state == SchemaState::Public && index.name.original == *name)
-            })
-        };
-        state.evicted_uses.retain(|index, _| exists(index));
-        for entry in state.entries.values_mut() {
-            for index in entry.sample.indexes.iter().filter(|index| !exists(index)) {
-                entry
-                    .obsolete_uses
-                    .insert(index.clone(), entry.counters.read().count);
-            }
+    /// Applies a schema change to the index usage, so that a new index with the name of a dropped one is unused.
+    pub fn follow_schema(&self, view: &SchemaView) {
+        self.indexes.follow_schema(view);
+    }
+
+    pub(crate) fn count_index_uses(&self, planned: &PlannedStatement, catalog: &Catalog) {
+        if self.is_on.load(Relaxed) {
+            self.indexes.count(planned, catalog);
         }
     }
 
     /// Discards the statistics of all statements. Index usage is retained, so that no index appears unused.
     pub fn clear_statements(&self) {
         let mut state = self.state.lock();
-        for entry in std::mem::take(&mut state.entries).values() {
-            entry.add_uses(&mut state.evicted_uses);
-        }
+        state.entries.clear();
         (state.evicted, state.evicted_operators) = Default::default();
         state.cleared_ms = state.since_ms.map(|_| clock::wall_ms());
     }
@@ -177,7 +144,6 @@ impl Summary {
                     sample_nanos: execution.totals.nanos,
                     operators: execution.operators(),
                     counters: Arc::default(),
-                    obsolete_uses: BTreeMap::new(),
                 };
                 state.entries.entry(key).or_insert(entry).counters.clone()
             }
@@ -243,12 +209,10 @@ impl Summary {
 
     /// Returns the usage of each index that has been used, ordered by name.
     pub fn index_uses(&self) -> Report<(IndexName, IndexUse)> {
-        let state = self.state.lock();
-        let mut uses = state.evicted_uses.clone();
-        state.entries.values().for_each(|entry| entry.add_uses(&mut uses));
+        let since_ms = self.state.lock().since_ms;
         Report {
-            since_ms: state.since_ms,
-            rows: uses.into_iter().collect(),
+            since_ms,
+            rows: self.indexes.by_name(),
         }
     }
 }
@@ -287,7 +251,6 @@ impl State {
             self.evicted.merge(&entry.counters);
             self.evicted_operators
                 .add(&entry.operators, entry.counters.read().count);
-            entry.add_uses(&mut self.evicted_uses);
         }
     }
 }

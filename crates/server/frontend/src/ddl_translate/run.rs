@@ -353,9 +353,7 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
     if let Err(error) = ctx.engine.catalog.refresh().await {
         ctx.warnings.warn(&error.into());
     }
-    ctx.engine
-        .summary
-        .forget_dropped_indexes(&ctx.engine.catalog.view());
+    ctx.engine.summary.follow_schema(&ctx.engine.catalog.view());
     ctx.txn.note_job_commit();
     let outcome = outcome?;
     for warning in outcome.warnings {

@@ -40,6 +40,7 @@ pub async fn run_planned(
             env.may_push_down(table, txn)
         }));
     }
+    ctx.engine.summary.count_index_uses(planned, &ctx.engine.catalog);
     if planned.has_locking_reads {
         work.note_locking_reads(&mut ctx.txn);
     }
