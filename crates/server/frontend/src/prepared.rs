@@ -83,7 +83,8 @@ impl Drop for PreparedCountGuard {
 
 #[derive(Default)]
 pub(crate) struct PreparedStatements {
-    by_id: AHashMap<u32, SessionPreparedStatement>,
+    /// An entry is `None` while its statement runs.
+    by_id: AHashMap<u32, Option<Box<SessionPreparedStatement>>>,
     by_name: AHashMap<String, SessionPreparedStatement>,
     last_id: u32,
     /// The names of the CALL statements that are being executed. Their procedures must not use these names.
@@ -154,7 +155,7 @@ impl Session {
             let params = vec![ResultColumn::computed("?", param_type); parsed.params];
             self.prepared.last_id = self.prepared.last_id.wrapping_add(1).max(1);
             let id = self.prepared.last_id;
-            self.prepared.by_id.insert(id, prepared);
+            self.prepared.by_id.insert(id, Some(Box::new(prepared)));
             Ok(PreparedInfo { id, params, columns })
         })
     }
@@ -197,14 +198,14 @@ impl Session {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let Some(mut prepared) = self.prepared.by_id.remove(&id) else {
+            let Some(mut prepared) = self.prepared.by_id.get_mut(&id).and_then(Option::take) else {
                 return Err(Error::unknown_statement_handler(id, "mysqld_stmt_execute"));
             };
             self.swap_database(&mut prepared);
             let result = self.run_prepared(&mut prepared, params, sink).await;
             self.ctx.param_collations.clear();
             self.swap_database(&mut prepared);
-            self.prepared.by_id.insert(id, prepared);
+            self.prepared.by_id.insert(id, Some(prepared));
             result
         })
     }
