@@ -10,7 +10,7 @@ use ilmenite_explain::{ExplainResult, MysqlFormat, RangeCounts, requested_format
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::sql::Statement;
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
-use ilmenite_plan::{ExplainRow, Privilege, ResultColumn};
+use ilmenite_plan::{ExplainRow, PlannedStatement, Privilege, PrivilegeChecker, ResultColumn};
 use ilmenite_planner::PlanMode;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
@@ -208,12 +208,37 @@ fn of_connection(ctx: &SessionContext, explain: &Explain, id: u64) -> Result<Exp
         (*running.plan).as_ref(),
         eval_context(ctx, false, &running.params),
     );
+    if ctx.check(Privilege::Process, "", "").is_err() {
+        check_tables_readable(ctx, planned)?;
+    }
     if let Some(format) = mysql_format {
         // No rows are counted, because this user may have no privileges on the tables.
         return format.describe(planned, &eval, &RangeCounts::default());
     }
     let rows = ilmenite_plan::explain(planned, &eval, &|table| statement.has_allowed_pushdown(table.id));
     shown(rows, None, format)
+}
+
+/// Checks that the user has access to the tables of a running plan, which may come from a definer's view or program.
+fn check_tables_readable(ctx: &SessionContext, planned: &PlannedStatement) -> Result<()> {
+    let view = ctx.schema();
+    for scan in ilmenite_executor::scans_of(planned) {
+        // A temporary table is in no database.
+        if let Some(database) = view.schema_of(scan.table.id) {
+            let has = |privilege| {
+                ctx.privileges
+                    .extent(privilege, &database.name.original, &scan.table.name.original)
+                    .is_ok()
+            };
+            if ![Privilege::Select, Privilege::Update, Privilege::Delete]
+                .into_iter()
+                .any(has)
+            {
+                return Err(Error::view_no_explain());
+            }
+        }
+    }
+    Ok(())
 }
 
 const BRANCHES: [char; 5] = ['│', '├', '└', '─', ' '];

@@ -67,6 +67,7 @@ fn statement_text(parsed: &ParsedStatement, params: &[Datum], mode: LexMode) -> 
     // In other statements, such as SET, any string may be a password.
     let shows_strings = matches!(parsed.statement, Statement::Query(_) | Statement::Call(_));
     let (mut shown, mut end, mut params) = (String::new(), 0, params.iter());
+    let mut is_in_comment = false;
     for token in source_tokens(text.as_bytes(), mode) {
         let replacement = match token.is("?").then(|| params.next()).flatten() {
             Some(Datum::Bytes(_)) if !shows_strings => Some(MASK.to_owned()),
@@ -82,8 +83,16 @@ fn statement_text(parsed: &ParsedStatement, params: &[Datum], mode: LexMode) -> 
         if shown.len() + spelling.len() > MAX_TEXT_BYTES {
             break;
         }
-        shown.extend([text.get(end..token.range.start).unwrap_or_default(), spelling]);
+        let gap = text.get(end..token.range.start).unwrap_or_default();
+        if gap.contains('*') {
+            is_in_comment = gap.rfind("/*!") > gap.rfind("*/");
+        }
+        shown.extend([gap, spelling]);
         end = token.range.end;
+    }
+    // The parser's text ends at the last token, which may be inside a version comment.
+    if is_in_comment {
+        shown += " */";
     }
     if end < parsed.text.len() {
         shown += " /* truncated */";
@@ -110,5 +119,14 @@ fn literal(value: &Datum) -> String {
         _ if is_secret(&String::from_utf8_lossy(&bytes)) => MASK.into(),
         (_, Ok(text)) => quoted(text),
         (_, Err(_)) => format!("x'{}'", hex::encode(&bytes)),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn version_comments_are_closed() {
+    for text in ["select 3 /*!80000 ,4 */", "select /*!80000 3, */ 4"] {
+        let parsed = ilmenite_parser::parse_single(text.as_bytes(), LexMode::default()).unwrap();
+        assert_eq!(statement_text(&parsed, &[], LexMode::default()), text);
     }
 }
