@@ -202,7 +202,7 @@ fn aggregate_arguments(
     // As an extension, every aggregate function takes DISTINCT and ALL.
     function.distinct = c.any_word(&["DISTINCT", "DISTINCTROW"]).is_some();
     let has_all = c.word("ALL");
-    c.require(!has_all || !c.peek_symbol(Symbol::RParen))?;
+    c.require(!has_all || !(c.peek_symbol(Symbol::RParen) || c.peek_word("ALL")))?;
     function.args = match name {
         "COUNT" if (!function.distinct || c.mode.stored) && star(c) => Vec::new(),
         "COUNT" if function.distinct => c.list(expr)?,
