@@ -94,8 +94,11 @@ fn add_key<'p>(table: &mut TableAccess<'p>, key: UsedKey<'p>) {
     if !table.possible_keys.contains(&key.name) {
         table.possible_keys.push(key.name);
     }
-    if table.keys.iter().all(|known| known.name != key.name) {
-        table.keys.push(key);
+    match table.keys.iter_mut().find(|known| known.name == key.name) {
+        // Of several ranges of one key, the one with the most parts determines `key_len`.
+        Some(known) if known.bytes < key.bytes => *known = key,
+        Some(_) => {}
+        None => table.keys.push(key),
     }
 }
 

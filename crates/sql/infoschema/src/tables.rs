@@ -125,8 +125,8 @@ impl TableSizeEstimate {
         size.corrected(ctx, table, None).await
     }
 
-    /// Scales a remote store's estimate to the planner's row count for the table or for one of its partitions,
-    /// because the store measures whole regions.
+    /// Scales the store's estimate to the planner's row count for the table or for one of its partitions, because
+    /// the store counts old versions, and a remote store measures whole regions.
     async fn corrected(
         self,
         ctx: &SessionContext,
@@ -134,10 +134,13 @@ impl TableSizeEstimate {
         partition: Option<usize>,
     ) -> Result<TableSizeEstimate> {
         let engine = &ctx.engine;
-        if engine.store.exclusive() || table.view.is_some() || ctx.simulated_schema.is_some() {
+        if table.view.is_some() || ctx.simulated_schema.is_some() {
             return Ok(self);
         }
         let known = engine.known_tables.get(&engine.store, table).await?;
+        if engine.store.exclusive() && known.statistics.is_none() {
+            return Ok(self);
+        }
         let share = known
             .partition_rows
             .zip(partition)

@@ -167,3 +167,25 @@ async fn the_plan_of_a_running_statement_is_shown() {
     sleeper.abort();
     assert_eq!(code(&mut admin, "EXPLAIN FOR CONNECTION 999").await.0, 1094);
 }
+
+#[tokio::test]
+async fn the_plan_of_a_running_statement_hides_a_definers_tables() {
+    let server = Server::start().await;
+    let setup = "CREATE TABLE t AS SELECT 1 a; CREATE VIEW v AS SELECT a FROM t; CREATE USER u; GRANT SELECT ON v TO u";
+    run(&mut server.connect().await, setup).await;
+    let opts = server.opts().user(Some("u"));
+    let (mut observer, mut conn) = (
+        server.connect_with(opts.clone()).await,
+        server.connect_with(opts).await,
+    );
+    let explain = format!("EXPLAIN FOR CONNECTION {}", conn.id());
+    let sleeper = tokio::spawn(async move { conn.query_drop("SELECT SLEEP(3600) FROM v").await });
+    within(60, "the statement", async {
+        while observer.query_drop(&explain).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    assert_eq!(code(&mut observer, &explain).await.0, 1345);
+    sleeper.abort();
+}
