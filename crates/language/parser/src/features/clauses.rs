@@ -91,7 +91,7 @@ pub(super) const FEATURES: &[Feature] = &[
     done(
         Clause,
         "CONCURRENT",
-        "LOAD DATA CONCURRENT LOCAL INFILE 'x' INTO TABLE t",
+        "LOAD DATA CONCURRENT LOCAL INFILE 'x' REPLACE INTO TABLE t",
     ),
     ignored(Clause, "EXTENDED", "SHOW EXTENDED COLUMNS FROM t"),
     // Optimizer hints.

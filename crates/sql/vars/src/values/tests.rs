@@ -33,6 +33,7 @@ fn sources() -> String {
     let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut dirs = vec![
         crates.join("sql/auth/src"),
+        crates.join("sql/explain/src"),
         crates.join("sql/vars/src"),
         crates.join("sql/session/src"),
         crates.join("sql/infoschema/src"),
