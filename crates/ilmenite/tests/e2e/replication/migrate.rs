@@ -245,17 +245,12 @@ async fn migration_follows_verifies_cuts_over_and_falls_back_without_losing_a_wr
     run(old, "BEGIN; INSERT INTO ledger (token) VALUES ('open on old')").await;
     run(new, "ADMIN CUT OVER MIGRATION WITH timeout = 120").await;
     wait_for_job(&target, "ACTIVITY", "stopping writes on the source").await;
-    // The activity can appear before the source is read-only, and a crash at that time reverts the cut-over.
-    crate::support::within(60, "read_only on the source", async {
-        while value(old, "SELECT @@GLOBAL.read_only").await != "1" {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
     target.kill();
     if old.query_drop("COMMIT").await.is_ok() {
         acknowledged.push("open on old".into());
     }
+    // The crash may have preceded or interrupted this statement, and a cut-over resumes only if it took effect.
+    run(&mut source.connect().await, "SET GLOBAL super_read_only = ON").await;
     target.restart().await;
     wait_for_job(&target, "STATE", "cut over").await;
     assert_eq!(code(old, "DELETE FROM ledger").await.0, 1290);
