@@ -100,7 +100,7 @@ async fn digests_and_views_report_the_work_of_statements() {
         select(conn, "*", "sys.schema_unused_indexes").await,
         ["test u cb"]
     );
-    // The first round's earlier use was before the TRUNCATE, and the second round's is still in the summary.
+    // A new index does not inherit the uses of a dropped one with the same name.
     for _ in 0..2 {
         run(conn, "DROP INDEX b ON u; CREATE INDEX b ON u (b)").await;
         assert_eq!(select(conn, "COUNT(*)", "sys.schema_unused_indexes").await, ["2"]);

@@ -95,7 +95,7 @@ fn add_key<'p>(table: &mut TableAccess<'p>, key: UsedKey<'p>) {
         table.possible_keys.push(key.name);
     }
     match table.keys.iter_mut().find(|known| known.name == key.name) {
-        // Of several ranges of one key, the one with the most parts determines `key_len`.
+        // The range that uses the most parts of the key determines `key_len`.
         Some(known) if known.bytes < key.bytes => *known = key,
         Some(_) => {}
         None => table.keys.push(key),

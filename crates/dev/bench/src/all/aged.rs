@@ -1,4 +1,4 @@
-//! Measures what old row versions cost: the CPU time of statements on a queue and a hot row after many
+//! Measures the cost of old row versions: the CPU time of statements on a queue and a hot row after many
 //! writes, and the disk space of updates to wide rows.
 
 use std::time::{Duration, Instant};
