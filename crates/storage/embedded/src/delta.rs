@@ -9,14 +9,12 @@
 //!   below all ingests until it is applied (`Gc::pin_holds`).
 //! - A version that a repeated ingest could still overwrite is not used as a base.
 
-mod codec;
-
 use fjall::Snapshot;
 
 use crate::entries::EntryIter;
 use crate::format::{self, KIND_DELTA};
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
-use ilmenite_store::{Result, Timestamp};
+use ilmenite_store::{Result, Timestamp, byte_diff};
 
 /// The minimum length of a value for which a commit tries a delta.
 pub(crate) const MIN_VALUE_BYTES: usize = 4 << 10;
@@ -43,7 +41,7 @@ pub(crate) fn encode(keyspaces: &Keyspaces, key: &[u8], value: &[u8]) -> Result<
     };
     let against = |base_ts: Timestamp, base: &[u8]| {
         let mut delta = [&[KIND_DELTA][..], &base_ts.0.to_be_bytes()].concat();
-        codec::diff(base, value, value.len() / MIN_RATIO, &mut delta).then_some(delta)
+        byte_diff::diff(base, value, value.len() / MIN_RATIO, &mut delta).then_some(delta)
     };
     if let Some((base_ts, _)) = format::split_delta(raw) {
         let reader = ValueReader::new(keyspaces, &view, &keyspace);
@@ -97,7 +95,7 @@ impl<'a> ValueReader<'a> {
     fn expand(self, key: &[u8], raw: &[u8], buffer: &mut Vec<u8>) -> Result<()> {
         let damaged = || self.keyspace.damaged("cannot decode a stored value");
         let (base_ts, steps) = format::split_delta(raw).ok_or_else(damaged)?;
-        self.with_base(key, base_ts, |base| codec::apply(base, steps, buffer))?
+        self.with_base(key, base_ts, |base| byte_diff::apply(base, steps, buffer))?
             .ok_or_else(damaged)
     }
 

@@ -10,6 +10,7 @@
 //! - [`ReadLog`] records what a transaction reads, and [`validate_reads`] checks it at the commit.
 //! - [`rows`] stores metadata as JSON rows and updates them by compare-and-swap.
 //! - [`format`](format/index.html) tracks the format version of stored metadata.
+//! - [`byte_diff`] encodes a value as its difference from another value.
 //! - `conformance` is the test suite that every engine must pass.
 //! - `memory` is an in-memory reference model for model checking and simulation, and `lock_records` adds
 //!   TiKV's Lock record behaviour to it.
@@ -19,6 +20,7 @@
 
 mod api;
 mod batch;
+pub mod byte_diff;
 mod change_feed;
 pub mod conformance;
 mod coprocessor;

@@ -6,13 +6,15 @@
 
 use ahash::AHashMap;
 
+use crate::key_order::common_prefix_len;
+
 /// The base is indexed by `ANCHOR_BYTES` bytes at evenly spaced offsets.
 const ANCHOR_BYTES: usize = 16;
 const MIN_ANCHOR_SPACING: usize = 64;
 const MAX_ANCHORS: usize = 512;
 
 /// Appends the steps that turn `base` into `value`. Returns `false` if `out` would exceed `max_bytes`.
-pub(super) fn diff(base: &[u8], value: &[u8], max_bytes: usize, out: &mut Vec<u8>) -> bool {
+pub fn diff(base: &[u8], value: &[u8], max_bytes: usize, out: &mut Vec<u8>) -> bool {
     let spacing = MIN_ANCHOR_SPACING.max(base.len() / MAX_ANCHORS);
     // The first of equal anchors is inserted last, because it gives the longest match in repetitive data.
     let offsets = (0..base.len()).step_by(spacing).rev();
@@ -30,7 +32,7 @@ pub(super) fn diff(base: &[u8], value: &[u8], max_bytes: usize, out: &mut Vec<u8
         };
         let earlier = value[encoded..at].iter().rev().zip(base[..offset].iter().rev());
         let before = earlier.take_while(|(a, b)| a == b).count();
-        let after = common_prefix(&value[at..], &base[offset..]);
+        let after = common_prefix_len(&value[at..], &base[offset..]);
         push_step(out, &value[encoded..at - before], offset - before, before + after);
         at += after;
         encoded = at;
@@ -41,18 +43,6 @@ pub(super) fn diff(base: &[u8], value: &[u8], max_bytes: usize, out: &mut Vec<u8
     out.len() <= max_bytes
 }
 
-fn common_prefix(a: &[u8], b: &[u8]) -> usize {
-    const CHUNK: usize = 64;
-    let chunks = a.as_chunks::<CHUNK>().0.iter().zip(b.as_chunks::<CHUNK>().0);
-    let whole = chunks.take_while(|(a, b)| a == b).count() * CHUNK;
-    whole
-        + a[whole..]
-            .iter()
-            .zip(&b[whole..])
-            .take_while(|(a, b)| a == b)
-            .count()
-}
-
 fn push_step(out: &mut Vec<u8>, literal: &[u8], offset: usize, length: usize) {
     for number in [literal.len(), offset, length] {
         out.extend_from_slice(&(number as u32).to_be_bytes());
@@ -61,7 +51,7 @@ fn push_step(out: &mut Vec<u8>, literal: &[u8], offset: usize, length: usize) {
 }
 
 /// Replaces `out` with the value that `steps` describe. Returns `None` if they do not fit the base.
-pub(super) fn apply(base: &[u8], mut steps: &[u8], out: &mut Vec<u8>) -> Option<()> {
+pub fn apply(base: &[u8], mut steps: &[u8], out: &mut Vec<u8>) -> Option<()> {
     out.clear();
     out.reserve(base.len() + steps.len());
     while !steps.is_empty() {
