@@ -182,7 +182,12 @@ fn main() -> ExitCode {
     let _failpoints = arm_failpoints();
     file_permissions::keep_files_private();
     ilmenite_base::open_file_limit::raise_limit();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_keep_alive(ilmenite_base::background::IDLE_THREAD_TIME)
+        .on_thread_park(allocator::at_rest)
+        .build();
+    let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(e) => return failed(&format!("cannot start: {e}")),
     };

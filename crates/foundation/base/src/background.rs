@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::pacing::ALL;
-pub use runtime::BackgroundRuntime;
+pub use runtime::{BackgroundRuntime, IDLE_THREAD_TIME};
 pub use watchdog::{leaves_a_processor, start_watchdog};
 
 /// The time slice: how long a background thread works before it yields.

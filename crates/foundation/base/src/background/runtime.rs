@@ -7,6 +7,7 @@
 
 use std::future::Future;
 use std::io;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
@@ -16,6 +17,9 @@ use super::Priority;
 /// The niceness added to the server's own. On a busy CPU, normal server threads then get about ten times as
 /// much time as background threads.
 const NICENESS: i32 = 10;
+/// The time after which an idle thread of a blocking pool exits. A pool uses its threads in rotation, so a
+/// longer time keeps all threads of one burst alive, and each of them retains about 2 MiB of allocator pages.
+pub const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 
 /// An async runtime whose threads are low-priority background threads. Dropping it cancels the tasks that are
 /// still running.
@@ -31,6 +35,7 @@ impl BackgroundRuntime {
         let runtime = Builder::new_multi_thread()
             .worker_threads(threads.max(1))
             .thread_name(name)
+            .thread_keep_alive(IDLE_THREAD_TIME)
             .on_thread_start(move || {
                 super::enter();
                 priority.take();
@@ -78,6 +83,31 @@ mod tests {
 
     fn niceness() -> i32 {
         rustix::process::getpriority_process(None).unwrap()
+    }
+
+    #[tokio::test]
+    async fn occasional_work_does_not_keep_the_threads_of_a_burst() {
+        let background = BackgroundRuntime::new("burst", 1).unwrap();
+        let is_ours = |task: &std::fs::DirEntry| {
+            std::fs::read(task.path().join("comm")).is_ok_and(|name| name == b"burst\n")
+        };
+        let threads = || {
+            std::fs::read_dir("/proc/self/task")
+                .unwrap()
+                .flatten()
+                .filter(is_ours)
+                .count()
+        };
+        let barrier = std::sync::Arc::new(std::sync::Barrier::new(17));
+        for barrier in std::iter::repeat_n(barrier.clone(), 16) {
+            background.start(async move { barrier.wait() });
+        }
+        barrier.wait();
+        for _ in (0..100).take_while(|_| threads() > 3) {
+            background.start(async {}).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        assert!(threads() <= 3, "{} threads", threads());
     }
 
     #[tokio::test(flavor = "multi_thread")]
