@@ -7,6 +7,7 @@
 //! - [`off_the_runtime`], [`lanes`]: running CPU-heavy work without delaying other async tasks.
 //! - [`memory`]: memory accounting, per-client quotas and the process limit.
 //! - [`cpu`], [`disk`], `open_file_limit`: CPU utilization, free disk space and the open file limit.
+//! - [`prefetch()`]: loads memory into the CPU cache ahead of its use.
 //! - [`JsonCodec`]: the JSON encoding of stored types.
 //! - [`metrics`]: Prometheus metric constructors.
 //! - [`redact`]: removes secrets from object storage URIs.
@@ -24,6 +25,7 @@ pub mod metrics;
 mod notifier;
 pub mod open_file_limit;
 pub mod pacing;
+mod prefetch;
 pub mod redact;
 mod retry;
 pub mod rng;
@@ -33,5 +35,6 @@ pub use blocking::off_the_runtime;
 pub use error_class::ErrorClass;
 pub use json::JsonCodec;
 pub use notifier::{Notifier, Subscription};
+pub use prefetch::prefetch;
 pub use retry::{RetryPolicy, RetryState};
 pub use simulated::{SimulatedEnvironment, simulate};

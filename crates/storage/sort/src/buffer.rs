@@ -3,7 +3,7 @@
 //! Keys and values are stored in an arena of chunks. Each entry has a 16-byte slot, and sorting moves only
 //! the slots.
 
-use ilmenite_base::background;
+use ilmenite_base::{background, prefetch};
 use ilmenite_store::key_order::common_prefix_len;
 
 use crate::error::{Error, Result};
@@ -44,10 +44,9 @@ const PIECE: usize = 8 << 10;
 /// The number of keys to read before yielding the CPU.
 const PIECE_KEYS: usize = 1 << 10;
 
-/// The number of entries that [`SortBuffer::touch`] prefetches in one call.
-pub(crate) const PREFETCH_ENTRIES: usize = 64;
-const MAX_TOUCHED_LINES: usize = 4;
-const CACHE_LINE_BYTES: usize = 64;
+/// The number of entries by which prefetching runs ahead, and the maximum bytes prefetched of each.
+const PREFETCH_DISTANCE: usize = 24;
+const MAX_PREFETCH_BYTES: usize = 256;
 
 pub(crate) struct SortBuffer {
     chunks: Vec<Vec<u8>>,
@@ -296,27 +295,23 @@ impl SortBuffer {
         self.entry(&self.slots[index])
     }
 
-    /// Prefetches the entries starting at `from` into the CPU cache. In sorted order, entries are scattered
-    /// across the arena, and [`PREFETCH_ENTRIES`] overlapping cache misses take little longer than one.
-    pub(crate) fn touch(&self, from: usize) {
-        let to = self.slots.len().min(from + PREFETCH_ENTRIES);
-        self.touch_slots(self.slots.get(from..to).unwrap_or_default());
+    /// Prefetches for a caller that reads the entries in order and has reached `index`. Sorted entries are
+    /// scattered across the arena, so each of them would be a cache miss.
+    #[inline(always)]
+    pub(crate) fn prefetch_after(&self, index: usize) {
+        self.prefetch_slot(self.slots.get(index + PREFETCH_DISTANCE));
     }
 
-    fn touch_slots(&self, slots: &[Slot]) {
-        let bytes = self.typical_bytes.min(MAX_TOUCHED_LINES * CACHE_LINE_BYTES);
-        let mut sum = 0u8;
-        for slot in slots {
+    #[inline(always)]
+    fn prefetch_slot(&self, slot: Option<&Slot>) {
+        if let Some(slot) = slot {
             let record = &self.chunks[slot.chunk as usize][slot.offset as usize..];
-            let record = record.get(..bytes).unwrap_or(record);
-            // Also prefetch the record's last byte. Records are not aligned, so even a short record often
-            // ends in the next cache line.
-            sum ^= record.last().unwrap_or(&0);
-            for line in record.iter().step_by(CACHE_LINE_BYTES) {
-                sum ^= line;
-            }
+            prefetch(
+                record
+                    .get(..self.typical_bytes.min(MAX_PREFETCH_BYTES))
+                    .unwrap_or(record),
+            );
         }
-        std::hint::black_box(sum);
     }
 
     /// Sorts by key, then by value. Returns whether the keys were already in order.
@@ -393,15 +388,13 @@ impl SortBuffer {
     fn shared_bytes(&self, slots: &[Slot], at: usize) -> usize {
         let rest = |slot| self.key(slot).get(at..).unwrap_or_default();
         let mut shared = rest(&slots[0]);
-        for piece in slots.chunks(PREFETCH_ENTRIES) {
+        for (index, slot) in slots.iter().enumerate() {
             if shared.is_empty() {
                 break;
             }
-            background::let_others_run();
-            self.touch_slots(piece);
-            for slot in piece {
-                shared = &shared[..common_prefix_len(shared, rest(slot))];
-            }
+            background::at(index);
+            self.prefetch_slot(slots.get(index + PREFETCH_DISTANCE));
+            shared = &shared[..common_prefix_len(shared, rest(slot))];
         }
         shared.len()
     }
@@ -409,11 +402,12 @@ impl SortBuffer {
     /// Sorts by the abbreviated key that `word` computes, and then breaks ties by the key bytes from offset
     /// `end` on. The abbreviated keys must sort like the key bytes before `end`.
     fn sort_by(&self, slots: &mut [Slot], word: impl Fn(&[u8]) -> u64, end: usize, depth: usize) {
-        for piece in slots.chunks_mut(PIECE_KEYS) {
-            background::let_others_run();
-            for slot in piece {
-                slot.word = word(self.key(slot));
+        for index in 0..slots.len() {
+            if index.is_multiple_of(PIECE_KEYS) {
+                background::let_others_run();
             }
+            self.prefetch_slot(slots.get(index + PREFETCH_DISTANCE));
+            slots[index].word = word(self.key(&slots[index]));
         }
         sort_by_word(slots);
         let mut rest = slots;

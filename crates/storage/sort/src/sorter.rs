@@ -6,7 +6,7 @@ use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::{EntryDigest, KvBatch};
 use tokio_util::sync::CancellationToken;
 
-use crate::buffer::{PREFETCH_ENTRIES, SortBuffer, entries_held};
+use crate::buffer::{SortBuffer, entries_held};
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::run::RunMeta;
@@ -184,10 +184,8 @@ impl RunSorter {
             if index % CANCEL_CHECK_ENTRIES == 0 && self.cancel.is_cancelled() {
                 return Err(Error::Cancelled);
             }
-            if index.is_multiple_of(PREFETCH_ENTRIES) {
-                background::let_others_run();
-                self.buffer.touch(index);
-            }
+            background::at(index);
+            self.buffer.prefetch_after(index);
             if !passes(&mut self.filter, &self.buffer, kept, index) {
                 continue;
             }
@@ -340,10 +338,8 @@ impl SortedEntries {
     pub fn next_batch(&mut self, batch: &mut KvBatch, batch_bytes: usize) -> bool {
         batch.clear();
         while self.next < self.len() && (batch.is_empty() || batch.bytes() < batch_bytes) {
-            if self.next.is_multiple_of(PREFETCH_ENTRIES) {
-                background::let_others_run();
-                self.buffer.touch(self.next);
-            }
+            background::at(self.next);
+            self.buffer.prefetch_after(self.next);
             let (key, value) = self.buffer.get(self.next);
             self.digest.add(key, value);
             batch.push_prefixed(&self.key_prefix, key, value);
