@@ -14,6 +14,7 @@
 //! index entry := 0 u8, offset of a block, its size, seqno, key length, its last key             (each is a restart)
 //! ```
 
+use ilmenite_base::prefetch;
 use ilmenite_store::key_order::order;
 use lsm_tree::table::{Block, BlockHandle, BlockOffset};
 use lsm_tree::{SeqNo, Slice};
@@ -26,9 +27,8 @@ const TOMBSTONES: [u8; 2] = [1, 2];
 const LINE_BYTES: usize = 64;
 /// The maximum number of locations in a block to prefetch for a search.
 const MAX_FETCHED: usize = 48;
-/// The maximum number of cache lines to prefetch for a sequential read of a block. A larger block is large
-/// because of one long value, which may not be needed.
-const MAX_FETCHED_LINES: usize = 192;
+/// The number of bytes by which prefetching runs ahead of a sequential read.
+const PREFETCH_BYTES: usize = 2048;
 
 /// The start and end offsets of a byte range within a buffer.
 pub(super) type Span = (usize, usize);
@@ -87,6 +87,19 @@ fn span(data: &[u8], at: &mut usize) -> Span {
 #[inline]
 fn fetch(data: &[u8], places: impl Iterator<Item = usize>) {
     std::hint::black_box(places.take(MAX_FETCHED).fold(0u8, |bits, at| bits | data[at]));
+}
+
+/// Keeps the data after offset `at` prefetched. It works in steps of several cache lines.
+#[inline(always)]
+fn prefetch_from(data: &[u8], at: usize, prefetched: &mut usize) {
+    if at + PREFETCH_BYTES > *prefetched {
+        let end = at + PREFETCH_BYTES + 8 * LINE_BYTES;
+        prefetch(
+            data.get(at.max(*prefetched)..end.min(data.len()))
+                .unwrap_or_default(),
+        );
+        *prefetched = end;
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -149,6 +162,8 @@ pub(super) struct BlockEntryIter {
     base: SeqNo,
     restarts: Restarts,
     place: BlockPosition,
+    /// The end of the prefetched data, or `usize::MAX` unless the block is read sequentially.
+    prefetched: usize,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -202,19 +217,20 @@ impl BlockEntryIter {
             data: block.data,
             base,
             place: BlockPosition::default(),
+            prefetched: usize::MAX,
         }
     }
 
     #[inline]
     pub(super) fn next(&mut self) -> Option<Item> {
+        prefetch_from(&self.data, self.place.at, &mut self.prefetched);
         self.place.next(&self.data, self.base, self.restarts.interval)
     }
 
-    /// Prefetches the block for a sequential read. Otherwise the cache misses would occur one after another,
+    /// Enables prefetching for a sequential read. Otherwise the cache misses would occur one after another,
     /// because each entry determines where the next begins.
-    pub(super) fn fetch_all(&self) {
-        let lines = self.data.chunks(LINE_BYTES).take(MAX_FETCHED_LINES);
-        std::hint::black_box(lines.fold(0u8, |bits, line| bits | line[0]));
+    pub(super) fn read_sequentially(&mut self) {
+        self.prefetched = 0;
     }
 
     /// Advances past entries while `take` returns `true` for them. `take` receives the block's data and the
@@ -227,6 +243,7 @@ impl BlockEntryIter {
         let (data, base, interval) = (&self.data[..], self.base, self.restarts.interval);
         let (mut place, mut last) = (self.place, self.place.at);
         loop {
+            prefetch_from(data, place.at, &mut self.prefetched);
             let mut behind = place;
             match behind.next(data, base, interval) {
                 Some(item) if take(data, &item) => (last, place) = (place.at, behind),

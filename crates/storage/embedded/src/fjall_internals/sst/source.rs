@@ -393,10 +393,10 @@ impl Blocks {
                 let mut entries = BlockEntryIter::new(block, open.file.table.global_seqno());
                 match self.in_a_row {
                     0 => entries.seek(&self.from),
-                    // Prefetch whole blocks into the CPU cache only from the third consecutive block on,
+                    // Prefetch blocks into the CPU cache only from the third consecutive block on,
                     // because a short range may extend only slightly into the second.
                     1 => {}
-                    _ => entries.fetch_all(),
+                    _ => entries.read_sequentially(),
                 }
                 self.in_a_row = self.in_a_row.saturating_add(1);
                 return Ok(Some(entries));
