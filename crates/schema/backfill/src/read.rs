@@ -43,6 +43,16 @@ use row_copy::RowCopyState;
 const FREE_INTERVALS: f64 = 0.25;
 const FORCED_INTERVALS: f64 = 4.0;
 
+/// Works like `map_err(DdlError::from)?`, which would copy each value through the memory of a large result.
+macro_rules! try_row {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(error) => return Err(DdlError::from(error).into()),
+        }
+    };
+}
+
 /// The state of a subtask, which is also its checkpoint.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct ReadState {
@@ -423,17 +433,15 @@ impl<'a> ReadPass<'a> {
         let ranges: Vec<_> = ranges.collect();
         for (index, (key, row)) in rows.iter().enumerate() {
             background::at(index);
-            let handle = decode_record_handle(key).map_err(DdlError::from)?;
-            let row = self.extension.extend(row, handle, &mut extended);
-            let row = row.map_err(DdlError::from)?;
+            let handle = try_row!(decode_record_handle(key));
+            let row = try_row!(self.extension.extend(row, handle, &mut extended));
             for (at, encoder) in self.encoders.iter_mut().enumerate() {
                 if !self.extension.has(at) {
                     continue;
                 }
                 let prefix_len = self.prefixes[at].len();
-                let mut entries = encoder.entries(row, handle).map_err(DdlError::from)?;
-                let mut next = |key: &mut _, value: &mut _| entries.next(key, value).map_err(DdlError::from);
-                while next(&mut key_buf, &mut value_buf)?.is_some() {
+                let mut entries = try_row!(encoder.entries(row, handle));
+                while try_row!(entries.next(&mut key_buf, &mut value_buf)).is_some() {
                     let key = &key_buf[prefix_len..];
                     if let Some(outbox) = &mut self.outbox {
                         if let Some(range) = outbox.push(at, key, &value_buf) {
