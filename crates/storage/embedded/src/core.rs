@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::change_feed::subscribers::Subscribers;
 use crate::commit::queue::Queue;
 use crate::compaction::worker::CompactionThreads;
-use crate::disk_space::{self, WritePurpose};
+use crate::disk_space::{AmpleSpace, WritePurpose};
 use crate::error;
 use crate::fjall_internals::preallocate::Preallocation;
 use crate::gc::Gc;
@@ -40,6 +40,7 @@ pub(crate) struct Core {
     pub opened_at: (Timestamp, fjall::SeqNo),
     pub batches: BatchCounters,
     pub preallocation: Preallocation,
+    pub space: AmpleSpace,
     pub log: Option<Arc<Log>>,
     pub failure: WriteFailureMonitor,
     pub shutdown: Shutdown,
@@ -97,6 +98,7 @@ impl Core {
 
     /// Returns `DiskFull` if there is too little free disk space for a write with this purpose.
     pub(crate) fn check_space(&self, purpose: WritePurpose) -> Result<()> {
-        disk_space::check(&self.path, self.options.reserve_disk_bytes, purpose)
+        self.space
+            .check(&self.path, self.options.reserve_disk_bytes, purpose)
     }
 }

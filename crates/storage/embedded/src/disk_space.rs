@@ -7,8 +7,10 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use ilmenite_store::{Error, Result};
+use parking_lot::Mutex;
 
 use crate::error::map_io;
 
@@ -63,4 +65,26 @@ pub(crate) fn check(path: &Path, reserve_bytes: u64, purpose: WritePurpose) -> R
         free >> 20,
         wanted >> 20
     )))
+}
+
+/// Saves the system call of `check` while far more space is free than a disk can fill in the meantime.
+#[derive(Default)]
+pub(crate) struct AmpleSpace {
+    seen_at: Mutex<Option<Instant>>,
+}
+
+impl AmpleSpace {
+    const MARGIN_BYTES: u64 = 1 << 30;
+    const VALID_FOR: Duration = Duration::from_millis(10);
+
+    pub(crate) fn check(&self, path: &Path, reserve_bytes: u64, purpose: WritePurpose) -> Result<()> {
+        let now = Instant::now();
+        if self.seen_at.lock().is_none_or(|at| now - at >= Self::VALID_FOR) {
+            if free_bytes(path)?.saturating_sub(reserve_bytes) < Self::MARGIN_BYTES {
+                return check(path, reserve_bytes, purpose);
+            }
+            *self.seen_at.lock() = Some(now);
+        }
+        Ok(())
+    }
 }

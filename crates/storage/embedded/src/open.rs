@@ -106,6 +106,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
         opened_at: (bound, hidden_api::next_snapshot_seqno(&keyspaces.db)),
         batches,
         preallocation: Preallocation::default(),
+        space: Default::default(),
         log: None,
         failure: WriteFailureMonitor::new(),
         shutdown: Shutdown::default(),
