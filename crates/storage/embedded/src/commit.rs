@@ -101,6 +101,7 @@ pub(crate) async fn commit(
     }
     drop(view);
 
+    let queued = core.transactions.queue_commit(start_ts);
     let request = WriteRequest {
         versions,
         rows,
@@ -114,6 +115,7 @@ pub(crate) async fn commit(
         sync: durability == Durability::Sync,
         urgent: false,
         applied: Box::new(move |transactions| {
+            drop(queued);
             transactions.end(start_ts);
             publishes.into_iter().for_each(|ts| transactions.end(ts));
             // Release the commit locks only now that the batch is applied.

@@ -29,7 +29,7 @@ pub(crate) struct Core {
     pub path: Arc<Path>,
     pub keyspaces: Arc<Keyspaces>,
     pub oracle: Oracle,
-    pub transactions: Transactions,
+    pub transactions: Arc<Transactions>,
     pub pending: PendingIngestTable,
     pub gc: Arc<Gc>,
     pub queue: Queue,

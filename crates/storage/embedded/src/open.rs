@@ -96,7 +96,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     ));
     let core = Core {
         oracle,
-        transactions: Transactions::new(locks),
+        transactions: Arc::new(Transactions::new(locks)),
         pending: Default::default(),
         scans: OpenScans::new(gc.clone()),
         gc,

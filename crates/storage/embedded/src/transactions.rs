@@ -27,6 +27,21 @@ pub(crate) struct Transactions {
     latches: Mutex<AHashMap<Timestamp, Arc<tokio::sync::Mutex<()>>>>,
     /// The start timestamps of the transactions that began in this process and have not ended.
     active: Mutex<BTreeSet<Timestamp>>,
+    /// The transactions with a queued commit, and whether their callers have asked to end them.
+    queued: Mutex<AHashMap<Timestamp, bool>>,
+}
+
+/// A guard that keeps a transaction's locks until its queued commit is applied or rejected. The caller may stop
+/// waiting earlier, but the commit can still take effect.
+pub(crate) struct QueuedCommitGuard(Arc<Transactions>, Timestamp);
+
+impl Drop for QueuedCommitGuard {
+    fn drop(&mut self) {
+        let is_ended = self.0.queued.lock().remove(&self.1);
+        if is_ended == Some(true) {
+            self.0.end(self.1);
+        }
+    }
 }
 
 impl Transactions {
@@ -37,6 +52,7 @@ impl Transactions {
             watches: ReadWatches::default(),
             latches: Mutex::default(),
             active: Mutex::default(),
+            queued: Mutex::default(),
         }
     }
 
@@ -44,8 +60,18 @@ impl Transactions {
         self.active.lock().insert(start_ts);
     }
 
-    /// Ends the transaction: releases all its locks and stops it from blocking garbage collection.
+    pub(crate) fn queue_commit(self: &Arc<Self>, start_ts: Timestamp) -> QueuedCommitGuard {
+        self.queued.lock().insert(start_ts, false);
+        QueuedCommitGuard(self.clone(), start_ts)
+    }
+
+    /// Ends the transaction: releases all its locks and stops it from blocking garbage collection. If it has a
+    /// `QueuedCommitGuard`, that happens when the guard is dropped.
     pub(crate) fn end(&self, start_ts: Timestamp) {
+        if let Some(is_ended) = self.queued.lock().get_mut(&start_ts) {
+            *is_ended = true;
+            return;
+        }
         self.locks.unlock(start_ts, None);
         self.active.lock().remove(&start_ts);
     }

@@ -60,6 +60,45 @@ async fn synchronous_commit_is_invisible_and_locked_until_it_is_shipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn abandoned_commit_keeps_its_row_locks_until_it_is_shipped() {
+    let (world, leader) = cut_off(None).await;
+    let store = &leader.store;
+    let lock = |start_ts, wait| {
+        store.lock(ilmenite_store::LockRequest {
+            start_ts,
+            for_update_ts: Timestamp::MAX,
+            keys: vec!["t1a".into()],
+            wait,
+            ..Default::default()
+        })
+    };
+    let (writer, reader) = (
+        store.begin_timestamp().await.unwrap(),
+        store.begin_timestamp().await.unwrap(),
+    );
+    lock(writer, Duration::ZERO).await.unwrap();
+    let commit = store.commit(ilmenite_store::CommitRequest {
+        start_ts: writer,
+        mutations: vec![ilmenite_store::Mutation {
+            key: "t1a".into(),
+            value: Some("new".into()),
+            check: ilmenite_store::Check::None,
+        }],
+        ..Default::default()
+    });
+    assert!(
+        tokio::time::timeout(Duration::from_millis(50), commit)
+            .await
+            .is_err()
+    );
+    store.unlock(writer, None).await.unwrap();
+    assert!(lock(reader, Duration::ZERO).await.is_err());
+    world.faults.clear();
+    let locked = lock(reader, Duration::from_secs(60)).await.unwrap();
+    assert_eq!(locked.values, [Some("new".into())]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn errors_name_the_unreachable_archive() {
     let (_world, leader) = cut_off(Some(Duration::from_secs(3))).await;
     let archive = format!("log archive {}", leader.store.shipping().unwrap().archive_uri);
