@@ -174,7 +174,7 @@ impl ObjectStorage {
 
     /// Returns a handle that repeats a request on a new connection after `delay` without progress, and uses
     /// the first response. The other copy can still arrive later, so use the handle only for reads and for
-    /// [`Self::create`].
+    /// [`Self::create`]. `delay` also limits the wait that a `Retry-After` header can request.
     pub fn with_hedging(&self, delay: Duration) -> ObjectStorage {
         let mut storage = self.clone();
         storage.limits.hedge_after = Some(delay);
@@ -453,7 +453,7 @@ impl ObjectStorage {
             let requested = current
                 .retry_after()
                 .unwrap_or_default()
-                .min(self.retry.max_elapsed);
+                .min(self.limits.hedge_after.unwrap_or(self.retry.max_elapsed));
             let Some(delay) = attempts
                 .failed()
                 .filter(|_| may_pass)

@@ -148,6 +148,22 @@ async fn retry_waits_as_long_as_the_service_asks() {
 }
 
 #[tokio::test]
+async fn hedged_request_limits_the_wait_that_the_service_asks_for() {
+    let server = MockServer::start(|_, _| Response::error(503, "SlowDown").with("retry-after", "60")).await;
+    let (cancel, delay) = (token(), Arc::new(parking_lot::Mutex::new(Duration::ZERO)));
+    let (seen, stop) = (delay.clone(), cancel.clone());
+    let storage = server
+        .s3()
+        .with_hedging(Duration::from_secs(5))
+        .with_observer(Arc::new(move |event: &RetryEvent| {
+            *seen.lock() = event.next_try_in;
+            stop.cancel();
+        }));
+    storage.create("x", "x".into(), &cancel).await.unwrap_err();
+    assert_eq!(*delay.lock(), Duration::from_secs(5));
+}
+
+#[tokio::test]
 async fn gcs_and_azure_uploads_carry_their_options() {
     let (server, directory) = (
         MockServer::start(|_, _| Response::ok()).await,
