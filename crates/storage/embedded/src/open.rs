@@ -166,7 +166,7 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
 fn upgrade(path: &Path, opened: &LockedDirectory) -> Result<()> {
     let is_needed = watermark::guarded(path, || {
         keyspace_list::compact(path)?;
-        keyspace_list::unpin_indexes(path)?;
+        keyspace_list::upgrade_index_settings(path)?;
         Ok(keyspace_list::has_worker_merges(path)?)
     })?;
     if !is_needed {

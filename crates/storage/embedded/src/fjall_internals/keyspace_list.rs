@@ -26,6 +26,9 @@ const THRESHOLD_SETTING: &[u8] = b"leveled_l0_threshold";
 /// The same for the levels whose SST indexes stay in memory, and its value for no level.
 const PINNING_SETTING: &[u8] = b"index_block_pinning_policy";
 const NO_PINNING: &[u8] = &[1, 0];
+/// The same for the levels whose SSTs have two-level indexes, and its value for all levels but level 0.
+const PARTITIONING_SETTING: &[u8] = b"index_block_partitioning_policy";
+const BELOW_LEVEL_0: &[u8] = &[2, 0, 1];
 
 /// Opens the list. Returns `None` if the store is new or corrupt, which fjall reports itself. The caller must
 /// have locked the directory, and fjall must not be open.
@@ -80,9 +83,11 @@ pub(super) fn set_merge_threshold(store: &Path, threshold: u8) -> lsm_tree::Resu
     set_everywhere(store, THRESHOLD_SETTING, &[threshold])
 }
 
-/// Moves the SST indexes of keyspaces that older programs created into the block cache. fjall must not be open.
-pub(crate) fn unpin_indexes(store: &Path) -> lsm_tree::Result<()> {
-    set_everywhere(store, PINNING_SETTING, NO_PINNING)
+/// Applies the index settings of `merges::keyspace_options` to the keyspaces that older programs created. fjall
+/// must not be open.
+pub(crate) fn upgrade_index_settings(store: &Path) -> lsm_tree::Result<()> {
+    set_everywhere(store, PINNING_SETTING, NO_PINNING)?;
+    set_everywhere(store, PARTITIONING_SETTING, BELOW_LEVEL_0)
 }
 
 fn set_everywhere(store: &Path, setting: &[u8], value: &[u8]) -> lsm_tree::Result<()> {

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use fjall::config::PinningPolicy;
+use fjall::config::{PartitioningPolicy, PinningPolicy};
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, SeqNo};
 use lsm_tree::compaction::{Leveled, PullDown};
 
@@ -16,11 +16,15 @@ pub(super) const WORKER_THRESHOLD: u8 = u8::MAX;
 
 /// Returns fjall's default options for a new keyspace, except that fjall's workers do not compact it, and
 /// that the indexes of its SSTs are in the block cache. Pinned indexes would grow with the data.
+///
+/// Compactions write two-level indexes. Each buffered index key keeps its whole input block in memory, and a
+/// single-level index is buffered until its SST ends.
 pub(crate) fn keyspace_options() -> KeyspaceCreateOptions {
     let strategy = Leveled::default().with_l0_threshold(WORKER_THRESHOLD);
     KeyspaceCreateOptions::default()
         .compaction_strategy(Arc::new(strategy))
         .index_block_pinning_policy(PinningPolicy::all(false))
+        .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
 }
 
 /// Returns a number that changes whenever the keyspace's set of SSTs does.

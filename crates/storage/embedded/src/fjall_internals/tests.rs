@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::journal::BatchMark;
 use super::sst::{ReadBounds, SstIter, SstVersionTracker};
 use super::test_support::{compact_below, flush_active, journal_path, open_with_workers};
-use super::{hidden_api, journal, keyspace_list, layout};
+use super::{hidden_api, journal, keyspace_list, layout, merges};
 use crate::meta;
 
 fn create(db: &Database, name: &str) -> Keyspace {
@@ -255,6 +255,25 @@ fn fjall_reads_its_keyspace_list_after_old_copies_are_deleted() {
     assert_eq!(db.list_keyspace_names().len(), names.len());
     for name in names {
         assert_eq!(*create(&db, name).get("name").unwrap().unwrap(), *name.as_bytes());
+    }
+}
+
+#[test]
+fn compactions_write_two_level_indexes_in_new_and_upgraded_keyspaces() {
+    let dir = tempfile::tempdir().unwrap();
+    create(&open_with_workers(dir.path(), 0), "upgraded");
+    keyspace_list::upgrade_index_settings(dir.path()).unwrap();
+    let db = open_with_workers(dir.path(), 0);
+    for name in ["upgraded", "new"] {
+        let keyspace = db.keyspace(name, merges::keyspace_options).unwrap();
+        for _ in 0..4 {
+            keyspace.insert("key", "value").unwrap();
+            flush_active(&keyspace);
+        }
+        merges::step(&db, &keyspace).unwrap();
+        let version = keyspace.tree.current_version();
+        let has_two_levels = version.iter_tables().map(|table| table.regions.index.is_some());
+        assert_eq!(Vec::from_iter(has_two_levels), [true], "{name}");
     }
 }
 
