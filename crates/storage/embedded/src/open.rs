@@ -40,9 +40,10 @@ use ilmenite_store::{Result, Timestamp};
 
 /// The range cache gets `1 / RANGE_CACHE_SHARE` of the cache memory. The block cache gets the rest.
 const RANGE_CACHE_SHARE: u64 = 8;
-/// The number of fjall's worker threads, which flush memtables. The first of them passes some tasks on to the
-/// others, in a busy loop if none is free, so there are more workers than usually have work.
-const FJALL_WORKERS: usize = 16;
+/// The bounds on the number of fjall's workers, which flush memtables. The first of them passes some tasks on to
+/// the others, in a busy loop if none is free, so there are more workers than usually have work.
+/// Each worker retains about 2 MiB of allocator pages, so there is only one per MiB of a full memtable.
+const FJALL_WORKERS: (u64, u64) = (6, 16);
 
 /// Implements `EmbeddedStore::open`.
 pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Arc<Core>> {
@@ -152,7 +153,7 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
     let filters = move |name: &str| Some(filter::factory((name == SHARED_NAME).then(|| slots.clone())));
     let db = watermark::guarded(path, || {
         builder(path)?
-            .worker_threads(FJALL_WORKERS)
+            .worker_threads((options.memtable_bytes >> 20).clamp(FJALL_WORKERS.0, FJALL_WORKERS.1) as usize)
             .cache_size(options.cache_bytes - range_cache_bytes)
             .with_compaction_filter_factories(Arc::new(filters))
             .open()
