@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
+use crate::fjall_internals::hidden_api;
 use crate::keyspaces::{DataSize, Keyspaces, prefix_of};
 use crate::meta;
 use ilmenite_store::{Error, Result, Timestamp};
@@ -67,7 +68,12 @@ fn read(keyspaces: &Keyspaces) -> Result<Ledger> {
 
 /// Restores the numbers when the store is opened.
 pub(crate) fn load(keyspaces: &Keyspaces) -> Result<()> {
-    let (garbage, removed) = read(keyspaces)?;
+    let (mut garbage, removed) = read(keyspaces)?;
+    // The ledger lacks the last commits before a crash, so any entry from the journal may hide a version.
+    for keyspace in keyspaces.dedicated() {
+        let counted = garbage.entry(keyspace.name.to_string()).or_default();
+        *counted = hidden_api::memtable_entries(&keyspace.inner).max(*counted);
+    }
     for (name, entries) in garbage {
         if let Some(keyspace) = prefix_of(name.as_bytes()).and_then(|prefix| keyspaces.lookup(&prefix)) {
             // Each counter starts at one, which stands for an unknown amount.

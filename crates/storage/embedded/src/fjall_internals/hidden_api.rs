@@ -42,6 +42,10 @@ pub(crate) fn memtable_bytes(keyspace: &Keyspace) -> u64 {
     keyspace.tree.active_memtable().size()
 }
 
+pub(crate) fn memtable_entries(keyspace: &Keyspace) -> u64 {
+    keyspace.tree.active_memtable().len() as u64
+}
+
 #[inline]
 pub(crate) fn memtable_is_empty(keyspace: &Keyspace) -> bool {
     keyspace.tree.active_memtable().is_empty()

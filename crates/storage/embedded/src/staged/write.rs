@@ -19,7 +19,7 @@ use crate::keyspaces::VersionedKeyspace;
 use crate::read;
 use crate::scan::EmbeddedScan;
 use ilmenite_store::{
-    Ingest, KeyRange, KvBatch, LockKind, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
+    Check, Ingest, KeyRange, KvBatch, LockKind, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
 };
 
 /// The approximate size of each batch passed to the ingest.
@@ -86,7 +86,8 @@ impl EmbeddedStage {
         let mut garbage = 0;
         for mutation in of {
             batch.push(&mutation.key, &format::encode_value(mutation.value.as_deref()));
-            garbage += u64::from(mutation.value.is_none());
+            // Any write but a checked insert may supersede a version.
+            garbage += u64::from(mutation.value.is_none() || mutation.check != Check::MustNotExist);
             if batch.bytes() >= BATCH_BYTES {
                 ingest.write(&batch).await?;
                 batch.clear();

@@ -104,6 +104,39 @@ async fn deleting_a_few_large_rows_frees_their_space() {
 }
 
 #[tokio::test]
+async fn updates_of_a_large_transaction_count_as_garbage() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = filled(&dir, test_options()).await;
+    let (start_ts, keys) = (
+        s.begin_timestamp().await.unwrap(),
+        Vec::from_iter((0..ROWS).map(key)),
+    );
+    let updates = Vec::from_iter(keys.iter().map(|key| (&key[..], Some("short"))));
+    super::staged::stage(&s, start_ts, &updates).await.unwrap();
+    super::staged::commit(&s, start_ts).await;
+    super::gc::settle().await;
+    assert_eq!(collect_garbage(&s.core, false).unwrap(), ROWS as u64);
+}
+
+#[tokio::test]
+async fn garbage_that_the_ledger_missed_is_due_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = filled(&dir, test_options()).await;
+    for row in 0..ROWS {
+        write(&s, &[(&key(row), Some("short"))]).await;
+    }
+    let (keyspace, options) = (s.core.keyspaces.lookup(b"pA").unwrap(), s.core.options.clone());
+    // Lose the count, as a crash would.
+    keyspace.garbage.end_sweep(keyspace.garbage.begin_sweep(), false);
+    drop(keyspace);
+    s.close().await.unwrap();
+    drop(s);
+    let s = open_with(&dir, options);
+    let keyspace = s.core.keyspaces.lookup(b"pA").unwrap();
+    assert!(keyspace.garbage.due(Timestamp::MAX, keyspace.known_size(), false));
+}
+
+#[tokio::test]
 async fn deleting_part_of_a_table_as_a_range_frees_its_space() {
     let dir = tempfile::tempdir().unwrap();
     let s = filled(&dir, test_options()).await;

@@ -18,7 +18,7 @@ pub(super) async fn stage(
     Ok(())
 }
 
-async fn commit(s: &EmbeddedStore, start_ts: Timestamp) -> Timestamp {
+pub(super) async fn commit(s: &EmbeddedStore, start_ts: Timestamp) -> Timestamp {
     let request = CommitRequest {
         start_ts,
         ..CommitRequest::default()
