@@ -51,6 +51,14 @@ pub fn limit() -> Option<u64> {
     Some(LIMIT_BYTES.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
 }
 
+/// Returns the amount of which caches, memtables and index builds get their shares. It is less than a small
+/// limit, because the partly used allocator pages of a busy server's threads take about 100 MiB.
+pub fn sizing_bytes(limit_bytes: u64) -> u64 {
+    const SMALL_LIMIT_BYTES: u64 = 384 << 20;
+    let headroom = SMALL_LIMIT_BYTES.saturating_sub(limit_bytes) / 2;
+    limit_bytes - headroom.min(limit_bytes / 4)
+}
+
 /// Returns the process's resident anonymous memory, or `None` if there is no `/proc`. File-backed pages are
 /// excluded because the OS can reclaim them.
 pub fn resident_bytes() -> Option<u64> {
@@ -349,6 +357,12 @@ mod tests {
         );
         drop(part);
         assert_eq!(tracker.used_bytes(), 0);
+    }
+
+    #[test]
+    fn only_small_limits_get_additional_headroom() {
+        let sizes = [128, 256, 320, 384, 4096].map(|mib| sizing_bytes(mib << 20) >> 20);
+        assert_eq!(sizes, [96, 192, 288, 384, 4096]);
     }
 
     #[test]

@@ -40,7 +40,10 @@ pub(crate) fn fixed_variables(
     fixed.extend(uuid.map(|uuid| ("server_uuid", uuid.to_string())));
     fixed.extend(configured.iter().cloned());
     if let Some(bytes) = memory::limit().or_else(memory::machine_bytes) {
-        fixed.push(("ilmenite_ddl_memory_budget", (bytes / 3).to_string()));
+        fixed.push((
+            "ilmenite_ddl_memory_budget",
+            (memory::sizing_bytes(bytes) / 3).to_string(),
+        ));
     }
     fixed
 }

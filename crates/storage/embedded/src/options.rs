@@ -79,10 +79,11 @@ impl Default for EmbeddedOptions {
 impl EmbeddedOptions {
     /// Reduces the caches, the memtables and the lock table to fit a process with this memory limit.
     pub fn fit_memory(&mut self, limit_bytes: u64) {
-        self.cache_bytes = self.cache_bytes.min(limit_bytes / 8);
+        let sizing_bytes = ilmenite_base::memory::sizing_bytes(limit_bytes);
+        self.cache_bytes = self.cache_bytes.min(sizing_bytes / 8);
         self.max_lock_bytes = self.max_lock_bytes.min((limit_bytes / 8) as usize);
         // Six full memtables can be unflushed, and each uses up to twice the size that fjall counts.
-        self.memtable_bytes = self.memtable_bytes.min(limit_bytes / 64);
+        self.memtable_bytes = self.memtable_bytes.min(sizing_bytes / 64);
     }
 }
 
