@@ -117,6 +117,10 @@ impl HttpService for Transport {
         attempt.progressed();
 
         let (status, headers) = (response.status(), response.headers().clone());
+        if status == StatusCode::PRECONDITION_FAILED {
+            // MinIO closes this connection without notice, which would fail the read that usually follows.
+            *self.pool.lock() = None;
+        }
         if let Some(delay) = retry_after(&headers) {
             attempt.set_retry_after(delay);
         }

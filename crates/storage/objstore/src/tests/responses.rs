@@ -164,6 +164,19 @@ async fn hedged_request_limits_the_wait_that_the_service_asks_for() {
 }
 
 #[tokio::test]
+async fn connection_of_a_refused_creation_is_not_reused() {
+    let server = MockServer::start(|request, number| match (request.method.as_str(), number) {
+        ("PUT", 0) => Response::error(412, "PreconditionFailed"),
+        _ => Response::new(200, "other"),
+    })
+    .await;
+    let storage = server.s3();
+    assert!(!storage.create("x", "x".into(), &token()).await.unwrap());
+    storage.put("y", "y".into(), &token()).await.unwrap();
+    assert_eq!(server.requests()[1].connection, 1);
+}
+
+#[tokio::test]
 async fn gcs_and_azure_uploads_carry_their_options() {
     let (server, directory) = (
         MockServer::start(|_, _| Response::ok()).await,
