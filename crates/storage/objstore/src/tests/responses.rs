@@ -165,14 +165,13 @@ async fn hedged_request_limits_the_wait_that_the_service_asks_for() {
 
 #[tokio::test]
 async fn connection_of_a_refused_creation_is_not_reused() {
-    let server = MockServer::start(|request, number| match (request.method.as_str(), number) {
-        ("PUT", 0) => Response::error(412, "PreconditionFailed"),
-        _ => Response::new(200, "other"),
+    let server = MockServer::start(|request, _| match request.method.as_str() {
+        "PUT" => Response::error(412, "PreconditionFailed"),
+        _ => Response::new(206, "y").with("content-range", "bytes 0-0/1"),
     })
     .await;
     let storage = server.s3();
     assert!(!storage.create("x", "x".into(), &token()).await.unwrap());
-    storage.put("y", "y".into(), &token()).await.unwrap();
     assert_eq!(server.requests()[1].connection, 1);
 }
 
