@@ -35,13 +35,16 @@ const WAIT_SLICE: Duration = Duration::from_secs(5);
 /// Stops following, and drops the tables, views and programs that the job has created.
 pub(crate) async fn discard_copy(run: &Run) -> Result<()> {
     copy::cancel_imports(run).await?;
-    run.context.channel.release().await?;
+    run.context.channel.stop(Threads::Both).await?;
     let mut objects = run.objects().await?;
     objects.retain(|object| object.kind != ACCOUNT);
     let mut session = run.context.session().await?;
+    fail::fail_point!("migrate::discarding");
     for object in &objects {
         drop_object(&mut *session, object).await?;
     }
+    // The tables stay read-only until they are gone, because a write to them would be lost.
+    run.context.channel.release().await?;
     let ddl = &run.context.services.ddl;
     let mut skipped = ddl.skipped_objects().await?;
     skipped.retain(|object| run.context.request.databases.contains(&object.database));

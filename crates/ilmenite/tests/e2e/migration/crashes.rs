@@ -57,6 +57,8 @@ impl Supervisor {
             .map(String::as_str)
             .chain([PHASE_FAILPOINTS[self.phase_crashes % 2]]);
         let mut actions: Vec<String> = names.map(|name| format!("{name}=panic")).collect();
+        // Clients get time to write to a copy that is about to be dropped.
+        actions.push("migrate::discarding=sleep(700)".into());
         // The first fall-back fails, so that it is reverted.
         if self
             .remaining
@@ -171,6 +173,16 @@ async fn migration_loses_no_write_when_the_server_crashes_at_every_failpoint() {
     test.start_server();
     test.drive(&create, "following").await;
     run(&mut test.mysql, "ALTER TABLE ledger ADD note INT").await;
+    // The replica must reach the statement before the recopy detaches its table.
+    let deadline = Instant::now() + Duration::from_secs(400);
+    while test
+        .remaining
+        .iter()
+        .any(|name| name == "replica::after_statement")
+    {
+        assert!(Instant::now() < deadline, "the statement was not applied");
+        test.write().await;
+    }
     test.remaining.extend(
         [
             "migrate::table_imported",
