@@ -175,7 +175,7 @@ pub(crate) struct ServerArgs {
     pub memory_limit: Option<ByteSize>,
 
     /// Size of the store's block cache. One eighth of it caches frequently read or written rows [default: 256
-    /// MiB or one eighth of --memory-limit, whichever is smaller]
+    /// MiB or up to 1/8 of --memory-limit, whichever is smaller]
     #[arg(
         long,
         env = "ILMENITE_CACHE_BYTES",
