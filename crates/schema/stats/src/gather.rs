@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, TableRef};
 use ilmenite_codec::record_range;
 use ilmenite_store::{KeyRange, KvBatch, StoreRef};
-use ilmenite_table::{Error, Result, SizedKeyRange, cut_range, stored_scan_options};
+use ilmenite_table::{Error, Result, SizedKeyRange, cut_range, live_scan_options};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -200,7 +200,7 @@ impl<F: Fn(u64)> SharedScanState<F> {
         let mut batch = KvBatch::new();
         while let Some(range) = self.next() {
             let ts = store.timestamp().await?;
-            let mut scan = store.scan(range, ts, stored_scan_options())?;
+            let mut scan = store.scan(range, ts, live_scan_options())?;
             while scan.next_batch(&mut batch).await? {
                 part.add(&batch)?;
                 let rows = batch.len() as u64;

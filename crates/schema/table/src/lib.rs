@@ -111,7 +111,7 @@ pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_co
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
 pub use row_numbers::NumberColumn;
-pub use scan::{options as scan_options, stored as stored_scan_options};
+pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation, is_of_wider_type};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};

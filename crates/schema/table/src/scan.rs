@@ -20,3 +20,11 @@ pub fn stored() -> ScanOptions {
         ..Default::default()
     }
 }
+
+/// Works like `stored` for readers that verify nothing, and so need not read the keys that are known to be deleted.
+pub fn live() -> ScanOptions {
+    ScanOptions {
+        skips_known_deletions: true,
+        ..stored()
+    }
+}

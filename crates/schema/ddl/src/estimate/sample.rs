@@ -69,7 +69,7 @@ impl Estimator<'_> {
             let (start, end) = record_range(id);
             let options = ScanOptions {
                 key_only: true,
-                ..ilmenite_table::stored_scan_options()
+                ..ilmenite_table::live_scan_options()
             };
             let mut scan = self.store.scan(KeyRange::new(start, end), ts, options)?;
             while scan.next_batch(&mut batch).await? {
@@ -137,7 +137,7 @@ impl Estimator<'_> {
     ) -> Result<(usize, Option<Bytes>)> {
         let options = ScanOptions {
             limit,
-            ..ilmenite_table::stored_scan_options()
+            ..ilmenite_table::live_scan_options()
         };
         let mut scan = self.store.scan(range, ts, options)?;
         let (mut batch, mut rows, mut last) = (KvBatch::new(), 0, None);

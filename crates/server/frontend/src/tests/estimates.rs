@@ -373,3 +373,20 @@ async fn a_large_part_of_a_large_table_is_not_fetched_through_an_index() {
         assert_eq!(plan.contains("IndexRangeScan"), uses_index, "{rest}: {plan}");
     }
 }
+
+/// A queue is analyzed every few seconds, and consists almost entirely of deleted keys.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statistics_and_estimates_skip_deleted_keys() {
+    let (node, gate) = super::gated_store::gated_node().await;
+    let a = &mut node.session();
+    ok(a, "CREATE TABLE queue (id INT PRIMARY KEY, due INT)").await;
+    ok(a, "INSERT INTO queue VALUES (1, 1), (2, 2)").await;
+    for sql in ["ANALYZE TABLE queue", "EXPLAIN ALTER TABLE queue ADD INDEX (due)"] {
+        gate.send_modify(|gate| gate.starts.clear());
+        ok(a, sql).await;
+        assert!(
+            !gate.borrow().starts.is_empty() && !gate.borrow().reads_deleted_keys,
+            "{sql}"
+        );
+    }
+}

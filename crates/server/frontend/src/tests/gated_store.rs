@@ -26,6 +26,8 @@ pub(super) struct ScanGate {
     pub surveyed: usize,
     /// The first key of each full table scan.
     pub starts: Vec<Bytes>,
+    /// Whether one of those scans reads even the keys that are known to be deleted.
+    pub reads_deleted_keys: bool,
     /// The position of the full table scan that fails, counted from 1.
     pub failing_scan: Option<usize>,
     /// Whether regions are reported with their real size, and in pages of normal length.
@@ -104,6 +106,7 @@ impl Store for GatedSharedStore {
         let (mut fails, mut bypasses) = (false, false);
         self.gate.send_modify(|gate| {
             gate.came.insert(self.node);
+            gate.reads_deleted_keys |= !options.skips_known_deletions;
             gate.starts.push(range.start);
             fails = gate.failing_scan == Some(gate.starts.len());
             bypasses = gate.holds_only_first_scan && gate.starts.len() > 1;

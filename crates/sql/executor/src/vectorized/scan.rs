@@ -10,7 +10,7 @@ use ilmenite_expr::vectorized::{Batch, rows_where};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_plan::{AccessPath, EntryReader, Node, Pushdown, Reduction, Slot, TableScan};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
-use ilmenite_table::stored_scan_options;
+use ilmenite_table::live_scan_options;
 use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
 use ilmenite_types::{Column, Datum};
 
@@ -158,8 +158,7 @@ impl TableSource {
     /// Returns the scan options. Index entries that require row lookups are read in small batches, because
     /// the rows may be many times larger.
     pub(super) fn scan_options(&self, statement: &StatementContext) -> ScanOptions {
-        let mut options = stored_scan_options();
-        options.skips_known_deletions = true;
+        let options = live_scan_options();
         let fetches = self.scan.readers.entries.is_some() && !self.is_covering();
         ScanOptions {
             batch_bytes: if fetches { 64 << 10 } else { options.batch_bytes },
