@@ -35,6 +35,8 @@ use crate::node::{Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::typing::{cast, collation, parameter};
 use crate::window::WindowFunction;
+pub use spatial::search::{SearchArea, SpatialSearch};
+pub use vector::metric_of_function;
 
 pub(crate) use json::JSON_CONTAINS;
 pub(crate) use json_search::{JSON_OVERLAPS, MEMBER_OF};
@@ -52,6 +54,7 @@ static TABLES: &[(&str, &[FuncDef])] = &[
     ("JSON", json_search::FUNCTIONS),
     ("JSON", json_schema::FUNCTIONS),
     ("Spatial", spatial::FUNCTIONS),
+    ("Spatial", spatial::analysis::FUNCTIONS),
     ("Vector", vector::FUNCTIONS),
     ("XML", xml::FUNCTIONS),
     ("Miscellaneous", misc::FUNCTIONS),
@@ -78,12 +81,13 @@ pub fn function_names() -> impl Iterator<Item = (&'static str, &'static str)> {
     scalar.chain(aggregate).chain(window)
 }
 
-/// Returns whether `name` is a built-in function that MySQL 8.4 lacks. Applications may have a stored function of
-/// that name, which therefore takes precedence.
+/// Returns whether `name` is a built-in function that MySQL 8.4 or an earlier release lacks. Applications may have
+/// a stored function of that name, which therefore takes precedence.
 pub(crate) fn is_extension(name: &str) -> bool {
     let names = vector::FUNCTIONS
         .iter()
         .chain(sequence::FUNCTIONS)
+        .chain(spatial::analysis::FUNCTIONS)
         .map(|def| def.name);
     names
         .chain(["TIDB_VERSION"])

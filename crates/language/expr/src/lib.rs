@@ -51,7 +51,7 @@ mod window;
 pub use agg::{call::AggregateCall, call::AggregateKind, key::append_group_key, state::AggregateState};
 pub use build::{ExprBuilder, words_of_call};
 pub use detach::detach;
-pub use func::{function_names, hides_stored_function};
+pub use func::{SearchArea, SpatialSearch, function_names, hides_stored_function, metric_of_function};
 pub use ilmenite_fulltext::SearchMode;
 pub use json_elements::RequiredElements;
 pub use json_table::JsonTable;

@@ -285,6 +285,7 @@ pub struct StatementFacts {
     pub waits: BlockingCalls,
     /// The generator state for `RAND(n)`.
     pub random: Mutex<RandomState>,
+    pub prepared: crate::prepared_values::PreparedValues,
     /// The context in which this statement evaluates expressions from table definitions, such as generated
     /// columns. [`EvalContext::of_tables`] creates it on first use.
     pub of_tables: OnceLock<EvalContext>,
@@ -354,6 +355,7 @@ impl Default for StatementFacts {
             row_number: AtomicU64::new(1),
             waits: BlockingCalls::default(),
             random: Mutex::new(RandomState::default()),
+            prepared: Default::default(),
             of_tables: OnceLock::new(),
         }
     }

@@ -25,6 +25,7 @@ pub mod compare;
 pub mod context;
 pub mod like;
 pub mod mode;
+pub mod prepared_values;
 pub mod regex;
 pub mod search;
 pub mod stored_functions;

@@ -10,11 +10,11 @@ use ilmenite_types::GeometryType;
 use crate::geodesic::{FLATTENING, SEMI_MAJOR_AXIS};
 use crate::geometry::{Geometry, Shape, check_input_range, check_operands, into_parts, operand_types};
 use crate::relate::guarded;
-use crate::srs::RADIANS_PER_DEGREE;
+use crate::srs::{RADIANS_PER_DEGREE, WGS84};
 
 const SEMI_MINOR_AXIS: f64 = SEMI_MAJOR_AXIS * (1.0 - FLATTENING);
 /// The radius in metres that `ST_Distance_Sphere` uses in SRID 0.
-const DEFAULT_RADIUS: f64 = 6_370_986.0;
+pub(crate) const DEFAULT_RADIUS: f64 = 6_370_986.0;
 
 /// The units of length, with their sizes in metres.
 const UNITS: [(&str, f64); 12] = [
@@ -31,6 +31,26 @@ const UNITS: [(&str, f64); 12] = [
     ("US survey foot", 0.304_800_609_601_219_24),
     ("US survey mile", 1_609.347_218_694_437_5),
 ];
+
+pub(crate) fn metres_per(unit: &str) -> Option<f64> {
+    UNITS
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(unit))
+        .map(|(_, metres)| *metres)
+}
+
+/// Converts a length that was computed in the system `srid` to `unit`.
+pub(crate) fn in_unit(length: f64, unit: Option<&str>, srid: u32, function: &dyn Display) -> Result<f64> {
+    match (unit, srid) {
+        _ if !length.is_finite() => Err(Error::invalid_gis_data(function)),
+        (None, _) => Ok(length),
+        (Some(unit), 0) => Err(Error::geometry_without_unit(function, unit)),
+        (Some(unit), WGS84) => Ok(length / metres_per(unit).ok_or_else(|| Error::unit_not_found(unit))?),
+        _ => Err(Error::not_supported_yet(format!(
+            "{function} with a unit in the projected SRID {srid}"
+        ))),
+    }
+}
 
 impl Geometry {
     /// Returns the shortest distance to `other`, or `None` if a geometry is empty. In SRID 4326, the geometries
@@ -55,20 +75,9 @@ impl Geometry {
             }
             _ => guarded(function, || Euclidean.distance(a, b)),
         })?;
-        match (shortest, unit) {
-            (Some(distance), _) if !distance.is_finite() => Err(Error::invalid_gis_data(function)),
-            (None, _) | (_, None) => Ok(shortest),
-            (_, Some(unit)) if srid == 0 => Err(Error::geometry_without_unit(function, unit)),
-            (_, Some(_)) if !is_geographic => Err(Error::not_supported_yet(format!(
-                "{function} with a unit in the projected SRID {srid}"
-            ))),
-            (Some(distance), Some(unit)) => {
-                match UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)) {
-                    Some((_, metres)) => Ok(Some(distance / metres)),
-                    None => Err(Error::unit_not_found(unit)),
-                }
-            }
-        }
+        shortest
+            .map(|distance| in_unit(distance, unit, srid, function))
+            .transpose()
     }
 
     /// Returns the shortest distance between two points or multipoints on a sphere. In SRID 0, `x` is the
@@ -146,7 +155,7 @@ fn haversine(a: Coord, b: Coord) -> f64 {
 
 /// Returns the distance in metres by the Andoyer-Lambert formula, which is of first order in the flattening.
 /// `geo` has exact geodesics, but they differ from MySQL's results by metres over long distances.
-fn andoyer(a: Coord, b: Coord) -> f64 {
+pub(crate) fn andoyer(a: Coord, b: Coord) -> f64 {
     let flattening = (SEMI_MAJOR_AXIS - SEMI_MINOR_AXIS) / SEMI_MAJOR_AXIS;
     let (a, b) = (a * RADIANS_PER_DEGREE, b * RADIANS_PER_DEGREE);
     if a.x == b.x {

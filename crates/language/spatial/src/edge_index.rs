@@ -4,13 +4,14 @@ use geo::{BoundingRect, Intersects, Line, LineString, Rect};
 
 use crate::geometry::{Shape, rings};
 
-/// Returns the lines or rings of a shape that is not a collection.
+/// Returns the lines and rings of a shape.
 pub(crate) fn paths(shape: &Shape) -> Vec<&LineString> {
     match shape {
         Shape::LineString(line) => vec![line],
         Shape::MultiLineString(all) => all.iter().collect(),
         Shape::Polygon(polygon) => rings(polygon).collect(),
         Shape::MultiPolygon(all) => all.iter().flat_map(rings).collect(),
+        Shape::GeometryCollection(all) => all.iter().flat_map(paths).collect(),
         _ => Vec::new(),
     }
 }
@@ -38,6 +39,29 @@ impl EdgeIndex {
         }
         build(&mut edges);
         EdgeIndex(edges)
+    }
+
+    /// Indexes boxes by their diagonals, for `any_box_meets`.
+    pub(crate) fn of_boxes(boxes: Vec<Rect>) -> EdgeIndex {
+        let diagonal = |bounds: Rect| Edge {
+            line: Line::new(bounds.min(), bounds.max()),
+            path: 0,
+            bounds,
+        };
+        let mut edges = Vec::from_iter(boxes.into_iter().map(diagonal));
+        build(&mut edges);
+        EdgeIndex(edges)
+    }
+
+    pub(crate) fn any_box_meets(&self, area: &Rect) -> bool {
+        self.any_near(area, &mut |_| true)
+    }
+
+    /// Works like `any_meeting` for the edges whose bounding boxes meet `area`.
+    pub(crate) fn any_near(&self, area: &Rect, accept: &mut dyn FnMut(&Edge) -> bool) -> bool {
+        search(&self.0, area, &mut |edge| {
+            edge.line.bounding_rect().intersects(area) && accept(edge)
+        })
     }
 
     pub(crate) fn edges(&self) -> &[Edge] {

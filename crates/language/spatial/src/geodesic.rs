@@ -6,10 +6,10 @@
 //! at the antimeridian, or at the prime meridian if a geometry crosses the antimeridian. Geometries that fit
 //! neither cut, such as a polygon around a pole, cannot be mapped.
 
-use std::ops::RangeInclusive;
+use geo::{Bearing, BoundingRect, Coord, Geodesic, InterpolatePoint, Line, LineString, Point, Rect};
 
-use geo::{Bearing, BoundingRect, Coord, Geodesic, InterpolatePoint, LineString, Point, Rect};
-
+use crate::bounds::expanded;
+use crate::edge_index::EdgeIndex;
 use crate::geometry::{Path, Shape, for_each_coord, for_each_path};
 
 pub(crate) const SEMI_MAJOR_AXIS: f64 = 6_378_137.0;
@@ -25,7 +25,7 @@ const MAX_ADDED_VERTICES: usize = 1 << 19;
 
 /// Gives each place a single pair of coordinates. Returns `false` if an edge ends at a pole, where its
 /// direction in the plane is undefined.
-fn normalize(shape: &mut Shape) -> bool {
+pub(crate) fn normalize(shape: &mut Shape) -> bool {
     let mut is_mappable = true;
     for_each_path(shape, &mut |mut path| {
         let is_point = matches!(path, Path::Point(_));
@@ -72,38 +72,81 @@ fn has_whole_edges(shape: &mut Shape) -> bool {
     fits
 }
 
-/// Rewrites two geographic shapes so that their planar relation is their relation on the ellipsoid. Returns
-/// `None` if they cannot be mapped, or would need too many vertices.
-pub(crate) fn flatten(a: &mut Shape, b: &mut Shape) -> Option<()> {
-    choose_cut(a, b, has_whole_edges)?;
-    // The position of a point depends only on the edges at its own longitude, so locating one takes a
-    // logarithmic number of steps.
-    let longitudes = match (&*a, &*b) {
-        (Shape::Point(point), _) | (_, Shape::Point(point)) => point.x()..=point.x(),
-        _ => f64::MIN..=f64::MAX,
-    };
-    let mut splitter = EdgeSplitter { longitudes, added: 0 };
-    for shape in [a, b] {
-        for_each_path(shape, &mut |path| {
-            if let Path::Line(line) | Path::Ring(line) = path {
-                *line = splitter.line(line);
-            }
-        });
+/// Returns an upper bound on the degrees by which a geodesic leaves the latitudes of its ends. On a sphere, it
+/// is less than 1/14 of the squared difference of the longitudes, in radians, up to a right angle.
+pub(crate) fn bulge(edge: Line) -> f64 {
+    match edge.dx().abs() {
+        degrees @ ..=90.0 => degrees * degrees * 0.001_75,
+        _ => 180.0,
     }
-    (splitter.added < MAX_ADDED_VERTICES).then_some(())
+}
+
+/// Returns a box that contains both an edge's geodesic and its chord.
+fn edge_box(edge: Line) -> Rect {
+    expanded(edge.bounding_rect(), TOLERANCE, TOLERANCE + bulge(edge))
+}
+
+/// Rewrites two geographic shapes so that they meet in the plane where they meet on the ellipsoid. Returns `None`
+/// if they cannot be mapped, or would need too many vertices.
+///
+/// An edge is split only near the other shape's edges and points, which takes a logarithmic number of steps for
+/// each crossing. The result is whether there is such a place.
+pub(crate) fn flatten(a: &mut Shape, b: &mut Shape) -> Option<bool> {
+    choose_cut(a, b, has_whole_edges)?;
+    let width = |shape: &Shape| shape.bounding_rect().map_or(0.0, |bounds| bounds.width());
+    let (wide, narrow) = if width(a) < width(b) { (b, a) } else { (a, b) };
+    let mut splitter = EdgeSplitter::default();
+    splitter.split_near(wide, narrow)?;
+    let has_only_edges = matches!(
+        wide,
+        Shape::LineString(_) | Shape::Polygon(_) | Shape::MultiPolygon(_)
+    );
+    if !matches!(narrow, Shape::Point(_)) && (splitter.is_near || !has_only_edges) {
+        splitter.split_near(narrow, wide)?;
+    }
+    Some(splitter.is_near)
+}
+
+/// Splits the edges that `flatten` has left. Without that, a thin polygon may cross itself in the plane.
+pub(crate) fn flatten_rest(a: &mut Shape, b: &mut Shape) -> Option<()> {
+    let mut splitter = EdgeSplitter::default();
+    splitter.shape(a)?;
+    splitter.shape(b)
 }
 
 fn is_straight(a: Coord, b: Coord) -> bool {
     a.x == b.x || a.y == 0.0 && b.y == 0.0
 }
 
+#[derive(Default)]
 struct EdgeSplitter {
-    /// The longitudes at which edges must be accurate.
-    longitudes: RangeInclusive<f64>,
+    /// The boxes in which edges must be accurate, or `None` for everywhere.
+    relevant: Option<EdgeIndex>,
+    /// Whether an accurate edge has met one of those boxes.
+    is_near: bool,
     added: usize,
 }
 
 impl EdgeSplitter {
+    fn split_near(&mut self, shape: &mut Shape, other: &mut Shape) -> Option<()> {
+        let mut boxes = Vec::new();
+        for_each_path(other, &mut |path| match path {
+            Path::Point(point) => boxes.push(Rect::new(*point, *point)),
+            Path::Line(line) | Path::Ring(line) => boxes.extend(line.lines().map(edge_box)),
+        });
+        self.relevant = Some(EdgeIndex::of_boxes(boxes));
+        self.shape(shape)
+    }
+
+    fn shape(&mut self, shape: &mut Shape) -> Option<()> {
+        for_each_path(shape, &mut |path| {
+            if let Path::Line(line) | Path::Ring(line) = path {
+                *line = self.line(line);
+            }
+        });
+        (self.added < MAX_ADDED_VERTICES).then_some(())
+    }
+
     fn line(&mut self, line: &LineString) -> LineString {
         let mut coords: Vec<Coord> = line.0.iter().take(1).copied().collect();
         for edge in line.lines() {
@@ -123,8 +166,17 @@ impl EdgeSplitter {
 
     /// Appends the vertices between `west` and `east`.
     fn split(&mut self, west: Coord, east: Coord, out: &mut Vec<Coord>) {
-        let is_relevant = west.x <= *self.longitudes.end() && east.x >= *self.longitudes.start();
-        if is_straight(west, east) || !is_relevant || self.added >= MAX_ADDED_VERTICES {
+        let area = edge_box(Line::new(west, east));
+        if self
+            .relevant
+            .as_ref()
+            .is_some_and(|boxes| !boxes.any_box_meets(&area))
+            || self.added >= MAX_ADDED_VERTICES
+        {
+            return;
+        }
+        if is_straight(west, east) {
+            self.is_near = true;
             return;
         }
         let mut middle = Geodesic.point_at_ratio_between(Point(west), Point(east), 0.5).0;
@@ -135,6 +187,7 @@ impl EdgeSplitter {
         let is_accurate = chord.x.hypot(chord.y) <= MAX_CHORD && offset.x.hypot(offset.y) <= TOLERANCE;
         // The second condition ends the recursion at the limit of floating-point precision.
         if is_accurate || middle.x <= west.x || middle.x >= east.x {
+            self.is_near = true;
             return;
         }
         self.added += 1;

@@ -106,6 +106,23 @@ pub(crate) fn into_parts(shape: Shape) -> Vec<Shape> {
     }
 }
 
+/// Combines points, line strings and polygons into the simplest shape that can hold them.
+pub(crate) fn from_parts(mut parts: Vec<Shape>) -> Shape {
+    if parts.len() == 1 {
+        return parts.remove(0);
+    }
+    let kinds = [
+        GeometryType::MultiPoint,
+        GeometryType::MultiLineString,
+        GeometryType::MultiPolygon,
+    ];
+    let kind = kinds
+        .into_iter()
+        .find(|kind| parts.iter().all(|part| kind_of(part) == member_type(*kind)));
+    collect(kind.unwrap_or(GeometryType::GeomCollection), parts)
+        .unwrap_or(Shape::GeometryCollection(GeometryCollection(Vec::new())))
+}
+
 /// An element of a shape that is a plain sequence of coordinates.
 pub(crate) enum Path<'a> {
     Point(&'a mut Coord),
@@ -185,14 +202,12 @@ pub(crate) fn check_input_range(shape: &mut Shape, function: &dyn Display) -> Re
 
 /// Checks the two operands of a predicate or distance, and returns whether they are geographic.
 pub(crate) fn check_operands(a: &mut Geometry, b: &mut Geometry, function: &dyn Display) -> Result<bool> {
-    let system = a.check(function)?;
-    b.check(function)?;
-    match system {
-        _ if a.srid != b.srid => Err(Error::different_srids(function, a.srid, b.srid)),
-        Srs::Cartesian => Ok(false),
-        Srs::Geographic { .. } if a.srid == srs::WGS84 => Ok(true),
-        Srs::Geographic { .. } => Err(srs::unsupported(a.srid, function)),
+    a.check(function)?;
+    if a.srid == b.srid {
+        return b.check_operand(function);
     }
+    b.check(function)?;
+    Err(Error::different_srids(function, a.srid, b.srid))
 }
 
 /// Returns the operand types for an error message, such as `POINT, POLYGON`.
@@ -257,7 +272,7 @@ impl Geometry {
     }
 
     /// Checks that the SRID exists and that geographic coordinates are in range, and returns the system.
-    fn check(&mut self, function: &dyn Display) -> Result<Srs> {
+    pub(crate) fn check(&mut self, function: &dyn Display) -> Result<Srs> {
         let system = Srs::of(self.srid, function)?;
         if system == Srs::Cartesian {
             return Ok(system);
@@ -269,6 +284,34 @@ impl Geometry {
             )),
             Some(Coord { y, .. }) => Err(Error::geometry_latitude_out_of_range(function, format!("{y:.6}"))),
             None => Ok(system),
+        }
+    }
+
+    /// Checks the operand of a computation, and returns whether it is geographic.
+    pub(crate) fn check_operand(&mut self, function: &dyn Display) -> Result<bool> {
+        match self.check(function)? {
+            Srs::Cartesian => Ok(false),
+            Srs::Geographic { .. } if self.srid == srs::WGS84 => Ok(true),
+            Srs::Geographic { .. } => Err(srs::unsupported(self.srid, function)),
+        }
+    }
+
+    /// Checks the operand of a function that is defined only in the plane.
+    pub(crate) fn check_planar(&mut self, function: &dyn Display) -> Result<()> {
+        match self.check(function)? {
+            Srs::Cartesian => Ok(()),
+            Srs::Geographic { .. } => Err(Error::not_implemented_for_geographic(
+                function,
+                type_name(self.kind()),
+            )),
+        }
+    }
+
+    /// Returns another geometry in the same system.
+    pub(crate) fn with_shape(&self, shape: impl Into<Shape>) -> Geometry {
+        Geometry {
+            srid: self.srid,
+            shape: shape.into(),
         }
     }
 

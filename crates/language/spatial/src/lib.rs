@@ -1,4 +1,4 @@
-//! Implements geometry and VECTOR values in MySQL's formats, and the computations on them.
+//! Implements geometry values in MySQL's formats, and the computations on them.
 //!
 //! All functions are pure. Those that can fail take the name of the calling SQL function for their error
 //! messages. The main parts are:
@@ -9,26 +9,35 @@
 //! - `relate`, `envelope` and `distance`: predicates and distances, built on the `geo` crate
 //! - `edge_index`: finds the edges that meet, in memory proportional to the number of edges
 //! - `geodesic`: maps geometries in SRID 4326 onto a plane, where `geo`'s predicates apply
-//! - [`vector`]: VECTOR values and their distances
+//! - [`Bounds`]: boxes around a geometry, which decide most predicates early
+//! - [`cells`]: the grid cells that a SPATIAL index stores and searches
+//! - `accessors`, `measures`, `derived` and `overlay`: the functions that take geometries apart or compute new ones
 
+mod accessors;
+mod bounds;
+pub mod cells;
+mod derived;
 mod distance;
 mod edge_index;
 mod envelope;
 mod geodesic;
 mod geojson;
 mod geometry;
+mod measures;
+mod overlay;
 mod relate;
 mod srs;
-pub mod vector;
 mod wkb;
 mod wkt;
 
 #[cfg(test)]
 mod tests;
 
+pub use bounds::{Bounds, Reach};
 pub use envelope::MbrPredicate;
 pub use geojson::{GeoJsonInput, GeoJsonOutput};
 pub use geometry::{Axis, Geometry, type_name};
+pub use overlay::{Reserve, SetOperation};
 pub use relate::Predicate;
 pub use srs::{AxisOrder, is_known_srid, srs_name};
 pub use wkb::inspect;

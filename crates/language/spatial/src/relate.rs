@@ -19,8 +19,10 @@ use crate::geodesic;
 use crate::geometry::{Geometry, Shape, check_operands, into_parts, operand_types};
 
 /// The approximate memory that `geo`'s graph takes for a vertex, and for a node at which two edges meet.
-const VERTEX_BYTES: u64 = 200;
-const NODE_BYTES: u64 = 3 << 10;
+pub(crate) const VERTEX_BYTES: u64 = 200;
+pub(crate) const NODE_BYTES: u64 = 3 << 10;
+/// The number of vertices that are located to refute containment early.
+const PROBED_VERTICES: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Predicate {
@@ -47,6 +49,24 @@ pub(crate) fn guarded<T>(function: &dyn Display, algorithm: impl FnOnce() -> T) 
 }
 
 impl Predicate {
+    /// Maps geographic operands onto the plane, as accurately as the predicate needs.
+    fn flatten(self, a: &mut Shape, b: &mut Shape) -> Option<()> {
+        let is_near = geodesic::flatten(a, b)?;
+        let needs_graph = is_near
+            && !matches!(self, Predicate::Intersects | Predicate::Disjoint)
+            && !paths(a).is_empty()
+            && !paths(b).is_empty();
+        let (outer, inner) = if self == Predicate::Within {
+            (&*b, &*a)
+        } else {
+            (&*a, &*b)
+        };
+        if needs_graph && !protrudes(outer, inner) {
+            geodesic::flatten_rest(a, b)?;
+        }
+        Some(())
+    }
+
     /// Evaluates the predicate. Returns `None` for an empty geometry, except in a test for equality.
     ///
     /// `reserve` is called regularly with the number of bytes that the evaluation needs, and stops it by failing.
@@ -57,9 +77,7 @@ impl Predicate {
         function: &dyn Display,
         reserve: &mut dyn FnMut(u64) -> Result<()>,
     ) -> Result<Option<bool>> {
-        if check_operands(&mut a, &mut b, function)?
-            && geodesic::flatten(&mut a.shape, &mut b.shape).is_none()
-        {
+        if check_operands(&mut a, &mut b, function)? && self.flatten(&mut a.shape, &mut b.shape).is_none() {
             return Err(Error::not_implemented_for_geographic(
                 function,
                 operand_types(a.kind(), b.kind()),
@@ -132,6 +150,16 @@ fn locate(member: &Shape, coord: &Coord) -> Position {
         }
         _ => convert(member.coordinate_position(coord)),
     }
+}
+
+/// Returns whether a sample of the vertices of `inner` shows that the area `outer` does not cover it.
+fn protrudes(outer: &Shape, inner: &Shape) -> bool {
+    let mut probed = inner
+        .coords_iter()
+        .step_by(inner.coords_count() / PROBED_VERTICES + 1);
+    is_area(outer)
+        && matches!(inner, Shape::LineString(_) | Shape::Polygon(_))
+        && probed.any(|vertex| locate(outer, &vertex) == Position::Outside)
 }
 
 /// The way in which a member and a part share points.
@@ -259,7 +287,7 @@ impl Relater<'_> {
                 Position::PartlyCovered
             }
             _ if member == part => Position::Inside,
-            _ if exceeds_bounds() => Position::PartlyCovered,
+            _ if exceeds_bounds() || protrudes(member, part) => Position::PartlyCovered,
             _ => {
                 self.reserve_graph(member, part)?;
                 match member.relate(part) {

@@ -1,12 +1,17 @@
 //! Spatial functions. They evaluate their arguments here, and compute in the `spatial` crate.
 
+pub(super) mod analysis;
+pub(super) mod search;
+
 use std::fmt;
 
+use bytes::Bytes;
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::types;
 use ilmenite_spatial::{
-    Axis, AxisOrder, GeoJsonInput, GeoJsonOutput, Geometry, MbrPredicate, Predicate, is_known_srid, type_name,
+    Axis, AxisOrder, Bounds, GeoJsonInput, GeoJsonOutput, Geometry, MbrPredicate, Predicate, Reserve,
+    is_known_srid, type_name,
 };
 use ilmenite_types::GeometryType::{
     self, GeomCollection, LineString, MultiLineString, MultiPoint, MultiPolygon, Point, Polygon,
@@ -158,17 +163,21 @@ impl fmt::Display for Name<'_, '_> {
     }
 }
 
-fn geometry(a: &Args<'_>, at: usize) -> Result<Option<Geometry>> {
+fn stored(a: &Args<'_>, at: usize) -> Result<Option<Bytes>> {
     match a.bytes(at)? {
         // An empty value that an earlier release stored must not fail every search of its table.
         Some(stored) if stored.is_empty() && a.ty(at).is_geometry() => {
             a.ctx.warn(Error::invalid_gis_data(a.name()));
             Ok(None)
         }
-        stored => stored
-            .map(|stored| Geometry::decode(&stored, &Name(a)))
-            .transpose(),
+        stored => Ok(stored),
     }
+}
+
+fn geometry(a: &Args<'_>, at: usize) -> Result<Option<Geometry>> {
+    stored(a, at)?
+        .map(|stored| Geometry::decode(&stored, &Name(a)))
+        .transpose()
 }
 
 /// Evaluates the optional argument `at` with `read`. Returns `None` for NULL, and `Some(None)` if the call has
@@ -338,21 +347,47 @@ fn distance_sphere(a: &Args<'_>) -> Result<Datum> {
     Ok(length.map_or(Datum::Null, Datum::Double))
 }
 
-fn exact(a: &Args<'_>, predicate: Predicate) -> Result<Datum> {
-    let (first, second) = (arg!(geometry(a, 0)), arg!(geometry(a, 1)));
+/// Runs a computation within the statement's memory quota, until the statement is cancelled.
+fn with_reserve<T>(a: &Args<'_>, compute: impl FnOnce(Reserve<'_>) -> Result<T>) -> Result<T> {
     let mut memory = a.ctx.memory.holder();
-    let mut reserve = |bytes: u64| {
+    compute(&mut |bytes: u64| {
         a.ctx.check_cancelled()?;
         if bytes > memory.bytes() + LARGE_VALUE_BYTES as u64 {
             memory.grow(bytes - memory.bytes())?;
         }
         Ok(())
+    })
+}
+
+/// Evaluates a predicate, whose result is `if_disjoint` for operands whose bounds do not meet.
+fn relate(
+    a: &Args<'_>,
+    if_disjoint: bool,
+    holds: &dyn Fn(Geometry, Geometry) -> Result<Option<bool>>,
+) -> Result<Datum> {
+    let operands = [arg!(stored(a, 0)), arg!(stored(a, 1))];
+    let bounds = |at: usize| match a.expr.args[at].op {
+        Op::Column { .. } => Bounds::of(&operands[at]),
+        _ => a.ctx.prepared.get(&operands[at], Bounds::of),
     };
-    let holds = arg!(predicate.holds(first, second, &Name(a), &mut reserve));
-    Ok(Datum::Int(holds.into()))
+    if bounds(0)
+        .zip(bounds(1))
+        .is_some_and(|(first, second)| first.is_disjoint(&second))
+    {
+        return Ok(Datum::Int(if_disjoint.into()));
+    }
+    let [first, second] = operands.map(|stored| Geometry::decode(&stored, &Name(a)));
+    Ok(Datum::Int(arg!(holds(first?, second?)).into()))
+}
+
+fn exact(a: &Args<'_>, predicate: Predicate) -> Result<Datum> {
+    relate(a, predicate == Predicate::Disjoint, &|first, second| {
+        with_reserve(a, |reserve| predicate.holds(first, second, &Name(a), reserve))
+    })
 }
 
 fn mbr(a: &Args<'_>, predicate: MbrPredicate) -> Result<Datum> {
-    let (first, second) = (arg!(geometry(a, 0)), arg!(geometry(a, 1)));
-    Ok(Datum::Int(arg!(predicate.holds(first, second, &Name(a))).into()))
+    relate(a, predicate == MbrPredicate::Disjoint, &|first, second| {
+        predicate.holds(first, second, &Name(a))
+    })
 }

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::{types, value};
-use ilmenite_spatial::vector::{self, Metric, Vector};
 use ilmenite_types::{Datum, FieldType};
+use ilmenite_vector::{self as vector, Metric, Vector};
 
 use super::args::{arg, text};
 use super::define::{ResultType, pure, t_ascii, t_double};
-use crate::node::{Args, Coercibility, Expr, FuncDef};
+use crate::EvalContext;
+use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 
 /// An upper bound on the length of a vector's text.
@@ -28,18 +29,77 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("VEC_L2_NORM", 1, 1, t_double, norm),
     pure("DISTANCE", 3, 3, t_double, named_distance),
     pure("VECTOR_DISTANCE", 3, 3, t_double, named_distance),
-    metric("VEC_DISTANCE_COSINE", |a| distance(a, Metric::Cosine)),
-    metric("VEC_COSINE_DISTANCE", |a| distance(a, Metric::Cosine)),
-    metric("VEC_DISTANCE_EUCLIDEAN", |a| distance(a, Metric::Euclidean)),
-    metric("VEC_L2_DISTANCE", |a| distance(a, Metric::Euclidean)),
-    metric("VEC_L1_DISTANCE", |a| distance(a, Metric::Manhattan)),
-    metric("VEC_NEGATIVE_INNER_PRODUCT", |a| {
-        distance(a, Metric::NegativeDotProduct)
-    }),
+    metric::<0>(),
+    metric::<1>(),
+    metric::<2>(),
+    metric::<3>(),
+    metric::<4>(),
+    metric::<5>(),
 ];
 
-const fn metric(name: &'static str, eval: fn(&Args<'_>) -> Result<Datum>) -> FuncDef {
-    pure(name, 2, 2, t_double, eval)
+const METRIC_FUNCTIONS: [(&str, Metric); 6] = [
+    ("VEC_DISTANCE_COSINE", Metric::Cosine),
+    ("VEC_COSINE_DISTANCE", Metric::Cosine),
+    ("VEC_DISTANCE_EUCLIDEAN", Metric::Euclidean),
+    ("VEC_L2_DISTANCE", Metric::Euclidean),
+    ("VEC_L1_DISTANCE", Metric::Manhattan),
+    ("VEC_NEGATIVE_INNER_PRODUCT", Metric::NegativeDotProduct),
+];
+/// The values of the third argument of DISTANCE.
+const METRIC_NAMES: [(&str, Metric); 3] = [
+    ("COSINE", Metric::Cosine),
+    ("DOT", Metric::DotProduct),
+    ("EUCLIDEAN", Metric::Euclidean),
+];
+
+const fn metric<const AT: usize>() -> FuncDef {
+    pure(METRIC_FUNCTIONS[AT].0, 2, 2, t_double, |a| {
+        distance(a, METRIC_FUNCTIONS[AT].1)
+    })
+}
+
+fn find_metric(among: &[(&str, Metric)], name: &[u8]) -> Option<Metric> {
+    among
+        .iter()
+        .find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()))
+        .map(|(_, metric)| *metric)
+}
+
+pub fn metric_of_function(name: &str) -> Option<Metric> {
+    find_metric(&METRIC_FUNCTIONS, name.as_bytes())
+}
+
+impl Expr {
+    /// If this sort key puts the nearest vectors first, returns the distance that ascends in that order.
+    pub fn vector_order(&self, descending: bool) -> Option<Metric> {
+        let Op::Func(def) = &self.op else { return None };
+        let metric = match (def.name, self.args.get(2).map(|name| &name.op)) {
+            (
+                "DISTANCE" | "VECTOR_DISTANCE",
+                Some(Op::Const {
+                    value: Datum::Bytes(name),
+                    ..
+                }),
+            ) => find_metric(&METRIC_NAMES, name),
+            (name, _) => metric_of_function(name),
+        };
+        match (metric?, descending) {
+            (Metric::DotProduct, true) => Some(Metric::NegativeDotProduct),
+            (metric, _) => (!descending).then_some(metric),
+        }
+    }
+
+    /// Evaluates an argument of a distance function as the bytes of a vector. It must not read the row.
+    pub fn vector_argument(&self, at: usize, ctx: &EvalContext) -> Result<Option<Bytes>> {
+        stored(
+            &Args {
+                expr: self,
+                row: &[],
+                ctx,
+            },
+            at,
+        )
+    }
 }
 
 fn t_vector(_: &mut [Expr], _: &BuildOptions) -> ResultType {
@@ -73,11 +133,16 @@ fn stored(a: &Args<'_>, at: usize) -> Result<Option<Bytes>> {
             a.ctx.warn(invalid(&given));
             Ok(None)
         }
-        Some(given) if !a.is_binary(at) && vector::is_readable(&given) => {
-            Ok(Some(vector::parse(&given).ok_or_else(|| invalid(&given))?.into()))
-        }
+        Some(given) if !a.is_binary(at) && vector::is_readable(&given) => parsed(a, &given).map(Some),
         given => Ok(given.map(|given| value::in_own_bytes(given, a.ty(at)))),
     }
+}
+
+fn parsed(a: &Args<'_>, text: &Bytes) -> Result<Bytes> {
+    a.ctx
+        .prepared
+        .get(text, |text| vector::parse(text).map(Bytes::from))
+        .ok_or_else(|| invalid(text))
 }
 
 fn checked(stored: &[u8]) -> Result<Vector<'_>> {
@@ -86,7 +151,7 @@ fn checked(stored: &[u8]) -> Result<Vector<'_>> {
 
 fn from_text(a: &Args<'_>) -> Result<Datum> {
     let given = arg!(string(a, 0));
-    text(vector::parse(&given).ok_or_else(|| invalid(&given))?)
+    parsed(a, &given).map(Datum::Bytes)
 }
 
 fn scientific_text(a: &Args<'_>) -> Result<Datum> {
@@ -109,16 +174,8 @@ fn norm(a: &Args<'_>) -> Result<Datum> {
 
 fn named_distance(a: &Args<'_>) -> Result<Datum> {
     let name = arg!(a.text(2));
-    let metrics = [
-        ("COSINE", Metric::Cosine),
-        ("DOT", Metric::DotProduct),
-        ("EUCLIDEAN", Metric::Euclidean),
-    ];
-    match metrics
-        .iter()
-        .find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()))
-    {
-        Some((_, metric)) => distance(a, *metric),
+    match find_metric(&METRIC_NAMES, &name) {
+        Some(metric) => distance(a, metric),
         None => Err(Error::wrong_value_for_function(
             "distance metric",
             String::from_utf8_lossy(&name),

@@ -2,8 +2,8 @@
 //! these types have no nearest valid value.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_spatial::vector::{self, Vector};
 use ilmenite_types::{BlobSubtype, Datum, FieldType, GeometryType};
+use ilmenite_vector::{self as vector, Vector};
 
 use super::ColumnConverter;
 use crate::value;

@@ -78,6 +78,7 @@ pub fn eval_context(ctx: &SessionContext, writes: bool, params: &[Datum]) -> Eva
         row_number: AtomicU64::new(1),
         waits: Default::default(),
         random: Default::default(),
+        prepared: Default::default(),
         of_tables: Default::default(),
     });
     let frame = &ctx.program_state.frame;

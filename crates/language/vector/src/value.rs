@@ -41,9 +41,8 @@ pub fn parse(text: &[u8]) -> Option<Vec<u8>> {
 /// Returns whether a character string is readable text. Otherwise it holds the bytes of a vector, which drivers
 /// and files also deliver as character strings.
 pub fn is_readable(string: &[u8]) -> bool {
-    string
-        .iter()
-        .all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace())
+    let is_text = |byte: u8| (b' '..=b'~').contains(&byte) | (b'\t'..=b'\r').contains(&byte) & (byte != 0x0b);
+    string.iter().fold(true, |all, byte| all & is_text(*byte))
 }
 
 /// Returns whether a vector can have this many bytes.
@@ -55,14 +54,18 @@ impl<'a> Vector<'a> {
     /// Returns `None` if the bytes are not a whole number of finite elements.
     pub fn new(stored: &'a [u8]) -> Option<Vector<'a>> {
         let vector = Vector(stored);
-        (is_valid_length(stored.len()) && vector.elements().all(f32::is_finite)).then_some(vector)
+        // A loop without an early exit is vectorized.
+        let is_finite = vector
+            .elements()
+            .fold(true, |all, element| all & element.is_finite());
+        (is_valid_length(stored.len()) && is_finite).then_some(vector)
     }
 
     pub fn dimension(self) -> usize {
         self.0.len() / ELEMENT_BYTES
     }
 
-    fn elements(self) -> impl Iterator<Item = f32> + use<'a> {
+    pub(crate) fn elements(self) -> impl Iterator<Item = f32> + use<'a> {
         let (elements, _) = self.0.as_chunks::<ELEMENT_BYTES>();
         elements.iter().map(|bytes| f32::from_le_bytes(*bytes))
     }
@@ -110,8 +113,16 @@ impl<'a> Vector<'a> {
     pub fn distance(self, other: Vector<'_>, metric: Metric) -> Option<f64> {
         Some(match metric {
             Metric::Cosine => {
-                let norms = (self.dot(self) * other.dot(other)).sqrt();
-                (norms > 0.0).then(|| 1.0 - (self.dot(other) / norms).clamp(-1.0, 1.0))?
+                let (mut left, mut right, mut product) = (0.0, 0.0, 0.0);
+                for (a, b) in self
+                    .elements()
+                    .map(f64::from)
+                    .zip(other.elements().map(f64::from))
+                {
+                    (left, right, product) = (left + a * a, right + b * b, product + a * b);
+                }
+                let norms = f64::sqrt(left * right);
+                (norms > 0.0).then(|| 1.0 - (product / norms).clamp(-1.0, 1.0))?
             }
             Metric::Euclidean => self.sum(other, |a, b| (a - b) * (a - b)).sqrt(),
             Metric::Manhattan => self.sum(other, |a, b| (a - b).abs()),
