@@ -155,7 +155,10 @@ impl Node {
                 own.store.name_partitions_with(namer);
             }
             match start_server(args, inputs, &engine).await {
-                Ok((server, runtimes, lanes)) => Ok((engine, server, runtimes, lanes)),
+                Ok((server, runtimes, lanes)) => {
+                    ilmenite_frontend::start_vector_retraining(&engine);
+                    Ok((engine, server, runtimes, lanes))
+                }
                 Err(error) => {
                     engine.shutdown().await;
                     Err(error)

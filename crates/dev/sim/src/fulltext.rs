@@ -27,6 +27,7 @@ pub(crate) fn random_index(name: &str, rng: &mut StdRng) -> IndexSpec {
     IndexSpec {
         fulltext: Some(Box::new(FulltextInfo::new(parser, None))),
         spatial: false,
+        vector: None,
         using_btree: false,
         ..table::index(name, columns[rng.random_range(0..3)], false)
     }

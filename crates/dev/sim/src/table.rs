@@ -269,6 +269,7 @@ pub fn index(name: &str, columns: &[&str], unique: bool) -> IndexSpec {
         implicit: false,
         fulltext: None,
         spatial: false,
+        vector: None,
         using_btree: false,
         condition: None,
         global: false,

@@ -11,19 +11,15 @@ use ilmenite_types::uvarint::read_uvarint;
 use ilmenite_types::{Error, Result};
 
 use crate::HandleRef;
-use crate::key::{self, COMMON_HANDLE_MIN_LEN, INDEX_PREFIX_LEN, index_prefix, prefix_next};
-use crate::memcomparable::{BYTES_FLAG, INT_FLAG, decode_bytes, encode_bytes, read_i64, skip_one};
+use crate::key::{self, INDEX_PREFIX_LEN, index_prefix, prefix_next};
+use crate::memcomparable::{BYTES_FLAG, INT_FLAG, decode_bytes, skip_one};
+use crate::terms::{append_term, decode_handle};
 
 /// The tokenizer of a FULLTEXT index, as the index encoder uses it.
 pub trait WordSplitter: std::fmt::Debug + Send + Sync {
     /// Calls `each` with the key of every indexed word in `text`, including repeated words. `scratch` is a
     /// reusable buffer.
     fn split(&self, text: &[u8], scratch: &mut Vec<u8>, each: &mut dyn FnMut(&[u8]));
-}
-
-pub(crate) fn append_word(word_key: &[u8], key: &mut Vec<u8>) {
-    key.push(BYTES_FLAG);
-    encode_bytes(word_key, key);
 }
 
 /// Appends a row's handle to the common prefix of a word's entries, which gives the key of the row's entry.
@@ -37,7 +33,7 @@ pub fn append_handle(handle: HandleRef<'_>, key: &mut Vec<u8>) {
 
 fn word_prefix(table_id: i64, index_id: i64, word_key: &[u8]) -> Vec<u8> {
     let mut prefix = index_prefix(table_id, index_id).to_vec();
-    append_word(word_key, &mut prefix);
+    append_term(word_key, &mut prefix);
     prefix
 }
 
@@ -72,16 +68,11 @@ impl<'a> Posting<'a> {
             return Err(corrupt("the key has no word"));
         };
         let (encoded_word, tail) = rest.split_at(skip_one(rest)?);
-        let handle = match tail {
-            [INT_FLAG, body @ ..] if int_handle && body.len() == 8 => read_i64(body).map(HandleRef::Int),
-            _ if !int_handle && tail.len() >= COMMON_HANDLE_MIN_LEN => Some(HandleRef::Common(tail)),
-            _ => None,
-        };
         let (frequency, len) = read_uvarint(value)?;
         let frequency = u32::try_from(frequency).ok();
         Ok(Posting {
             encoded_word,
-            handle: handle.ok_or_else(|| corrupt("no handle at the end of the key"))?,
+            handle: decode_handle(tail, int_handle)?,
             frequency: frequency
                 .filter(|frequency| *frequency > 0 && len == value.len())
                 .ok_or_else(|| corrupt("the value is not a word frequency"))?,

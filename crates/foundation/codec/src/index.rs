@@ -26,7 +26,7 @@
 //! uses the plain layout if its keys lose nothing, that is, if its `_bin` strings have no trailing spaces.
 //!
 //! A row normally has one entry per index. In a multi-valued index, a row has one entry per array element, or
-//! a single NULL entry if the array is NULL. FULLTEXT indexes have their own format: see [`crate::fulltext`].
+//! a single NULL entry if the array is NULL. Other kinds of index are described in [`crate::terms`].
 
 mod decode;
 mod encode;
@@ -40,6 +40,7 @@ pub use encode::{IndexEncoder, RowEntries};
 pub use handle_encoder::HandleEncoder;
 pub use key_parts::KeyPartEncoder;
 pub use partition::renumber_partition;
+pub use words::WordCounter;
 
 use crate::row::HandleLayout;
 use crate::{ColumnCodec, ColumnId};

@@ -5,6 +5,7 @@
 //! - `column`: the encoding of one column's values, derived from the column's type
 //! - `row`: TiDB's row format, version 2
 //! - `index`: the keys and values of index entries
+//! - `terms`: the interface for FULLTEXT, SPATIAL and VECTOR indexes
 //! - `fulltext`: the entries of FULLTEXT indexes
 //! - `array`: the in-memory encoding of arrays for multi-valued indexes
 //!
@@ -18,6 +19,7 @@ pub mod index;
 pub mod key;
 pub mod memcomparable;
 pub mod row;
+pub mod terms;
 
 pub use column::{ColumnCodec, ColumnId};
 pub use index::{

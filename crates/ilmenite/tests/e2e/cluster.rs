@@ -8,6 +8,7 @@ mod large_transactions;
 mod locking_writers;
 mod projection;
 mod pushdown;
+mod search_indexes;
 mod shuffle;
 mod triggers;
 mod workers;

@@ -297,6 +297,9 @@ fn alter_part(c: &mut Cursor) -> Parse<AlterAction> {
     if c.word("INDEX") || c.mariadb_words(&["KEY"]) {
         c.source_condition();
         let name = index_name(c)?;
+        if c.word("REBUILD") {
+            return Ok(AlterAction::RebuildIndex { name });
+        }
         let Some(invisible) = invisibility(c) else {
             return c.stop();
         };

@@ -17,22 +17,41 @@ pub(crate) fn starts_key(c: &Cursor) -> bool {
 
 /// Returns whether the `VECTOR INDEX` of MariaDB and TiDB comes next. A column may also be named `vector`.
 fn starts_vector_index(c: &Cursor) -> bool {
-    c.peek_word("VECTOR") && (c.peek_word_at(1, "INDEX") || c.peek_word_at(1, "KEY"))
+    c.peek_word("VECTOR")
+        && (c.peek_word_at(1, "INDEX") || c.peek_word_at(1, "KEY") || c.peek_at(1).is(Symbol::LParen))
 }
 
-fn refuse_vector_index(c: &Cursor) -> Parse<()> {
-    match starts_vector_index(c) {
-        true => Err(ParseFailure::Error(Error::not_supported_yet(
-            "VECTOR indexes; searches are exact and need no index",
-        ))),
-        false => Ok(()),
+/// Parses MariaDB's option `M` or `DISTANCE`, whose name and value may be quoted.
+fn vector_option(c: &mut Cursor, index: &mut IndexDef) -> Parse<bool> {
+    let is_online_option = c.peek_word("ALGORITHM") || c.peek_word("LOCK");
+    if !matches!(index.kind, IndexKind::Vector(_)) || is_online_option || !c.peek_at(1).is(Symbol::Eq) {
+        return Ok(false);
     }
+    let name = c.identifier()?.to_ascii_uppercase();
+    c.expect(Symbol::Eq)?;
+    if name == "M" {
+        c.unsigned().map(drop).or_else(|_| c.string().map(drop))?;
+        c.ignore("M");
+        return Ok(true);
+    }
+    let value = c.name_or_string()?.to_ascii_lowercase();
+    index.kind = IndexKind::Vector(Some(match (name.as_str(), value.as_str()) {
+        ("DISTANCE", "euclidean") => VectorDistance::Euclidean,
+        ("DISTANCE", "cosine") => VectorDistance::Cosine,
+        ("DISTANCE", "inner_product") => VectorDistance::InnerProduct,
+        _ => {
+            let expected = "expected DISTANCE=euclidean, cosine or inner_product";
+            return Err(ParseFailure::Error(Error::wrong_arguments(format!(
+                "VECTOR INDEX: {expected}, not {name}={value}"
+            ))));
+        }
+    }));
+    Ok(true)
 }
 
-/// Parses `[UNIQUE | FULLTEXT | SPATIAL] {INDEX | KEY} [IF NOT EXISTS] [name] [USING …] (parts)
+/// Parses `[UNIQUE | FULLTEXT | SPATIAL | VECTOR] {INDEX | KEY} [IF NOT EXISTS] [name] [USING …] (parts)
 /// options` or `PRIMARY KEY …`.
 pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
-    refuse_vector_index(c)?;
     let kind = if c.word("PRIMARY") {
         c.expect_word("KEY")?;
         c.source_condition();
@@ -46,6 +65,9 @@ pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
     } else if c.word("SPATIAL") {
         c.any_word(&["INDEX", "KEY"]);
         IndexKind::Spatial
+    } else if c.word("VECTOR") {
+        c.any_word(&["INDEX", "KEY"]);
+        IndexKind::Vector(None)
     } else if c.any_word(&["INDEX", "KEY"]).is_some() {
         IndexKind::Plain
     } else {
@@ -74,7 +96,9 @@ pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
 }
 
 fn index_type(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
-    if c.any_word(&["USING", "TYPE"]).is_some() {
+    if matches!(index.kind, IndexKind::Vector(_)) && c.words(&["USING", "HNSW"]) {
+        c.ignore("USING HNSW");
+    } else if c.any_word(&["USING", "TYPE"]).is_some() {
         match c.any_word(&["BTREE", "HASH", "RTREE"]) {
             Some("BTREE") => index.using_btree = true,
             Some(other) => c.ignore(&format!("USING {other}")),
@@ -149,7 +173,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
             index.global = column::global(c);
         } else if c.word("WHERE") {
             index.condition = Some(expression_text(&c.expr()?));
-        } else {
+        } else if !vector_option(c, index)? {
             return Ok(());
         }
     }
@@ -157,13 +181,14 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
 
 /// Parses `[UNIQUE] INDEX …` after CREATE. Returns `None` if another kind of object is being created.
 pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
-    refuse_vector_index(c)?;
     let kind = if c.words(&["UNIQUE", "INDEX"]) {
         IndexKind::Unique
     } else if c.words(&["FULLTEXT", "INDEX"]) {
         IndexKind::Fulltext
     } else if c.words(&["SPATIAL", "INDEX"]) {
         IndexKind::Spatial
+    } else if c.words(&["VECTOR", "INDEX"]) {
+        IndexKind::Vector(None)
     } else if c.word("INDEX") {
         IndexKind::Plain
     } else {

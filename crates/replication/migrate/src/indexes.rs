@@ -80,7 +80,8 @@ async fn drop_indexes(
         let clause = clauses.find(|clause| {
             let plain = clause
                 .trim_start_matches("UNIQUE ")
-                .trim_start_matches("FULLTEXT ");
+                .trim_start_matches("FULLTEXT ")
+                .trim_start_matches("VECTOR ");
             plain.starts_with(&start)
         });
         indexes.extend(clause.map(|clause| (index.name.original.clone(), clause.to_owned())));

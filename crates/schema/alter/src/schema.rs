@@ -30,6 +30,7 @@ mod subjob;
 mod type_change;
 mod uncluster;
 mod undo;
+mod vector;
 
 pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback_step};
 pub use coexistence::{overwrites_new_values, repeats_dropped_key, with_replaced_objects};

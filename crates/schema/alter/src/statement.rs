@@ -301,6 +301,9 @@ pub struct IndexSpec {
     /// Whether the statement specifies SPATIAL. An index on a geometry column is a SPATIAL index in any case.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spatial: bool,
+    /// The metric, if this is a VECTOR index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vector: Option<ilmenite_catalog::VectorMetric>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub using_btree: bool,
 }
@@ -378,6 +381,10 @@ pub enum AlterAction {
     IndexVisibility {
         name: Name,
         invisible: bool,
+    },
+    /// Replaces the entries of a SPATIAL or VECTOR index with those of a shadow index.
+    RebuildIndex {
+        name: Name,
     },
     /// ADD COLUMN. `column.origin_default` is the value that existing rows get: the default as evaluated for
     /// this statement, as text. For a NOT NULL column without a default it may be `None`, and the type's zero

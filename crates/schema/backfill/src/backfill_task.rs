@@ -59,6 +59,7 @@ impl TaskKind for BackfillKind {
 
     async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
         let meta = meta_of_step(input.task, input.step)?;
+        self.engine.load_models(&meta).await?;
         let page = match input.step {
             READ_STEP => plan_read(self.engine.store(), input, &meta).await?,
             step if step % SORT_STEPS == READ_STEP => conflict_resolution::plan_reading(input).await?,
@@ -73,6 +74,7 @@ impl TaskKind for BackfillKind {
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let (engine, meta) = (&self.engine, meta_of_step(&context.task, context.subtask.step)?);
+        engine.load_models(&meta).await?;
         match context.subtask.step % SORT_STEPS {
             READ_STEP => read::run(engine, &context, &meta).await,
             MERGE_STEP => merge::run(engine, &context, &meta).await,

@@ -140,6 +140,11 @@ impl Backfill {
         job_rows::source_uri(self.store(), job).await?.ok_or_else(missing)
     }
 
+    /// Loads the models of the build's VECTOR indexes, which the task's metadata only names.
+    pub(crate) async fn load_models(&self, meta: &BuildMeta) -> Result<()> {
+        Ok(ilmenite_catalog::vector_models::load(self.store(), &meta.table).await?)
+    }
+
     pub(crate) fn store(&self) -> &StoreRef {
         &self.config.store
     }

@@ -73,6 +73,7 @@ impl TaskKind for FinishKind {
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
         let meta = context.task.meta.parsed::<BuildMeta>()?;
+        self.0.load_models(&meta).await?;
         let work = async {
             match context.subtask.step {
                 RECONCILE_STEP => reconcile::run(&self.0, &context, &meta).await,

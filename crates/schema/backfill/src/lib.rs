@@ -87,6 +87,7 @@ mod sort_plan;
 mod statistics;
 mod totals;
 pub mod validate;
+mod vector_training;
 mod verify;
 
 pub use backfill_task::BackfillKind;

@@ -39,6 +39,7 @@ mod restore;
 mod runs;
 mod scope;
 mod snapshot;
+mod table_backup;
 
 pub use copy::BackupSpec;
 pub use error::{Error, Result};
@@ -50,5 +51,6 @@ pub use from_log::back_up_log;
 pub use id_mapping::TableIdMapping;
 pub use ilmenite_ship::pinned;
 pub use jobs::{BackupJobRequest, BackupOperation, Backups, BackupsConfig, JobStatus, forget_places};
-pub use manifest::{DatabaseBackup, Manifest, TableBackup};
+pub use manifest::{DatabaseBackup, Manifest};
 pub use scope::BackupScope;
+pub use table_backup::TableBackup;

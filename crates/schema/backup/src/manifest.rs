@@ -14,7 +14,7 @@ use ilmenite_catalog::{
 };
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::RunMeta;
-use ilmenite_store::{StoreRef, Timestamp};
+use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_types::{Collation, TypeCode};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,7 @@ use crate::document::{self, is_missing};
 use crate::error::{Error, Result};
 use crate::log_archive::{ArchiveLink, LogArchive};
 use crate::scope::BackupScope;
+use crate::table_backup::TableBackup;
 
 const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
@@ -58,32 +59,6 @@ pub struct DatabaseBackup {
     /// The routines and events. Triggers are part of their tables' definitions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub programs: Vec<DatabaseProgram>,
-}
-
-/// The definition and counters of a backed-up table, view or sequence.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct TableBackup {
-    pub info: TableInfo,
-    /// The last allocated AUTO_INCREMENT value.
-    pub auto_id: u64,
-    /// The last allocated row id or, for a sequence, the number of values consumed.
-    pub row_id: u64,
-}
-
-impl TableBackup {
-    /// Reads the counters of the table `info`, which belongs to `schema`.
-    pub async fn read(reader: &MetaReader<'_>, schema: SchemaId, info: TableInfo) -> Result<TableBackup> {
-        let (auto_id, row_id) = match &info.sequence {
-            Some(sequence) => (0, reader.sequence_taken(sequence.counter).await?),
-            None if info.has_rows() => reader.counters(schema, info.id).await?,
-            None => (0, 0),
-        };
-        Ok(TableBackup {
-            info,
-            auto_id,
-            row_id,
-        })
-    }
 }
 
 impl Manifest {
@@ -129,6 +104,16 @@ impl Manifest {
 
     pub fn tables(&self) -> impl Iterator<Item = &TableBackup> {
         self.databases.iter().flat_map(|database| &database.tables)
+    }
+
+    /// Writes the models of the tables' VECTOR indexes to the store, which must precede adding the tables.
+    pub async fn save_models(&self, catalog: &ilmenite_catalog::Catalog) -> ilmenite_catalog::Result<()> {
+        for model in Vec::from_iter(self.tables().flat_map(|table| table.info.vector_models())) {
+            let mut txn = Transaction::begin(catalog.store(), TxnMode::Optimistic).await?;
+            model.save(&mut txn)?;
+            txn.commit(catalog.commit_options()?).await?;
+        }
+        Ok(())
     }
 
     /// Returns whether the archive that was created at `since` continues this backup.
@@ -337,7 +322,11 @@ fn has_newer_keys(table: &TableInfo) -> bool {
     let mut types = table.columns.iter().map(|column| &column.field_type);
     types.any(|ty| {
         matches!(ty.tp, TypeCode::Float | TypeCode::Double) || ty.collation == Collation::LATIN1_BIN
-    }) || (table.has_row_expressions() && table.literal_collation() != Collation::UTF8MB4_BIN)
+    }) || table
+        .indexes
+        .iter()
+        .any(|index| index.has_cells || index.vector.is_some())
+        || (table.has_row_expressions() && table.literal_collation() != Collation::UTF8MB4_BIN)
         || table
             .foreign_keys
             .own

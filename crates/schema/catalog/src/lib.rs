@@ -61,6 +61,7 @@ mod settings;
 pub mod stored_counters;
 mod temporary_tables;
 mod user_locks;
+pub mod vector_models;
 mod view;
 mod wake;
 

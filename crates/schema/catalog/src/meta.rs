@@ -263,7 +263,7 @@ impl<'a> MetaReader<'a> {
         }
     }
 
-    async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+    pub(crate) async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(match self.source {
             Source::Snapshot(store, ts) => store.get(key, ts).await?,
             Source::Transaction(txn) => txn.get(key).await?,
@@ -325,15 +325,20 @@ impl<'a> MetaReader<'a> {
     pub fn tables(&self, schema: SchemaId) -> BoxFuture<'_, Result<Vec<TableInfo>>> {
         Box::pin(async move {
             let hash = schema_field(schema);
-            self.fields(&hash, b"Table:", |key, raw| {
-                let field = hash_field(&hash, key)?;
-                let id = std::str::from_utf8(&field).ok();
-                let id = id.and_then(|field| field.strip_prefix("Table:")?.parse().ok());
-                let id =
-                    id.ok_or_else(|| Error::Damaged(format!("invalid table key {}", key.escape_ascii())))?;
-                Ok(read_table(id, key, raw))
-            })
-            .await
+            let tables = self
+                .fields(&hash, b"Table:", |key, raw| {
+                    let field = hash_field(&hash, key)?;
+                    let id = std::str::from_utf8(&field).ok();
+                    let id = id.and_then(|field| field.strip_prefix("Table:")?.parse().ok());
+                    let id = id
+                        .ok_or_else(|| Error::Damaged(format!("invalid table key {}", key.escape_ascii())))?;
+                    Ok(read_table(id, key, raw))
+                })
+                .await?;
+            for table in &tables {
+                self.load_models(table).await?;
+            }
+            Ok(tables)
         })
     }
 
@@ -341,8 +346,12 @@ impl<'a> MetaReader<'a> {
     /// `TableInfo::is_unreadable`.
     pub async fn table(&self, schema: SchemaId, id: TableId) -> Result<Option<TableInfo>> {
         let key = table_key(schema, id);
-        let raw = self.get(&key).await?;
-        Ok(raw.map(|raw| read_table(id, &key, &raw)))
+        let Some(raw) = self.get(&key).await? else {
+            return Ok(None);
+        };
+        let table = Box::new(read_table(id, &key, &raw));
+        Box::pin(self.load_models(&table)).await?;
+        Ok(Some(*table))
     }
 
     /// Returns the routines and events of all databases, each with the id of its database.

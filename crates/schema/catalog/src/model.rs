@@ -20,6 +20,7 @@ mod temporary;
 mod transition;
 mod trigger;
 mod unsupported;
+mod vector;
 mod view;
 
 use std::sync::Arc;
@@ -48,6 +49,7 @@ pub use sequence::SequenceInfo;
 pub use transition::{ColumnReplacement, ColumnTransition};
 pub use trigger::{TriggerEvent, TriggerInfo, TriggerTiming};
 pub use unsupported::{UnsupportedScope, UnusableReason};
+pub use vector::{ModelRef, VectorInfo, VectorMetric};
 pub use view::{Definer, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 
 pub type SchemaId = i64;
@@ -316,13 +318,21 @@ pub struct IndexInfo {
         skip_serializing_if = "Option::is_none"
     )]
     pub fulltext: Option<Box<FulltextInfo>>,
-    /// Whether this is a SPATIAL index. It is kept and shown in the table's definition, but has no entries.
     #[serde(
         rename = "ilmenite_spatial",
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub spatial: bool,
+    /// Whether a SPATIAL index has entries. Those of catalog format 4 exist only in the definition.
+    #[serde(
+        rename = "ilmenite_cells",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub has_cells: bool,
+    #[serde(rename = "ilmenite_vector", default, skip_serializing_if = "Option::is_none")]
+    pub vector: Option<Box<VectorInfo>>,
     /// Whether the definition has USING BTREE, which is only shown.
     #[serde(
         rename = "ilmenite_using_btree",
@@ -371,17 +381,19 @@ pub struct IndexInfo {
 
 impl IndexInfo {
     /// Returns whether the index has exactly one entry per row, so it is not partial, multi-valued,
-    /// FULLTEXT or SPATIAL.
+    /// FULLTEXT, SPATIAL or VECTOR.
     pub fn has_each_row(&self) -> bool {
         self.condition.is_empty() && !self.multi_valued && self.has_column_keys()
     }
 
     /// Returns whether the key parts of `other` are a prefix of this index's key parts, with the same lengths
-    /// and directions. A FULLTEXT index is comparable only with another FULLTEXT index.
+    /// and directions. A FULLTEXT or VECTOR index is comparable only with one of its own kind.
     pub fn begins_with(&self, other: &IndexInfo) -> bool {
         let part = |c: &IndexColumn| (c.offset, c.length, c.descending);
         let first = self.columns.iter().take(other.columns.len());
-        self.is_fulltext() == other.is_fulltext() && first.map(part).eq(other.columns.iter().map(part))
+        self.is_fulltext() == other.is_fulltext()
+            && self.vector_metric() == other.vector_metric()
+            && first.map(part).eq(other.columns.iter().map(part))
     }
 
     /// Returns whether the index is fully built and only waits to be made public.

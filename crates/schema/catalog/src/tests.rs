@@ -116,6 +116,8 @@ fn index(id: IndexId, name: &str, column: usize) -> IndexInfo {
         multi_valued: false,
         fulltext: None,
         spatial: false,
+        has_cells: false,
+        vector: None,
         using_btree: false,
         value_version: 1,
         readable_since: 0,

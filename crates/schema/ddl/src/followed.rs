@@ -14,6 +14,12 @@ pub(crate) fn admit(followed: &dyn FollowedTables, statement: &DdlStatement) -> 
     let mut involved = statement.involving();
     match statement {
         _ if statement.is_about_locks() => involved.clear(),
+        // A rebuild leaves the definition as the source has it.
+        DdlStatement::AlterTable { actions, .. }
+            if matches!(actions[..], [AlterAction::RebuildIndex { .. }]) =>
+        {
+            involved.clear()
+        }
         // The second table is only read.
         DdlStatement::CreateTableLike { .. } => involved.truncate(1),
         DdlStatement::RecoverTable { table: None, .. } => {

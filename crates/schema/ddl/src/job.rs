@@ -211,6 +211,9 @@ pub struct Job {
     /// this field carries it to the backfill task, in whose record it is persisted.
     #[serde(skip)]
     pub(crate) layout: Option<ilmenite_backfill::shuffle::ShuffleLayout>,
+    /// The results of training, on their way to the step that stores them.
+    #[serde(skip)]
+    pub(crate) trained: Vec<(ilmenite_catalog::IndexId, Box<ilmenite_catalog::VectorInfo>)>,
     /// The entry count and checksum with which each new index passed verification.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub verified: Vec<VerifiedIndex>,
@@ -387,6 +390,7 @@ impl Job {
             estimated: None,
             actual_cost: None,
             layout: None,
+            trained: Vec::new(),
             verified: Vec::new(),
             snapshot: Timestamp::ZERO,
             start_ts: now,

@@ -41,6 +41,7 @@ mod submit;
 mod table_recovery;
 mod undo;
 mod validate;
+mod vector_models;
 mod version_wait;
 
 use std::collections::{BTreeMap, BTreeSet};

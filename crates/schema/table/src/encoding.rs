@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, TableInfo};
-use ilmenite_codec::fulltext::{Posting, WordSplitter};
 use ilmenite_codec::row::{Cell, RowWriter};
+use ilmenite_codec::terms::PLAIN_VALUE;
 use ilmenite_codec::{
     ColumnCodec, Handle, HandleColumn, HandleLayout, HandleRef, IndexColumn, IndexDecoder, IndexEncoder,
     IndexLayout, PartitionIdLocation, RowColumn, RowEncoder, RowView,
@@ -15,10 +15,9 @@ use jiff::tz::TimeZone;
 
 use crate::change::RowId;
 use crate::error::{Error, Result};
-use crate::fulltext::{IndexedWords, fulltext_tokenizer, posting_text};
 use crate::generated_columns::{array_of, cell_type};
 use crate::retained::{Marker, PresentColumn, is_saved_from_key, reverted_to};
-use crate::spatial_index::NoEntries;
+use crate::terms::TermKind;
 
 /// The row handle layout of a table whose clustered primary key was a common handle and has been dropped. The
 /// handles remain as opaque byte strings that encode no columns.
@@ -327,41 +326,39 @@ impl TableCodec {
 pub struct IndexCodec {
     layout: Arc<IndexLayout>,
     decoder: Arc<IndexDecoder>,
-    /// The tokenizer, if this is a FULLTEXT index. A SPATIAL index has one that finds no words.
-    words: Option<Arc<dyn WordSplitter>>,
+    terms: Option<TermKind>,
 }
 
 impl IndexCodec {
     pub fn new(table: &TableInfo, index: &IndexInfo) -> Result<Self> {
         let layout = index_layout(table, index)?;
-        let (decoder, words) = if !index.has_column_keys() {
-            // The key of an entry has one word in place of all the columns.
-            let mut of_keys = layout.clone();
-            of_keys.columns.truncate(1);
-            let words: Arc<dyn WordSplitter> = match index.spatial {
-                true => Arc::new(NoEntries),
-                false => Arc::new(IndexedWords(fulltext_tokenizer(table, index)?)),
-            };
-            (IndexDecoder::new(&of_keys, &[])?, Some(words))
-        } else {
-            (IndexDecoder::for_index_columns(&layout)?, None)
+        let terms = TermKind::of(table, index)?;
+        let decoder = match &terms {
+            Some(terms) => {
+                // The key of an entry has one term in place of all the columns that it is derived from.
+                let mut of_keys = layout.clone();
+                of_keys.columns.truncate(terms.leading_columns(&layout) + 1);
+                IndexDecoder::new(&of_keys, &[])?
+            }
+            None => IndexDecoder::for_index_columns(&layout)?,
         };
         Ok(IndexCodec {
             layout: Arc::new(layout),
             decoder: Arc::new(decoder),
-            words,
+            terms,
         })
     }
 
     pub fn encoder(&self) -> Result<IndexEncoder> {
-        Ok(match &self.words {
-            Some(words) => IndexEncoder::for_words(&self.layout, words.clone())?,
+        Ok(match &self.terms {
+            Some(terms) => terms.encoder(&self.layout)?,
             None => IndexEncoder::new(&self.layout)?,
         })
     }
 
     /// Returns the handle of the row that an index entry points to.
     pub fn handle_of(&self, key: &[u8], value: &[u8]) -> Result<Handle> {
+        let value = if self.terms.is_some() { PLAIN_VALUE } else { value };
         Ok(self.decoder.decode_handle(key, value)?)
     }
 
@@ -369,17 +366,15 @@ impl IndexCodec {
     pub fn row_of(&self, key: &[u8], value: &[u8]) -> Result<RowId> {
         Ok(RowId {
             table: self.decoder.decode_table(key, value)?,
-            handle: self.decoder.decode_handle(key, value)?,
+            handle: self.handle_of(key, value)?,
         })
     }
 
-    /// Decodes the column values of an index entry. For a prefix index, only the prefixes are returned. For a
-    /// FULLTEXT index, the only value is a description of the entry's word and frequency.
+    /// Decodes the column values of an index entry. For a prefix index, only the prefixes are returned. For an
+    /// index of terms, the only value is a description of the entry.
     pub fn values(&self, key: &[u8], value: &Bytes, zone: Option<&TimeZone>) -> Result<Vec<Datum>> {
-        if self.words.is_some() {
-            let int_handle = matches!(self.layout.handle, HandleLayout::Int { .. });
-            let text = posting_text(&Posting::decode(key, value, int_handle)?)?;
-            return Ok(vec![Datum::text(text)]);
+        if let Some(terms) = &self.terms {
+            return Ok(vec![Datum::text(terms.describe(&self.layout, key, value)?)]);
         }
         let mut values = Vec::with_capacity(self.layout.columns.len());
         self.decoder.decode(key, value, zone, &mut values)?;

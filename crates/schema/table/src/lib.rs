@@ -5,8 +5,8 @@
 //! - `writer` ([`TableWriter`]): the only path by which DML writes rows. It maintains each index according to
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
 //!   buffers the encoded entries.
-//! - `encoding.rs`: builds row and index codecs from catalog definitions. `fulltext.rs` supplies the
-//!   tokenizer of a FULLTEXT index.
+//! - `encoding.rs`: builds row and index codecs from catalog definitions. `terms.rs` supplies what differs
+//!   between the kinds of index, and `fulltext.rs` the tokenizer of a FULLTEXT index.
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
 //!   generated columns to a stored row. DML, index builds and consistency checks all encode index entries
 //!   from such rows.
@@ -76,7 +76,7 @@ mod retained;
 mod row_numbers;
 mod scan;
 mod snapshot_correction;
-mod spatial_index;
+mod terms;
 mod type_change;
 mod unique_key_notes;
 mod writer;
@@ -113,6 +113,7 @@ pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
 pub use row_numbers::NumberColumn;
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
+pub use terms::{append_cell, append_list, term_number};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation, is_of_wider_type};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{ChildRowKeys, ChildRowSearch, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};

@@ -41,9 +41,9 @@ pub use orphans::{Orphan, OrphanRowFinder};
 use row_size::RowSizeEstimate;
 use row_write::RowChangeWriter;
 
-/// The maximum size of the rows in a batch for a table with a FULLTEXT index, in bytes. Their entries can be
+/// The maximum size of the rows in a batch for a table with an index of terms, in bytes. Their entries can be
 /// tens of times larger, and must stay below `MAX_BATCH_BYTES`.
-const FULLTEXT_BATCH_BYTES: usize = 4 << 20;
+const TERMS_BATCH_BYTES: usize = 4 << 20;
 
 /// The DML write path for the rows and indexes of one table version. It is shared between sessions.
 pub struct TableWriter {
@@ -56,7 +56,7 @@ pub struct TableWriter {
     /// The evaluator for indexed generated columns that rows do not store.
     extension: RowExtender,
     indexes: Vec<IndexWriter>,
-    has_fulltext: bool,
+    has_terms: bool,
     row_size: RowSizeEstimate,
     /// The foreign keys in which the table is the child or the parent, including self-references.
     ties: Vec<ForeignKeyLink>,
@@ -87,7 +87,7 @@ struct IndexWriter {
     unique: bool,
     /// Whether the index is global, that is, covers all partitions.
     global: bool,
-    /// Whether a row may have any number of entries in the index, because it is multi-valued or FULLTEXT.
+    /// Whether a row may have any number of entries in the index, because it is multi-valued or has terms.
     multi_valued: bool,
     writes: bool,
     /// Whether this is a non-public unique index. Such an index may be incomplete, so a row must not change
@@ -125,7 +125,7 @@ impl TableWriter {
                 .iter()
                 .any(|i| i.state != SchemaState::Public && !i.awaits_publish())
             || table.columns.iter().any(|c| c.state != SchemaState::Public);
-        let has_fulltext = table.maintained_indexes().any(|index| index.is_fulltext());
+        let has_terms = table.maintained_indexes().any(|index| !index.has_column_keys());
         let generated_handle = !table.has_clustered_key();
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         Ok(TableWriter {
@@ -140,7 +140,7 @@ impl TableWriter {
             derived: RowExpressions::new(RowRestorer::other_expressions(&table).as_ref().unwrap_or(&table))?,
             row_defaults: RowDefaults::of(&table),
             extension: RowExtender::for_indexes(&table, &ids)?,
-            has_fulltext,
+            has_terms,
             row_size: RowSizeEstimate::new(&table),
             table,
             codec,
@@ -351,7 +351,7 @@ impl TableWriter {
         if changes.len() < 2 || (options.foreign_keys && self.foreign_keys_need_row_order(changes)) {
             return 1;
         }
-        if !self.has_fulltext {
+        if !self.has_terms {
             return changes.len();
         }
         let text_bytes = |datum: &Datum| match datum {
@@ -365,6 +365,6 @@ impl TableWriter {
                 .map_or(0, |new| new.datums.iter().map(text_bytes).sum())
         };
         let largest = changes.iter().map(row_bytes).max().unwrap_or(0);
-        (FULLTEXT_BATCH_BYTES / largest.max(1)).max(1)
+        (TERMS_BATCH_BYTES / largest.max(1)).max(1)
     }
 }

@@ -297,14 +297,13 @@ async fn restore(
     let done = source
         .load(ctx, backup, &storage, &mut manifest, (&claimed, &ids))
         .await;
-    let task = match done {
-        Ok(task) => {
-            let adopt = adopt(ctx, &manifest, &ids);
-            let statement = DdlStatement::AdoptTables(Box::new(adopt));
-            submit_and_wait(ctx, statement).await.map(|()| task)
-        }
-        Err(error) => Err(error),
-    };
+    let task: Result<_> = async {
+        let task = done?;
+        manifest.save_models(&ctx.engine.catalog).await?;
+        let statement = DdlStatement::AdoptTables(Box::new(adopt(ctx, &manifest, &ids)));
+        submit_and_wait(ctx, statement).await.map(|()| task)
+    }
+    .await;
     if let Ok(task) = &task
         && let Err(error) = ctx.engine.node.backups.note_adopted(task.id).await
     {

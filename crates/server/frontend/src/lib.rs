@@ -59,6 +59,7 @@ mod temporary_tables;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod vector_retraining;
 
 pub use ddl_keywords::SCHEMA_CHANGE_VERBS;
 pub use event_scheduler::EventScheduler;
@@ -67,3 +68,4 @@ pub use ilmenite_source::serve::Dump;
 pub use prepared::PreparedInfo;
 pub use session::{ConnectionInfo, Session};
 pub use startup::open;
+pub use vector_retraining::start_vector_retraining;

@@ -369,6 +369,7 @@ const OF_HINTS: &[&str] = &[
     "innodb_lock_wait_timeout",
     "lock_wait_timeout",
     "max_execution_time",
+    "ilmenite_vector_target_recall",
     "max_join_size",
     "optimizer_switch",
     "sql_big_selects",

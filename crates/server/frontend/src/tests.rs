@@ -59,6 +59,7 @@ mod select;
 mod show;
 mod skip_scans;
 mod snapshots;
+mod spatial_indexes;
 mod table_checksums;
 mod transactions;
 mod undo;
@@ -66,6 +67,7 @@ mod undo_definitions;
 mod undo_objects;
 mod undo_values;
 mod unsupported_tables;
+mod vector_indexes;
 mod views_and_temporary_tables;
 mod writes;
 

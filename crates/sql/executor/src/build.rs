@@ -30,9 +30,10 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
     let executor: Box<dyn Executor + '_> = match &node.kind {
         NodeKind::Dual { width } => Box::new(basic_operators::Dual::new(*width)),
         NodeKind::Empty => Box::new(basic_operators::Empty),
-        NodeKind::Table(table) => match table.search_driver() {
-            Some(driver) => Box::new(scan::SearchExecutor::new(table, driver)),
-            None => Box::new(scan::TableExecutor::new(table)),
+        NodeKind::Table(table) => match (table.search_driver(), &table.nearest) {
+            (_, Some(search)) => Box::new(scan::NearestExecutor::new(table, search)),
+            (Some(driver), _) => Box::new(scan::SearchExecutor::new(table, driver)),
+            _ => Box::new(scan::TableExecutor::new(table)),
         },
         NodeKind::Virtual(table) => Box::new(VirtualTableExecutor::new(table)),
         NodeKind::Derived(derived) => Box::new(basic_operators::DerivedTableExecutor::new(derived)?),

@@ -60,6 +60,7 @@ pub struct Settings {
     pub columns_min_rows: u64,
     /// The maximum number of cores that one statement may use.
     pub executor_concurrency: usize,
+    pub vector_target_recall: f64,
     /// Whether queries may use the store's coprocessor.
     pub pushdown: bool,
 }

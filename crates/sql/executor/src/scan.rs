@@ -3,6 +3,7 @@
 mod cursor;
 mod fetch_size;
 mod locked;
+mod nearest;
 mod operators;
 mod search;
 
@@ -25,6 +26,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
 use ilmenite_plan::{AccessPath, BytesRange, EntryReader, TableScan};
 use ilmenite_table::RowExtender;
+pub(crate) use nearest::NearestExecutor;
 pub(crate) use operators::{BudgetedScan, TableExecutor};
 pub(crate) use search::SearchExecutor;
 
@@ -40,7 +42,7 @@ pub(crate) struct TableAccess<'p> {
     /// A reusable buffer for decoded columns before they are moved to their slots.
     scratch: Vec<Datum>,
     extension: RowExtender,
-    /// Whether the index is multi-valued, so that one row can have several entries.
+    /// Whether the index is multi-valued or SPATIAL, so that one row can have several entries.
     multi_valued: bool,
     /// The result of an index intersection. If it is set, only these rows are fetched.
     candidates: Option<Box<IntersectedRowKeys>>,
@@ -84,7 +86,7 @@ impl<'p> TableAccess<'p> {
                 AccessPath::Table { .. } => false,
                 AccessPath::Index { index, .. } => {
                     let index = scan.table.index_by_id(*index);
-                    index.is_some_and(|index| index.multi_valued)
+                    index.is_some_and(|index| index.multi_valued || index.spatial)
                 }
             },
         }
@@ -372,14 +374,7 @@ impl<'p> TableAccess<'p> {
             Ok(handle) => ilmenite_table::handle_text(&self.scan.table, &handle.to_owned()),
             Err(_) => format!("{key:02x?}"),
         };
-        let index = match &self.scan.path {
-            AccessPath::Index { index, .. } => self
-                .scan
-                .table
-                .index_by_id(*index)
-                .map_or("", |i| &i.name.original),
-            AccessPath::Table { .. } => "PRIMARY",
-        };
+        let index = self.scan.index().map_or("PRIMARY", |index| &index.name.original);
         let detail = format!("handle: {handle}, index-values:\"(entry)\" != record-values:\"(no row)\"");
         Error::data_inconsistent(&self.scan.table.name, index, detail)
     }

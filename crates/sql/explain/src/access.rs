@@ -154,6 +154,8 @@ pub(crate) fn access_type(scan: &TableScan) -> AccessType {
     };
     if scan.search_driver().is_some() {
         AccessType::Fulltext
+    } else if scan.nearest.is_some() {
+        AccessType::Index
     } else if scan.skip.is_some() || !scan.readers.branches.is_empty() {
         AccessType::Range
     } else if bounds.is_empty() {
@@ -191,10 +193,8 @@ pub(crate) fn is_covering(scan: &TableScan) -> bool {
 }
 
 fn index_of(scan: &TableScan) -> Option<&IndexInfo> {
-    match scan.path {
-        AccessPath::Index { index, .. } => scan.table.index_by_id(index),
-        AccessPath::Table { .. } => scan.table.primary_index().filter(|_| scan.table.is_common_handle),
-    }
+    scan.index()
+        .or_else(|| scan.table.primary_index().filter(|_| scan.table.is_common_handle))
 }
 
 /// Returns the column position and prefix length of each part of the scan's key.
@@ -234,8 +234,11 @@ pub(crate) fn used_key(scan: &TableScan) -> UsedKey<'_> {
         name: index
             .filter(|index| !index.primary)
             .map_or("PRIMARY", |index| &index.name.original),
-        bytes: if scan.search_driver().is_some() {
+        bytes: if scan.search_driver().is_some() || scan.nearest.is_some() {
             0
+        } else if index.is_some_and(|index| index.spatial) {
+            // MySQL counts a bounding rectangle and its length.
+            34
         } else {
             bytes.sum()
         },

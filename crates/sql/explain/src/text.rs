@@ -97,6 +97,7 @@ impl SelectIds {
                 format!("{}{column}{}", low.unwrap_or_default(), high.unwrap_or_default())
             }
             Interval::Prefix { pattern, .. } => format!("{column} LIKE {}", self.expr(pattern)),
+            Interval::Cells(search) => format!("cells of {}", self.expr(&search.call)),
             Interval::Elements { of, .. } => format!("{} MEMBER OF ({column})", self.expr(of)),
             Interval::Point { value, .. } | Interval::Selected { subquery: value, .. } => {
                 format!("{column} = {}", self.expr(value))

@@ -182,9 +182,15 @@ fn key_parts(schema: &str, table: &TableInfo, known: Option<&TableStatistics>, r
                 Datum::text(match key.fulltext {
                     Some(_) => "FULLTEXT",
                     None if key.spatial => "SPATIAL",
+                    None if key.vector.is_some() => "VECTOR",
                     None => "BTREE",
                 }),
-                Datum::text(""),
+                Datum::text(
+                    table
+                        .index_by_id(key.id)
+                        .map(|index| index.search_status())
+                        .unwrap_or_default(),
+                ),
                 Datum::text(key.comment),
                 yes_no(key.visible),
                 maybe_text(part.expression().map(quotes_escaped)),

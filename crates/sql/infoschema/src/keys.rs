@@ -1,7 +1,9 @@
 //! Lists a table's indexes and constraints as users see them. Only public indexes are included. The primary
 //! key is listed even if it is the row key and has no separate index.
 
-use ilmenite_catalog::{CheckInfo, ColumnInfo, ForeignKey, FulltextParser, IndexId, SchemaState, TableInfo};
+use ilmenite_catalog::{
+    CheckInfo, ColumnInfo, ForeignKey, FulltextParser, IndexId, SchemaState, TableInfo, VectorMetric,
+};
 
 /// An index or primary key, as shown to users.
 pub struct Key<'a> {
@@ -21,6 +23,7 @@ pub struct Key<'a> {
     /// The parser, if this is a FULLTEXT index.
     pub fulltext: Option<FulltextParser>,
     pub spatial: bool,
+    pub vector: Option<VectorMetric>,
     pub using_btree: bool,
     pub parts: Vec<KeyPart<'a>>,
 }
@@ -72,6 +75,7 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             condition: &index.condition,
             fulltext: index.fulltext.as_ref().map(|settings| settings.parser),
             spatial: index.spatial,
+            vector: index.vector_metric(),
             using_btree: index.using_btree,
             parts: index
                 .columns
@@ -103,6 +107,7 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             clustered: true,
             fulltext: None,
             spatial: false,
+            vector: None,
             using_btree: table.handle_key.using_btree,
             visible: true,
             global: false,

@@ -1,7 +1,7 @@
 //! The bounds on key columns, as intervals whose endpoints are expressions. The planner's range analysis
 //! derives them from predicates, and `key_ranges` evaluates them at execution time.
 
-use ilmenite_expr::{Comparer, Expr};
+use ilmenite_expr::{Comparer, Expr, SpatialSearch};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 /// The restrictions on one key column, as an AND of ORs. The value must be in at least one interval of every
@@ -44,6 +44,8 @@ pub enum Interval {
         of: Box<Expr>,
         any: bool,
     },
+    /// The entries of a SPATIAL index in the area of a search.
+    Cells(Box<SpatialSearch>),
 }
 
 #[derive(Debug, Clone)]
@@ -153,7 +155,7 @@ impl ColumnBound {
 /// Returns the number of single values in a union of intervals, or `None` if any interval is a range.
 pub fn pinned(union: &[Interval]) -> Option<usize> {
     let counts = union.iter().map(|interval| match interval {
-        Interval::Between { .. } | Interval::Prefix { .. } => None,
+        Interval::Between { .. } | Interval::Prefix { .. } | Interval::Cells(_) => None,
         Interval::Selected { count, .. } => Some(*count),
         Interval::Point { .. } | Interval::Null | Interval::Elements { .. } => Some(1),
     });
@@ -171,6 +173,7 @@ impl Interval {
             Interval::Between { low, high } => {
                 into.extend(low.iter().chain(high.iter()).map(|edge| &edge.value));
             }
+            Interval::Cells(search) => into.extend(search.inputs()),
             Interval::Null => {}
         }
     }

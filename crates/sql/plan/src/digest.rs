@@ -123,6 +123,7 @@ fn read(scan: &TableScan) -> PlanStep<'_> {
     let is_whole = scan.path.bounds().is_empty();
     let operator = match scan.path {
         AccessPath::Table { point: true, .. } | AccessPath::Index { point: true, .. } => "Point_Get",
+        _ if scan.nearest.is_some() => "VectorSearch",
         _ if scan.search_driver().is_some() => "FullTextSearch",
         AccessPath::Table { .. } if scan.skip.is_some() => "TableSkipScan",
         _ if scan.is_full_table_scan() => "TableFullScan",
@@ -132,16 +133,12 @@ fn read(scan: &TableScan) -> PlanStep<'_> {
         AccessPath::Index { covering: true, .. } => "IndexRangeScan",
         AccessPath::Index { .. } => "IndexLookUp",
     };
-    let index = match scan.path {
-        AccessPath::Index { index, .. } => scan.table.index_by_id(index),
-        AccessPath::Table { .. } => None,
-    };
     PlanStep {
         operator,
         table: Some(&scan.table),
         scan: Some(scan),
         rows_read: scan.scan_rows,
-        index,
+        index: scan.index(),
     }
 }
 
@@ -152,5 +149,6 @@ impl TableScan {
             && matches!(self.path, AccessPath::Table { point: false, .. })
             && self.skip.is_none()
             && self.search_driver().is_none()
+            && self.nearest.is_none()
     }
 }

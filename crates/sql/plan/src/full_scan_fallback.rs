@@ -75,6 +75,7 @@ impl TableScan {
             filter,
             intersected: Vec::new(),
             fulltext: self.fulltext.clone(),
+            nearest: None,
             reverse: false,
             keep_order: false,
             limit: None,

@@ -1,6 +1,7 @@
 //! Builds encoded key ranges from column bounds at execution time, when the values of the bounds are known.
 
 mod array_elements;
+mod cells;
 mod describe;
 mod unsigned_handle;
 
@@ -278,6 +279,10 @@ impl KeyBuilder {
         for union in &bound.all {
             let mut spans = Vec::with_capacity(union.len());
             for interval in union {
+                if let Interval::Cells(search) = interval {
+                    spans.extend(self.cells(search.area(&column.ty, row, ctx)));
+                    continue;
+                }
                 if let (Interval::Elements { of, any }, Some(elements)) = (interval, &column.elements) {
                     let document = of.eval(row, ctx)?;
                     spans.extend(self.elements(&document, *any, elements, &column.codec)?);
@@ -342,8 +347,8 @@ impl KeyBuilder {
         ctx: &EvalContext,
     ) -> Result<Option<Span>> {
         match interval {
-            Interval::Elements { .. } => Err(Error::bug(
-                "an array element bound was applied to a key column that is not multi-valued",
+            Interval::Elements { .. } | Interval::Cells(_) => Err(Error::bug(
+                "a bound on array elements or cells was applied to an ordinary key column",
             )),
             Interval::Selected { .. } => Err(Error::bug(
                 "a key range depends on a subquery whose result is not available",

@@ -1,6 +1,7 @@
 //! The physical plan: a tree of operators, with their inputs, expressions and access paths.
 
 mod fulltext;
+mod nearest;
 mod scan;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use ilmenite_types::{Datum, FieldType};
 
 use crate::table::VirtualTable;
 pub use fulltext::{FulltextScan, FulltextSearch, SearchDriver};
+pub use nearest::{NearestSearch, SearchScope};
 pub use scan::{AccessPath, ScanNotes, SkipScanSpec, TableScan};
 
 /// One column of a result set, with all the metadata of a column definition in the MySQL protocol.

@@ -242,6 +242,7 @@ impl TableScan {
             && self.skip.is_none()
             && self.intersected.is_empty()
             && self.fulltext.is_none()
+            && self.index().is_none_or(|index| index.has_column_keys())
             && (matches!(self.path, AccessPath::Index { .. }) || self.readers.extension.is_nothing())
     }
 }

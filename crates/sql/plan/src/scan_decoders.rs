@@ -146,7 +146,9 @@ impl ScanDecoders {
                 let held = columns
                     .iter()
                     .map(|(column, slot)| (table.columns[*column].id, *slot));
-                let (ids, slots): (Vec<_>, _) = held.filter(|(id, _)| layout.covers(*id)).unzip();
+                let (ids, slots): (Vec<_>, _) = held
+                    .filter(|(id, _)| info.has_column_keys() && layout.covers(*id))
+                    .unzip();
                 let decoder = IndexDecoder::new(&layout, &ids)?;
                 let partitioner = Partitioner::of(table)?.filter(|_| info.is_global());
                 let partitions = partitioner.map(|partitioner| GlobalIndexPartitionFilter {

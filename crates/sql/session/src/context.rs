@@ -253,6 +253,7 @@ impl SessionContext {
                 foreign_key_checks: self.vars.foreign_key_checks,
                 cte_max_recursion_depth: self.vars.cte_max_recursion_depth,
                 columns_min_rows: self.vars.columns_min_rows,
+                vector_target_recall: self.vars.vector_target_recall,
                 executor_concurrency: self.vars.executor_concurrency,
                 pushdown: self.vars.pushdown,
             },

@@ -190,6 +190,11 @@ pub struct NodeServices {
 }
 
 impl NodeServices {
+    /// Returns a token that is cancelled when the node shuts down.
+    pub fn shutdown_signal(&self) -> CancellationToken {
+        self.stop.child_token()
+    }
+
     /// Starts the services and their background tasks. Queries read system tables from `virtual_tables`.
     pub fn open(
         config: NodeServicesConfig,

@@ -191,6 +191,12 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     ),
     both("ilmenite_slow_statement_ms", uint(0, I64_MAX), "300"),
     global("ilmenite_task_service_scope", Text, ""),
+    global("ilmenite_vector_auto_retrain", Bool, "ON"),
+    both(
+        "ilmenite_vector_target_recall",
+        Double { min: 0.0, max: 1.0 },
+        "0.95",
+    ),
     both("ilmenite_vectorized_min_rows", uint(0, I64_MAX), "10000"),
     both("information_schema_stats_expiry", uint(0, 31_536_000), "86400").holds(),
     global("init_connect", Text, ""),

@@ -110,6 +110,7 @@ pub struct TypedVars {
     pub columns_min_rows: u64,
     /// The value of `tidb_executor_concurrency`.
     pub executor_concurrency: usize,
+    pub vector_target_recall: f64,
     /// The value of `ilmenite_enable_pushdown`.
     pub pushdown: bool,
     pub group_concat_max_len: u64,
@@ -175,6 +176,7 @@ impl TypedVars {
                 true => number("ilmenite_vectorized_min_rows"),
                 false => u64::MAX,
             },
+            vector_target_recall: value("ilmenite_vector_target_recall").parse().unwrap_or(1.0),
             executor_concurrency: number("tidb_executor_concurrency") as usize,
             pushdown: flag("ilmenite_enable_pushdown"),
             group_concat_max_len: number("group_concat_max_len"),

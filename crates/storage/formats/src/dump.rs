@@ -347,6 +347,7 @@ struct SkippedStatement {
     /// The depth of parentheses, and whether the next token starts an element of the table's definition.
     depth: usize,
     starts_element: bool,
+    follows_vector: bool,
 }
 
 impl SkippedStatement {
@@ -368,6 +369,12 @@ impl SkippedStatement {
             }
             Some(DefinedObject::Table) => {
                 let is_column = self.starts_element && !CONSTRAINTS.iter().any(is);
+                // VECTOR is not reserved, so only the next word shows that it has started an index.
+                if std::mem::replace(&mut self.follows_vector, is_column && is(&"VECTOR"))
+                    && ["INDEX", "KEY", "("].iter().any(is)
+                {
+                    self.columns.pop();
+                }
                 self.columns
                     .extend((is_column && self.columns.len() < MAX_FIELDS).then(text));
                 if is(&"(") {

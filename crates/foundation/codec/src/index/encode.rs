@@ -1,21 +1,18 @@
 //! Encodes index entries from stored rows. This is the hot loop of an index build.
 
-use std::sync::Arc;
-
 use jiff::tz::TimeZone;
 
-use super::words::WordCounter;
 use super::{
     COMMON_HANDLE_FLAG, IndexLayout, MAX_PLAIN_LEN, PARTITION_FLAG, PartitionIdLocation, VERSION_FLAG, invert,
 };
 use crate::array;
 use crate::column::{ValueEncoding, put_int, put_uint};
-use crate::fulltext::{WordSplitter, append_handle, append_word};
+use crate::fulltext::append_handle;
 use crate::key::{INDEX_PREFIX_LEN, TABLE_PREFIX_LEN, index_prefix, table_prefix};
 use crate::memcomparable::{INT_FLAG, NULL_FLAG, UINT_FLAG, i64_bytes};
 use crate::row::{Cell, HandleLayout, RowView, RowWriter, column_id, handle_column};
+use crate::terms::TermExtractor;
 use crate::{ColumnCodec, ColumnId, HandleRef};
-use ilmenite_types::uvarint::write_uvarint;
 use ilmenite_types::{Datum, Error, Result};
 
 /// The location of a column's value: the row or its handle.
@@ -92,8 +89,16 @@ pub struct IndexEncoder {
     array: Option<usize>,
     /// The byte offset, within the encoded array, of the element whose index entry is being encoded.
     element: usize,
-    /// The words of the current row, if this is a FULLTEXT index.
-    words: Option<Box<WordCounter>>,
+    terms: Option<Box<Terms>>,
+}
+
+/// The state of an index whose entries are terms.
+#[derive(Debug)]
+struct Terms {
+    extractor: Box<dyn TermExtractor>,
+    leading_columns: usize,
+    /// The part of the current row's keys that precedes the term.
+    key_prefix: Vec<u8>,
 }
 
 /// A cursor over the entries that one row has in an index.
@@ -102,7 +107,7 @@ pub struct RowEntries<'a> {
     /// The stored row. It is not a `RowView`, because moving one costs as much as encoding an integer key.
     row: &'a [u8],
     handle: HandleRef<'a>,
-    /// The byte offset of the next array element or the position of the next word, or `None` if there are no
+    /// The byte offset of the next array element or the position of the next term, or `None` if there are no
     /// more entries.
     next: Option<usize>,
 }
@@ -115,17 +120,14 @@ impl RowEntries<'_> {
         let Some(at) = self.next.take() else {
             return Ok(None);
         };
-        if let Some(words) = &self.encoder.words {
-            let Some((word, frequency)) = words.get(at) else {
-                return Ok(None);
-            };
-            self.next = Some(at + 1);
-            key.clear();
-            key.extend_from_slice(&self.encoder.prefix);
-            append_word(word, key);
-            append_handle(self.handle, key);
+        if let Some(terms) = &self.encoder.terms {
+            key.clone_from(&terms.key_prefix);
             value.clear();
-            write_uvarint(frequency.into(), value);
+            if !terms.extractor.write(at, key, value) {
+                return Ok(None);
+            }
+            self.next = Some(at + 1);
+            append_handle(self.handle, key);
             return Ok(Some(false));
         }
         if let Some(column) = self.encoder.array
@@ -176,22 +178,30 @@ impl IndexEncoder {
             table: layout.table_id,
             buffers: Buffers::default(),
             writer: RowWriter::new(),
-            words: None,
+            terms: None,
         })
     }
 
-    /// Creates the encoder of a FULLTEXT index on the layout's columns, which must be strings. Only
-    /// [`entries`](Self::entries) returns the entries of such an index.
-    pub fn for_words(layout: &IndexLayout, splitter: Arc<dyn WordSplitter>) -> Result<IndexEncoder> {
+    /// Creates an encoder that derives terms from the columns after the `leading_columns`, which must be
+    /// ascending. Only [`entries`](Self::entries) returns the entries of such an index.
+    pub fn for_terms(
+        layout: &IndexLayout,
+        leading_columns: usize,
+        extractor: Box<dyn TermExtractor>,
+    ) -> Result<IndexEncoder> {
         Ok(IndexEncoder {
-            words: Some(Box::new(WordCounter::new(splitter))),
+            terms: Some(Box::new(Terms {
+                extractor,
+                leading_columns,
+                key_prefix: Vec::new(),
+            })),
             ..IndexEncoder::new(layout)?
         })
     }
 
-    /// Returns whether this is a FULLTEXT index, and two versions of a row have the same text in its columns.
-    pub fn has_same_words(&self, a: &[u8], b: &[u8]) -> Result<bool> {
-        if self.words.is_none() {
+    /// Returns whether the entries are terms, and two versions of a row have the same values in the columns.
+    pub fn has_same_terms(&self, a: &[u8], b: &[u8]) -> Result<bool> {
+        if self.terms.is_none() {
             return Ok(false);
         }
         let (a, b) = (RowView::new(a)?, RowView::new(b)?);
@@ -220,8 +230,8 @@ impl IndexEncoder {
     /// Returns a cursor over all index entries of a stored row.
     #[inline(always)]
     pub fn entries<'a>(&'a mut self, row: &'a [u8], handle: HandleRef<'a>) -> Result<RowEntries<'a>> {
-        if self.words.is_some() {
-            self.count_words(row, handle)?;
+        if self.terms.is_some() {
+            self.extract_terms(row, handle)?;
         }
         Ok(RowEntries {
             encoder: self,
@@ -231,14 +241,21 @@ impl IndexEncoder {
         })
     }
 
-    fn count_words(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<()> {
+    fn extract_terms(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<()> {
         let row = RowView::new(row)?;
-        if let Some(words) = &mut self.words {
-            words.clear();
-            for column in &self.columns {
-                words.add(column.text(&row, handle, &mut self.buffers.cell)?);
+        if let Some(terms) = &mut self.terms {
+            let (leading, sources) = self.columns.split_at(terms.leading_columns);
+            self.prefix[..].clone_into(&mut terms.key_prefix);
+            for column in leading {
+                column.append_part(&row, handle, 0, &mut self.buffers, &mut terms.key_prefix)?;
             }
-            words.finish();
+            for (at, column) in sources.iter().enumerate() {
+                terms.extractor.read(
+                    column.text(&row, handle, &mut self.buffers.cell)?,
+                    at,
+                    sources.len(),
+                );
+            }
         }
         Ok(())
     }

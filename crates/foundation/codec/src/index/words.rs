@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use ilmenite_types::uvarint::write_uvarint;
+
 use crate::fulltext::WordSplitter;
+use crate::terms::{TermExtractor, append_term};
 
 /// The least number of words at which repeated words are merged before the row ends. Merging keeps the memory
 /// for a large row proportional to its distinct words.
@@ -85,14 +88,14 @@ impl WordList {
 
 /// The distinct words of a row in key order, with their frequencies. Its buffers are reused for every row.
 #[derive(Debug)]
-pub(super) struct WordCounter {
+pub struct WordCounter {
     splitter: Arc<dyn WordSplitter>,
     list: WordList,
     scratch: Vec<u8>,
 }
 
 impl WordCounter {
-    pub(super) fn new(splitter: Arc<dyn WordSplitter>) -> WordCounter {
+    pub fn new(splitter: Arc<dyn WordSplitter>) -> WordCounter {
         WordCounter {
             splitter,
             list: WordList::default(),
@@ -101,7 +104,7 @@ impl WordCounter {
     }
 
     /// Starts a new row.
-    pub(super) fn clear(&mut self) {
+    fn clear(&mut self) {
         // Encoders are cached, so the buffers of an unusually large row are released.
         if self.list.words.capacity() > MERGE_AT_LEAST {
             self.list = WordList::default();
@@ -110,22 +113,27 @@ impl WordCounter {
         self.list.words.clear();
         self.list.merged = 0;
     }
+}
 
-    /// Adds the words of one column.
-    pub(super) fn add(&mut self, text: &[u8]) {
+impl TermExtractor for WordCounter {
+    fn read(&mut self, text: &[u8], position: usize, count: usize) {
+        if position == 0 {
+            self.clear();
+        }
         let list = &mut self.list;
         self.splitter
             .split(text, &mut self.scratch, &mut |key| list.push(key));
+        if position + 1 == count {
+            list.merge();
+        }
     }
 
-    /// Ends the row. It must be called before `get`.
-    pub(super) fn finish(&mut self) {
-        self.list.merge();
-    }
-
-    /// Returns the key and the frequency of the word at this position in key order.
-    pub(super) fn get(&self, position: usize) -> Option<(&[u8], u32)> {
-        let word = self.list.words.get(position)?;
-        Some((word.key(&self.list.keys), word.count))
+    fn write(&self, at: usize, key: &mut Vec<u8>, value: &mut Vec<u8>) -> bool {
+        let Some(word) = self.list.words.get(at) else {
+            return false;
+        };
+        append_term(word.key(&self.list.keys), key);
+        write_uvarint(word.count.into(), value);
+        true
     }
 }

@@ -24,7 +24,8 @@ fn entries(first: &str, second: Option<&str>) -> Vec<(Vec<u8>, Vec<u8>)> {
     let text = string(TypeCode::Blob, "utf8mb4_bin");
     let columns = vec![index_column(3, text.clone()), index_column(4, text.clone())];
     let layout = layout(false, columns, HandleLayout::HIDDEN);
-    let mut encoder = IndexEncoder::for_words(&layout, Arc::new(SplitAtSpaces)).unwrap();
+    let words = ilmenite_codec::index::WordCounter::new(Arc::new(SplitAtSpaces));
+    let mut encoder = IndexEncoder::for_terms(&layout, 0, Box::new(words)).unwrap();
     let mut cells = vec![(3, text.clone(), Datum::text(first))];
     cells.extend(second.map(|second| (4, text, Datum::text(second))));
     let stored = row(&cells);

@@ -34,6 +34,22 @@ async fn binary_log_is_served_and_continues_with_the_paused_fulltext_build() {
     assert_not_restarted(&server, &job);
     admin_check(conn, "articles").await;
 
+    // The release stored a SPATIAL index without entries.
+    let near = "SELECT id FROM branches FORCE INDEX (place) WHERE ST_Distance(place, ST_GeomFromText('POINT(52.5 13.4)', 4326)) < 9000";
+    for is_built in [false, true] {
+        assert_eq!(rows(conn, near).await, [["1"]]);
+        assert_eq!(
+            format!("{:?}", rows(conn, "SHOW WARNINGS").await).contains("REBUILD"),
+            !is_built
+        );
+        assert_eq!(
+            format!("{:?}", rows(conn, &format!("EXPLAIN {near}")).await).contains("index:place"),
+            is_built
+        );
+        admin_check(conn, "branches").await;
+        run(conn, "ALTER TABLE branches ALTER INDEX place REBUILD").await;
+    }
+
     assert_eq!(number(conn, "SELECT COUNT(*) FROM ticks").await, 0);
     run(conn, "SET GLOBAL event_scheduler = ON").await;
     wait_until(120, "the stored event runs", || async {

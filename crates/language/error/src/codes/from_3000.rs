@@ -197,8 +197,8 @@ codes! {
         "Add an alias (AS name) after the table function.";
     json_table_value_out_of_range(column) = 3669 b"22003" User "Value is out of range for JSON_TABLE's column '{column}'",
         "Declare the column with a larger type, or add an ON ERROR clause.";
-    spatial_index_unused(column) = 3674 b"HY000" User "The spatial index on column '{column}' is kept in the table definition, but it does not speed up queries.",
-        "To narrow a search, index generated columns that hold the coordinates.";
+    spatial_index_unused(column) = 3674 b"HY000" User "The spatial index on column '{column}' will not be used by the query optimizer since the column does not have an SRID attribute. Consider adding an SRID attribute to the column.",
+        "Drop the index, add the attribute, and create the index again. The same code reports an index from release 0.1 that needs ALTER INDEX … REBUILD.";
     regexp_illegal_argument() = 3685 b"HY000" User "Illegal argument to a regular expression.",
         "Specify a non-empty pattern.";
     regexp_index_out_of_bounds() = 3686 b"HY000" User "Index out of bounds in regular expression search.",

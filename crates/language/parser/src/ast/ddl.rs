@@ -343,6 +343,15 @@ pub enum IndexKind {
     Primary,
     Fulltext,
     Spatial,
+    /// A VECTOR index, with the distance that its options specify.
+    Vector(Option<VectorDistance>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VectorDistance {
+    Euclidean,
+    Cosine,
+    InnerProduct,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -462,6 +471,9 @@ pub enum AlterAction {
     RenameIndex {
         from: String,
         to: String,
+    },
+    RebuildIndex {
+        name: String,
     },
     IndexVisibility {
         name: String,

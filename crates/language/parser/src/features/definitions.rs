@@ -149,13 +149,18 @@ pub(super) const FEATURES: &[Feature] = &[
     other(
         IndexOption,
         Support::Warned(3674),
-        "SPATIAL",
+        "SPATIAL on a column without an SRID",
         "CREATE TABLE x (a POINT NOT NULL, SPATIAL KEY (a))",
     ),
-    refused(
+    ignored(
         IndexOption,
-        "VECTOR",
-        "CREATE TABLE x (a VECTOR(3), VECTOR INDEX (a))",
+        "M",
+        "CREATE TABLE x (a VECTOR(3), VECTOR INDEX (a) M=8)",
+    ),
+    ignored(
+        IndexOption,
+        "USING HNSW",
+        "CREATE TABLE x (a VECTOR(3), VECTOR INDEX ((VEC_L2_DISTANCE(a))) USING HNSW)",
     ),
     ignored(
         ColumnOption,

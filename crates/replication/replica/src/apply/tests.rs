@@ -54,6 +54,7 @@ async fn create_table(engine: &NodeServices, name: &str, clustered: bool) -> Tab
         implicit: false,
         fulltext: None,
         spatial: false,
+        vector: None,
         using_btree: false,
     };
     let column = |name| ColumnInfo::new(name, FieldType::new(TypeCode::LongLong));

@@ -84,7 +84,9 @@ impl MysqlTable {
                 .chain(table.checks.list.iter_mut().map(|check| &mut check.condition))
                 .for_each(remove_introducers);
         }
-        let keys = keys(&table);
+        let mut keys = keys(&table);
+        // MySQL has no VECTOR indexes.
+        keys.retain(|key| key.vector.is_none());
         let is_portable = |partition: &&PartitionInfo| {
             !partition
                 .definitions

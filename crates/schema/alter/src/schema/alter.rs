@@ -82,7 +82,7 @@ pub fn begin_alter(
             "change to the clustered primary key of a partitioned table",
         ));
     }
-    let copies = begin_retype(table, &preview, job, zone)?;
+    let copies = begin_retype(table, &preview, &subjobs, job, zone)?;
     begin_checks(table, &subjobs);
     begin_renames(table, &preview);
     check_names_read(table, &preview)?;

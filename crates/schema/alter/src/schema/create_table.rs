@@ -156,6 +156,10 @@ pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
     table.auto_inc_id = 0;
     table.foreign_keys = Default::default();
     table.triggers.clear();
+    table
+        .indexes
+        .iter_mut()
+        .for_each(|index| index.reset_entry_rules());
     forget_row_keys(&mut table);
     // The copy keeps the column and index ids, and the values that rows read for columns that they do not
     // store (`origin_default`). EXCHANGE PARTITION between the two tables then needs no data conversion.

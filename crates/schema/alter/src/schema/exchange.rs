@@ -105,7 +105,10 @@ pub fn have_same_layout(table: &TableInfo, other: &TableInfo) -> bool {
     };
     let has_same_entries = |index: &IndexInfo| {
         let other = other.index(&index.name.lower);
-        other.is_some_and(|other| (other.id, other.value_version) == (index.id, index.value_version))
+        other.is_some_and(|other| {
+            (other.id, other.value_version) == (index.id, index.value_version)
+                && other.vector_model() == index.vector_model()
+        })
     };
     kind(table) == kind(other)
         && table.columns.len() == other.columns.len()

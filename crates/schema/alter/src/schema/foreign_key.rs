@@ -17,6 +17,7 @@ use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
 fn begins(key: &IndexSpec, columns: &[Name]) -> bool {
     key.condition.is_none()
         && key.fulltext.is_none()
+        && key.vector.is_none()
         && key.columns.len() >= columns.len()
         && key.columns.iter().zip(columns).all(|(part, column)| {
             let whole = part.length.is_none() && part.expression.is_none() && !part.descending;
@@ -67,6 +68,7 @@ fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
         implicit: true,
         fulltext: None,
         spatial: false,
+        vector: None,
         using_btree: false,
     }
 }

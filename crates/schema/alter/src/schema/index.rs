@@ -1,12 +1,15 @@
 //! Builds an `IndexInfo` from an index specification and enforces MySQL's limits on indexes.
 
-use ilmenite_catalog::{ColumnInfo, GlobalIndexInfo, IndexColumn, IndexInfo, Name, SchemaState, TableInfo};
+use ilmenite_catalog::{
+    ColumnInfo, GlobalIndexInfo, IndexColumn, IndexInfo, Name, SchemaState, TableInfo, VectorInfo,
+};
 use ilmenite_error::Error;
 use ilmenite_table::{ExprOwner, TableExpr};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::fulltext::{check_fulltext_columns, fulltext_columns};
 use super::spatial::{check_indexed_column, is_spatial, spatial_columns};
+use super::vector::{leading_columns, vector_columns};
 use super::{MAX_KEY_BYTES, MAX_KEY_PARTS, MAX_KEYS, MAX_NAME_CHARS, check_name};
 use crate::error::{CommentedObject, DdlError, Result};
 use crate::statement::{IndexPart, IndexSpec, JobWarning};
@@ -41,8 +44,9 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         });
     }
     let condition = index_condition(table, spec, &name)?;
-    let spatial = is_spatial(table, spec);
+    let spatial = spec.vector.is_none() && is_spatial(table, spec);
     let columns = match spec.fulltext {
+        _ if spec.vector.is_some() => vector_columns(table, spec)?,
         _ if spatial => spatial_columns(table, spec)?,
         Some(_) => fulltext_columns(table, spec)?,
         None => index_columns(table, &spec.columns, spec.primary)?,
@@ -65,7 +69,9 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         multi_valued: arrays > 0,
         fulltext: spec.fulltext.clone(),
         spatial,
-        using_btree: spec.using_btree && !spatial && spec.fulltext.is_none(),
+        has_cells: spatial,
+        vector: spec.vector.map(VectorInfo::untrained),
+        using_btree: spec.using_btree && spec.vector.is_none() && !spatial && spec.fulltext.is_none(),
         columns,
         name,
         state,
@@ -117,7 +123,7 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
 }
 
 /// Returns a warning for each index that satisfies `is_new` and duplicates an earlier index of `table`, or
-/// is a SPATIAL index.
+/// is a SPATIAL index on a column without an SRID.
 pub fn index_warnings(
     schema: &Name,
     table: &TableInfo,
@@ -138,7 +144,8 @@ pub fn index_warnings(
     let spatial = new
         .clone()
         .filter(|(_, index)| index.spatial)
-        .flat_map(|(_, index)| &index.columns);
+        .flat_map(|(_, index)| &index.columns)
+        .filter(|part| table.columns[part.offset].field_type.srid.is_none());
     let unused = spatial.map(|part| JobWarning::of(&Error::spatial_index_unused(&part.name)));
     new.filter(|(at, index)| indexes[..*at].iter().any(|earlier| is_same(earlier, index)))
         .map(|(_, index)| {
@@ -194,7 +201,11 @@ pub(super) fn index_name(table: &TableInfo, spec: &IndexSpec) -> Result<Name> {
     name.map(Name::new).ok_or(DdlError::TooManyKeys { max: MAX_KEYS })
 }
 
-fn index_columns(table: &TableInfo, parts: &[IndexPart], primary: bool) -> Result<Vec<IndexColumn>> {
+pub(super) fn index_columns(
+    table: &TableInfo,
+    parts: &[IndexPart],
+    primary: bool,
+) -> Result<Vec<IndexColumn>> {
     if parts.is_empty() {
         return Err(DdlError::KeyColumnMissing {
             column: String::new(),
@@ -370,8 +381,12 @@ pub(super) fn check_parts(table: &TableInfo, index: &IndexInfo) -> Result<()> {
     if index.is_fulltext() {
         return check_fulltext_columns(table, &index.columns);
     }
+    let parts = match index.vector {
+        Some(_) => leading_columns(table, &index.columns)?,
+        None => &index.columns,
+    };
     let mut total_bytes = 0;
-    for part in &index.columns {
+    for part in parts {
         let missing = || DdlError::KeyColumnMissing {
             column: part.name.original.clone(),
         };

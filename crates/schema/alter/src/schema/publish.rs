@@ -142,6 +142,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         | AlterAction::AutoIncrement(_)
         | AlterAction::Undo(_)
         | AlterAction::ForgetKept { .. }
+        | AlterAction::RebuildIndex { .. }
         | AlterAction::ClusterPrimaryKey
         | AlterAction::RenameTable(_) => {}
     }

@@ -34,6 +34,7 @@ pub(super) fn bears_kept(action: &AlterAction) -> bool {
         AlterAction::Undo(_)
         | AlterAction::RestoreIndex { .. }
         | AlterAction::ForgetKept { .. }
+        | AlterAction::RebuildIndex { .. }
         | AlterAction::RenameIndex { .. }
         | AlterAction::IndexVisibility { .. }
         | AlterAction::AddCheck(_)

@@ -95,6 +95,11 @@ impl SubJob {
             .flatten()
     }
 
+    pub fn adds_vector_index(&self) -> bool {
+        self.index_id.is_some()
+            && matches!(&self.action, AlterAction::AddIndex(spec) if spec.vector.is_some())
+    }
+
     pub fn added_column(&self) -> Option<ColumnId> {
         matches!(self.action, AlterAction::AddColumn { .. })
             .then_some(self.column_id)

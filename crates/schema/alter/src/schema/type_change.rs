@@ -38,6 +38,7 @@ use crate::statement::{AlterAction, IndexSpec};
 pub(super) fn begin_retype(
     before: &mut TableInfo,
     after: &TableInfo,
+    subjobs: &[SubJob],
     job: JobId,
     zone: &str,
 ) -> Result<Vec<SubJob>> {
@@ -80,7 +81,7 @@ pub(super) fn begin_retype(
     copy_checks(before, after, &differing);
     // List the shadow indexes before the shadow columns, because each index must replace its original while
     // the shadow columns that it covers are still separate from their originals.
-    let mut all = copy_indexes(before, after, &copied, &differing, job)?;
+    let mut all = copy_indexes(before, after, &copied, &differing, subjobs, job)?;
     all.append(&mut copies);
     Ok(all)
 }
@@ -209,14 +210,15 @@ pub(super) fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> Stri
     }
 }
 
-/// Adds a shadow index for each index whose entries change: because one of its columns is converted or
-/// dropped, or because the clustered primary key is removed. `copied` maps the offset of each converted
-/// column to the offset of its shadow column.
+/// Adds a shadow index for each index that the statement rebuilds, or whose entries change because one of its
+/// columns is converted or dropped, or because the clustered primary key is removed. `copied` maps the offset of
+/// each converted column to the offset of its shadow column.
 fn copy_indexes(
     before: &mut TableInfo,
     after: &TableInfo,
     copied: &BTreeMap<usize, usize>,
     differing: &BTreeSet<String>,
+    subjobs: &[SubJob],
     job: JobId,
 ) -> Result<Vec<SubJob>> {
     let leaves_key = leaves_clustered_key(before, after);
@@ -237,7 +239,10 @@ fn copy_indexes(
         // in its keys, because entries that contain NULL have the row id in their key, and row ids can repeat
         // across partitions.
         let global = over_partitions(after, kept.is_global(), kept.unique, &kept.columns);
-        if known.is_some() && !is_new && !all_anew {
+        let is_rebuilt = |subjob: &SubJob| {
+            matches!(subjob.action, AlterAction::RebuildIndex { .. }) && subjob.index_id == Some(kept.id)
+        };
+        if known.is_some() && !is_new && !all_anew && !subjobs.iter().any(is_rebuilt) {
             let is_copied = index.columns.iter().any(|part| copied.contains_key(&part.offset));
             let has_others = condition_reads(after, kept)?.any(|name| differing.contains(&name));
             let is_laid_out_alike = global.version <= index.global.version;
@@ -260,6 +265,7 @@ fn copy_indexes(
         index.state = SchemaState::DeleteOnly;
         index.building_job = Some(job);
         index.readable_since = 0;
+        index.reset_entry_rules();
         let spec = IndexSpec {
             name: Some(kept.name.clone()),
             columns: Vec::new(),
@@ -272,6 +278,7 @@ fn copy_indexes(
             implicit: index.implicit,
             fulltext: index.fulltext.clone(),
             spatial: index.spatial,
+            vector: index.vector_metric(),
             using_btree: index.using_btree,
             if_not_exists: false,
         };
@@ -350,6 +357,7 @@ pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Re
         index.id = copy.id;
         index.value_version = copy.value_version;
         index.global = copy.global;
+        (index.vector, index.has_cells) = (copy.vector, copy.has_cells);
         index.columns = copy.columns;
         return Ok(());
     }

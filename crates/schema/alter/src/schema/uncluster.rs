@@ -77,6 +77,8 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
             multi_valued: false,
             fulltext: None,
             spatial: false,
+            has_cells: false,
+            vector: None,
             using_btree: options.using_btree,
             value_version: 1,
             readable_since: 0,

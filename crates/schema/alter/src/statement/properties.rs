@@ -53,7 +53,7 @@ impl ProgramChange {
 impl DdlStatement {
     pub fn adds_index(&self) -> bool {
         matches!(self, DdlStatement::AlterTable { actions, .. }
-            if actions.iter().any(|a| matches!(a, AlterAction::AddIndex(_))))
+            if actions.iter().any(|a| matches!(a, AlterAction::AddIndex(_) | AlterAction::RebuildIndex { .. })))
     }
 
     /// Returns the job that this statement undoes, if an earlier release has queued it as an undo.

@@ -92,6 +92,7 @@ pub(crate) fn index(name: &str, columns: &[&str]) -> IndexSpec {
         implicit: false,
         fulltext: None,
         spatial: false,
+        vector: None,
         using_btree: false,
     }
 }

@@ -108,7 +108,11 @@ impl TransformStage {
             }
             Transform::Convert { from, to } => Transformer::Convert(Box::new(RowConverter::new(from, to)?)),
             Transform::Repartition(table) => {
-                let (copier, target) = RepartitionCopier::of(table)?
+                // The copier writes no entries here, so a worker need not load the models of VECTOR indexes.
+                let mut table = table.clone();
+                table.indexes.retain(|index| index.vector.is_none());
+                table.retained_indexes.clear();
+                let (copier, target) = RepartitionCopier::of(&table)?
                     .zip(table.after_repartitioning())
                     .ok_or_else(|| DdlError::bug("a repartitioning has no target layout"))?;
                 Transformer::Repartition(Box::new((copier.only_rows(), PartitioningValues::new(&target)?)))

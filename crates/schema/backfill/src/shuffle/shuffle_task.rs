@@ -85,6 +85,7 @@ impl TaskKind for ShuffleKind {
             return self.0.run(context).await;
         }
         let meta = context.task.meta.parsed::<BuildMeta>()?;
+        self.0.engine.load_models(&meta).await?;
         Ok(value(&ingest_range(&self.0.engine, &context, &meta).await?)?)
     }
 

@@ -21,9 +21,9 @@ use serde::{Deserialize, Serialize};
 use super::{ArchiveHead, DIRECTORY, FORMAT, LogArchive, Record};
 use crate::document;
 use crate::error::{Error, Result};
-use crate::manifest::TableBackup;
 use crate::runs::{copy_ranges, finish_runs};
 use crate::scope::key_ranges;
+use crate::table_backup::TableBackup;
 
 pub(super) const MANIFEST_PREFIX: &str = "manifest-";
 pub(super) const GAP: &str = "gap";

@@ -64,8 +64,8 @@ impl IndexInfo {
     }
 
     /// Returns whether the index's keys are the values of its columns, so that it can serve lookups, ordering
-    /// and statistics. The keys of a FULLTEXT index are words instead, and a SPATIAL index has no entries.
+    /// and statistics. The keys of the other kinds are words, cells or lists.
     pub fn has_column_keys(&self) -> bool {
-        !self.is_fulltext() && !self.spatial
+        !self.is_fulltext() && !self.spatial && self.vector.is_none()
     }
 }

@@ -201,6 +201,9 @@ impl IndexInfo {
             }
             obstacles_in(&fulltext.unknown, &[], &mut found);
         }
+        if let Some(vector) = &self.vector {
+            obstacles_in(&vector.unknown, &[], &mut found);
+        }
         obstacles_in(&unknown, OF_INDEX, &mut found);
         for column in &self.columns {
             obstacles_in(&column.unknown, OF_INDEX_COLUMN, &mut found);

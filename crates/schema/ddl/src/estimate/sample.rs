@@ -183,6 +183,8 @@ fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
 pub(crate) struct TableSample {
     extension: RowExtender,
     codecs: Vec<IndexCodec>,
+    /// For each index, the dimension of its column if it is a VECTOR index that has no model yet.
+    untrained: Vec<Option<u32>>,
     copier: Option<RepartitionCopier>,
     pub rows: u64,
     pub row_bytes: u64,
@@ -244,7 +246,14 @@ impl TableSample {
     fn with(table: &TableInfo, indexes: &[&IndexInfo], copier: Option<RepartitionCopier>) -> Result<Self> {
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         let codecs = indexes.iter().map(|index| IndexCodec::new(table, index));
+        let untrained = |index: &&IndexInfo| {
+            table.columns[index.columns.last()?.offset]
+                .field_type
+                .vector_dimension()
+                .filter(|_| index.vector_model().is_none())
+        };
         Ok(TableSample {
+            untrained: indexes.iter().map(untrained).collect(),
             extension: RowExtender::for_indexes(table, &ids)?,
             codecs: codecs.collect::<std::result::Result<_, _>>()?,
             entries: vec![SampledEntries::default(); indexes.len() + usize::from(copier.is_some())],
@@ -271,6 +280,14 @@ impl TableSample {
                 }
                 let mut entries = encoder.entries(row, handle)?;
                 while entries.next(&mut key, &mut value)?.is_some() {
+                    if let Some(dimension) = self.untrained[at] {
+                        // The row's last bytes stand in for the code: two floats, and one bit for each of the row's floats.
+                        value.extend(
+                            row.iter()
+                                .rev()
+                                .take(8 + (dimension as usize).min(row.len() / 4) / 8),
+                        );
+                    }
                     self.entries[at].add(&key, &value);
                 }
             }

@@ -175,6 +175,7 @@ impl JobType {
             AlterAction::EnforceCheck { .. } => JobType::AlterCheck,
             AlterAction::RenameIndex { .. } => JobType::RenameIndex,
             AlterAction::RestoreIndex { .. } => JobType::AddIndex,
+            AlterAction::RebuildIndex { .. } => JobType::AddIndex,
             AlterAction::ForgetKept { .. } => JobType::DropIndex,
             AlterAction::Undo(_) => JobType::MultiSchemaChange,
             AlterAction::IndexVisibility { .. } => JobType::IndexVisibility,

@@ -58,6 +58,7 @@ enum When {
     NewForeignKeys,
     /// The job restores a column whose default differs from row to row.
     RowDefaults,
+    NewVectorIndexes,
     /// The job builds indexes (`true`), or builds none (`false`).
     NewIndexes(bool),
     /// The job numbers the rows of its first (0) or second (1) table.
@@ -75,6 +76,7 @@ type StageGroup = (When, &'static [JobStage]);
 
 const BEGIN: StageGroup = (When::Always, &[Begin]);
 const DEFAULTS: StageGroup = (When::RowDefaults, &[FillDefaults]);
+const TRAIN: StageGroup = (When::NewVectorIndexes, &[Train]);
 const SCAN: StageGroup = (When::Always, &[Validate, Validating]);
 const BUILD: StageGroup = (When::Always, &[DeleteOnly, WriteOnly, Backfill]);
 const FILL: StageGroup = (When::Always, &[WriteOnly, Backfill]);
@@ -103,6 +105,7 @@ const REKEY: &[StageGroup] = &[
     BEGIN,
     (When::NewNumbers(0), NUMBER_STAGES),
     DEFAULTS,
+    TRAIN,
     (When::NewIndexes(false), SCAN.1),
     (When::NewIndexes(true), BUILD.1),
     BARRIER,
@@ -175,6 +178,7 @@ impl JobPlan {
                 groups: &[
                     BEGIN,
                     DEFAULTS,
+                    TRAIN,
                     BUILD,
                     BARRIER,
                     VERIFY,
@@ -341,6 +345,7 @@ impl Job {
                     && matches!(&subjob.action, AlterAction::AddIndex(spec) if spec.unique || spec.primary)
             }),
             When::Verifying => self.reorg.verify == VerifyLevel::Full || self.meets(When::UniqueEntries),
+            When::NewVectorIndexes => subjobs.any(|subjob| subjob.adds_vector_index()),
             When::RowDefaults => subjobs.any(|subjob| subjob.fills_newer_rows),
             When::NewForeignKeys => self.validates_foreign_keys() && self.builds_indexes(),
             When::NewIndexes(builds) => self.builds_indexes() == builds,

@@ -18,6 +18,8 @@ pub enum JobStage {
     Validate,
     /// The validation task is running.
     Validating,
+    /// Trains the models of the new VECTOR indexes, which are delete-only.
+    Train,
     /// New indexes are delete-only. Moves them to write-only.
     DeleteOnly,
     /// New indexes are write-only. Takes the snapshot, moves them to write-reorganization and submits the

@@ -233,6 +233,7 @@ impl Worker {
         let is_there =
             |table: i64| coming.contains(&table) || self.catalog.view().table_by_id(table).is_some();
         ilmenite_stats::remove_orphans(&self.store, is_there).await?;
+        self.delete_unused_models().await?;
         let notes = self.noted_indexes().await?;
         let jobs = self.rows.jobs().await?;
         for (table, index) in notes {

@@ -212,6 +212,7 @@ impl Worker {
                 job.estimated = estimate.as_ref().map(|estimate| estimate.cost);
                 job.layout = estimate.and_then(|estimate| estimate.layout);
             }
+            StepAction::Train => Box::pin(self.train(job, interrupt)).await?,
             StepAction::FillDefaults => self.fill_defaults(job, interrupt).await?,
             StepAction::Postpone => self.release_holds(job, None).await?,
             StepAction::Drop => job.row_count += self.clear_partitions(job, interrupt).await?,

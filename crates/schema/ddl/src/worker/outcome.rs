@@ -65,6 +65,7 @@ pub(super) type StepResult<T> = Result<T, StepError>;
 pub(super) enum StepAction {
     Begin,
     FillDefaults,
+    Train,
     MakeWriteOnly,
     StartValidation,
     StartBuild,
@@ -95,6 +96,7 @@ impl StepAction {
         match stage {
             JobStage::Begin | JobStage::Locked => StepAction::Begin,
             JobStage::FillDefaults => StepAction::FillDefaults,
+            JobStage::Train => StepAction::Train,
             JobStage::Validate => StepAction::StartValidation,
             JobStage::DeleteOnly => StepAction::MakeWriteOnly,
             JobStage::WriteOnly => StepAction::StartBuild,
@@ -131,6 +133,7 @@ impl StepAction {
         matches!(
             self,
             FillDefaults
+                | Train
                 | MakeWriteOnly
                 | StartValidation
                 | StartBuild

@@ -49,6 +49,7 @@ impl<'a> Step<'a> {
         let mut table = None;
         match action {
             StepAction::Begin => self.begin().await?,
+            StepAction::Train => Box::pin(self.store_models()).await?,
             StepAction::MakeWriteOnly => drop(self.advance_indexes(SchemaState::WriteOnly).await?),
             StepAction::StartBuild if self.job.statement.imports() => {
                 table = Some(self.begin_filling().await?)

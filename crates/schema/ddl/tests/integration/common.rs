@@ -562,6 +562,7 @@ pub(crate) fn key(name: &str, columns: &[&str]) -> IndexSpec {
         implicit: false,
         fulltext: None,
         spatial: false,
+        vector: None,
         using_btree: false,
         condition: None,
         global: false,

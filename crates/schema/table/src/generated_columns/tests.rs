@@ -143,6 +143,8 @@ fn virtual_column_index_entries_match_the_queried_value() {
         multi_valued: false,
         fulltext: None,
         spatial: false,
+        has_cells: false,
+        vector: None,
         using_btree: false,
         value_version: 1,
         readable_since: 0,

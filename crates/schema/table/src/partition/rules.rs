@@ -51,6 +51,13 @@ pub fn check_partitions(table: &TableInfo) -> Result<()> {
     if !table.foreign_keys.is_empty() {
         return Err(SqlError::foreign_key_and_partitions().into());
     }
+    if table
+        .indexes
+        .iter()
+        .any(|index| index.vector.is_some() && index.is_global())
+    {
+        return Err(SqlError::not_supported_yet("GLOBAL VECTOR indexes").into());
+    }
     if table.indexes.iter().any(|index| index.is_fulltext()) {
         return Err(SqlError::fulltext_on_partitioned_table().into());
     }

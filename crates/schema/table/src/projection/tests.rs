@@ -39,6 +39,8 @@ fn indexed_table() -> TableInfo {
             multi_valued: false,
             fulltext: None,
             spatial: false,
+            has_cells: false,
+            vector: None,
             using_btree: false,
             value_version: 1,
             readable_since: 0,

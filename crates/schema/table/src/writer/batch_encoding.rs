@@ -207,10 +207,10 @@ fn push_all(
     [key, value]: [&mut Vec<u8>; 2],
     [listed, builder]: [&mut EncodedBatchBuilder; 2],
 ) -> Result<()> {
-    // An update of other columns leaves the entries as they are, so the text need not be tokenized.
+    // An update of other columns leaves the entries as they are, so they need not be derived again.
     if let [Some((old_handle, old)), Some((new_handle, new))] = sides
         && (old_handle, tables[0]) == (new_handle, tables[1])
-        && encoder.has_same_words(old, new)?
+        && encoder.has_same_terms(old, new)?
     {
         return Ok(());
     }

@@ -44,7 +44,7 @@ struct Index<'a> {
     columns: Vec<String>,
     is_unique: bool,
     is_visible: bool,
-    /// `BTREE`, `FULLTEXT` or `SPATIAL`.
+    /// `BTREE`, `FULLTEXT`, `SPATIAL` or `VECTOR`.
     kind: &'a str,
 }
 

@@ -235,6 +235,9 @@ impl AlterTableTranslator<'_> {
                 from: Name::new(from),
                 to: Name::new(to),
             },
+            AlterAction::RebuildIndex { name } => Action::RebuildIndex {
+                name: Name::new(name),
+            },
             AlterAction::IndexVisibility { name, invisible } => Action::IndexVisibility {
                 name: Name::new(name),
                 invisible: *invisible,

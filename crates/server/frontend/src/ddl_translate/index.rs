@@ -1,10 +1,10 @@
 //! Translates index definitions.
 
 use ilmenite_alter::{IndexPart, IndexSpec};
-use ilmenite_catalog::Name;
+use ilmenite_catalog::{Name, VectorMetric};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::sql::{CastType, Expr};
-use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef};
+use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef, VectorDistance};
 use ilmenite_types::{Charset, Collation};
 
 /// Returns the index implied by PRIMARY KEY or UNIQUE in a column definition, and its CLUSTERED or
@@ -30,6 +30,7 @@ pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
         implicit: false,
         fulltext: None,
         spatial: false,
+        vector: None,
         using_btree: false,
         condition: None,
         global: def.global,
@@ -63,6 +64,34 @@ fn with_collation(text: &str, expr: &Expr, collation: Collation, implied: Collat
         return format!("({text} collate {})", collation.name());
     }
     text.to_owned()
+}
+
+/// Returns the metric of a VECTOR index, and replaces TiDB's key part `(VEC_L2_DISTANCE(v))` with its column.
+fn vector_metric(def: &IndexDef, columns: &mut [IndexPart]) -> Result<Option<VectorMetric>> {
+    let IndexKind::Vector(distance) = def.kind else {
+        return Ok(None);
+    };
+    let mut metric = distance.map(|distance| match distance {
+        VectorDistance::Euclidean => VectorMetric::Euclidean,
+        VectorDistance::Cosine => VectorMetric::Cosine,
+        VectorDistance::InnerProduct => VectorMetric::InnerProduct,
+    });
+    if let (Some(IndexPartDef::Expression { expr, .. }), Some(last)) = (def.parts.last(), columns.last_mut())
+        && let Expr::Function(call) = expr.without_parentheses()
+        && let [Expr::Column(column)] = &call.args[..]
+        && let Some(named) = VectorMetric::ALL
+            .into_iter()
+            .find(|of| Some(of.distance()) == ilmenite_expr::metric_of_function(&call.name))
+        && *metric.get_or_insert(named) == named
+    {
+        (last.column, last.expression) = (Name::new(&column.name), None);
+    }
+    match columns.iter().any(|part| part.expression.is_some()) {
+        true => Err(Error::wrong_arguments(
+            "VECTOR INDEX: only its last part can be an expression, which must name its distance, as in (VEC_COSINE_DISTANCE(column))",
+        )),
+        false => Ok(metric.or(Some(VectorMetric::Euclidean))),
+    }
 }
 
 /// Translates an index definition. `collation` is the connection's collation, and `implied` is the one that
@@ -107,6 +136,7 @@ pub(super) fn index_spec(def: &IndexDef, collation: Collation, implied: Collatio
     }
     Ok(IndexSpec {
         name: def.name.as_deref().map(Name::new),
+        vector: vector_metric(def, &mut columns)?,
         columns,
         unique: matches!(def.kind, IndexKind::Unique | IndexKind::Primary),
         primary: def.kind == IndexKind::Primary,

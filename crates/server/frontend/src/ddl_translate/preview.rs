@@ -352,7 +352,10 @@ fn changes_only_indexes(statement: &DdlStatement) -> bool {
         Action::AddIndex(spec) => !spec.primary,
         action => matches!(
             action,
-            Action::DropIndex { .. } | Action::RenameIndex { .. } | Action::IndexVisibility { .. }
+            Action::DropIndex { .. }
+                | Action::RenameIndex { .. }
+                | Action::IndexVisibility { .. }
+                | Action::RebuildIndex { .. }
         ),
     };
     matches!(statement, DdlStatement::AlterTable { actions, .. } if actions.iter().all(is_of_index))

@@ -157,6 +157,7 @@ fn with_index(table: &TableInfo, columns: &[usize]) -> Option<TableRef> {
         implicit: false,
         fulltext: None,
         spatial: false,
+        vector: None,
         using_btree: false,
         condition: None,
         global: false,

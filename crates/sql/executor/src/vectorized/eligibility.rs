@@ -89,17 +89,11 @@ fn is_plain(scan: &TableScan) -> bool {
 }
 
 /// Returns whether vectorized execution supports the way the scan reads rows. The scan must run forward, must
-/// not output the raw record key or value, and must not use a multi-valued index, a loose index scan or a
-/// limit.
+/// not output the raw record key or value, and must not use a multi-valued index, an index of terms, a
+/// loose index scan or a limit.
 fn is_read_plainly(scan: &TableScan) -> bool {
-    let has_one_entry_a_row = match &scan.path {
-        AccessPath::Table { .. } => true,
-        AccessPath::Index { index, .. } => {
-            let index = scan.table.index_by_id(*index);
-            index.is_some_and(|index| !index.multi_valued)
-        }
-    };
-    has_one_entry_a_row
+    scan.index()
+        .is_none_or(|index| !index.multi_valued && index.has_column_keys())
         && scan.key_slot.is_none()
         && scan.raw_slot.is_none()
         && scan.fulltext.is_none()

@@ -407,9 +407,13 @@ pub fn key_line(key: &Key<'_>) -> String {
         (false, false) if key.fulltext.is_some() => {
             format!("FULLTEXT KEY {} ({parts})", identifier(key.name))
         }
+        (false, false) if key.vector.is_some() => format!("VECTOR KEY {} ({parts})", identifier(key.name)),
         (false, false) if key.spatial => format!("SPATIAL KEY {} ({parts})", identifier(key.name)),
         (false, false) => format!("KEY {} ({parts})", identifier(key.name)),
     };
+    if let Some(metric) = key.vector {
+        let _ = write!(line, " `DISTANCE`='{}'", metric.name());
+    }
     if key.using_btree {
         line.push_str(" USING BTREE");
     }

@@ -28,6 +28,16 @@ impl ExplainWriter<'_> {
                 partitions.describe(&scan.table, self.eval)
             );
         }
+        if let Some((search, index)) = scan.nearest.as_ref().zip(scan.index()) {
+            let searched = Operator::new("VectorSearch", rows)
+                .access(by_index(scan, &table))
+                .info(index.search_status());
+            return self.chain(
+                selection_of(&search.filter, rows).into_iter().chain([searched]),
+                "",
+                place,
+            );
+        }
         let (access, kind) = match scan.path {
             AccessPath::Table { .. } => (table.clone(), kind_of(scan, "TableFullScan", "TableRangeScan")),
             AccessPath::Index { .. } => (
@@ -208,11 +218,7 @@ fn in_store<'n>(
 
 /// Returns the access object text for an index scan: the table, the index and the index's columns.
 fn by_index(scan: &TableScan, table: &str) -> String {
-    let index = match scan.path {
-        AccessPath::Index { index, .. } => scan.table.index_by_id(index),
-        AccessPath::Table { .. } => None,
-    };
-    index.map_or_else(String::new, |index| {
+    scan.index().map_or_else(String::new, |index| {
         let columns = index.columns.iter().map(|part| part.name.original.as_str());
         format!(
             "{table}, index:{}({})",

@@ -36,6 +36,7 @@ fn describe_interval(interval: &Interval, ty: &FieldType, ctx: &EvalContext) -> 
     };
     Ok(match interval {
         Interval::Null => "[NULL,NULL]".to_owned(),
+        Interval::Cells(_) => "covering cells".to_owned(),
         Interval::Elements { of, .. } => shown(of)?,
         Interval::Selected { subquery, .. } => subquery.to_string(),
         Interval::Prefix { pattern, escape } => {

@@ -6,7 +6,7 @@ use ilmenite_catalog::{IndexId, TableRef};
 use ilmenite_expr::Expr;
 use ilmenite_stats::TableStatistics;
 
-use super::{FulltextScan, Slot};
+use super::{FulltextScan, NearestSearch, Slot};
 use crate::column_bound::ColumnBound;
 use crate::lock_mode::LockMode;
 use crate::partition_pruning::PartitionedScan;
@@ -44,6 +44,7 @@ pub struct TableScan {
     pub intersected: Vec<TableScan>,
     /// The full-text searches of the table. If one supplies the rows, `path` is its index, without bounds.
     pub fulltext: Option<Box<FulltextScan>>,
+    pub nearest: Option<Box<NearestSearch>>,
     pub reverse: bool,
     /// Whether rows must be returned in the key order of the access path.
     pub keep_order: bool,

@@ -7,8 +7,10 @@ mod index_intersection;
 mod index_merge;
 mod key;
 mod keyset_pagination;
+mod nearest;
 mod possible_keys;
 mod skip_scan;
+mod spatial;
 
 use std::cell::OnceCell;
 
@@ -213,6 +215,7 @@ impl Planner<'_> {
         });
         Ok(TableScan {
             fulltext,
+            nearest: None,
             intersected: choice.intersected.into_iter().map(other).collect::<Result<_>>()?,
             table: table.info.clone(),
             alias: source.alias.clone(),
@@ -307,19 +310,7 @@ impl<'a> AccessPathSelector<'a> {
             keys.push(AccessKey::of_rows(info));
         }
         let usable = |index: &&IndexInfo| {
-            let hinted = match &hints.only {
-                Some(only) => only.contains(&index.name.lower),
-                None => true,
-            };
-            self.planner.env.is_visible(index)
-                && index.has_column_keys()
-                && !info.is_clustered(index)
-                && self.planner.env.may_read(index)
-                && self
-                    .planner
-                    .has_all(self.request.source, index, self.request.conditions)
-                && hinted
-                && !hints.ignore.contains(&index.name.lower)
+            self.may_use(index) && (index.has_column_keys() || self.serves_spatial_search(index))
         };
         keys.extend(info.indexes.iter().filter(usable).map(|index| {
             AccessKey::of_index(info, index, self.planner.env.may(Optimization::IndexExtensions))
@@ -329,6 +320,18 @@ impl<'a> AccessPathSelector<'a> {
             keys.push(AccessKey::of_rows(info));
         }
         keys
+    }
+
+    fn may_use(&self, index: &IndexInfo) -> bool {
+        let (hints, name) = (&self.source.hints, &index.name.lower);
+        self.planner.env.is_visible(index)
+            && !self.table.info.is_clustered(index)
+            && self.planner.env.may_read(index)
+            && self
+                .planner
+                .has_all(self.request.source, index, self.request.conditions)
+            && hints.only.as_ref().is_none_or(|only| only.contains(name))
+            && !hints.ignore.contains(name)
     }
 
     /// Builds and costs the access path that uses `key`. Returns `None` for an unhinted index that restricts
@@ -426,6 +429,9 @@ impl<'a> AccessPathSelector<'a> {
     /// If `by_subqueries` is set, a bound may also use a subquery that runs before the table is read, either
     /// once or for each outer row of the join.
     fn bounded(&self, key: &AccessKey<'_>, conditions: &[Expr], by_subqueries: bool) -> KeyPredicateMatch {
+        if let Some(index) = key.index.filter(|index| index.spatial) {
+            return self.cells_bounded(index, conditions, by_subqueries);
+        }
         let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
         let mut used = vec![false; conditions.len()];
         let mut counted = vec![false; conditions.len()];
@@ -528,6 +534,9 @@ impl<'a> AccessPathSelector<'a> {
 
     /// Returns the slots of the columns whose full values are stored in every entry of the key.
     fn slots_held(&self, key: &AccessKey<'_>) -> Vec<Slot> {
+        if key.index.is_some_and(|index| index.spatial) {
+            return Vec::new();
+        }
         let own = key.index.map_or(key.columns.len(), |index| index.columns.len());
         let whole = key.columns[..own].iter().filter(|column| column.whole);
         whole
@@ -573,7 +582,9 @@ impl<'a> AccessPathSelector<'a> {
                 return points;
             }
         }
-        if let Some(estimate) = &self.estimate {
+        if let Some(estimate) = &self.estimate
+            && !key.index.is_some_and(|index| index.spatial)
+        {
             return (stats.rows * estimate.within(bounds)).max(1.0);
         }
         let int_handle = key.index.is_none() && self.table.info.pk_is_handle;

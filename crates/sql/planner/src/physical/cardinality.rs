@@ -330,9 +330,10 @@ impl<'a> SelectivityEstimator<'a> {
             Interval::Point { .. } => not_null / column.distinct.max(1) as f64,
             Interval::Null => 1.0 - not_null,
             Interval::Selected { count, .. } => not_null * *count as f64 / column.distinct.max(1) as f64,
-            Interval::Prefix { .. } | Interval::Between { .. } | Interval::Elements { .. } => {
-                not_null * cost::part_of(std::slice::from_ref(interval))
-            }
+            Interval::Prefix { .. }
+            | Interval::Between { .. }
+            | Interval::Elements { .. }
+            | Interval::Cells(_) => not_null * cost::part_of(std::slice::from_ref(interval)),
         });
         parts.sum::<f64>().min(1.0)
     }

@@ -164,7 +164,7 @@ pub(crate) fn part_of(union: &[Interval]) -> f64 {
 
 fn part_of_one(interval: &Interval) -> f64 {
     match interval {
-        Interval::Point { .. } | Interval::Elements { .. } | Interval::Null => EQUAL,
+        Interval::Point { .. } | Interval::Cells(_) | Interval::Elements { .. } | Interval::Null => EQUAL,
         Interval::Selected { count, .. } => EQUAL * *count as f64,
         Interval::Prefix { .. } => TWO_SIDED,
         Interval::Between {

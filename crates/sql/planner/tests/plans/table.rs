@@ -141,6 +141,8 @@ fn index(
         multi_valued: false,
         fulltext: None,
         spatial: false,
+        has_cells: false,
+        vector: None,
         using_btree: false,
         value_version: 1,
         readable_since: 0,

@@ -44,7 +44,7 @@ impl OperatorCounts {
     /// `join` is the method of the join whose inner side is `scan`.
     fn count_scan(&mut self, scan: &TableScan, join: Option<&JoinMethod>) {
         let (AccessPath::Table { point, .. } | AccessPath::Index { point, .. }) = scan.path;
-        if point || scan.search_driver().is_some() {
+        if point || scan.search_driver().is_some() || scan.nearest.is_some() {
             return;
         }
         self.without_index |= u64::from(scan.is_full_table_scan());

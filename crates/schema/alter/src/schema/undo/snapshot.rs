@@ -439,6 +439,7 @@ pub fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         implicit: index.implicit,
         fulltext: index.fulltext.clone(),
         spatial: index.spatial,
+        vector: index.vector_metric(),
         using_btree: index.using_btree,
     })
 }

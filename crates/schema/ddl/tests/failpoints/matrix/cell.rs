@@ -100,6 +100,9 @@ axis! {
         Unique = "unique",
         /// Adds a FULLTEXT index, while concurrent writes change the frequencies of words.
         Fulltext = "fulltext",
+Spatial = "spatial",
+/// Adds a VECTOR index, which is trained unless the table is empty.
+Vector = "vector",
         /// Adds a unique index on a column with a duplicate value, which fails with error 1062.
         Duplicate = "duplicate",
         /// Adds a unique index and cancels the job during the build, in addition to the action injected at

@@ -11,11 +11,11 @@ use ilmenite_alter::{
     JobSettings, TableName,
 };
 use ilmenite_catalog::{
-    CheckInfo, FulltextInfo, FulltextParser, Name, ReferentialAction, SchemaState, TableId,
+    CheckInfo, FulltextInfo, FulltextParser, Name, ReferentialAction, SchemaState, TableId, VectorMetric,
 };
 use ilmenite_codec::Handle;
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
-use ilmenite_types::FieldFlags;
+use ilmenite_types::{FieldFlags, FieldType, GeometryType};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
@@ -104,6 +104,12 @@ impl MatrixFixture {
             let added = alter("t", vec![add(key("i", &["a"]))]);
             node.run_with(added, undoable()).await.unwrap();
             self.withdraws = true;
+        } else if matches!(kind, Kind::Spatial | Kind::Vector) {
+            if (kind, self.size) == (Kind::Vector, Size::Small) {
+                node.insert("t", &Vec::from_iter((300..1100).map(|id| row(id, Some(id), "v"))))
+                    .await;
+            }
+            node.alter("t", vec![searched_column(kind)]).await.unwrap();
         } else if kind.is_of_whole_table() {
             let mut new = plain("r");
             new.indexes.push(key("i", &["a"]));
@@ -216,7 +222,7 @@ impl MatrixFixture {
         let node = self.node();
         let mut actions = Vec::new();
         let table = node.table("t");
-        if table.handle_column().is_none_or(|key| key.id != 1) {
+        if table.handle_column().is_none_or(|key| key.id != 1) || table.column("g").is_some() {
             node.run(drop_table("t")).await.unwrap();
             fill(node, self.size).await;
         } else if self.is_altered() {
@@ -428,6 +434,10 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         Kind::Unique | Kind::Cancelled | Kind::Postponed => vec![add(unique("i", &["b", "id"]))],
         Kind::Duplicate => vec![add(unique("i", &["b"]))],
         Kind::Fulltext => vec![add(fulltext(scenario.size))],
+        Kind::Spatial | Kind::Vector => vec![add(IndexSpec {
+            vector: (scenario.kind == Kind::Vector).then_some(VectorMetric::Euclidean),
+            ..key("i", &["g"])
+        })],
         Kind::Narrowed => vec![modify(varchar("b", WIDTH - 1))],
         Kind::Rewritten => vec![modify(varchar("a", 20)), add(key("i", &["a"]))],
         Kind::Computed => computed(),
@@ -468,6 +478,28 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         query: String::new(),
         statement,
         settings,
+    }
+}
+
+/// Adds the geometry or VECTOR column `g`, which changes with `b`.
+fn searched_column(kind: Kind) -> AlterAction {
+    let (ty, expression) = match kind {
+        Kind::Vector => (
+            FieldType::vector(2),
+            "to_vector(concat('[', id, ',', crc32(b) % 999, ']'))",
+        ),
+        _ => (
+            FieldType::geometry(GeometryType::Geometry, Some(0)),
+            "linestring(point(id, 0), point(0, crc32(b) % 999))",
+        ),
+    };
+    let mut column = Box::new(ilmenite_catalog::ColumnInfo::new("g", ty));
+    column.field_type.flags.set(FieldFlags::NOT_NULL, true);
+    (column.generated.expression, column.generated.stored) = (expression.into(), true);
+    AlterAction::AddColumn {
+        column,
+        position: None,
+        if_not_exists: false,
     }
 }
 

@@ -42,7 +42,7 @@ impl AccessPathSelector<'_> {
         let mut others = Vec::new();
         for other in self.keys() {
             let bounds = self.bounded(&other, self.request.conditions, false).bounds;
-            if let Some(index) = other.index.filter(|_| !bounds.is_empty()) {
+            if let Some(index) = other.index.filter(|index| !bounds.is_empty() && !index.spatial) {
                 others.push((self.rows_in(&other, &bounds), index.id, bounds));
             }
         }
@@ -100,6 +100,7 @@ pub(super) fn scan_of_entries(
         filter: Vec::new(),
         intersected: Vec::new(),
         fulltext: None,
+        nearest: None,
         reverse: false,
         keep_order: false,
         limit: None,

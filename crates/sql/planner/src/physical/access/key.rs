@@ -58,9 +58,13 @@ impl<'k> AccessKey<'k> {
     /// (MySQL's index extensions).
     pub(super) fn of_index(info: &TableInfo, index: &'k IndexInfo, extended: bool) -> Self {
         let mut columns = parts(index);
+        if index.spatial {
+            // A cell does not give the column's value.
+            columns[0].whole = false;
+        }
         columns.extend(
             handle_behind(info, index)
-                .filter(|_| extended)
+                .filter(|_| extended && index.has_column_keys())
                 .map(KeyColumn::ascending),
         );
         AccessKey {
@@ -150,7 +154,10 @@ impl Planner<'_> {
         let key = match scan.path {
             AccessPath::Table { .. } => Some(AccessKey::of_rows(&scan.table)),
             AccessPath::Index { index, .. } => {
-                let index = scan.table.index_by_id(index).filter(|index| !index.multi_valued);
+                let index = scan
+                    .table
+                    .index_by_id(index)
+                    .filter(|index| !index.multi_valued && index.has_column_keys());
                 index.map(|index| AccessKey::of_index(&scan.table, index, extended))
             }
         };

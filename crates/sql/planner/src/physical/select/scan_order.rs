@@ -63,6 +63,20 @@ impl Planner<'_> {
             ));
         }
         let single = clauses.one_by_one();
+        if let (&FromTree::Source(source), Some(limit), [(key, descending), ..]) =
+            (&tree, limit, &clauses.order[..])
+            && single
+            && key.vector_order(*descending).is_some()
+        {
+            let mut node = self.plan_from(tree, conditions.clone(), &[], None)?.node;
+            self.attach_nearest(
+                &mut node,
+                &AccessRequest::alone(source, &conditions),
+                &clauses.order,
+                limit,
+            )?;
+            return Ok((node, false));
+        }
         // `ROW_NUMBER() OVER ()` numbers rows in scan order. Pagination queries rely on this, so use a key
         // that provides the ORDER BY order if there is one.
         let is_bare = |call: &WindowCall| call.partition.is_empty() && call.order.is_empty();
