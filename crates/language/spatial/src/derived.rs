@@ -7,7 +7,7 @@ use geo::buffer::{BufferStyle, LineCap, LineJoin};
 use geo::convex_hull::graham_hull;
 use geo::{
     BoundingRect, Buffer, Centroid, Coord, CoordsIter, Destination, Geodesic, LineString, Point, Polygon,
-    Simplify,
+    Simplify, Validation,
 };
 use ilmenite_error::{Error, Result};
 
@@ -81,10 +81,12 @@ impl Geometry {
 
     pub fn envelope(mut self, function: &dyn Display) -> Result<Geometry> {
         self.check_planar(function)?;
-        let corners = self.shape.bounding_rect().map_or(Vec::new(), |rect| {
-            let (min, max) = (rect.min(), rect.max());
-            vec![min, Coord { x: max.x, ..min }, max, Coord { x: min.x, ..max }]
-        });
+        let corners = LineString::from_iter(self.shape.coords_iter())
+            .bounding_rect()
+            .map_or(Vec::new(), |rect| {
+                let (min, max) = (rect.min(), rect.max());
+                vec![min, Coord { x: max.x, ..min }, max, Coord { x: min.x, ..max }]
+            });
         Ok(self.with_shape(convex_shape(corners)))
     }
 
@@ -114,11 +116,11 @@ impl Geometry {
     /// point, and its distance is in metres.
     pub fn buffer(mut self, distance: f64, function: &dyn Display, reserve: Reserve<'_>) -> Result<Geometry> {
         let is_geographic = self.check_operand(function)?;
-        if !matches!(self.shape, Shape::Point(_)) {
-            self.check_planar(function)?;
-        }
         if distance == 0.0 || self.is_empty() {
             return Ok(self);
+        }
+        if !matches!(self.shape, Shape::Point(_)) {
+            self.check_planar(function)?;
         }
         if distance < 0.0
             && !into_parts(self.shape.clone())
@@ -141,6 +143,11 @@ impl Geometry {
             return self.with_computed(convex_shape(corners.collect()), function);
         }
         reserve_crossings(&[&self.shape], function, reserve)?;
+        // `geo` would omit the parts of a polygon that have no area or the wrong direction.
+        let is_invalid = |part: &Shape| matches!(part, Shape::Polygon(_)) && !part.is_valid();
+        if guarded(function, || into_parts(self.shape.clone()).iter().any(is_invalid))? {
+            return Err(Error::invalid_gis_data(function));
+        }
         let style = BufferStyle::new(distance)
             .line_join(LineJoin::Round(step))
             .line_cap(LineCap::Round(step));

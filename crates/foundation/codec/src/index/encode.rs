@@ -1,5 +1,7 @@
 //! Encodes index entries from stored rows. This is the hot loop of an index build.
 
+mod terms;
+
 use jiff::tz::TimeZone;
 
 use super::{
@@ -11,9 +13,9 @@ use crate::fulltext::append_handle;
 use crate::key::{INDEX_PREFIX_LEN, TABLE_PREFIX_LEN, index_prefix, table_prefix};
 use crate::memcomparable::{INT_FLAG, NULL_FLAG, UINT_FLAG, i64_bytes};
 use crate::row::{Cell, HandleLayout, RowView, RowWriter, column_id, handle_column};
-use crate::terms::TermExtractor;
 use crate::{ColumnCodec, ColumnId, HandleRef};
 use ilmenite_types::{Datum, Error, Result};
+use terms::Terms;
 
 /// The location of a column's value: the row or its handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,15 +92,6 @@ pub struct IndexEncoder {
     /// The byte offset, within the encoded array, of the element whose index entry is being encoded.
     element: usize,
     terms: Option<Box<Terms>>,
-}
-
-/// The state of an index whose entries are terms.
-#[derive(Debug)]
-struct Terms {
-    extractor: Box<dyn TermExtractor>,
-    leading_columns: usize,
-    /// The part of the current row's keys that precedes the term.
-    key_prefix: Vec<u8>,
 }
 
 /// A cursor over the entries that one row has in an index.
@@ -182,37 +175,6 @@ impl IndexEncoder {
         })
     }
 
-    /// Creates an encoder that derives terms from the columns after the `leading_columns`, which must be
-    /// ascending. Only [`entries`](Self::entries) returns the entries of such an index.
-    pub fn for_terms(
-        layout: &IndexLayout,
-        leading_columns: usize,
-        extractor: Box<dyn TermExtractor>,
-    ) -> Result<IndexEncoder> {
-        Ok(IndexEncoder {
-            terms: Some(Box::new(Terms {
-                extractor,
-                leading_columns,
-                key_prefix: Vec::new(),
-            })),
-            ..IndexEncoder::new(layout)?
-        })
-    }
-
-    /// Returns whether the entries are terms, and two versions of a row have the same values in the columns.
-    pub fn has_same_terms(&self, a: &[u8], b: &[u8]) -> Result<bool> {
-        if self.terms.is_none() {
-            return Ok(false);
-        }
-        let (a, b) = (RowView::new(a)?, RowView::new(b)?);
-        for column in &self.columns {
-            if a.find(column.id)? != b.find(column.id)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// Returns the common prefix of all keys of the index.
     pub fn prefix(&self) -> &[u8; INDEX_PREFIX_LEN] {
         &self.prefix
@@ -239,25 +201,6 @@ impl IndexEncoder {
             handle,
             next: Some(0),
         })
-    }
-
-    fn extract_terms(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<()> {
-        let row = RowView::new(row)?;
-        if let Some(terms) = &mut self.terms {
-            let (leading, sources) = self.columns.split_at(terms.leading_columns);
-            self.prefix[..].clone_into(&mut terms.key_prefix);
-            for column in leading {
-                column.append_part(&row, handle, 0, &mut self.buffers, &mut terms.key_prefix)?;
-            }
-            for (at, column) in sources.iter().enumerate() {
-                terms.extractor.read(
-                    column.text(&row, handle, &mut self.buffers.cell)?,
-                    at,
-                    sources.len(),
-                );
-            }
-        }
-        Ok(())
     }
 
     /// Appends the key and value of a row's entry, for an index with one entry per row.

@@ -56,10 +56,8 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         index.state = SchemaState::WriteOnly;
         table.indexes.push(index);
     }
-    let (index_id, column_id) = (
-        subjob.index_id.unwrap_or_default(),
-        subjob.column_id.unwrap_or_default(),
-    );
+    let index_id = subjob.index_id.unwrap_or_default();
+    let column_id = subjob.column_id.unwrap_or_default();
     match &subjob.action {
         AlterAction::AddIndex(spec) => add_index(table, index_id, spec.primary)?,
         AlterAction::RestoreIndex { id, .. } => restore_index(table, *id)?,

@@ -12,6 +12,7 @@
 //! `ILMENITE_TEST_CELLS='task::write::after#3/kill/small/unique …'` runs the named cells.
 
 mod cell;
+mod changes;
 mod fixture;
 mod run;
 

@@ -7,21 +7,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ilmenite_alter::{
-    AlterAction, ColumnPosition, DdlError, DdlStatement, ForeignKeySpec, IndexSpec, JobId, JobRequest,
-    JobSettings, TableName,
+    AlterAction, DdlError, DdlStatement, IndexSpec, JobId, JobRequest, JobSettings, TableName,
 };
-use ilmenite_catalog::{
-    CheckInfo, FulltextInfo, FulltextParser, Name, ReferentialAction, SchemaState, TableId, VectorMetric,
-};
+use ilmenite_catalog::{Name, TableId, VectorMetric};
 use ilmenite_codec::Handle;
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
-use ilmenite_types::{FieldFlags, FieldType, GeometryType};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use super::cell::{Counts, Kind, Scenario, Size, points};
+use super::changes::{computed, fulltext, referring, renumbered, searched_column};
 use crate::common::*;
 
 /// The ids of the rows that concurrent DML changes. Rows with lower ids are never modified.
@@ -479,99 +476,6 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         statement,
         settings,
     }
-}
-
-/// Adds the geometry or VECTOR column `g`, which changes with `b`.
-fn searched_column(kind: Kind) -> AlterAction {
-    let (ty, expression) = match kind {
-        Kind::Vector => (
-            FieldType::vector(2),
-            "to_vector(concat('[', id, ',', crc32(b) % 999, ']'))",
-        ),
-        _ => (
-            FieldType::geometry(GeometryType::Geometry, Some(0)),
-            "linestring(point(id, 0), point(0, crc32(b) % 999))",
-        ),
-    };
-    let mut column = Box::new(ilmenite_catalog::ColumnInfo::new("g", ty));
-    column.field_type.flags.set(FieldFlags::NOT_NULL, true);
-    (column.generated.expression, column.generated.stored) = (expression.into(), true);
-    AlterAction::AddColumn {
-        column,
-        position: None,
-        if_not_exists: false,
-    }
-}
-
-/// Builds a FULLTEXT index on `b`. On the large table it omits short words, so that it is about as large as
-/// the other scenarios' indexes.
-fn fulltext(size: Size) -> IndexSpec {
-    let parser = FulltextParser::Words {
-        min_chars: if size == Size::Large { 8 } else { 3 },
-        max_chars: 84,
-    };
-    IndexSpec {
-        fulltext: Some(Box::new(FulltextInfo::new(parser, None))),
-        ..key("i", &["b"])
-    }
-}
-
-/// Builds the actions for `DROP PRIMARY KEY, DROP id, ADD id INT AUTO_INCREMENT PRIMARY KEY FIRST, ADD KEY i (a)`.
-fn renumbered() -> Vec<AlterAction> {
-    let mut column = Box::new(int("id"));
-    column.field_type.flags.set(FieldFlags::AUTO_INCREMENT, true);
-    vec![
-        AlterAction::DropPrimaryKey,
-        AlterAction::DropColumn {
-            name: Name::new("id"),
-            if_exists: false,
-        },
-        AlterAction::AddColumn {
-            column,
-            position: Some(ColumnPosition::First),
-            if_not_exists: false,
-        },
-        add(primary(&["id"])),
-        add(key("i", &["a"])),
-    ]
-}
-
-/// Builds `FOREIGN KEY (id) REFERENCES t (id)`.
-fn referring() -> ForeignKeySpec {
-    ForeignKeySpec {
-        name: None,
-        index_name: None,
-        keys_before: 0,
-        columns: vec![Name::new("id")],
-        ref_schema: Name::new("test"),
-        ref_table: Name::new("t"),
-        ref_columns: vec![Name::new("id")],
-        on_delete: ReferentialAction::None,
-        on_update: ReferentialAction::None,
-    }
-}
-
-/// Builds the actions for `ADD s INT AS (a + 1) STORED, ADD CONSTRAINT c CHECK (s > 0)`.
-fn computed() -> Vec<AlterAction> {
-    let mut column = int("s");
-    column.generated.expression = "a + 1".into();
-    column.generated.stored = true;
-    let check = CheckInfo {
-        id: 0,
-        name: Name::new("c"),
-        table: Name::new("t"),
-        columns: Vec::new(),
-        enforced: true,
-        in_column: false,
-        condition: "s > 0".into(),
-        state: SchemaState::None,
-    };
-    let column = AlterAction::AddColumn {
-        column: Box::new(column),
-        position: None,
-        if_not_exists: false,
-    };
-    vec![column, AlterAction::AddCheck(check)]
 }
 
 /// Runs a scenario's job and its cleanup under concurrent DML, without injecting any action.

@@ -26,11 +26,10 @@ impl AccessPathSelector<'_> {
                 )
                 .bounds
                 .is_empty();
-        // A statement's access paths are planned several times, but one warning is enough.
-        if is_searched && !index.has_cells && env.eval.warnings.count() == 0 {
+        if is_searched && !index.has_cells {
             let mut warning = Error::spatial_index_unused("");
             warning.message = format!("The spatial index '{}' is {}", index.name, index.search_status());
-            env.eval.warn(warning);
+            env.warn(warning);
         }
         is_searched && index.has_cells
     }
