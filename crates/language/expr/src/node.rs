@@ -467,7 +467,7 @@ impl Expr {
         match &self.op {
             Op::Const { written, .. } => *written == ConstantOrigin::Truth,
             Op::Subquery { usage, .. } => *usage != SubqueryUse::Scalar,
-            Op::Func(def) => PREDICATES.contains(&def.name),
+            Op::Func(def) => PREDICATES.contains(&def.name) || crate::func::is_spatial_predicate(def.name),
             Op::Let | Op::Selected(_) => self.args.last().is_some_and(Expr::is_condition),
             op => matches!(
                 op,

@@ -12,7 +12,7 @@ use geo::{
 use ilmenite_error::{Error, Result};
 
 use crate::geometry::{Geometry, Shape, collect, from_parts, into_parts, kind_of};
-use crate::overlay::{Reserve, check_size, reserve_crossings};
+use crate::overlay::{Reserve, check_precision, check_size, reserve_crossings};
 use crate::relate::guarded;
 
 /// The number of edges that stand for a circle, as in MySQL.
@@ -142,6 +142,7 @@ impl Geometry {
             let corners = (0..CIRCLE_EDGES).map(|at| corner(f64::from(at) * step));
             return self.with_computed(convex_shape(corners.collect()), function);
         }
+        check_precision(&[&self.shape], Some(distance.abs()), function)?;
         reserve_crossings(&[&self.shape], function, reserve)?;
         // `geo` would omit the parts of a polygon that have no area or the wrong direction.
         let is_invalid = |part: &Shape| matches!(part, Shape::Polygon(_)) && !part.is_valid();

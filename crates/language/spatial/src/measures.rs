@@ -7,10 +7,10 @@ use ilmenite_error::{Error, Result};
 
 use crate::distance::{andoyer, in_unit};
 use crate::edge_index::paths;
-use crate::geodesic;
 use crate::geometry::{Geometry, Shape, type_name};
 use crate::overlay::{Reserve, reserve_crossings};
 use crate::relate::guarded;
+use crate::{Bounds, geodesic};
 
 impl Geometry {
     /// Returns the area of a polygon or multipolygon, in square metres if it is geographic.
@@ -27,6 +27,14 @@ impl Geometry {
                 ));
             }
         };
+        let is_too_wide =
+            |polygon: &Polygon| Bounds::of(&self.with_shape(polygon.clone()).encode()).is_none();
+        if is_geographic && polygons.iter().any(is_too_wide) {
+            return Err(Error::not_implemented_for_geographic(
+                function,
+                type_name(self.kind()),
+            ));
+        }
         // A ring encloses the smaller part of the globe, whatever its direction.
         let enclosed = |ring: &LineString| {
             Polygon::new(ring.clone(), Vec::new())

@@ -47,6 +47,33 @@ pub(crate) fn check_size(shapes: &[&Shape], function: &dyn Display) -> Result<us
     }
 }
 
+fn extent<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> f64 {
+    let vertices = LineString::from_iter(paths.into_iter().flatten().copied());
+    vertices
+        .bounding_rect()
+        .map_or(0.0, |rect| rect.width().max(rect.height()))
+}
+
+/// Fails if a line, a ring or a buffer's distance is so small that rounding could remove it from the result.
+pub(crate) fn check_precision(
+    shapes: &[&Shape],
+    distance: Option<f64>,
+    function: &dyn Display,
+) -> Result<()> {
+    let vertices = LineString::from_iter(shapes.iter().flat_map(|shape| shape.coords_iter()));
+    let least = (extent([&vertices]) + distance.unwrap_or(0.0)) * PRECISION * 10.0;
+    let sizes = shapes
+        .iter()
+        .flat_map(|shape| paths(shape))
+        .map(|path| extent([path]));
+    match sizes.chain(distance).any(|size| size < least) {
+        true => Err(Error::not_supported_yet(format!(
+            "{function} with sizes that differ by a factor of more than ten million"
+        ))),
+        false => Ok(()),
+    }
+}
+
 /// Reserves the memory for the vertices of the shapes and for the places where their edges meet.
 pub(crate) fn reserve_crossings(
     shapes: &[&Shape],
@@ -56,25 +83,39 @@ pub(crate) fn reserve_crossings(
     let mut bytes = check_size(shapes, function)? as u64 * VERTEX_BYTES;
     let index = EdgeIndex::new(&Vec::from_iter(shapes.iter().flat_map(|shape| paths(shape))));
     for edge in index.edges() {
-        bytes += cuts(edge.line, &index).len().saturating_sub(2) as u64 * NODE_BYTES / 2;
+        bytes += cuts(edge.line, &index, 0.0).len().saturating_sub(2) as u64 * NODE_BYTES / 2;
         reserve(bytes)?;
     }
     Ok(index)
 }
 
 /// Returns the ends of an edge and the places where it meets other edges, in order from its start.
-fn cuts(edge: Line, others: &EdgeIndex) -> Vec<Coord> {
+fn cuts(edge: Line, others: &EdgeIndex, tolerance: f64) -> Vec<Coord> {
     let mut cuts = vec![edge.start, edge.end];
-    others.any_meeting(edge, &mut |other| {
-        match line_intersection(edge, other.line) {
-            Some(LineIntersection::SinglePoint { intersection, .. }) => cuts.push(intersection),
-            Some(LineIntersection::Collinear { intersection }) => {
-                cuts.extend([intersection.start, intersection.end])
+    let ends_on = |of: Line, on: Line| {
+        [of.start, of.end]
+            .into_iter()
+            .filter(move |end| Euclidean.distance(&Point(*end), &on) <= tolerance)
+    };
+    others.any_near(
+        &expanded(edge.bounding_rect(), tolerance, tolerance),
+        &mut |other| {
+            // Rounding keeps edges that overlap from being exactly collinear.
+            let before = cuts.len();
+            cuts.extend(ends_on(other.line, edge));
+            if cuts.len() > before || ends_on(edge, other.line).next().is_some() {
+                return false;
             }
-            None => {}
-        }
-        false
-    });
+            match line_intersection(edge, other.line) {
+                Some(LineIntersection::SinglePoint { intersection, .. }) => cuts.push(intersection),
+                Some(LineIntersection::Collinear { intersection }) => {
+                    cuts.extend([intersection.start, intersection.end])
+                }
+                None => {}
+            }
+            false
+        },
+    );
     let progress = |cut: &Coord| Point(*cut - edge.start).dot(Point(edge.delta()));
     cuts.sort_unstable_by(|a, b| progress(a).total_cmp(&progress(b)));
     cuts.dedup();
@@ -152,6 +193,7 @@ impl SetOperation {
             ));
         }
         let shapes = [&a.shape, &b.shape];
+        check_precision(&shapes, None, function)?;
         let edges = reserve_crossings(&shapes, function, reserve)?;
         let parts = guarded(function, || self.parts(shapes, &edges, reserve))??;
         a.with_computed(from_parts(parts), function)
@@ -167,10 +209,13 @@ impl SetOperation {
     }
 
     fn parts(self, shapes: [&Shape; 2], edges: &EdgeIndex, reserve: Reserve<'_>) -> Result<Vec<Shape>> {
-        let nodes = LineString::from_iter(edges.edges().iter().flat_map(|edge| cuts(edge.line, edges)));
-        let tolerance = nodes
-            .bounding_rect()
-            .map_or(0.0, |rect| rect.width().max(rect.height()) * PRECISION);
+        let tolerance = extent(shapes.into_iter().flat_map(paths)) * PRECISION;
+        let nodes = LineString::from_iter(
+            edges
+                .edges()
+                .iter()
+                .flat_map(|edge| cuts(edge.line, edges, tolerance)),
+        );
         let [a, b] = &shapes.map(|shape| PointSet::of(shape, tolerance));
         let area = PointSet::new(self.area(a, b, &nodes), Vec::new(), Vec::new(), tolerance);
         // Operands that only touch have an intersection in their boundaries.
@@ -184,7 +229,7 @@ impl SetOperation {
         let (mut lines, mut seen) = (Vec::<LineString>::new(), HashSet::new());
         for (line, is_own) in own_lines.chain(boundary) {
             for edge in line.lines() {
-                for piece in cuts(edge, edges).windows(2) {
+                for piece in cuts(edge, edges, tolerance).windows(2) {
                     reserve(0)?;
                     let middle = (piece[0] + piece[1]) / 2.0;
                     let is_selected = if is_own {

@@ -46,7 +46,7 @@ impl Encoder {
             }
             _ => return UNCODED_LIST,
         };
-        subtract(point, &model.mean);
+        subtract(point, &model.centre);
         model.rotation.apply(point, &mut self.scratch);
         let list = model.centroids.assign(point);
         let centroid = &model.centroids.lists[list];

@@ -25,7 +25,7 @@ fn nearest(point: &[f32], centroids: &[Vec<f32>], among: impl Iterator<Item = us
         .map_or(0, |(_, at)| at)
 }
 
-pub(crate) fn mean(points: &[impl AsRef<[f32]>]) -> Vec<f32> {
+fn mean(points: &[impl AsRef<[f32]>]) -> Vec<f32> {
     let mut sums = vec![0.0; points.first().map_or(0, |point| point.as_ref().len())];
     for point in points {
         sums.iter_mut()

@@ -1,7 +1,7 @@
 //! The trained part of a vector index, and its stored form.
 //!
 //! A *point* is a vector as the model sees it: padded with zeros, normalized for the cosine distance, centred on
-//! the sample's mean, and rotated. The centroids are points too.
+//! the sample's median, and rotated. The centroids are points too.
 
 use crate::kmeans::Centroids;
 use crate::rotation::Rotation;
@@ -21,7 +21,7 @@ const MIN_WIDTH: usize = 3;
 pub struct Model {
     pub(crate) metric: Metric,
     pub(crate) dimension: usize,
-    pub(crate) mean: Vec<f32>,
+    pub(crate) centre: Vec<f32>,
     pub(crate) rotation: Rotation,
     pub(crate) centroids: Centroids,
     /// Element `n` is the measured share of true neighbours that are in a query's first `n + 1` lists.
@@ -31,6 +31,8 @@ pub struct Model {
     /// The number of vectors in the table at the time of training.
     pub(crate) rows: f32,
     pub(crate) crowding: f32,
+    /// The squared distance from its centroid that a tenth of the held-out points exceeded.
+    pub(crate) far_residual: f32,
 }
 
 impl std::fmt::Debug for Model {
@@ -75,6 +77,12 @@ impl Model {
     /// Returns the [`crowding`](crate::crowding) of the lists at the time of training.
     pub fn crowding(&self) -> f64 {
         self.crowding.into()
+    }
+
+    /// Returns whether a code's vector is further from its centroid than nine tenths were at the time of training.
+    pub fn is_far(&self, code: &[u8]) -> bool {
+        code.first_chunk()
+            .is_some_and(|squared| f32::from_le_bytes(*squared) > self.far_residual)
     }
 
     /// Returns the number of lists that a search for ten rows reads, and the recall measured for that number.
@@ -126,9 +134,12 @@ impl Model {
             .count();
         let sizes = [metric, self.dimension, groups.len()];
         let integers = sizes.iter().chain(starts).map(|integer| *integer as f32);
-        let arrays = [&self.recalls, &self.mean].into_iter().chain(groups).chain(lists);
+        let arrays = [&self.recalls, &self.centre]
+            .into_iter()
+            .chain(groups)
+            .chain(lists);
         let floats = integers
-            .chain([self.neighbours, self.rows, self.crowding])
+            .chain([self.neighbours, self.rows, self.crowding, self.far_residual])
             .chain(arrays.flatten().copied());
         floats.flat_map(f32::to_le_bytes).collect()
     }
@@ -145,8 +156,8 @@ impl Model {
         };
         let starts = Some(integers(take(groups + 1)?)).filter(|starts| starts.is_sorted_by(|a, b| a < b))?;
         let (lists, width) = (starts[groups], dimension.next_multiple_of(BLOCK));
-        let [neighbours, rows, crowding] = take(3)?.try_into().ok()?;
-        let (recalls, mean) = (take(lists)?, take(width)?);
+        let [neighbours, rows, crowding, far_residual] = take(4)?.try_into().ok()?;
+        let (recalls, centre) = (take(lists)?, take(width)?);
         let mut points = |count| (0..count).map(|_| take(width)).collect::<Option<Vec<_>>>();
         let centroids = Centroids {
             groups: points(groups)?,
@@ -157,13 +168,14 @@ impl Model {
         floats.next().is_none().then_some(Model {
             metric,
             dimension,
-            mean,
+            centre,
             rotation,
             centroids,
             recalls,
             neighbours,
             rows,
             crowding,
+            far_residual,
         })
     }
 }

@@ -10,7 +10,7 @@ const ROUNDING: f32 = 1e-5;
 pub struct Query<'m> {
     model: &'m Model,
     point: Vec<f32>,
-    /// For an inner product, the part that the mean contributes to every distance.
+    /// For an inner product, the part that the centre contributes to every distance.
     offset: f64,
     /// The number of standard deviations by which a bound is below its estimate.
     confidence: f32,
@@ -35,11 +35,11 @@ impl<'m> Query<'m> {
             Metric::NegativeDotProduct => {
                 offset = point
                     .iter()
-                    .zip(&model.mean)
+                    .zip(&model.centre)
                     .map(|(a, b)| -f64::from(*a) * f64::from(*b))
                     .sum()
             }
-            _ => subtract(&mut point, &model.mean),
+            _ => subtract(&mut point, &model.centre),
         }
         model.rotation.apply(&mut point, &mut factor);
         Some(Query {

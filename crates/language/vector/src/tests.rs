@@ -44,6 +44,9 @@ fn the_chosen_width_and_the_bounds_reach_the_target_recall() {
         for (dimension, scale) in [(3, 1e9), (64, 1e-9), (150, 1.0)] {
             let mut rows = vectors(8100, dimension, scale);
             let queries = rows.split_off(8000);
+            if (metric, dimension) == (Metric::Euclidean, 150) {
+                rows[..30].fill(stored([2e9; 150]));
+            }
             let model = train(sample(&rows, metric, usize::MAX), &|| true).unwrap();
             let model = Arc::new(Model::decode(&model.encode()).unwrap());
             let mut encoder = Encoder::new(Some(model.clone()));
@@ -117,7 +120,7 @@ fn models_and_entries_keep_their_bytes() {
     let model = Model {
         metric: Metric::Cosine,
         dimension: 150,
-        mean: point(0),
+        centre: point(0),
         rotation: Rotation::new(192),
         centroids: Centroids {
             groups: (1..7).map(point).collect(),
@@ -128,6 +131,7 @@ fn models_and_entries_keep_their_bytes() {
         neighbours: 10.0,
         rows: 1000.0,
         crowding: 0.1,
+        far_residual: 1.0,
     };
     let mut bytes = model.encode();
     assert!(
@@ -140,5 +144,5 @@ fn models_and_entries_keep_their_bytes() {
         bytes.push(encoder.encode(&stored(point(seed).into_iter().take(150)), &mut code) as u8);
         bytes.extend_from_slice(&code);
     }
-    assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 16_313_936_823_034_097_462);
+    assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 17_189_582_938_462_832_364);
 }

@@ -1,8 +1,9 @@
 //! Trains a model on one part of a sample, and measures its recall on the rest.
 
-use crate::kmeans::{Centroids, mean};
+use crate::kmeans::Centroids;
 use crate::model::subtract;
 use crate::rotation::Rotation;
+use crate::simd::squared_distance;
 use crate::{Metric, Model, Sample};
 
 pub const DEFAULT_TARGET_RECALL: f64 = 0.95;
@@ -13,6 +14,7 @@ const MIN_POINTS_PER_LIST: usize = 16;
 const MAX_CENTROID_BYTES: usize = 32 << 20;
 /// Recall is measured for this many nearest rows of the table.
 const NEIGHBOURS: f64 = 10.0;
+const MEDIAN_POINTS: usize = 255;
 const QUERIES: usize = 768;
 /// The number of queries that share one pass over the held-out points, which do not fit in the CPU's cache.
 const QUERIES_PER_PASS: usize = 8;
@@ -23,6 +25,17 @@ pub fn crowding(list_sizes: impl Iterator<Item = u64> + Clone) -> f64 {
     list_sizes.clone().map(pairs).sum::<f64>() / pairs(list_sizes.sum()).max(1.0)
 }
 
+/// Returns the median in each dimension. Subtracting a mean that outliers dominate would round all other vectors
+/// to the same point.
+fn median(points: &[Vec<f32>]) -> Vec<f32> {
+    let of_dimension = |at: usize| {
+        *Vec::from_iter(points.iter().map(|point| point[at]))
+            .select_nth_unstable_by(points.len() / 2, f32::total_cmp)
+            .1
+    };
+    (0..points[0].len()).map(of_dimension).collect()
+}
+
 /// Returns `None` if there are too few vectors, or as soon as `proceed` returns `false`.
 pub fn train(sample: Sample, proceed: &dyn Fn() -> bool) -> Option<Model> {
     let (metric, rows) = (sample.metric, sample.rows());
@@ -30,28 +43,29 @@ pub fn train(sample: Sample, proceed: &dyn Fn() -> bool) -> Option<Model> {
     if rows < MIN_TRAINING_ROWS || points.len() < 4 * MIN_POINTS_PER_LIST {
         return None;
     }
-    let mean = mean(&points);
-    let (rotation, mut scratch) = (Rotation::new(mean.len()), Vec::new());
+    let centre = median(&points[..points.len().min(MEDIAN_POINTS)]);
+    let (rotation, mut scratch) = (Rotation::new(centre.len()), Vec::new());
     for point in &mut points {
-        subtract(point, &mean);
+        subtract(point, &centre);
         proceed().then(|| rotation.apply(point, &mut scratch))?;
     }
     let points = Vec::from_iter(points.iter().map(Vec::as_slice));
     let (held_out, training) = points.split_at(points.len() / 3);
     let lists = (rows.isqrt() as usize)
         .min(training.len() / MIN_POINTS_PER_LIST)
-        .min(MAX_CENTROID_BYTES / size_of_val(&mean[..]));
+        .min(MAX_CENTROID_BYTES / size_of_val(&centre[..]));
     let centroids = Centroids::train(training, lists, proceed)?;
     let mut model = Model {
         metric,
         dimension,
-        mean,
+        centre,
         rotation,
         centroids,
         recalls: Vec::new(),
         neighbours: 0.0,
         rows: rows as f32,
         crowding: 0.0,
+        far_residual: 0.0,
     };
     model.calibrate(held_out, proceed)?;
     Some(model)
@@ -68,9 +82,9 @@ impl Model {
             .map(|point| proceed().then(|| self.centroids.assign(point)));
         let lists = lists.collect::<Option<Vec<usize>>>()?;
         // The query of an inner product is not centred.
-        let mut origin = vec![0.0; self.mean.len()];
+        let mut origin = vec![0.0; self.centre.len()];
         if self.metric == Metric::NegativeDotProduct {
-            subtract(&mut origin, &self.mean);
+            subtract(&mut origin, &self.centre);
             self.rotation.apply(&mut origin, &mut Vec::new());
         }
         let mut found_at = vec![0_u32; self.lists()];
@@ -103,6 +117,15 @@ impl Model {
             so_far += found;
             self.recalls.push(so_far as f32 / total as f32);
         }
+        let mut residuals = Vec::from_iter(
+            points
+                .iter()
+                .zip(&lists)
+                .map(|(point, list)| squared_distance(point, &self.centroids.lists[*list])),
+        );
+        self.far_residual = *residuals
+            .select_nth_unstable_by(points.len() * 9 / 10, f32::total_cmp)
+            .1;
         let mut sizes = vec![0; self.lists()];
         lists.into_iter().for_each(|list| sizes[list] += 1);
         self.crowding = crowding(sizes.into_iter()) as f32;

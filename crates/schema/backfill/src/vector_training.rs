@@ -25,18 +25,19 @@ const PAIRS_PER_SNAPSHOT: usize = 1 << 15;
 const GROWTH: u64 = 2;
 const SHRINKAGE: u64 = 4;
 const CROWDING: f64 = 2.0;
+/// The share of the vectors that may be far from their centroids. It is a tenth after training.
+const FAR_SHARE: f64 = 0.35;
 
 type Visitor<'a> = &'a mut (dyn FnMut(&[u8], &[u8]) -> Result<()> + Send);
 
 async fn visit_pairs(
     store: &StoreRef,
     prefix: &[u8],
-    key_only: bool,
+
     cancel: &CancellationToken,
     visit: Visitor<'_>,
 ) -> Result<()> {
     let options = ScanOptions {
-        key_only,
         limit: PAIRS_PER_SNAPSHOT,
         ..live_scan_options()
     };
@@ -93,7 +94,7 @@ impl Backfill {
             Ok(())
         };
         for id in Vec::from_iter(table.physical_ids()) {
-            visit_pairs(self.store(), &record_prefix(id), false, cancel, &mut offer).await?;
+            visit_pairs(self.store(), &record_prefix(id), cancel, &mut offer).await?;
         }
         let mut trained = VectorInfo::untrained(metric);
         trained.trained_rows = sample.rows();
@@ -127,21 +128,16 @@ impl Backfill {
         cancel: &CancellationToken,
     ) -> Result<Option<&'static str>> {
         let (mut sizes, mut scratch) = (BTreeMap::new(), Vec::new());
-        let mut count = |key: &[u8], _: &[u8]| {
+        let (model, mut far) = (index.vector_model().and_then(ModelRef::get), 0);
+        let mut count = |key: &[u8], code: &[u8]| {
+            far += u64::from(model.is_some_and(|model| model.is_far(code)));
             *sizes
                 .entry(term_number(key, index.columns.len() - 1, &mut scratch)?.0)
                 .or_insert(0) += 1;
             Ok(())
         };
         for id in table.ids_of_index(index) {
-            visit_pairs(
-                self.store(),
-                &index_prefix(id, index.id),
-                true,
-                cancel,
-                &mut count,
-            )
-            .await?;
+            visit_pairs(self.store(), &index_prefix(id, index.id), cancel, &mut count).await?;
         }
         sizes.remove(&NULL_LIST.into());
         let (rows, trained) = (
@@ -150,15 +146,17 @@ impl Backfill {
         );
         // Most of an index can be uncoded even after training, so that list counts only when it holds all.
         let uncoded = sizes.remove(&UNCODED_LIST.into()).unwrap_or(0);
-        let model = index.vector_model().and_then(ModelRef::get);
         Ok(
             if rows >= MIN_TRAINING_ROWS && (rows >= GROWTH * trained || trained < MIN_TRAINING_ROWS) {
                 Some("the number of vectors has grown")
             } else if model.is_some() && rows <= trained / SHRINKAGE {
                 Some("the number of vectors has shrunk")
             } else {
-                let has_drifted =
-                    |before: f64| uncoded == rows || crowding(sizes.values().copied()) > CROWDING * before;
+                let has_drifted = |before: f64| {
+                    uncoded == rows
+                        || far as f64 > FAR_SHARE * rows as f64
+                        || crowding(sizes.values().copied()) > CROWDING * before
+                };
                 model
                     .is_some_and(|model| has_drifted(model.crowding()))
                     .then_some("the vectors have drifted")

@@ -96,7 +96,7 @@ impl IndexInfo {
                 format!("trained for {rows} vectors; {width} of {lists} lists give a recall of {recall:.3}")
             }
             (Some(_), None) => {
-                format!("untrained; searches are exact until there are {MIN_TRAINING_ROWS} vectors")
+                format!("untrained; searches are exact until there are {MIN_TRAINING_ROWS} usable vectors")
             }
             (None, _) if self.has_cells || !self.spatial => String::new(),
             _ => "unusable until it is built by ALTER TABLE ... ALTER INDEX ... REBUILD".into(),

@@ -160,6 +160,10 @@ async fn stale_models_are_detected_replaced_and_deleted() {
     create(a, "PRIMARY KEY (id)", "").await;
     let added = last_job(a).await;
     for (sql, reason) in [
+        (
+            "UPDATE t SET v = CONCAT('[', 1.5 * SIN(id), ',', 1.5 * SIN(id * id), ',', 1.5 * COS(id * 2.7), ']')",
+            "drifted",
+        ),
         ("UPDATE t SET v = CONCAT('[9, 9,', SIN(id), ']')", "drifted"),
         ("DELETE FROM t", "shrunk"),
         (FILL, "grown"),
@@ -170,7 +174,7 @@ async fn stale_models_are_detected_replaced_and_deleted() {
         ok(a, "ALTER TABLE t ALTER INDEX e REBUILD").await;
     }
     let (store, view) = (a.engine.store.clone(), a.engine.catalog.view());
-    for (saved_before_ms, keys) in [(0, 4), (u64::MAX, 2)] {
+    for (saved_before_ms, keys) in [(0, 6), (u64::MAX, 2)] {
         let mut txn = Transaction::begin(&store, TxnMode::Optimistic).await.unwrap();
         vector_models::delete_unused(
             &store,
