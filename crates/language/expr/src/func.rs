@@ -35,7 +35,6 @@ use crate::node::{Expr, FuncDef, Op};
 use crate::options::BuildOptions;
 use crate::typing::{cast, collation, parameter};
 use crate::window::WindowFunction;
-pub(crate) use spatial::search::is_spatial_predicate;
 pub use spatial::search::{SearchArea, SpatialSearch};
 pub use vector::metric_of_function;
 

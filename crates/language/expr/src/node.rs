@@ -250,7 +250,7 @@ pub(crate) struct Args<'a> {
 }
 
 /// The names of the functions that return a boolean.
-const PREDICATES: [&str; 12] = [
+const PREDICATES: [&str; 29] = [
     "IS_IPV4",
     "IS_IPV4_COMPAT",
     "IS_IPV4_MAPPED",
@@ -263,6 +263,23 @@ const PREDICATES: [&str; 12] = [
     "JSON_VALID",
     "MEMBER OF",
     "REGEXP_LIKE",
+    "MBRCONTAINS",
+    "MBRCOVEREDBY",
+    "MBRCOVERS",
+    "MBRDISJOINT",
+    "MBREQUALS",
+    "MBRINTERSECTS",
+    "MBROVERLAPS",
+    "MBRTOUCHES",
+    "MBRWITHIN",
+    "ST_CONTAINS",
+    "ST_DISJOINT",
+    "ST_EQUALS",
+    "ST_INTERSECTS",
+    "ST_ISCLOSED",
+    "ST_ISEMPTY",
+    "ST_ISVALID",
+    "ST_WITHIN",
 ];
 
 /// The maximum length of a TEXT value. `Expr::may_be_long` treats a type that allows more characters as long.
@@ -467,7 +484,7 @@ impl Expr {
         match &self.op {
             Op::Const { written, .. } => *written == ConstantOrigin::Truth,
             Op::Subquery { usage, .. } => *usage != SubqueryUse::Scalar,
-            Op::Func(def) => PREDICATES.contains(&def.name) || crate::func::is_spatial_predicate(def.name),
+            Op::Func(def) => PREDICATES.contains(&def.name),
             Op::Let | Op::Selected(_) => self.args.last().is_some_and(Expr::is_condition),
             op => matches!(
                 op,

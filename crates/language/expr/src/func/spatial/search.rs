@@ -28,14 +28,6 @@ const MEETING: [&str; 12] = [
     "MBRTOUCHES",
 ];
 
-pub(crate) fn is_spatial_predicate(name: &str) -> bool {
-    MEETING.contains(&name)
-        || matches!(
-            name,
-            "ST_DISJOINT" | "MBRDISJOINT" | "ST_ISVALID" | "ST_ISEMPTY" | "ST_ISCLOSED"
-        )
-}
-
 /// A requirement that a column meets another geometry, or is within a distance of it.
 #[derive(Debug, Clone)]
 pub struct SpatialSearch {
