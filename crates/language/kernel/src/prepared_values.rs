@@ -1,4 +1,4 @@
-//! Caches what functions derive from arguments that stay the same from row to row, such as a parsed vector.
+//! Caches values derived from function arguments that stay the same from row to row, such as a parsed vector.
 
 use std::any::Any;
 

@@ -35,7 +35,7 @@ impl Geometry {
                 type_name(self.kind()),
             ));
         }
-        // A ring encloses the smaller part of the globe, whatever its direction.
+        // A ring encloses the smaller part of the globe, regardless of its direction.
         let enclosed = |ring: &LineString| {
             Polygon::new(ring.clone(), Vec::new())
                 .geodesic_area_signed()

@@ -1,5 +1,5 @@
 //! A fixed pseudo-random rotation. It spreads a vector evenly over all dimensions, which makes the signs of its
-//! elements a good code whatever the distribution of the data.
+//! elements a good code for any distribution of the data.
 
 use std::f32::consts::FRAC_1_SQRT_2;
 

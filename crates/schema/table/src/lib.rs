@@ -5,8 +5,8 @@
 //! - `writer` ([`TableWriter`]): the only path by which DML writes rows. It maintains each index according to
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
 //!   buffers the encoded entries.
-//! - `encoding.rs`: builds row and index codecs from catalog definitions. `terms.rs` supplies what differs
-//!   between the kinds of index, and `fulltext.rs` the tokenizer of a FULLTEXT index.
+//! - `encoding.rs`: builds row and index codecs from catalog definitions. `terms.rs` derives the entries
+//!   of FULLTEXT, SPATIAL and VECTOR indexes, and `fulltext.rs` supplies the tokenizer.
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
 //!   generated columns to a stored row. DML, index builds and consistency checks all encode index entries
 //!   from such rows.
