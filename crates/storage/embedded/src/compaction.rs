@@ -62,6 +62,18 @@ struct Tree {
     state: Mutex<TreeState>,
 }
 
+impl Tree {
+    /// Stops counting the removed entries that leveled compaction has already discarded. Their bytes stay
+    /// counted, because it is not known which entries remain.
+    fn forget_compacted_entries(&self) {
+        let counted = self.state.lock().reclaimable.entries;
+        if counted > 0 {
+            let discarded = counted.saturating_sub(hidden_api::max_tombstones(&self.keyspace));
+            self.state.lock().reclaimable.entries -= discarded;
+        }
+    }
+}
+
 #[derive(Default)]
 struct TreeState {
     /// The version of the keyspace in which the last compaction found nothing to do, or failed.
@@ -225,6 +237,35 @@ impl Drop for IngestPriorityGuard {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fjall_internals::{merges, test_support};
+
+    #[test]
+    fn removed_entries_are_reclaimable_only_while_their_tombstones_exist() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = fjall::Database::builder(dir.path()).open().unwrap();
+        let keyspace = db.keyspace("a", merges::keyspace_options).unwrap();
+        let scheduler = CompactionScheduler::new();
+        scheduler.register(&keyspace);
+        let reclaimable_entries = || {
+            scheduler.tree(&keyspace).unwrap().forget_compacted_entries();
+            scheduler.reclaimable(&keyspace).entries
+        };
+        (0..9u8).for_each(|key| keyspace.insert([key], "row").unwrap());
+        test_support::flush_active(&keyspace);
+        (0..5u8).for_each(|key| keyspace.remove([key]).unwrap());
+        scheduler.add_reclaimable(
+            &keyspace,
+            DataSize {
+                entries: 5,
+                bytes: 20,
+            },
+        );
+        assert_eq!(reclaimable_entries(), 5, "in the memtable");
+        test_support::flush_active(&keyspace);
+        assert_eq!(reclaimable_entries(), 5, "in an SST");
+        test_support::compact_below(&keyspace, fjall::SeqNo::MAX);
+        assert_eq!(reclaimable_entries(), 0);
+    }
 
     #[test]
     fn compactions_wait_for_ingests_unless_an_ingest_waits_for_them() {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::keyspaces::DataSize;
 use ilmenite_store::Timestamp;
 
-/// Garbage collection sweeps a keyspace when at least `1 / GARBAGE_RATIO` of its entries are obsolete
-/// versions, and these reach `GARBAGE_ENTRIES` or `GARBAGE_BYTES`.
+/// Garbage collection sweeps a keyspace when at least `1 / GARBAGE_RATIO` of its entries can be
+/// removed, and its obsolete versions reach `GARBAGE_ENTRIES` or `GARBAGE_BYTES`.
 const GARBAGE_RATIO: u64 = 16;
 const GARBAGE_ENTRIES: u64 = 10_000;
 /// A commit does not know the size of the versions that it supersedes, so they are assumed to be average.
@@ -21,6 +21,8 @@ pub(crate) struct GarbageCounter {
     /// The timestamp of the oldest commit that made a version obsolete. Garbage collection would find nothing
     /// to remove while the safe point is below this timestamp.
     since: AtomicU64,
+    /// The timestamp of the newest such commit.
+    until: AtomicU64,
     rounds: AtomicU64,
 }
 
@@ -29,6 +31,7 @@ impl GarbageCounter {
         GarbageCounter {
             entries: AtomicU64::new(0),
             since: AtomicU64::new(u64::MAX),
+            until: AtomicU64::new(0),
             rounds: AtomicU64::new(0),
         }
     }
@@ -38,6 +41,7 @@ impl GarbageCounter {
         GarbageCounter {
             entries: AtomicU64::new(1),
             since: AtomicU64::new(0),
+            until: AtomicU64::new(0),
             rounds: AtomicU64::new(0),
         }
     }
@@ -54,6 +58,7 @@ impl GarbageCounter {
         if entries > 0 {
             self.entries.fetch_add(entries, Ordering::Relaxed);
             self.since.fetch_min(since.0, Ordering::Relaxed);
+            self.until.fetch_max(since.0, Ordering::Relaxed);
         }
     }
 
@@ -66,6 +71,18 @@ impl GarbageCounter {
         }
     }
 
+    /// Estimates how many of `entries` obsolete versions a sweep at `safe_point` would remove, assuming that they
+    /// arose at a constant rate. The others must not count, or a busy table would be read in every round.
+    fn removable(&self, entries: u64, safe_point: Timestamp) -> u64 {
+        let since = self.since.load(Ordering::Relaxed);
+        let elapsed = safe_point.0.saturating_sub(since);
+        let period = self.until.load(Ordering::Relaxed).saturating_sub(since);
+        if elapsed >= period {
+            return entries;
+        }
+        (u128::from(entries) * u128::from(elapsed) / u128::from(period)) as u64
+    }
+
     /// Returns whether a keyspace of size `all` is worth sweeping at `safe_point`. If `any` is set, any amount
     /// of garbage is enough.
     pub(crate) fn due(&self, safe_point: Timestamp, all: DataSize, any: bool) -> bool {
@@ -76,7 +93,8 @@ impl GarbageCounter {
         let rounds = self.rounds.fetch_add(1, Ordering::Relaxed);
         // A slot that has not been measured since a restart seems to have fewer entries than garbage.
         let is_much = entries >= GARBAGE_ENTRIES || bytes >= GARBAGE_BYTES || entries > 2 * all.entries + 1;
-        any || rounds >= STALE_ROUNDS || (is_much && entries >= all.entries / GARBAGE_RATIO)
+        let is_large_share = self.removable(entries, safe_point) >= all.entries / GARBAGE_RATIO;
+        any || rounds >= STALE_ROUNDS || (is_much && is_large_share)
     }
 
     /// Starts a sweep, and returns the count to pass to `end_sweep`. Garbage from later commits stays counted,
@@ -95,5 +113,27 @@ impl GarbageCounter {
         } else {
             self.entries.fetch_sub(entries, Ordering::Relaxed);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sweep_waits_until_enough_garbage_is_below_the_safe_point() {
+        let minute = |number: u64| Timestamp::from_millis((1000 + number) * 60_000);
+        let counter = GarbageCounter::none();
+        for number in 0..=10 {
+            counter.add(10_000, minute(number));
+        }
+        let first_due = |entries| {
+            let all = DataSize { entries, bytes: 0 };
+            (0..=12).find(|number| counter.due(minute(*number), all, false))
+        };
+        assert_eq!(first_due(110_000), Some(1), "a queue");
+        assert_eq!(first_due(1_000_000), Some(6));
+        assert_eq!(first_due(110_000 * GARBAGE_RATIO), Some(10));
+        assert_eq!(first_due(2_000_000), None);
     }
 }

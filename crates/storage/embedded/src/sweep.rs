@@ -1,13 +1,14 @@
 //! The garbage collection sweep, which removes the versions in a keyspace that no reader can see.
 
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fjall::{OwnedWriteBatch, UserKey, UserValue};
+use fjall::{OwnedWriteBatch, UserKey};
 
 use crate::dead_spans::discovery;
+use crate::entries::EntryIter;
 use crate::fjall_internals::hidden_api;
+use crate::fjall_internals::sst::ReadBounds;
 use crate::format;
 use crate::keyspaces::{DataSize, Keyspaces, VersionedKeyspace};
 use crate::metrics::METRICS;
@@ -49,7 +50,7 @@ pub(crate) fn sweep(
         left: 0,
         left_since: Timestamp::MAX,
     };
-    let mut resume: Option<UserKey> = None;
+    let mut resume = Vec::new();
     let mut total = 0;
     loop {
         let mut batch = keyspaces.db.batch();
@@ -135,32 +136,33 @@ impl Sweep<'_> {
         self.left_since = self.left_since.min(ts);
     }
 
-    fn remove(&mut self, batch: &mut OwnedWriteBatch, entry: &UserKey, raw: &UserValue) {
+    fn remove(&mut self, batch: &mut OwnedWriteBatch, entry: &[u8], raw: &[u8]) {
         self.removed.add(entry.len() + raw.len());
-        self.keyspace.remove(batch, entry.clone());
+        self.keyspace.remove(batch, entry.into());
     }
 
-    /// Scans one chunk of entries after `resume` and adds the removals to the batch. Returns whether the end
+    /// Scans one chunk of entries from `resume` and adds the removals to the batch. Returns whether the end
     /// of the keyspace was reached.
     fn chunk(
         &mut self,
         keyspaces: &Keyspaces,
         batch: &mut OwnedWriteBatch,
-        resume: &mut Option<UserKey>,
+        resume: &mut Vec<u8>,
     ) -> Result<bool> {
         let (mut read, mut bytes) = (0, 0);
         let snapshot = keyspaces.view();
-        let start = resume.clone();
-        let start = match &start {
-            Some(key) => Bound::Excluded(&key[..]),
-            None => Bound::Unbounded,
+        let keyspace = self.keyspace;
+        let bounds = ReadBounds {
+            is_long: true,
+            ..ReadBounds::onward(resume)
         };
-        for entry in self.keyspace.range(&snapshot, (start, Bound::Unbounded)) {
-            let (entry, raw) = entry.map_err(|e| self.keyspace.read_error(e))?;
-            bytes += self.entry(&entry, &raw, &snapshot.times, batch)?;
-            *resume = Some(entry);
+        let mut entries =
+            EntryIter::open(keyspaces, &snapshot, keyspace, bounds).map_err(|e| keyspace.read_error(e))?;
+        while let Some((entry, raw)) = entries.next().map_err(|e| keyspace.read_error(e))? {
+            bytes += self.entry(entry, raw, &snapshot.times, batch)?;
             read += 1;
             if read >= CHUNK_ENTRIES || bytes >= CHUNK_BYTES {
+                *resume = [entry, &[0]].concat();
                 return Ok(false);
             }
         }
@@ -183,8 +185,8 @@ impl Sweep<'_> {
     /// Processes one entry. Returns the number of key bytes scheduled for removal.
     fn entry(
         &mut self,
-        entry: &UserKey,
-        raw: &UserValue,
+        entry: &[u8],
+        raw: &[u8],
         times: &CommitTimes,
         batch: &mut OwnedWriteBatch,
     ) -> Result<usize> {
@@ -224,7 +226,7 @@ impl Sweep<'_> {
         } else {
             self.covered = true;
             if !format::has_value(raw) {
-                self.marker = Some(entry.clone());
+                self.marker = Some(entry.into());
             } else if !first {
                 self.leave(self.safe_point.next());
             }

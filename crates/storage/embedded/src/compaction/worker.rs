@@ -226,6 +226,7 @@ impl Worker {
     /// needs that twice in a row.
     fn reclaim_round(&self) -> bool {
         for tree in self.trees() {
+            tree.forget_compacted_entries();
             let (DataSize { entries, bytes }, at) = {
                 let state = tree.state.lock();
                 (state.reclaimable, state.reclaim_at)

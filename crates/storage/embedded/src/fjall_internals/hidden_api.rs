@@ -57,6 +57,16 @@ pub(crate) fn sealed_memtables(keyspace: &Keyspace) -> usize {
     keyspace.tree.sealed_memtable_count()
 }
 
+/// Returns an upper bound on the number of tombstones, in which every entry of a memtable counts.
+pub(crate) fn max_tombstones(keyspace: &Keyspace) -> u64 {
+    // Entries move in the order of these three checks, so a concurrent flush cannot hide any.
+    let unflushed = memtable_entries(keyspace);
+    match sealed_memtables(keyspace) {
+        0 => unflushed + keyspace.tree.tombstone_count(),
+        _ => u64::MAX,
+    }
+}
+
 /// Returns the number of sorted runs in level 0.
 #[inline]
 pub(crate) fn level0_runs(keyspace: &Keyspace) -> usize {
