@@ -28,6 +28,7 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
              DATE_ADD(CURRENT_DATE, INTERVAL 1 DAY), TIMESTAMPDIFF(DAY, NOW(), NOW()), ROW_COUNT(), \
              COALESCE(LAST_INSERT_ID(), 1), ROW(1, 2) = ROW(1, 2), DEFAULT(body), CHAR(65) \
              FROM notes, information_schema.tables",
+            "ALTER DATABASE shop COLLATE utf8mb4_czech_ci",
             "ALTER DATABASE shop READ ONLY = 1",
         ],
     )
@@ -44,6 +45,7 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
             "the collation utf8mb4_czech_ci, the function sys.format_bytes",
         ),
         ("obstacle: shop:", "READ ONLY"),
+        ("obstacle: shop:", "default collation utf8mb4_czech_ci"),
         ("warning: shop.t", "other partitions"),
         ("warning: shop.notes", "stopwords"),
         ("warning: max_prepared_stmt_count", "adopts"),

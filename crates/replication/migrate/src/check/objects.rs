@@ -10,7 +10,7 @@ use ilmenite_parser::{LexMode, source_tokens};
 use ilmenite_types::Collation;
 use mysql_async::Conn;
 
-use crate::collations::DefaultCollations;
+use crate::collations::{self, DefaultCollations};
 use crate::context::{JobContext, LocalSession};
 use crate::definitions;
 use crate::findings::Findings;
@@ -227,6 +227,13 @@ async fn check_engines(source: &mut Conn, database: &str, findings: &mut Finding
 async fn check_collations(job: &JobContext, source: &mut Conn, findings: &mut Findings) -> Result<()> {
     let mut used = BTreeSet::new();
     for database in &job.request.databases {
+        let default = collations::of_database(source, database).await?;
+        if Collation::by_name(&default).is_none() {
+            let message = format!(
+                "Ilmenite does not support the default collation {default}; change it on the source with ALTER DATABASE"
+            );
+            findings.add(Severity::Obstacle, database, message);
+        }
         let sql = format!(
             "SELECT TABLE_NAME, COLLATION_NAME FROM information_schema.COLUMNS \
              WHERE TABLE_SCHEMA = {} AND COLLATION_NAME IS NOT NULL",
