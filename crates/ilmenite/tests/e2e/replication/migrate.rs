@@ -452,3 +452,14 @@ async fn json_decimal_that_was_copied_as_text_does_not_stop_the_replica() {
         [["2", "2"]]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vector_whose_bytes_read_as_text_is_copied_unchanged() {
+    let (source, target) = tokio::join!(start_source(&[]), Server::start());
+    let (old, new) = (&mut source.connect().await, &mut target.connect().await);
+    run(old, "CREATE TABLE t (id INT PRIMARY KEY, v VECTOR(1))").await;
+    run(old, "INSERT INTO t VALUES (1, _binary'[12]')").await;
+    let from = format!("mysql://root@{}", source.address());
+    migrate(&source, &target, &["--follow", "test", "--from", &from], 0).await;
+    assert_eq!(rows(new, "SELECT HEX(v) FROM t").await, [["5B31325D"]]);
+}

@@ -25,6 +25,8 @@ pub(super) enum ValueFormat {
     Encoded(&'static Charset),
     /// Two fields: the text, and the list of its types.
     Json,
+    /// The text in which TiDB returns a vector. The other servers return its bytes.
+    VectorText,
 }
 
 /// Returns the character set of a collation, if its strings may change in a conversion to UTF-8.
@@ -44,6 +46,7 @@ impl ValueFormat {
             "enum" => ValueFormat::Enum,
             "set" => ValueFormat::Set,
             "json" => ValueFormat::Json,
+            "vector" if flavor == Flavor::TiDb => ValueFormat::VectorText,
             _ => lossy_charset(collation, flavor).map_or(ValueFormat::Plain, ValueFormat::Encoded),
         }
     }
@@ -51,7 +54,7 @@ impl ValueFormat {
     /// Returns the column's part of the select list.
     pub(super) fn select(self, column: &str, select: &mut SelectBuilder) -> String {
         match self {
-            ValueFormat::Plain => select.value(column),
+            ValueFormat::Plain | ValueFormat::VectorText => select.value(column),
             ValueFormat::Omitted => "NULL".to_owned(),
             ValueFormat::Float | ValueFormat::Double => select.value(&format!("{column} * 1e0")),
             ValueFormat::Enum | ValueFormat::Set => select.value(&format!("CAST({column} AS UNSIGNED)")),
@@ -82,6 +85,7 @@ impl ValueFormat {
                 Cow::Owned(text) => Datum::Bytes(text.into()),
                 Cow::Borrowed(_) => Datum::Bytes(bytes.into()),
             },
+            ValueFormat::VectorText => Datum::Bytes(ilmenite_vector::parse(&bytes)?.into()),
             ValueFormat::Json => Datum::Json(match types {
                 Some(types) => json::rebuild(&bytes, &types)?,
                 None => Json::parse(&bytes).ok()?,
@@ -95,4 +99,19 @@ pub(crate) fn stored_text<'a>(charset: &Charset, bytes: &'a [u8]) -> Option<Cow<
     charset
         .exact_text(bytes)
         .filter(|text| charset.narrow(text) == *text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_vectors_of_tidb_are_text() {
+        let decoded = |flavor| {
+            ValueFormat::of("vector(1)", "", flavor).decode(&mut [Some(b"[12]".to_vec())].into_iter())
+        };
+        let stored = |bytes: &[u8]| Some(Datum::Bytes(bytes.to_vec().into()));
+        assert_eq!(decoded(Flavor::TiDb), stored(&12_f32.to_le_bytes()));
+        assert_eq!(decoded(Flavor::MariaDb), stored(b"[12]"));
+    }
 }

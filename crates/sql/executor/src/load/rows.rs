@@ -282,12 +282,10 @@ impl<'a> StoredRows<'a> {
                 let ty = &column.field_type;
                 let is_text = matches!(field, Datum::Bytes(_)) && (!ty.is_string() || ty.is_vector());
                 if is_text && !fast.convert(field) {
-                    let from = FieldType {
-                        subtype: ty.subtype,
-                        ..text.text_type.clone()
-                    };
+                    // The bytes of a vector are only validated, even if they happen to read as text.
+                    let from = if ty.is_vector() { ty } else { &text.text_type };
                     let value = std::mem::replace(field, Datum::Null);
-                    *field = convert_for_column(value, &from, ty, &column.name.original, text.eval)?;
+                    *field = convert_for_column(value, from, ty, &column.name.original, text.eval)?;
                 }
             }
             self.rows.push(row);
