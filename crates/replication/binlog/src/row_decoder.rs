@@ -130,7 +130,10 @@ impl Target {
         let is_json = field.tp == TypeCode::Json;
         // MariaDB's JSON type is an alias for LONGTEXT.
         let is_json_text = is_json && logged.canonical() == ColumnType::Blob { length_bytes: 4 };
-        if logged.canonical() != own && !is_json_text {
+        // MariaDB logs a VECTOR as a VARBINARY of the same size.
+        let is_vector_bytes = field.is_vector()
+            && matches!(logged, ColumnType::Varchar { max_bytes } if i32::from(max_bytes) == field.flen);
+        if logged.canonical() != own && !is_json_text && !is_vector_bytes {
             return differs(&logged, &own);
         }
         let is_unsigned = field.is_unsigned();

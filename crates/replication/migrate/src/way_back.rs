@@ -53,6 +53,16 @@ pub(crate) async fn findings(context: &JobContext, old: &mut Conn) -> Result<Vec
     );
     for database in &context.request.databases {
         for table in view.tables(database).filter(|table| table.has_rows()) {
+            let has_vectors = table.columns.iter().any(|column| column.field_type.is_vector());
+            if has_vectors && context.source.flavor == Flavor::MariaDb {
+                findings.push(Finding {
+                    severity: Severity::Obstacle,
+                    object: format!("{database}.{}", table.name),
+                    message:
+                        "MariaDB cannot read VECTOR columns in the reverse stream; cut over with --no-reverse"
+                            .to_owned(),
+                });
+            }
             let mut warn = |message: &str| {
                 findings.push(Finding {
                     severity: Severity::Warning,

@@ -1,7 +1,10 @@
 //! Checks that damaged, unknown and mismatched input is an error.
 
 use ilmenite_base::ErrorClass;
-use ilmenite_binlog::{Error, EventBody, EventHeader, EventParser, HEADER_LEN, Result, split_events};
+use ilmenite_binlog::{
+    ColumnType, Error, EventBody, EventHeader, EventParser, HEADER_LEN, Result, TableMap, split_events,
+};
+use ilmenite_types::{BlobSubtype, FieldType, TypeCode};
 
 use crate::support::{Log, decode, field_type, sealed, without_checksum};
 
@@ -125,6 +128,29 @@ fn a_column_of_another_type_is_a_mismatch() {
             .len(),
         2
     );
+}
+
+/// MariaDB logs its vectors as VARBINARY.
+#[test]
+fn a_vector_column_matches_varbinary_of_the_same_size() {
+    let log = Log::read("mysql84-types");
+    let (map, rows) = log.changes().find(|(map, _)| map.table == "strings").unwrap();
+    let expected = decode(map, &log.types("strings"), rows).unwrap();
+    let mut map = TableMap::clone(map);
+    map.columns[5].column_type = ColumnType::Varchar { max_bytes: 12 };
+    let decode_as = |dimension: i32| {
+        let vector = FieldType {
+            tp: TypeCode::LongBlob,
+            subtype: Some(BlobSubtype::Vector),
+            flen: 4 * dimension,
+            ..field_type("varbinary(12)").unwrap()
+        };
+        let mut types = log.types("strings");
+        types[5] = Some(&vector);
+        decode(&map, &types, rows)
+    };
+    assert_eq!(decode_as(3).unwrap(), expected);
+    assert!(matches!(decode_as(4), Err(Error::Mismatch(_))));
 }
 
 #[test]

@@ -53,6 +53,8 @@ pub(super) fn converted(
     let (plain, text) = (Some(column.to_owned()), Some(format!("CONCAT({column})")));
     let is_strict = settings.has_mode("STRICT_TRANS_TABLES") || settings.has_mode("STRICT_ALL_TABLES");
     match (family(old), family(new), settings.is_mariadb()) {
+        // MariaDB pads or cuts each vector to its column's dimension.
+        (_, _, true) if new.is_vector() && old.vector_dimension() != new.vector_dimension() => None,
         (old, new, _) if old == new => plain,
         (Integer | Year | Member, Bit, _) => plain,
         (_, Bit, _) | (Bit, Date | Time, _) | (Json, Member | Date | Time, _) | (Time, Year, _) => None,

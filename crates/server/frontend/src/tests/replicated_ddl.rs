@@ -459,3 +459,16 @@ async fn migration_copies_a_table_instead_of_guessing_the_sources_result() {
         .await;
     source.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replica_stops_where_mariadb_pads_vectors_with_zeros() {
+    let (mut source, mut ctx) = Source::open(Flavor::Mariadb, (11, 8, 0), "utf8mb4_general_ci").await;
+    source
+        .log(&["CREATE TABLE t (id INT PRIMARY KEY, v VECTOR(2) NOT NULL)"])
+        .await;
+    ok(&mut ctx, "INSERT INTO t VALUES (1, '[1,2]')").await;
+    source.stops_at("ALTER TABLE t ADD w VECTOR(2) NOT NULL").await;
+    source.stops_at("ALTER TABLE t MODIFY v VECTOR(3) NOT NULL").await;
+    assert!(definition(&mut ctx, "t").await.contains("vector(2)"));
+    source.node.stop().await;
+}
