@@ -67,6 +67,7 @@ pub(crate) mod startup_backlog;
 pub(crate) const ENGINE_CRATES: [&str; 3] = ["fjall", "lsm_tree", "sfa"];
 
 #[cfg(test)]
+#[path = "fjall_internals/tests/support.rs"]
 pub(crate) mod test_support;
 #[cfg(test)]
 mod tests;
