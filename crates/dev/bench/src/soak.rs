@@ -118,9 +118,8 @@ async fn soak(args: &SoakArgs, base: &Path, server: &mut Database, provenance: &
     let summary = format!("{}\n{verdict}", minutes::summary(&minutes));
     report::print(&format!("\n{summary}"))?;
     if let Some(checkout) = &args.common.record {
-        let table = minutes::header() + &String::from_iter(minutes.iter().map(Minute::row));
-        let details = format!("<details><summary>Each minute</summary>\n\n{table}\n</details>");
-        let text = format!("{setup}\n{summary}\n\n{details}\n\n{provenance}");
+        let table = minutes::period_table(&minutes);
+        let text = format!("{setup}\n{summary}\n\n{table}\n{provenance}");
         pages::write_section(checkout, SECTION, &text)?;
     }
     match failures.is_empty() {
