@@ -40,7 +40,6 @@ pub(super) async fn measure(testbed: &mut Testbed) -> Result<SectionReport, Stri
             }
         }
     }
-    let headline = "sysbench read-write with 16 connections, transactions/s";
     Ok(SectionReport {
         text: format!(
             "The table has {} rows. The figures are transactions per second, in rounds of {} s.\n\n{}",
@@ -48,7 +47,7 @@ pub(super) async fn measure(testbed: &mut Testbed) -> Result<SectionReport, Stri
             period.as_secs(),
             samples.by_measure(Some(Better::Higher))
         ),
-        headline: samples.headline(headline.into(), &title("read_write", 16), Better::Higher),
+        headline: None,
     })
 }
 
