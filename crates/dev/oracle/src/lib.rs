@@ -31,7 +31,9 @@
 mod arbiter;
 mod chain;
 mod check;
+mod client;
 mod collation_order;
+mod compare;
 mod fulltext;
 mod generator;
 mod history;
@@ -49,8 +51,6 @@ mod syntax;
 mod time_zones;
 mod tree;
 mod type_pairs;
-
-use ilmenite_oracle_client::{self as client, compare};
 
 pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;

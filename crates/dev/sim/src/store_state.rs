@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_catalog::{TableId, TableInfo, TableRef};
-use ilmenite_store::memory::{LockRefusal, MemoryStoreModel, Versions};
+use ilmenite_storage_testing::memory_store::{LockRefusal, MemoryStoreModel, Versions};
 use ilmenite_store::{
     Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, LockedKeys, Mutation, Region, Result,
     ScanOptions, Timestamp,

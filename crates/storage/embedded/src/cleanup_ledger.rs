@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
-use crate::fjall_internals::hidden_api;
 use crate::keyspaces::{DataSize, Keyspaces, prefix_of};
 use crate::meta;
+use ilmenite_fjall_internals::hidden_api;
 use ilmenite_store::{Error, Result, Timestamp};
 
 /// Smaller amounts are omitted, so that the row stays small in a store with many tables.

@@ -1,7 +1,7 @@
 //! Schedules compactions, which the store runs on its own threads (`worker`).
 //!
 //! **Failures stay local.** A compaction fails if it reads a corrupt file or runs out of disk space. On one
-//! of fjall's workers that would make the whole store read-only (see `fjall_internals::merges`). Here it only
+//! of fjall's workers that would make the whole store read-only (see `ilmenite_fjall_internals::merges`). Here it only
 //! leaves its keyspace uncompacted. The keyspace accepts writes until it has `STALL_RUNS` sorted runs, and
 //! then rejects them with the compaction's error, because fjall would soon block all commits.
 //!
@@ -24,9 +24,9 @@ use fjall::Keyspace;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::damage::DamageTracker;
-use crate::fjall_internals::hidden_api;
 use crate::keyspaces::DataSize;
 use filter::LiveSlots;
+use ilmenite_fjall_internals::hidden_api;
 use ilmenite_store::Error;
 
 /// The maximum time that a compaction waits for running ingests.
@@ -237,7 +237,8 @@ impl Drop for IngestPriorityGuard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fjall_internals::{merges, test_support};
+    use ilmenite_fjall_internals::merges;
+    use ilmenite_storage_testing::fjall_control;
 
     #[test]
     fn removed_entries_are_reclaimable_only_while_their_tombstones_exist() {
@@ -251,7 +252,7 @@ mod tests {
             scheduler.reclaimable(&keyspace).entries
         };
         (0..9u8).for_each(|key| keyspace.insert([key], "row").unwrap());
-        test_support::flush_active(&keyspace);
+        fjall_control::flush_active(&keyspace);
         (0..5u8).for_each(|key| keyspace.remove([key]).unwrap());
         scheduler.add_reclaimable(
             &keyspace,
@@ -261,9 +262,9 @@ mod tests {
             },
         );
         assert_eq!(reclaimable_entries(), 5, "in the memtable");
-        test_support::flush_active(&keyspace);
+        fjall_control::flush_active(&keyspace);
         assert_eq!(reclaimable_entries(), 5, "in an SST");
-        test_support::compact_below(&keyspace, fjall::SeqNo::MAX);
+        fjall_control::compact_below(&keyspace, fjall::SeqNo::MAX);
         assert_eq!(reclaimable_entries(), 0);
     }
 

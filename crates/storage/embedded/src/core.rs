@@ -9,7 +9,6 @@ use crate::commit::queue::Queue;
 use crate::compaction::worker::CompactionThreads;
 use crate::disk_space::{AmpleSpace, WritePurpose};
 use crate::error;
-use crate::fjall_internals::preallocate::Preallocation;
 use crate::gc::Gc;
 use crate::keyspaces::Keyspaces;
 use crate::log::{Log, LogRecordBuilder};
@@ -22,6 +21,7 @@ use crate::staged::PendingIngestTable;
 use crate::transactions::Transactions;
 use crate::watermark::BatchCounters;
 use crate::write_failure::WriteFailureMonitor;
+use ilmenite_fjall_internals::preallocate::Preallocation;
 use ilmenite_store::{Result, Timestamp};
 
 pub(crate) struct Core {

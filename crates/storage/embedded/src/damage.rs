@@ -14,7 +14,7 @@ use fjall::Keyspace;
 use parking_lot::{Mutex, RwLock};
 
 use crate::error::map_error;
-use crate::fjall_internals::{hidden_api, sst_files};
+use ilmenite_fjall_internals::{hidden_api, sst_files};
 use ilmenite_store::Error;
 
 /// A function that returns a description of the table or index with the given key prefix, such as `index i of

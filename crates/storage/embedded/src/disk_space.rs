@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use ilmenite_store::{Error, Result};
 use parking_lot::Mutex;
 
-use crate::error::map_io;
+use ilmenite_fjall_internals::map_io;
 
 /// The purpose of a write. Each variant may use more of the disk reserve than the variants before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use ::log::{Level, LevelFilter, Log, Metadata, Record};
 
 use crate::compaction::filter::was_interrupted;
-use crate::fjall_internals::ENGINE_CRATES;
+use ilmenite_fjall_internals::ENGINE_CRATES;
 
 struct EngineLogger;
 

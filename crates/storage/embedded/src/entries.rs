@@ -1,6 +1,6 @@
 //! The forward iterator that reads use to visit a keyspace's entries in a snapshot.
 //!
-//! The iterator normally reads SSTs and the memtable directly (see `sst`). It falls back to fjall's
+//! The iterator normally reads SSTs and the memtable directly (see `SstIter`). It falls back to fjall's
 //! iterator while a memtable is being flushed, or if the set of SSTs has changed since the snapshot. It
 //! also uses fjall's iterator for a partition in the shared keyspace, which is small.
 
@@ -8,9 +8,9 @@ use std::ops::Bound;
 
 use fjall::{Snapshot, UserKey, UserValue};
 
-use crate::fjall_internals::sst::{ReadBounds, RowCopyOptions, SstIter};
-use crate::format::SUFFIX_LEN;
+use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Entries, EntryLocation, Keyspaces, VersionedKeyspace};
+use ilmenite_fjall_internals::sst::{ReadBounds, RowCopyOptions, SstIter};
 use ilmenite_store::{KvBatch, Timestamp};
 
 pub(crate) enum EntryIter {
@@ -157,7 +157,9 @@ impl EntryIter {
         batch: &mut KvBatch,
     ) -> usize {
         match self {
-            EntryIter::Tables(iter) => iter.copy_rows(wanted, sees, batch),
+            EntryIter::Tables(iter) => {
+                iter.copy_rows(wanted, sees, |raw| format::decode_value(raw).flatten(), batch)
+            }
             EntryIter::Engine(_) => 0,
         }
     }

@@ -1,9 +1,8 @@
-//! Converts fjall errors and I/O errors into store errors.
+//! Converts fjall errors into store errors.
 
-use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::fjall_internals::{hidden_api, sst_files};
+use ilmenite_fjall_internals::{hidden_api, map_io, sst_files};
 use ilmenite_store::Error;
 
 pub(crate) fn closed() -> Error {
@@ -43,17 +42,4 @@ fn closed_for_writes(path: &Path) -> Error {
          disk accepts writes again",
         path.display()
     ))
-}
-
-pub(crate) fn map_io(path: &Path, error: &std::io::Error) -> Error {
-    match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            Error::DiskFull(format!("{}: {error}", path.display()))
-        }
-        ErrorKind::UnexpectedEof | ErrorKind::InvalidData => Error::Damaged {
-            path: path.display().to_string(),
-            detail: error.to_string(),
-        },
-        _ => Error::Io(format!("{}: {error}", path.display())),
-    }
 }

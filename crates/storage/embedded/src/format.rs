@@ -8,6 +8,7 @@
 //! keys are arbitrary, so the stored key is escaped (`00` → `00 ff`) and terminated (`00 00`). This preserves
 //! the order of the keys and makes them prefix-free.
 
+pub(crate) use ilmenite_fjall_internals::entry_key::{SUFFIX_LEN, split, suffix};
 use ilmenite_store::{Error, Result, Timestamp};
 
 pub(crate) const KIND_PUT: u8 = 1;
@@ -17,25 +18,12 @@ pub(crate) const KIND_DELETE: u8 = 0;
 const KIND_LOCK: u8 = 2;
 /// The kind byte of a value that is stored as the difference from an older version (see `delta`).
 pub(crate) const KIND_DELTA: u8 = 3;
-pub(crate) const SUFFIX_LEN: usize = 8;
 
 /// The maximum length of a fjall key. fjall stores key lengths in 16 bits and does not check for overflow.
 pub(crate) const MAX_STORED_KEY_BYTES: usize = u16::MAX as usize;
 /// The maximum length of a value. fjall stores value lengths in 32 bits, but the transaction size limit
 /// applies long before that.
 pub(crate) const MAX_VALUE_BYTES: usize = 256 << 20;
-
-/// Returns the eight-byte suffix that is appended to a key to identify its version committed at `ts`.
-pub(crate) fn suffix(ts: Timestamp) -> [u8; SUFFIX_LEN] {
-    (!ts.0).to_be_bytes()
-}
-
-/// Splits a fjall key into the encoded user key and the commit timestamp. Returns `None` if the key is too
-/// short to contain a timestamp.
-pub(crate) fn split(entry: &[u8]) -> Option<(&[u8], Timestamp)> {
-    let (key, suffix) = entry.split_last_chunk::<SUFFIX_LEN>()?;
-    Some((key, Timestamp(!u64::from_be_bytes(*suffix))))
-}
 
 /// Decodes an entry's value. Returns `Some(None)` for a delete marker, and `None` for a lock record (see
 /// `is_lock_record`), a delta (see `ValueReader`) or invalid bytes.

@@ -2,9 +2,9 @@
 //! most point lookups.
 
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::keyspaces::Keyspaces;
 use crate::staged::View;
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_store::Result;
 
 /// The minimum number of remaining keys for which searching for a gap is worthwhile. Fewer keys are looked up

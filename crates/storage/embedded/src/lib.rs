@@ -18,8 +18,8 @@
 //! `twophase::index` tracks prewrite locks.
 //! `core` holds the state that all modules share.
 //!
-//! **fjall's internals.** `fjall_internals` contains all code that depends on fjall's private file formats or
-//! undocumented interfaces, and explains how to upgrade fjall. Its submodules include `journal`,
+//! **fjall's internals.** [`ilmenite_fjall_internals`] contains all code that depends on fjall's private file
+//! formats or undocumented interfaces, and explains how to upgrade fjall. Its modules include `journal`,
 //! `preallocate` and `sst`, which are mentioned below.
 //!
 //! **Commit path.** `store` implements the public `Store` trait. In `commit`, the caller locks the keys,
@@ -88,7 +88,6 @@ mod disk_space;
 mod engine_log;
 mod entries;
 mod error;
-mod fjall_internals;
 mod format;
 mod garbage_counter;
 mod gc;

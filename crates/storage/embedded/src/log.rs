@@ -28,11 +28,11 @@ use fjall::OwnedWriteBatch;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
-use crate::error::map_io;
 use crate::keyspaces::Keyspaces;
 use crate::meta;
 use crate::options::LogOptions;
 use ilmenite_base::rng;
+use ilmenite_fjall_internals::map_io;
 use ilmenite_store::{Error, LogShippingStatus, Result, Timestamp};
 
 pub use base_backup::BaseBackupReader;

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use crate::core::Core;
 use crate::delta::ValueReader;
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::{ReadBounds, RowCopyOptions};
 use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::staged::View;
+use ilmenite_fjall_internals::sst::{ReadBounds, RowCopyOptions};
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
 /// A forward-only reader of one partition's rows at a timestamp.

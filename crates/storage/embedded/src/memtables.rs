@@ -16,13 +16,13 @@ use std::time::{Duration, Instant};
 use fjall::Keyspace;
 
 use crate::disk_space;
-use crate::fjall_internals::hidden_api::{self, memtable_bytes};
-use crate::fjall_internals::layout::JOURNAL_BYTES;
-use crate::fjall_internals::obsolete_ssts::{ObsoleteSsts, free_written};
 use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::shutdown::Shutdown;
 use ilmenite_base::off_the_runtime;
+use ilmenite_fjall_internals::hidden_api::{self, memtable_bytes};
+use ilmenite_fjall_internals::layout::JOURNAL_BYTES;
+use ilmenite_fjall_internals::obsolete_ssts::{ObsoleteSsts, free_written};
 use ilmenite_store::{Mutation, Result, Timestamp};
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
@@ -299,9 +299,10 @@ mod tests {
 
     use super::*;
     use crate::compaction::CompactionScheduler;
-    use crate::fjall_internals::{layout, test_support};
     use crate::keyspaces::MAX_FLUSHES;
     use crate::options::EmbeddedOptions;
+    use ilmenite_fjall_internals::layout;
+    use ilmenite_storage_testing::fjall_control;
 
     const MEMTABLE_BYTES: usize = 1 << 20;
 
@@ -313,7 +314,7 @@ mod tests {
             ..EmbeddedOptions::default()
         };
         Keyspaces::open(
-            test_support::open_with_workers(store, threads),
+            fjall_control::open_with_workers(store, threads),
             store.into(),
             &options,
             CompactionScheduler::new(),
@@ -378,12 +379,12 @@ mod tests {
         let (began, shutdown) = (Instant::now(), Shutdown::default());
         let mut watch = MemtableMonitor::new(began, &shutdown);
         let keyspace = filled(&keyspaces, 0, 1);
-        test_support::flush_active(&keyspace);
+        fjall_control::flush_active(&keyspace);
         let tables = keyspace.path().join(layout::SSTS);
         let files = || std::fs::read_dir(&tables).unwrap().count();
         watch.look(&keyspaces, began + QUIET_PAUSE).unwrap();
-        test_support::compact_below(&keyspace, 0);
-        assert_eq!((test_support::drop_old_versions(&keyspace), files()), (0, 2));
+        fjall_control::compact_below(&keyspace, 0);
+        assert_eq!((fjall_control::drop_old_versions(&keyspace), files()), (0, 2));
         watch.look(&keyspaces, began + QUIET_PAUSE * 2).unwrap();
         assert_eq!(files(), 1);
     }
@@ -409,7 +410,7 @@ mod tests {
         let mut watch = MemtableMonitor::new(began, &shutdown);
         let journal = std::fs::File::options()
             .write(true)
-            .open(test_support::journal_path(dir.path(), 0));
+            .open(fjall_control::journal_path(dir.path(), 0));
         let journal = journal.unwrap();
         for (look, journals, expected) in [(1, 1, 0), (2, 2, 1), (3, 2, 1), (4, 3, 2)] {
             let all = [filled(&keyspaces, 0, 0)];
@@ -426,7 +427,7 @@ mod tests {
         filled(&keyspaces, 0, 0).remove("a").unwrap();
         drop(keyspaces);
         // Creating a newer journal seals the journal that holds the tombstone.
-        std::fs::File::create(test_support::journal_path(dir.path(), 1)).unwrap();
+        std::fs::File::create(fjall_control::journal_path(dir.path(), 1)).unwrap();
         let keyspaces = open(dir.path(), 0);
         let write_sealed = || {
             for keyspace in keyspaces.of_engine() {
@@ -443,7 +444,7 @@ mod tests {
         };
         write_sealed();
         let emptied = keyspaces.lookup(&[0]).unwrap();
-        test_support::compact_below(&emptied.inner, SeqNo::MAX);
+        fjall_control::compact_below(&emptied.inner, SeqNo::MAX);
         let began = Instant::now();
         let shutdown = Shutdown::default();
         let mut watch = MemtableMonitor::new(began, &shutdown);
@@ -475,9 +476,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let keyspaces = open(dir.path(), 1);
         let all = [filled(&keyspaces, 0, 5)];
-        let is_freed = test_support::watch_memtable(&all[0]);
+        let is_freed = fjall_control::watch_memtable(&all[0]);
         let snapshot = keyspaces.db.snapshot();
-        test_support::flush_and_wait(&all[0]);
+        fjall_control::flush_and_wait(&all[0]);
         keyspaces.meta.insert("later", "1").unwrap();
         free_written(&keyspaces.db, &all).unwrap();
         assert!(snapshot.get(&all[0], "a").unwrap().is_some());

@@ -1,5 +1,7 @@
 //! The keys of the store's unversioned metadata rows in the meta keyspace.
 
+use ilmenite_fjall_internals::journal::BatchMark;
+
 /// The directory's `Format` version, which covers keys, MVCC versions and metadata rows.
 pub(crate) const FORMAT: &[u8] = b"format";
 /// The upper bound on all timestamps that were ever allocated (8 bytes, big-endian).
@@ -14,7 +16,7 @@ pub(crate) const CLEANUP: &[u8] = b"cleanup";
 pub(crate) const SERVER: &[u8] = b"server/";
 /// The number of the newest commit batch, and of the newest batch that was synced when it was written. See
 /// `BatchMark`.
-pub(crate) const BATCH: &[u8] = b"batch";
+pub(crate) const BATCH: &[u8] = BatchMark::KEY;
 /// The prefix of the rows that register existing keyspaces. See `Keyspaces::open`.
 pub(crate) const REGISTERED: &[u8] = b"keyspace/";
 /// The prefix of the rows that map a partition's key prefix to its slot in the shared keyspace (8 bytes,

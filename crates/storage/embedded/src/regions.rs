@@ -5,10 +5,10 @@ use std::ops::Bound;
 use bytes::Bytes;
 use fjall::{Snapshot, UserKey, UserValue};
 
-use crate::fjall_internals::hidden_api;
 use crate::format;
 use crate::keyspaces::{ALL_ENTRIES, DataSize, Keyspaces};
 use crate::segment::{Segment, segments};
+use ilmenite_fjall_internals::hidden_api;
 use ilmenite_store::{Error, KeyRange, Region, Result};
 
 /// The target maximum size of a region, in bytes on disk and in entries.

@@ -12,7 +12,6 @@ use async_trait::async_trait;
 use crate::dead_spans::discovery;
 use crate::delta::ValueReader;
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::RowCopyOptions;
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::Keyspaces;
 use crate::options::ReadThresholds;
@@ -21,6 +20,7 @@ use crate::segment::{Segment, segments};
 use crate::staged::View;
 use cursor::Cursor;
 use ilmenite_base::background;
+use ilmenite_fjall_internals::sst::RowCopyOptions;
 use ilmenite_store::{KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
 pub(crate) use snapshot_renewal::{OpenScans, RenewedScan};
 

@@ -12,8 +12,6 @@ use crate::commit;
 use crate::core::Core;
 use crate::damage::PartitionNamer;
 use crate::delete_range::delete_range;
-use crate::fjall_internals::hidden_api;
-use crate::fjall_internals::sst::seal_long_memtables;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::ingest::EmbeddedIngest;
@@ -28,6 +26,8 @@ use crate::read;
 use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
 use crate::staged::{EmbeddedStage, View};
+use ilmenite_fjall_internals::hidden_api;
+use ilmenite_fjall_internals::sst::seal_long_memtables;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest,
     LockedKeys, RangeLockRequest, Region, Result, Scan, ScanOptions, StagedWrites, Store, Timestamp,

@@ -7,13 +7,13 @@ use fjall::{OwnedWriteBatch, UserKey};
 
 use crate::dead_spans::discovery;
 use crate::entries::EntryIter;
-use crate::fjall_internals::hidden_api;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::format;
 use crate::keyspaces::{DataSize, Keyspaces, VersionedKeyspace};
 use crate::metrics::METRICS;
 use crate::shutdown::Shutdown;
 use crate::staged::CommitTimes;
+use ilmenite_fjall_internals::hidden_api;
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_store::{Result, Timestamp};
 
 /// The maximum number of entries read, and of key bytes removed, between two pauses of a sweep.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::{EmbeddedOptions, EmbeddedStore, ReadThresholds};
-use ilmenite_store::conformance::{b, ingest, pairs, scan_all};
+use ilmenite_storage_testing::conformance::{b, ingest, pairs, scan_all};
 use ilmenite_store::{
     Check, CommitRequest, Error, GcHold, KeyRange, KvBatch, Mutation, ScanOptions, Store, StoreRef, Timestamp,
 };
@@ -113,7 +113,7 @@ pub(crate) fn open(dir: &tempfile::TempDir) -> Arc<EmbeddedStore> {
 }
 
 async fn write(store: &EmbeddedStore, pairs: &[(&str, Option<&str>)]) -> Timestamp {
-    ilmenite_store::conformance::write(store, pairs).await
+    ilmenite_storage_testing::conformance::write(store, pairs).await
 }
 
 /// The conformance tests that every `Store` implementation must pass.
@@ -126,8 +126,8 @@ mod rules {
         (dir, store)
     }
 
-    ilmenite_store::conformance_tests!(fixture());
-    ilmenite_store::change_feed_tests!(fixture());
+    ilmenite_storage_testing::conformance_tests!(fixture());
+    ilmenite_storage_testing::change_feed_tests!(fixture());
 }
 
 /// The conformance tests again, with all partitions in the shared keyspace until they have a few entries.
@@ -140,6 +140,6 @@ mod rules_in_slots {
         (dir, store)
     }
 
-    ilmenite_store::conformance_tests!(fixture());
-    ilmenite_store::change_feed_tests!(fixture());
+    ilmenite_storage_testing::conformance_tests!(fixture());
+    ilmenite_storage_testing::change_feed_tests!(fixture());
 }

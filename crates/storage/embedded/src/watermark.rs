@@ -25,9 +25,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::error::{map_error, map_io};
-use crate::fjall_internals::journal::{self, BatchMark};
-use crate::fjall_internals::{layout, sst_files};
+use crate::error::map_error;
+use ilmenite_fjall_internals::journal::{self, BatchMark};
+use ilmenite_fjall_internals::map_io;
+use ilmenite_fjall_internals::{layout, sst_files};
 use ilmenite_store::{Error, Result};
 
 const FILE: &str = "WATERMARK";

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use fjall::{Database, PersistMode};
 use tokio::sync::watch;
 
-use crate::error::map_io;
+use ilmenite_fjall_internals::map_io;
 use ilmenite_store::Result;
 
 /// The minimum time between opening the store and requesting a reopen. It prevents a tight restart loop if

@@ -10,7 +10,6 @@
 //! - `cloud`: the backend for S3, Google Cloud Storage and Azure.
 //! - `local`: the backend for a local directory. `encrypted` wraps a backend with client-side encryption.
 //! - `error`, `metrics`: errors with their classes, and request counters.
-//! - `testing`: fault injection for tests.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
@@ -25,7 +24,6 @@ mod metrics;
 mod probe;
 mod retry;
 mod storage;
-pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod uri;

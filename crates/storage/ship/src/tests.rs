@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{ObjectStorage, Op, StorageErrorKind};
+use ilmenite_storage_testing::object_faults::{Fault, Faults, Rule};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, Mutation, ScanOptions, Store, Timestamp};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -11,9 +11,7 @@
 //! - [`rows`] stores metadata as JSON rows and updates them by compare-and-swap.
 //! - [`format`](format/index.html) tracks the format version of stored metadata.
 //! - [`byte_diff`] encodes a value as its difference from another value.
-//! - `conformance` is the test suite that every engine must pass.
-//! - `memory` is an in-memory reference model for model checking and simulation, and `lock_records` adds
-//!   TiKV's Lock record behaviour to it.
+//! - [`lock_records`] models TiKV's Lock records for the stores that imitate TiKV, such as `ilmenite store`.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
@@ -22,7 +20,6 @@ mod api;
 mod batch;
 pub mod byte_diff;
 mod change_feed;
-pub mod conformance;
 mod coprocessor;
 mod digest;
 mod error;
@@ -30,7 +27,6 @@ pub mod format;
 pub mod key_order;
 mod lock;
 pub mod lock_records;
-pub mod memory;
 mod multi_range_read;
 mod pending_ingest;
 mod read_log;

@@ -12,7 +12,8 @@ use syn::visit::{self, Visit};
 const MAX_FUNCTION_LINES: usize = 100;
 /// The maximum number of lines in a source file.
 const MAX_FILE_LINES: usize = 600;
-/// The maximum number of lines in a crate outside its tests. A crate is the unit of compilation.
+/// The maximum number of lines in a crate outside its tests. A crate is the unit of compilation. The test
+/// tools in `crates/dev` are exempt, because the server does not depend on them.
 const MAX_CRATE_LINES: usize = 20_000;
 
 /// The functions allowed to exceed the limit, as (file, function, maximum lines, reason).
@@ -165,6 +166,9 @@ fn files_are_of_a_readable_size() {
 fn crates_are_small_enough_to_rebuild_quickly() {
     let mut large = Vec::new();
     for of in crates() {
+        if shown(&of.dir).starts_with("crates/dev/") {
+            continue;
+        }
         let mut sources = files(&of.dir.join("src"), ".rs");
         sources.retain(|file| !shown(file).contains("/tests"));
         let outside_tests = |text: String| text.lines().take_while(|line| *line != "mod tests {").count();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ilmenite_store::memory::{LockRefusal, MemoryStoreModel};
+use ilmenite_storage_testing::memory_store::{LockRefusal, MemoryStoreModel};
 use ilmenite_store::*;
 use parking_lot::Mutex;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ilmenite_alter::{AlterAction, JobId, JobSettings};
 use ilmenite_ddl::*;
-use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{Op as StorageOp, StorageErrorKind};
+use ilmenite_storage_testing::object_faults::{Fault, Faults, Rule};
 use ilmenite_testkit::by_tier;
 use tempfile::TempDir;
 

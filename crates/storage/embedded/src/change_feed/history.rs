@@ -10,10 +10,10 @@ use fjall::SeqNo;
 use super::records;
 use crate::core::Core;
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::format;
 use crate::segment::{Segment, segments};
 use crate::staged::View;
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_store::{KeyRange, Result, Timestamp};
 
 /// The maximum number of entries that are examined for one batch.

@@ -13,8 +13,8 @@ use fjall::SeqNo;
 use crate::commit;
 use crate::commit::write::{PlainWrite, WriteRequest};
 use crate::core::Core;
-use crate::fjall_internals::hidden_api;
 use crate::meta;
+use ilmenite_fjall_internals::hidden_api;
 use ilmenite_store::{Error, Result, Timestamp};
 
 /// The minimum time between two sequence marks.

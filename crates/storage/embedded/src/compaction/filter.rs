@@ -148,7 +148,8 @@ mod tests {
     use fjall::{Database, Keyspace};
 
     use super::*;
-    use crate::fjall_internals::{merges, test_support};
+    use ilmenite_fjall_internals::merges;
+    use ilmenite_storage_testing::fjall_control;
 
     /// Returns a keyspace with three SSTs, which have 1 MiB in each of the slots 0, 1 and 2.
     fn filled(dir: &tempfile::TempDir, slots: Option<Arc<LiveSlots>>) -> (Database, Keyspace) {
@@ -162,7 +163,7 @@ mod tests {
                 let key = [&slot.to_be_bytes()[..], &[round]].concat();
                 keyspace.insert(key, vec![round; CHECK_BYTES / 3]).unwrap();
             }
-            test_support::flush_active(&keyspace);
+            fjall_control::flush_active(&keyspace);
         }
         (db, keyspace)
     }

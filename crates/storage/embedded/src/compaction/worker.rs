@@ -14,8 +14,8 @@ use super::filter::interruptible;
 use super::{CompactionScheduler, SstWriterGuard, Tree};
 use crate::disk_space::{self, WritePurpose};
 use crate::error::map_error;
-use crate::fjall_internals::{hidden_api, merges, sst_files};
 use crate::keyspaces::DataSize;
+use ilmenite_fjall_internals::{hidden_api, merges, sst_files};
 use ilmenite_store::{Error, Result};
 
 const MAX_MERGING: usize = 3;

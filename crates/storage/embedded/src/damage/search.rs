@@ -3,9 +3,9 @@
 use fjall::Keyspace;
 
 use super::ADVICE;
-use crate::fjall_internals::{hidden_api, sst_files};
 use crate::keyspaces::{ALL_ENTRIES, Keyspaces};
 use crate::shutdown::Shutdown;
+use ilmenite_fjall_internals::{hidden_api, sst_files};
 
 /// Searches the keyspaces in which corruption was encountered since the last call.
 pub(crate) fn run(keyspaces: &Keyspaces, shutdown: &Shutdown) {

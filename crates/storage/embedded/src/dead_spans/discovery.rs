@@ -9,11 +9,11 @@ use fjall::UserKey;
 
 use super::{DeadSpans, Probe, SPAN_KEYS, Span};
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::shutdown::Shutdown;
 use crate::{format, meta};
 use ilmenite_base::background;
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_store::{Result, Timestamp};
 
 /// A range that takes this long to read is recorded even if it has few deleted keys. It probably consists of
@@ -175,7 +175,7 @@ mod tests {
 
     #[tokio::test]
     async fn write_during_a_search_is_not_hidden() {
-        use ilmenite_store::conformance::{ingest, write};
+        use ilmenite_storage_testing::conformance::{ingest, write};
         use ilmenite_store::{KeyRange, Store};
 
         for is_ingest in [false, true] {

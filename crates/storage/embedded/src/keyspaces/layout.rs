@@ -8,8 +8,8 @@ use fjall::{Database, Keyspace};
 
 use super::{DEFAULT_NAME, LOCKS_NAME, META_NAME, SHARED_NAME, STATUS_NAME, TwoPhaseKeyspaces, row_options};
 use crate::error::map_error;
-use crate::fjall_internals::{layout, merges};
 use crate::meta;
+use ilmenite_fjall_internals::{layout, merges};
 use ilmenite_store::{Error, Result};
 
 pub(super) fn keyspace_name(prefix: &[u8]) -> String {

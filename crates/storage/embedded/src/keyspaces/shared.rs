@@ -27,9 +27,9 @@ use fjall::{Keyspace, PersistMode};
 
 use super::versioned::{ALL_ENTRIES, DataSize, Slot, VersionedKeyspace};
 use super::{Keyspaces, SHARED_NAME, keyspace_name, registered_key};
-use crate::fjall_internals::hidden_api;
 use crate::garbage_counter::GarbageCounter;
 use crate::meta;
+use ilmenite_fjall_internals::hidden_api;
 use ilmenite_store::{Error, Result};
 
 /// The bytes that each entry counts towards `EmbeddedOptions::shared_partition_bytes` in addition to its key

@@ -12,11 +12,11 @@ use fjall::{Keyspace, OwnedWriteBatch, Readable, SeqNo, Snapshot, UserKey, UserV
 
 use crate::damage::DamageTracker;
 use crate::dead_spans::DeadSpans;
-use crate::fjall_internals::hidden_api;
-use crate::fjall_internals::sst::SstVersionTracker;
 use crate::format;
 use crate::garbage_counter::GarbageCounter;
 use crate::range_cache::RangeCache;
+use ilmenite_fjall_internals::hidden_api;
+use ilmenite_fjall_internals::sst::SstVersionTracker;
 use ilmenite_store::{Error, Result};
 
 /// The bounds of a range of entry keys.

@@ -14,10 +14,10 @@ use crate::change_feed::records;
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::disk_space::WritePurpose;
-use crate::fjall_internals::sst_writer::SstWriter;
 use crate::keyspaces::{DataSize, VersionedKeyspace, prefix_of};
 use crate::options::EmbeddedOptions;
 use crate::{directory_format, meta, open, staged, twophase};
+use ilmenite_fjall_internals::sst_writer::SstWriter;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
 /// The minimum size, in bytes, at which the replica writes the entries of an ingest or base backup directly

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::{CachedRows, RANGE_BYTES};
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::meta;
 use crate::metrics::METRICS;
 use crate::staged::View;
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_store::{KvBatch, Result, Timestamp};
 
 /// The maximum number of entries scanned to fill one cached range.

@@ -6,7 +6,7 @@ use crate::keyspaces::VersionedKeyspace;
 use crate::staged::StagedCommit;
 use crate::tests::{SMALL_THRESHOLDS, open, test_options};
 use crate::{EmbeddedOptions, EmbeddedStore};
-use ilmenite_store::conformance::{mutation, scan_all, write};
+use ilmenite_storage_testing::conformance::{mutation, scan_all, write};
 use ilmenite_store::{Check, CommitRequest, Error, KeyRange, ScanOptions, Store};
 
 fn key(i: usize) -> String {

@@ -7,10 +7,10 @@ use fjall::Snapshot;
 
 use super::reverse::ReverseIter;
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::keyspaces::Keyspaces;
 use crate::range_cache::CachedRows;
 use crate::segment::Segment;
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_store::{Result, ScanOptions, Timestamp};
 
 /// A cursor over the rows of a segment. It reads either entries from fjall or rows from the range cache.

@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::EmbeddedStore;
-use crate::fjall_internals::test_support;
 use crate::tests::production_options;
+use ilmenite_storage_testing::conformance::{ingest, scan_all, write};
+use ilmenite_storage_testing::fjall_control;
 use ilmenite_store::Store;
-use ilmenite_store::conformance::{ingest, scan_all, write};
 
 const ROWS: usize = 10_000;
 /// The number of rows that are updated repeatedly.
@@ -93,7 +93,7 @@ async fn scan_reads_ssts_directly_unless_they_are_newer_than_its_snapshot() {
     for (from, to) in [(0, ROWS), (5000, 5300)] {
         let (range, old) = (KeyRange::new(key(from), key(to)), keyspaces.view());
         write(&s, &[(&key(5100), None)]).await;
-        test_support::compact(&keyspace.inner);
+        fjall_control::compact(&keyspace.inner);
         // Retry, because a background compaction can force a scan to use fjall's iterator.
         let reads = (0..100).map(|_| read(&s, keyspaces.view(), ts, &range, false));
         let mut reads = reads.inspect(|(rows, _)| assert_eq!(*rows, expected[from..to]));
@@ -124,8 +124,8 @@ async fn bulk_copy_respects_versions_deletes_bounds_and_limits() {
     let keyspace = s.core.keyspaces.lookup(b"pA").unwrap();
     for in_one_run in [false, true] {
         if in_one_run {
-            test_support::flush_and_wait(&keyspace.inner);
-            test_support::compact(&keyspace.inner);
+            fjall_control::flush_and_wait(&keyspace.inner);
+            fjall_control::compact(&keyspace.inner);
         }
         for (from, to, limit) in [
             (0, 9000, usize::MAX),

@@ -18,11 +18,11 @@ use crate::compaction::IngestPriorityGuard;
 use crate::core::Core;
 use crate::delta::ValueReader;
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::format;
 use crate::keyspaces::Keyspaces;
 use crate::read;
 use crate::segment::{Segment, segments};
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_store::{Error, IngestConflict, KeyRange, KvBatch, PendingIngestScan, Result, Timestamp};
 
 /// The maximum total time to wait for transactions that locked keys before those keys were ingested.

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use super::View;
 use crate::core::Core;
 use crate::entries::EntryIter;
-use crate::fjall_internals::sst::ReadBounds;
 use crate::segment::segments;
 use crate::{format, read};
+use ilmenite_fjall_internals::sst::ReadBounds;
 use ilmenite_locks::AcquiredLocks;
 use ilmenite_store::{Error, KeyRange, LockRequest, Result, Timestamp};
 

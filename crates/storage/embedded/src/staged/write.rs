@@ -11,13 +11,13 @@ use super::wait::end_key;
 use crate::commit;
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
-use crate::fjall_internals::hidden_api;
 use crate::format;
 use crate::ingest::{EmbeddedIngest, MERGE_PAUSE, MERGE_PAUSES};
 use crate::key_gap::KeyGapCache;
 use crate::keyspaces::VersionedKeyspace;
 use crate::read;
 use crate::scan::EmbeddedScan;
+use ilmenite_fjall_internals::hidden_api;
 use ilmenite_store::{
     Check, Ingest, KeyRange, KvBatch, LockKind, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
 };

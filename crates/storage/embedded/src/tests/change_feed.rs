@@ -5,9 +5,9 @@ use super::gc::{open_gc, settle};
 use super::staged::stage;
 use super::*;
 use crate::LogOptions;
-use crate::fjall_internals::test_support;
-use ilmenite_store::conformance::changes::{CheckedFeed, change, feed_request};
-use ilmenite_store::conformance::mutation;
+use ilmenite_storage_testing::conformance::changes::{CheckedFeed, change, feed_request};
+use ilmenite_storage_testing::conformance::mutation;
+use ilmenite_storage_testing::fjall_control;
 use ilmenite_store::{Durability, FeedEvent};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -134,7 +134,7 @@ async fn scan_skips_the_ssts_from_before_its_start() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
     let flush =
-        |s: &EmbeddedStore| test_support::flush_and_wait(&s.core.keyspaces.lookup(b"pA").unwrap().inner);
+        |s: &EmbeddedStore| fjall_control::flush_and_wait(&s.core.keyspaces.lookup(b"pA").unwrap().inner);
     let keys: Vec<String> = (0..10_000).map(|n| format!("pA{n:05}")).collect();
     let rows: Vec<_> = keys.iter().map(|key| (key.as_str(), "old")).collect();
     ingest(

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use super::*;
 use crate::compaction::STALL_RUNS;
-use crate::fjall_internals::{hidden_api, keyspace_list, layout, sst_files, test_support};
 use crate::meta;
+use ilmenite_fjall_internals::{hidden_api, keyspace_list, layout, sst_files};
+use ilmenite_storage_testing::conformance::mutation;
+use ilmenite_storage_testing::fjall_control;
 use ilmenite_store::Result;
-use ilmenite_store::conformance::mutation;
 
 async fn try_write(s: &EmbeddedStore, keys: &[&str]) -> Result<Timestamp> {
     let request = CommitRequest {
@@ -40,7 +41,7 @@ async fn corrupt_store(dir: &tempfile::TempDir, options: EmbeddedOptions) -> Pat
         }
     }
     let tree = tree_of(&s, "pA");
-    test_support::flush_and_wait(&tree);
+    fjall_control::flush_and_wait(&tree);
     assert_eq!(sst_files::find_corrupt(&tree, || false), [] as [PathBuf; 0]);
     let file = files_in(&tree.path().join(layout::SSTS)).pop().unwrap();
     drop((tree, s));
@@ -68,7 +69,7 @@ async fn write_until_stalled(s: &EmbeddedStore, prefix: &str) {
         try_write(s, &[&format!("{prefix}0"), &format!("{prefix}9")])
             .await
             .unwrap();
-        test_support::flush_active(&tree);
+        fjall_control::flush_active(&tree);
     }
     wait_until("a compaction has failed", || {
         s.core.keyspaces.compactions.stall(&tree).is_some()
@@ -131,7 +132,7 @@ async fn older_directory_is_upgraded_although_its_next_compaction_would_fail() {
         let s = open_with(&dir, test_options());
         s.core.keyspaces.meta.insert(meta::FORMAT, format).unwrap();
         drop(s);
-        test_support::enable_worker_merges(&path);
+        fjall_control::enable_worker_merges(&path);
         assert!(keyspace_list::has_worker_merges(&path).unwrap());
 
         let s = open_with(&dir, test_options());
@@ -169,7 +170,7 @@ async fn store_compacts_an_intact_keyspace() {
     let s = open(&dir);
     for _ in 0..8 {
         try_write(&s, &["pA0", "pA9"]).await.unwrap();
-        test_support::flush_active(&tree_of(&s, "pA"));
+        fjall_control::flush_active(&tree_of(&s, "pA"));
     }
     wait_until("level 0 is merged", || {
         hidden_api::level0_runs(&tree_of(&s, "pA")) < 4

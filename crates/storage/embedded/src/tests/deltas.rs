@@ -1,11 +1,12 @@
 //! Tests that everything that reads or copies stored versions handles deltas.
 
 use super::*;
-use crate::fjall_internals::{merges, test_support};
 use crate::twophase::ReadOptions;
 use crate::{LogOptions, Replica, directory_format};
-use ilmenite_store::conformance::changes::{CheckedFeed, change};
-use ilmenite_store::conformance::mutation;
+use ilmenite_fjall_internals::merges;
+use ilmenite_storage_testing::conformance::changes::{CheckedFeed, change};
+use ilmenite_storage_testing::conformance::mutation;
+use ilmenite_storage_testing::fjall_control;
 
 const VALUE_BYTES: usize = 20_000;
 
@@ -65,7 +66,7 @@ async fn delta_survives_compaction_and_promotion_and_is_served_to_network_client
     gc::settle().await;
     assert_eq!(s.run_gc().unwrap(), 1);
     let slot = s.core.keyspaces.lookup(b"pA").unwrap();
-    test_support::flush_and_wait(&slot.inner);
+    fjall_control::flush_and_wait(&slot.inner);
     merges::merge_all(&s.core.keyspaces.db, &slot.inner).unwrap();
     s.core.keyspaces.promote(&slot).unwrap();
     drop((slot, s));

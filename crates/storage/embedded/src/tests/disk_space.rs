@@ -4,8 +4,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::*;
-use crate::fjall_internals::{layout, merges, test_support};
 use crate::maintenance::collect_garbage;
+use ilmenite_fjall_internals::{layout, merges};
+use ilmenite_storage_testing::fjall_control;
 
 const ROW_BYTES: usize = 1 << 20;
 const ROWS: usize = 12;
@@ -49,7 +50,7 @@ async fn filled(dir: &tempfile::TempDir, options: EmbeddedOptions) -> EmbeddedSt
     for row in 0..ROWS {
         write(&s, &[(&key(row), Some(&value))]).await;
     }
-    test_support::flush_and_wait(&s.core.keyspaces.lookup(b"pA").unwrap().inner);
+    fjall_control::flush_and_wait(&s.core.keyspaces.lookup(b"pA").unwrap().inner);
     for row in 0..ROWS {
         assert!(get_now(&s, &key(row)).await.unwrap().is_some());
     }
@@ -178,12 +179,12 @@ async fn compaction_stops_on_a_full_disk_and_removes_its_output() {
                 .insert(format!("{entry}{}", merges::version(&keyspace)), &value[..])
                 .unwrap();
         }
-        test_support::flush_active(&keyspace);
+        fjall_control::flush_active(&keyspace);
     }
     // The first SST may have moved to the last level.
     keyspace.insert("m-version", "1").unwrap();
     keyspace.insert("a-version", "1").unwrap();
-    test_support::flush_active(&keyspace);
+    fjall_control::flush_active(&keyspace);
     let is_rejected = || {
         matches!(
             keyspaces.check_writable(&keyspace, b"pA"),

@@ -9,10 +9,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::fjall_internals::{layout, test_support};
 use crate::watermark;
 use ilmenite_base::ErrorClass;
-use ilmenite_store::conformance::mutation;
+use ilmenite_fjall_internals::layout;
+use ilmenite_storage_testing::conformance::mutation;
+use ilmenite_storage_testing::fjall_control;
 
 /// The environment variable that passes the data directory to the child process.
 const CHILD: &str = "ILMENITE_STORE_TEST_CHILD";
@@ -277,7 +278,7 @@ async fn journal_corruption_is_distinguished_from_a_torn_last_write() {
     copy(&dir.path().join("db"), &crashed);
     watermark::set_watermark(&crashed, 1);
     drop(s);
-    let file = test_support::journal_path(&crashed, 0);
+    let file = fjall_control::journal_path(&crashed, 0);
     let journal = std::fs::read(&file).unwrap();
     let used = journal.iter().rposition(|&b| b != 0).unwrap() + 1;
     let rows = |path: PathBuf| async move {
@@ -309,7 +310,7 @@ async fn journal_corruption_is_distinguished_from_a_torn_last_write() {
 
     // A torn last batch is corruption if a newer journal follows.
     std::fs::write(&file, &torn).unwrap();
-    std::fs::write(test_support::journal_path(&crashed, 1), b"").unwrap();
+    std::fs::write(fjall_control::journal_path(&crashed, 1), b"").unwrap();
     let refused = rows(crashed.clone()).await;
     assert!(
         matches!(&refused, Err(Error::Damaged { path, .. }) if path.ends_with("0.jnl")),
@@ -400,7 +401,7 @@ async fn journal_of_a_dropped_keyspace_is_reclaimed() {
     }
     let keyspaces = &s.core.keyspaces;
     let dropped = keyspaces.lookup(b"pA").unwrap().inner.clone();
-    test_support::flush_and_wait(&dropped);
+    fjall_control::flush_and_wait(&dropped);
     let folder = dropped.path().to_path_buf();
     drop(dropped);
     s.delete_range(KeyRange::prefix(b"pA")).await.unwrap();

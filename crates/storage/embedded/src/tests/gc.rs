@@ -1,8 +1,8 @@
 //! Tests of MVCC garbage collection.
 
 use super::*;
-use crate::fjall_internals::test_support;
 use crate::read;
+use ilmenite_storage_testing::fjall_control;
 use ilmenite_store::{StoreRef, Transaction, TxnMode};
 
 pub(super) fn open_gc(dir: &tempfile::TempDir) -> Arc<EmbeddedStore> {
@@ -201,7 +201,7 @@ async fn reverse_scan_during_a_sweep_does_not_return_deleted_rows() {
     let (keyspaces, now) = (&s.core.keyspaces, s.timestamp().await.unwrap());
     // Make the next batch visible early, as happens when a flush of any keyspace ends while a batch is being
     // applied.
-    test_support::publish_next_batch(&keyspaces.db);
+    fjall_control::publish_next_batch(&keyspaces.db);
     let options = ScanOptions {
         reverse: true,
         batch_bytes: 1,

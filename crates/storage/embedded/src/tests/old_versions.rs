@@ -8,10 +8,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::fjall_internals::test_support;
 use crate::maintenance::collect_garbage;
 use crate::scan::STEPS;
-use ilmenite_store::conformance::mutation;
+use ilmenite_storage_testing::conformance::mutation;
+use ilmenite_storage_testing::fjall_control;
 
 type Rows = BTreeMap<String, String>;
 type Writes = BTreeMap<String, Option<String>>;
@@ -319,7 +319,7 @@ async fn garbage_and_reclaimable_space_survive_restarts() {
         let (s, large) = (open_with(&dir, options(layout)), noise(100_000));
         commit(&s, (0..100).map(|row| (key(row), Some(large.clone())))).await;
         commit(&s, (1..100).map(|row| (key(row), None))).await;
-        test_support::flush_and_wait(&files(&s));
+        fjall_control::flush_and_wait(&files(&s));
         drop(s);
         let s = open_with(&dir, options(layout));
         s.core
@@ -374,8 +374,8 @@ async fn idle_scan_does_not_pin_flushed_memtables() {
     );
     scan.next_batch(&mut batch).await.unwrap();
     let keyspace = s.core.keyspaces.lookup(b"pA").unwrap();
-    let is_freed = test_support::watch_memtable(&keyspace.inner);
-    test_support::flush_and_wait(&keyspace.inner);
+    let is_freed = fjall_control::watch_memtable(&keyspace.inner);
+    fjall_control::flush_and_wait(&keyspace.inner);
     commit(&s, [(key(7), None)]).await;
     wait_until("the memtable is freed", is_freed);
     scan.next_batch(&mut batch).await.unwrap();

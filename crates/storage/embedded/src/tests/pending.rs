@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::staged::{lock, stage, until_garbage};
 use super::*;
-use ilmenite_store::conformance::mutation;
+use ilmenite_storage_testing::conformance::mutation;
 use ilmenite_store::{PendingIngests, Precondition, Result};
 
 const NOW: Duration = Duration::ZERO;

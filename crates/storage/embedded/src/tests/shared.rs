@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::staged::{stage, until_garbage};
 use super::*;
-use crate::fjall_internals::{layout, merges, test_support};
 use crate::{LogOptions, Replica, meta};
+use ilmenite_fjall_internals::{layout, merges};
+use ilmenite_storage_testing::fjall_control;
 
 const SLOT_BYTES: u64 = 4 << 10;
 
@@ -26,7 +27,7 @@ async fn rows(s: &EmbeddedStore, prefix: &str) -> Vec<(String, String)> {
 
 /// Compacts the shared keyspace, which discards the retired slots. Returns the number of entries left.
 fn compact(s: &EmbeddedStore, shared: &fjall::Keyspace) -> usize {
-    test_support::flush_active(shared);
+    fjall_control::flush_active(shared);
     merges::merge_all(&s.core.keyspaces.db, shared).unwrap();
     shared.len().unwrap()
 }
@@ -237,7 +238,7 @@ async fn replica_places_partitions_independently_of_its_primary() {
             .unwrap();
         replica.reached(log.end(), s.timestamp().await.unwrap()).unwrap();
         drop(replica);
-        let db = test_support::open_with_workers(&copy.path().join("db"), 1);
+        let db = fjall_control::open_with_workers(&copy.path().join("db"), 1);
         let format = db
             .keyspace("meta", merges::keyspace_options)
             .unwrap()

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use super::*;
-use ilmenite_store::conformance::mutation;
+use ilmenite_storage_testing::conformance::mutation;
 use ilmenite_store::{LockRequest, Result};
 
 pub(super) async fn stage(

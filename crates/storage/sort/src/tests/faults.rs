@@ -2,8 +2,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ilmenite_base::{ErrorClass, RetryPolicy};
-use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{Error as StorageError, Op, RetryEvent, StorageErrorKind};
+use ilmenite_storage_testing::object_faults::{Fault, Faults, Rule};
 use ilmenite_testkit::assert_time_limit;
 use parking_lot::Mutex;
 

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-use ilmenite_objstore::testing::{Fault, Faults, Rule};
 use ilmenite_objstore::{Op, RequestStats};
+use ilmenite_storage_testing::object_faults::{Fault, Faults, Rule};
 use ilmenite_store::EntryDigest;
 
 use super::*;

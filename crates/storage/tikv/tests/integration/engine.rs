@@ -30,7 +30,7 @@ mod rules {
             (fake, store)
         }
 
-        ilmenite_store::conformance_tests!(fixture());
+        ilmenite_storage_testing::conformance_tests!(fixture());
     }
 
     /// The `Store` conformance tests with the test keys split across regions whose leaders are on several
@@ -59,6 +59,6 @@ mod rules {
             (fake, store)
         }
 
-        ilmenite_store::conformance_tests!(fixture());
+        ilmenite_storage_testing::conformance_tests!(fixture());
     }
 }

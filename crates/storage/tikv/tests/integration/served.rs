@@ -19,8 +19,8 @@ mod rules {
     mod whole {
         use crate::served::support::for_rules;
 
-        ilmenite_store::conformance_tests!(for_rules());
-        ilmenite_store::change_feed_tests!(for_rules());
+        ilmenite_storage_testing::conformance_tests!(for_rules());
+        ilmenite_storage_testing::change_feed_tests!(for_rules());
     }
 
     mod parts {
@@ -44,7 +44,7 @@ mod rules {
             (served, store)
         }
 
-        ilmenite_store::conformance_tests!(fixture());
-        ilmenite_store::change_feed_tests!(fixture());
+        ilmenite_storage_testing::conformance_tests!(fixture());
+        ilmenite_storage_testing::change_feed_tests!(fixture());
     }
 }

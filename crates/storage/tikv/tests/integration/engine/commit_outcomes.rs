@@ -8,7 +8,7 @@ use ilmenite_fake_tikv::mvcc::{Lock, Write};
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::errorpb;
 use ilmenite_proto::kvrpcpb::Op;
-use ilmenite_store::conformance::{b, mutation, pairs, scan_all, write};
+use ilmenite_storage_testing::conformance::{b, mutation, pairs, scan_all, write};
 use ilmenite_store::{
     Check, CommitRequest, Error, KeyRange, LockRequest, Precondition, Result, ScanOptions, Store, Timestamp,
 };
@@ -610,7 +610,8 @@ async fn transfers_stay_consistent_under_continuous_faults() {
         })
     };
     let store: ilmenite_store::StoreRef = s.clone();
-    ilmenite_store::conformance::concurrent::transfers_keep_the_total_in_every_snapshot(&store).await;
+    ilmenite_storage_testing::conformance::concurrent::transfers_keep_the_total_in_every_snapshot(&store)
+        .await;
     stop.cancel();
     nuisance.await.unwrap();
 }

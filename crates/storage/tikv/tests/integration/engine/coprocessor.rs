@@ -2,7 +2,7 @@
 
 use ilmenite_coprocessor::{Checksum, ChecksumStream};
 use ilmenite_fake_tikv::FakeCluster;
-use ilmenite_store::conformance::write;
+use ilmenite_storage_testing::conformance::write;
 use ilmenite_store::{KeyRange, StoreRef};
 
 #[tokio::test(flavor = "multi_thread")]

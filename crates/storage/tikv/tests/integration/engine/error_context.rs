@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, options};
 use ilmenite_proto::errorpb::{DiskFull, Error as RegionError, NotLeader, ServerIsBusy};
-use ilmenite_store::conformance::{b, mutation, write};
+use ilmenite_storage_testing::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, LockRequest, Result, ScanOptions, Store};
 use ilmenite_testkit::assert_time_limit;
 use ilmenite_tikv::TikvStore;

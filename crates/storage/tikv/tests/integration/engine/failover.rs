@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, options};
-use ilmenite_store::conformance::{b, write};
+use ilmenite_storage_testing::conformance::{b, write};
 use ilmenite_store::{KeyRange, Store};
 use ilmenite_testkit::assert_time_limit;
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ilmenite_fake_tikv::mvcc::Lock;
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, options};
-use ilmenite_store::conformance::{b, mutation, write};
+use ilmenite_storage_testing::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, GcHold, LockRequest, Store, Timestamp};
 
 fn eager() -> ilmenite_tikv::TikvOptions {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::errorpb;
-use ilmenite_store::conformance::{b, scan_all, write};
+use ilmenite_storage_testing::conformance::{b, scan_all, write};
 use ilmenite_store::{
     Check, CommitOptions, Error, KeyRange, KvBatch, Result, ScanOptions, Store, StoreRef, Timestamp,
     Transaction, TxnMode,

@@ -1,7 +1,7 @@
 //! Tests requests that reach the store after the client has abandoned them.
 
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
-use ilmenite_store::conformance::mutation;
+use ilmenite_storage_testing::conformance::mutation;
 use ilmenite_store::{Check, CommitRequest, Error, Store};
 
 /// No commit may take effect after `unlock` has succeeded, because the node then stops blocking schema

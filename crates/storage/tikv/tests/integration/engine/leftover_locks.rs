@@ -6,7 +6,7 @@ use std::time::Duration;
 use ilmenite_fake_tikv::mvcc::Lock;
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::kvrpcpb::Op;
-use ilmenite_store::conformance::{b, ingest, write};
+use ilmenite_storage_testing::conformance::{b, ingest, write};
 use ilmenite_store::{Error, KeyRange, Store, Timestamp};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 

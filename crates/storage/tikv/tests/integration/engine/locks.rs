@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ilmenite_fake_tikv::FakeCluster;
-use ilmenite_store::conformance::{b, write};
+use ilmenite_storage_testing::conformance::{b, write};
 use ilmenite_store::{Error, LockRequest, LockedKeys, Result, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ilmenite_fake_tikv::FakeCluster;
 use ilmenite_fake_tikv::mvcc::Lock;
 use ilmenite_proto::kvrpcpb::Op;
-use ilmenite_store::conformance::{b, mutation};
+use ilmenite_storage_testing::conformance::{b, mutation};
 use ilmenite_store::{Check, CommitRequest, Error, LeaseEnd, Result, Store, Timestamp};
 
 /// Commits `keys` under a lease of 200 ms, while a dead transaction's lock on `a` takes a second to expire.

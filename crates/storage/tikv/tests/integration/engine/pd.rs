@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
-use ilmenite_store::conformance::write;
+use ilmenite_storage_testing::conformance::write;
 use ilmenite_store::{Error, KeyRange, Store};
 use ilmenite_testkit::assert_time_limit;
 use ilmenite_tikv::TikvStore;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ilmenite_fake_tikv::mvcc::Lock;
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::kvrpcpb::Op;
-use ilmenite_store::conformance::{b, mutation, write};
+use ilmenite_storage_testing::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, Store, Timestamp};
 use ilmenite_tikv::TikvStore;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ilmenite_base::ErrorClass;
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME};
 use ilmenite_proto::errorpb::{self, EpochNotMatch, KeyNotInRegion, NotLeader, ServerIsBusy};
-use ilmenite_store::conformance::{b, write};
+use ilmenite_storage_testing::conformance::{b, write};
 use ilmenite_store::{Check, CommitRequest, Error, Mutation, Store};
 use ilmenite_testkit::assert_time_limit;
 

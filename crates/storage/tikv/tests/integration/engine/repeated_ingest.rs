@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, options};
-use ilmenite_store::conformance::{b, write};
+use ilmenite_storage_testing::conformance::{b, write};
 use ilmenite_store::{Error, KeyRange, KvBatch, Store, StoreRef, Timestamp, Transaction, TxnMode};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio_util::sync::CancellationToken;

@@ -2,7 +2,7 @@
 
 use ilmenite_fake_tikv::{FakeCluster, FakeFault, SHORT_RETRY_TIME, options};
 use ilmenite_proto::errorpb;
-use ilmenite_store::conformance::{b, mutation};
+use ilmenite_storage_testing::conformance::{b, mutation};
 use ilmenite_store::{Check, CommitRequest, Result, Store, Timestamp};
 use ilmenite_tikv::TikvOptions;
 use tokio_util::sync::CancellationToken;

@@ -15,8 +15,8 @@ use ilmenite_proto::kvrpcpb::{CommitRequest, Context, Mutation, PrewriteRequest,
 use ilmenite_proto::pdpb::pd_client::PdClient;
 use ilmenite_proto::pdpb::{GetMembersRequest, GetRegionRequest, GetStoreRequest, RequestHeader};
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
-use ilmenite_store::conformance::changes::{CheckedFeed, change, feed_request};
-use ilmenite_store::conformance::{b, ingest, write};
+use ilmenite_storage_testing::conformance::changes::{CheckedFeed, change, feed_request};
+use ilmenite_storage_testing::conformance::{b, ingest, write};
 use ilmenite_store::{
     Check, CommitOptions, Error, KeyChange, KeyRange, SpillDir, Store, StoreRef, Timestamp, Transaction,
     TxnMode,

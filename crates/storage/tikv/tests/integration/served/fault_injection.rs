@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
-use ilmenite_store::conformance::{b, mutation, scan_all, write};
+use ilmenite_storage_testing::conformance::{b, mutation, scan_all, write};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store, StoreRef, Timestamp};
 use ilmenite_testkit::by_tier;
 use tokio_util::sync::CancellationToken;
@@ -96,7 +96,8 @@ async fn transfers_survive_injected_faults() {
     let stop = CancellationToken::new();
     let other = served.connect().await;
     let running = nuisance(served.chaos().await, other, TRANSACTIONS, stop.clone());
-    ilmenite_store::conformance::concurrent::transfers_keep_the_total_in_every_snapshot(&store).await;
+    ilmenite_storage_testing::conformance::concurrent::transfers_keep_the_total_in_every_snapshot(&store)
+        .await;
     stop.cancel();
     assert!(running.await.unwrap() > 5);
 }
@@ -108,7 +109,10 @@ async fn commits_with_preconditions_survive_injected_faults() {
     let stop = CancellationToken::new();
     let other = served.connect().await;
     let running = nuisance(served.chaos().await, other, TRANSACTIONS, stop.clone());
-    ilmenite_store::conformance::concurrent::commits_with_the_same_precondition_do_not_conflict(&store).await;
+    ilmenite_storage_testing::conformance::concurrent::commits_with_the_same_precondition_do_not_conflict(
+        &store,
+    )
+    .await;
     stop.cancel();
     running.await.unwrap();
 }
@@ -298,6 +302,6 @@ async fn unbounded_reverse_scan_works_with_an_empty_region_cache() {
     let read = scan_all(&*s, KeyRange::default(), ts, back).await;
     assert_eq!(
         read,
-        ilmenite_store::conformance::pairs(&[("z", "2"), ("a", "1")])
+        ilmenite_storage_testing::conformance::pairs(&[("z", "2"), ("a", "1")])
     );
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::rng;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
-use ilmenite_store::conformance::{ingest, mutation, scan_all, write};
+use ilmenite_storage_testing::conformance::{ingest, mutation, scan_all, write};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, ScanOptions, Store, StoreRef, Timestamp};
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_proto::ilmenitepb::{Fault, FaultKind};
-use ilmenite_store::conformance::{b, scan_all, write};
+use ilmenite_storage_testing::conformance::{b, scan_all, write};
 use ilmenite_store::{
     Check, CommitOptions, Error, KeyRange, KvBatch, LeaseEnd, Result, ScanOptions, SpillDir, StoreRef,
     Timestamp, Transaction, TxnMode,

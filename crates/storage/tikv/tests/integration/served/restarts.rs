@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ilmenite_store::conformance::{b, mutation, write};
+use ilmenite_storage_testing::conformance::{b, mutation, write};
 use ilmenite_store::{Check, CommitRequest, Error, KeyRange, KvBatch, LockRequest, Scan, ScanOptions, Store};
 use tokio_util::sync::CancellationToken;
 

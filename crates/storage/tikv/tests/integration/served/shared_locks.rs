@@ -8,9 +8,9 @@ use ilmenite_base::memory::MemoryTracker;
 use ilmenite_proto::kvrpcpb::{self, Context, Op};
 use ilmenite_proto::pdpb::{self, pd_client::PdClient};
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
+use ilmenite_storage_testing::conformance::locker::{TestLocker, assert_free, increment_concurrently};
+use ilmenite_storage_testing::conformance::{b, ingest, write};
 use ilmenite_store::LockKind::{BlindWrite, Exclusive, Shared};
-use ilmenite_store::conformance::locker::{TestLocker, assert_free, increment_concurrently};
-use ilmenite_store::conformance::{b, ingest, write};
 use ilmenite_store::{
     Check, CommitOptions, Error, KeyRange, SpillDir, StoreRef, Timestamp, Transaction, TxnMode,
 };

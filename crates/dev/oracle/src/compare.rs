@@ -1,0 +1,203 @@
+//! Compares two statement outcomes, ignoring the aspects that MySQL leaves unspecified.
+
+use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
+
+use crate::client::{Outcome, Row};
+
+/// The aspects of a result that are deterministic and therefore compared.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ComparisonMode {
+    /// Whether row order is compared.
+    pub order: bool,
+    /// Whether strings are compared exactly. If not, strings that some collation treats as equal are
+    /// interchangeable.
+    pub strings: bool,
+    /// Whether trailing zeros in a fraction are compared.
+    pub zeros: bool,
+}
+
+impl ComparisonMode {
+    /// Compares all values exactly and ignores row order.
+    pub(crate) const ROWS: ComparisonMode = ComparisonMode {
+        order: false,
+        strings: true,
+        zeros: true,
+    };
+
+    /// The most tolerant way to compare results, which is valid for any query.
+    pub(crate) const LOOSE: ComparisonMode = ComparisonMode {
+        order: false,
+        strings: false,
+        zeros: false,
+    };
+
+    /// Returns the comparison mode for `sql`, which test case minimization may have simplified. Row order is
+    /// ignored if the statement no longer has a top-level ORDER BY.
+    pub(crate) fn of_statement(self, sql: &str) -> ComparisonMode {
+        let last = sql.rsplit_once(" ORDER BY ");
+        ComparisonMode {
+            order: self.order && last.is_some_and(|(_, keys)| !keys.contains(')')),
+            ..self
+        }
+    }
+}
+
+/// The kind of difference for results that contain the same rows in a different order.
+pub(crate) const BY_ORDER: &str = "other values by order alone";
+
+/// The codes of data-dependent errors. Whether such an error occurs depends on the order in which rows and
+/// predicates are evaluated.
+const OF_VALUES: &[u16] = &[
+    1210, 1242, 1292, 1300, 1365, 1411, 1441, 1525, 1690, 3020, 3064, 3140, 3141, 3143, 3144, 3146, 3147,
+    3156, 3513, 3514, 3685, 3688, 3691, 3696, 3854, 3887, 3966,
+];
+/// MySQL's code for an unknown error. It indicates a failure that Ilmenite does not handle explicitly.
+const UNKNOWN: u16 = 1105;
+
+/// Describes an outcome that is a bug regardless of any other result: a broken response or an unknown error.
+pub(crate) fn fault(of: &Outcome) -> Option<String> {
+    match of {
+        Outcome::Broken(text) => Some(format!("no valid response: {text}")),
+        Outcome::Error { code: UNKNOWN, text } => {
+            let words = text
+                .split(|c: char| !c.is_alphabetic())
+                .filter(|word| word.len() > 1);
+            let words: Vec<&str> = words.take(6).collect();
+            Some(format!("error {UNKNOWN}, {}", words.join(" ")))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the kind of difference between two outcomes, or `None` if they are equivalent.
+pub(crate) fn difference(one: &Outcome, other: &Outcome, given: ComparisonMode) -> Option<String> {
+    match (one, other) {
+        // Fast path for identical results, which are the common case and may have millions of rows.
+        (Outcome::Rows(one), Outcome::Rows(other)) if one == other => None,
+        (Outcome::Rows(one), Outcome::Rows(other)) => {
+            let differ = |given: ComparisonMode| prepared(one, given) != prepared(other, given);
+            let anywhere = ComparisonMode {
+                order: false,
+                ..given
+            };
+            if one.len() != other.len() {
+                Some("more or fewer rows".to_owned())
+            } else if differ(anywhere) {
+                Some("other values".to_owned())
+            } else {
+                (given.order && differ(given)).then(|| BY_ORDER.to_owned())
+            }
+        }
+        (Outcome::Done { affected: one }, Outcome::Done { affected: other }) => {
+            (one != other).then(|| "affected rows".to_owned())
+        }
+        (Outcome::Error { .. }, Outcome::Error { .. }) => None,
+        (Outcome::Error { code, .. }, _) => {
+            (!OF_VALUES.contains(code)).then(|| format!("only the first fails, with {code}"))
+        }
+        (_, Outcome::Error { code, .. }) => {
+            (!OF_VALUES.contains(code)).then(|| format!("only the second fails, with {code}"))
+        }
+        (Outcome::Broken(_), _) | (_, Outcome::Broken(_)) => None,
+        (Outcome::Rows(_), Outcome::Done { .. }) | (Outcome::Done { .. }, Outcome::Rows(_)) => {
+            Some("only one side returns a result set".to_owned())
+        }
+    }
+}
+
+/// Returns whether two outcomes are the same. Unlike `difference`, this function does not tolerate a
+/// data-dependent error on one side.
+pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: ComparisonMode) -> bool {
+    match (before, now) {
+        (Outcome::Error { code: before, .. }, Outcome::Error { code: now, .. }) => before == now,
+        (Outcome::Error { .. } | Outcome::Broken(_), _) | (_, Outcome::Error { .. } | Outcome::Broken(_)) => {
+            false
+        }
+        _ => difference(before, now, given).is_none(),
+    }
+}
+
+/// Normalizes rows by removing the aspects that are not compared.
+fn prepared(rows: &[Row], given: ComparisonMode) -> Vec<Row> {
+    let mut rows = rows.to_vec();
+    for text in rows.iter_mut().flatten().flatten() {
+        if !given.zeros && text.contains('.') {
+            *text = text.trim_end_matches('0').trim_end_matches('.').to_owned();
+        }
+        if !given.strings {
+            *text = fold(text);
+        }
+    }
+    if !given.order {
+        rows.sort();
+    }
+    rows
+}
+
+/// Folds a string so that all strings that are equal under the least sensitive collations become identical.
+fn fold(text: &str) -> String {
+    let letters = text.nfkd().filter(|c| !is_combining_mark(*c));
+    // Some collations treat ß as ss, and others as s.
+    let folded = letters
+        .collect::<String>()
+        .to_lowercase()
+        .replace('ß', "s")
+        .replace("ss", "s");
+    // Remove `.0` because the JSON values 1 and 1.0 are equal.
+    folded.trim_end_matches([' ', '\t', '\n', '\0']).replace(".0", "")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rows(texts: &[&str]) -> Outcome {
+        Outcome::Rows(texts.iter().map(|text| vec![Some((*text).to_owned())]).collect())
+    }
+
+    #[test]
+    fn row_order_and_exact_strings_are_compared_only_when_requested() {
+        let given = |order, strings| ComparisonMode {
+            order,
+            strings,
+            zeros: true,
+        };
+        let (ab, ba) = (rows(&["a", "b"]), rows(&["b", "a"]));
+        assert_eq!(difference(&ab, &ba, given(false, true)), None);
+        assert!(difference(&ab, &ba, given(true, true)).is_some());
+        let upper = rows(&["Á ", "b"]);
+        assert_eq!(difference(&ab, &upper, given(false, false)), None);
+        assert!(difference(&ab, &upper, given(false, true)).is_some());
+        assert!(difference(&ab, &rows(&["a"]), given(false, false)).is_some());
+    }
+
+    #[test]
+    fn row_order_is_compared_only_with_a_top_level_order_by() {
+        let ordered = ComparisonMode {
+            order: true,
+            ..ComparisonMode::ROWS
+        };
+        let (ab, ba) = (rows(&["a", "b"]), rows(&["b", "a"]));
+        let kind = |sql: &str| difference(&ab, &ba, ordered.of_statement(sql));
+        assert_eq!(kind("SELECT a FROM t ORDER BY 1").as_deref(), Some(BY_ORDER));
+        assert_eq!(kind("SELECT a FROM t"), None);
+        assert_eq!(kind("(SELECT a FROM t ORDER BY 1) EXCEPT (SELECT 1)"), None);
+    }
+
+    #[test]
+    fn data_dependent_errors_on_one_side_are_tolerated() {
+        let given = ComparisonMode::ROWS;
+        let error = |code| Outcome::Error {
+            code,
+            text: String::new(),
+        };
+        assert_eq!(difference(&error(1690), &rows(&[]), given), None);
+        assert!(difference(&error(1064), &rows(&[]), given).is_some());
+        assert!(fault(&error(1105)).is_some());
+        assert!(!is_repeated(&rows(&[]), &error(1690), given));
+        assert!(!is_repeated(&error(1064), &error(1690), given));
+        assert!(is_repeated(&error(1064), &error(1064), given));
+        assert!(is_repeated(&rows(&["a", "b"]), &rows(&["b", "a"]), given));
+    }
+}

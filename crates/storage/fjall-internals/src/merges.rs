@@ -1,0 +1,69 @@
+//! Runs compactions on the caller's thread instead of on fjall's workers.
+//!
+//! If a compaction fails on one of its workers, fjall rejects all further writes to all keyspaces. fjall has
+//! no option to disable compactions, so the store gives every keyspace the highest possible threshold for
+//! merging level 0. The size limits of the other levels are multiples of that threshold. fjall's workers then
+//! only move SSTs between levels, which reads no data, unless a backlog of 16 GiB builds up in one level.
+
+use std::sync::Arc;
+
+use fjall::config::{PartitioningPolicy, PinningPolicy};
+use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, SeqNo};
+use lsm_tree::compaction::{Leveled, PullDown};
+
+/// The number of SSTs in level 0 at which fjall's workers would merge them.
+pub(super) const WORKER_THRESHOLD: u8 = u8::MAX;
+
+/// Returns fjall's default options for a new keyspace, except that fjall's workers do not compact it, and
+/// that the indexes of its SSTs are in the block cache. Pinned indexes would grow with the data.
+///
+/// Compactions write two-level indexes. Each buffered index key keeps its whole input block in memory, and a
+/// single-level index is buffered until its SST ends.
+pub fn keyspace_options() -> KeyspaceCreateOptions {
+    let strategy = Leveled::default().with_l0_threshold(WORKER_THRESHOLD);
+    KeyspaceCreateOptions::default()
+        .compaction_strategy(Arc::new(strategy))
+        .index_block_pinning_policy(PinningPolicy::all(false))
+        .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
+}
+
+/// Returns a number that changes whenever the keyspace's set of SSTs does.
+pub fn version(keyspace: &Keyspace) -> u64 {
+    keyspace.tree.current_version().id()
+}
+
+fn unseen_before(db: &Database) -> SeqNo {
+    db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
+}
+
+/// Runs the next step of leveled compaction, if the keyspace needs one.
+pub fn step(db: &Database, keyspace: &Keyspace) -> fjall::Result<()> {
+    let strategy = Arc::new(Leveled::default());
+    Ok(keyspace.tree.compact(strategy, unseen_before(db))?)
+}
+
+/// Merges all SSTs into the last level, which discards the tombstones and the entries that they remove. The
+/// store must run no other compaction of the keyspace meanwhile.
+///
+/// fjall's `major_compact` is not used, because it holds a lock for which all of fjall's workers would wait.
+pub fn merge_all(db: &Database, keyspace: &Keyspace) -> fjall::Result<()> {
+    let version = keyspace.tree.current_version();
+    let last = version.level_count() - 1;
+    let levels = version.iter_levels().enumerate().take(last);
+    let mut used: Vec<usize> = levels.filter(|(_, l)| !l.is_empty()).map(|(at, _)| at).collect();
+    if version.table_count() == 0 {
+        return Ok(());
+    }
+    drop(version);
+    if used.is_empty() {
+        used.push(last - 1);
+    }
+    // Level 0 goes directly to the first used level. The levels in between stay empty, because fjall's
+    // workers move SSTs only into a level that is in use.
+    used.push(last);
+    for pair in used.windows(2) {
+        let strategy = Arc::new(PullDown(pair[0] as u8, pair[1] as u8));
+        keyspace.tree.compact(strategy, unseen_before(db))?;
+    }
+    Ok(())
+}
