@@ -10,6 +10,8 @@ mod paused_builds;
 mod released;
 #[cfg(target_os = "linux")]
 mod replication;
+#[cfg(target_os = "linux")]
+mod revision_9d3efb69;
 
 use std::path::Path;
 

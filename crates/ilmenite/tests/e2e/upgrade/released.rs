@@ -14,6 +14,7 @@ use crate::support::{Server, admin_check, binary, code, job, output, rows, run, 
 
 const OF_522E1820: &str = "released-522e1820.tar.zst";
 pub(super) const OF_4ED2B29B: &str = "released-4ed2b29b.tar.zst";
+pub(super) const OF_9D3EFB69: &str = "released-9d3efb69.tar.zst";
 /// The value of `--ship-to` with which the fixture was written.
 const LOG: &str = "file:///proc/self/cwd/log";
 
@@ -45,7 +46,7 @@ pub(super) fn fixture(archive: &str, args: &[&str]) -> Server {
 }
 
 /// Returns a stopped server that has the fixture's backup and log, but no data directory.
-fn fixture_without_data(archive: &str) -> Server {
+pub(super) fn fixture_without_data(archive: &str) -> Server {
     let server = fixture(archive, &[]);
     std::fs::remove_dir_all(server.data_dir()).expect("the data directory is removed");
     server
@@ -58,12 +59,18 @@ pub(super) async fn start(server: &mut Server) -> Conn {
     server.connect().await
 }
 
-fn uri(server: &Server, name: &str) -> String {
+pub(super) fn uri(server: &Server, name: &str) -> String {
     format!("file://{}", server.dir().join(name).display())
 }
 
-fn expected(server: &Server, name: &str) -> String {
+pub(super) fn expected(server: &Server, name: &str) -> String {
     std::fs::read_to_string(server.dir().join("expected").join(name)).expect("the fixture has the file")
+}
+
+/// Returns the recorded time for point-in-time recovery, in SQL's format.
+pub(super) fn time_between_marks(server: &Server) -> String {
+    let time = expected(server, "between-marks");
+    time.trim().trim_end_matches('Z').replace('T', " ")
 }
 
 /// Runs the queries in `expected/NAME`, and compares their results with those of the released version.
@@ -178,7 +185,7 @@ pub(super) async fn resume(conn: &mut Conn, table: &str) -> job::Job {
     let id = found
         .unwrap_or_else(|| panic!("no unfinished job on {table}: {all:?}"))
         .id;
-    if table == "postponed" {
+    if table.starts_with("postponed") {
         run(conn, &format!("ADMIN COMPLETE DDL JOBS {id}")).await;
     } else {
         run(conn, &format!("ADMIN ALTER DDL JOBS {id} MAX_WRITE_SPEED = 0")).await;
@@ -370,8 +377,7 @@ async fn incremental_backup_restores(archive: &str) {
 async fn shipped_log_restores_a_table_to_a_point_in_time(archive: &str) {
     let mut server = fixture_without_data(archive);
     let mut conn = start(&mut server).await;
-    let (log, time) = (uri(&server, "log"), expected(&server, "between-marks"));
-    let time = time.trim().trim_end_matches('Z').replace('T', " ");
+    let (log, time) = (uri(&server, "log"), time_between_marks(&server));
     run(
         &mut conn,
         &format!("RESTORE TABLE test.marks FROM '{log}' UNTIL TIMESTAMP '{time}'"),
@@ -405,24 +411,24 @@ async fn shipped_log_restores_the_store_and_its_jobs_finish(archive: &str) {
     }
 }
 
-/// Declares one test for each of the functions and each released revision.
+/// Declares one test for each of the functions and each of the archives in the braces.
 macro_rules! test_each_release {
-    ($($check:ident,)*) => {$(
-        mod $check {
+    (@one $check:ident { $($test:ident: $archive:ident),* }) => {
+        mod $check {$(
             #[tokio::test(flavor = "multi_thread")]
-            async fn from_522e1820() {
-                super::$check(super::OF_522E1820).await;
+            async fn $test() {
+                super::$check(super::$archive).await;
             }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn from_4ed2b29b() {
-                super::$check(super::OF_4ED2B29B).await;
-            }
-        }
-    )*};
+        )*}
+    };
+    ($archives:tt $($check:ident,)*) => {
+        $(test_each_release!(@one $check $archives);)*
+    };
 }
+pub(super) use test_each_release;
 
 test_each_release! {
+    { from_522e1820: OF_522E1820, from_4ed2b29b: OF_4ED2B29B, from_9d3efb69: OF_9D3EFB69 }
     data_directory_opens_and_its_jobs_finish,
     interrupted_backup_finishes_and_restores,
     drops_can_be_undone_until_they_expire,

@@ -1,5 +1,5 @@
-//! Tests that the binary log, the paused FULLTEXT build, the event and the unfinished migrations of revision
-//! 4ed2b29b continue. `scripts/released-data` wrote the fixture.
+//! Tests that the binary log, the paused FULLTEXT build, the event and the unfinished migrations of revisions
+//! 4ed2b29b and 9d3efb69 continue. `scripts/released-data` wrote the fixtures.
 
 use std::sync::Arc;
 
@@ -8,7 +8,9 @@ use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 
 use super::paused_builds::assert_not_restarted;
-use super::released::{OF_4ED2B29B, assert_recorded_results, fixture, resume, start};
+use super::released::{
+    OF_4ED2B29B, OF_9D3EFB69, assert_recorded_results, fixture, resume, start, test_each_release,
+};
 use super::{number, texts, unpack};
 use crate::replication::support::{assert_same_rows, catch_up, follow};
 use crate::support::{Server, admin_check, binary, code, job, output, rows, run, wait_until};
@@ -16,9 +18,8 @@ use crate::support::{Server, admin_check, binary, code, job, output, rows, run, 
 /// The tables of the database `library` that both the main data directory and the migration's source have.
 const TABLES: [&str; 4] = ["books", "branches", "audit", "ticks"];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn binary_log_is_served_and_continues_with_the_paused_fulltext_build() {
-    let mut server = fixture(OF_4ED2B29B, &["--log-bin"]);
+async fn binary_log_is_served_and_continues_with_the_paused_fulltext_build(archive: &str) {
+    let mut server = fixture(archive, &["--log-bin"]);
     let (mut conn, replica) = tokio::join!(start(&mut server), Server::start());
     let (conn, on_replica) = (&mut conn, &mut replica.connect().await);
     assert_recorded_results(&server, conn, "binary-log").await;
@@ -34,9 +35,9 @@ async fn binary_log_is_served_and_continues_with_the_paused_fulltext_build() {
     assert_not_restarted(&server, &job);
     admin_check(conn, "articles").await;
 
-    // The release stored a SPATIAL index without entries.
+    // Revision 4ed2b29b stored a SPATIAL index without entries.
     let near = "SELECT id FROM branches FORCE INDEX (place) WHERE ST_Distance(place, ST_GeomFromText('POINT(52.5 13.4)', 4326)) < 9000";
-    for is_built in [false, true] {
+    for is_built in [archive != OF_4ED2B29B, true] {
         assert_eq!(rows(conn, near).await, [["1"]]);
         assert_eq!(
             format!("{:?}", rows(conn, "SHOW WARNINGS").await).contains("REBUILD"),
@@ -112,9 +113,9 @@ async fn set_source_port(target: &Server, port: u16) {
 }
 
 /// Starts the migration's source, and the target that was stopped in `state`.
-async fn start_migration(state: &str) -> (Server, Server) {
+async fn start_migration(archive: &str, state: &str) -> (Server, Server) {
     let unpacked = tempfile::tempdir().expect("a temporary directory");
-    unpack(OF_4ED2B29B, unpacked.path());
+    unpack(archive, unpacked.path());
     let [mut source, mut target] = ["source", state].map(|name| {
         let mut server = Server::stopped(None, &["--log-bin"]);
         server.set_zone("UTC");
@@ -142,8 +143,8 @@ async fn migration_state(target: &Server) -> String {
     rows(&mut target.connect().await, "ADMIN SHOW MIGRATIONS").await[0][1].clone()
 }
 
-async fn finish_migration(state: &str) {
-    let (source, target) = start_migration(state).await;
+async fn finish_migration(archive: &str, state: &str) {
+    let (source, target) = start_migration(archive, state).await;
     let (old, new) = (&mut source.connect().await, &mut target.connect().await);
     run(old, "USE library").await;
     run(new, "USE library").await;
@@ -186,12 +187,17 @@ async fn finish_migration(state: &str) {
     assert_eq!(migration_state(&target).await, "finished");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn migration_that_was_copying_verifies_and_cuts_over() {
-    finish_migration("copying").await;
+async fn migration_that_was_copying_verifies_and_cuts_over(archive: &str) {
+    finish_migration(archive, "copying").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn migration_that_was_following_verifies_and_cuts_over() {
-    finish_migration("following").await;
+async fn migration_that_was_following_verifies_and_cuts_over(archive: &str) {
+    finish_migration(archive, "following").await;
+}
+
+test_each_release! {
+    { from_4ed2b29b: OF_4ED2B29B, from_9d3efb69: OF_9D3EFB69 }
+    binary_log_is_served_and_continues_with_the_paused_fulltext_build,
+    migration_that_was_copying_verifies_and_cuts_over,
+    migration_that_was_following_verifies_and_cuts_over,
 }
