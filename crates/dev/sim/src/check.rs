@@ -114,9 +114,13 @@ pub async fn nodes_come_back(sim: &Arc<Sim>) {
     while Instant::now() < deadline {
         let nodes = sim.nodes();
         let owned = nodes.iter().any(|node| node.catalog.owner_term().is_some());
-        let is_back = |node: &Arc<Node>| node.catalog.is_live() && !node.catalog.view().has_unreadable();
+        let has_unreadable = |node: &Arc<Node>| node.catalog.view().has_unreadable();
+        let is_back = |node: &Arc<Node>| node.catalog.is_live() && !has_unreadable(node);
         if owned && nodes.iter().chain(&sim.workers()).all(is_back) {
             return;
+        }
+        if nodes.iter().any(has_unreadable) {
+            ilmenite_base::mark("final checks wait for an unreadable table");
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

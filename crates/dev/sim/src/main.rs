@@ -37,6 +37,9 @@ struct Arguments {
     /// Stop at the first failing seed.
     #[arg(long)]
     stop: bool,
+    /// Print the seeds that reach this mark.
+    #[arg(long, conflicts_with = "seed")]
+    mark: Option<String>,
     /// Inject a deliberate bug, to test that the simulation detects it.
     #[arg(long)]
     mutation: Option<Mutation>,
@@ -190,6 +193,13 @@ fn many(arguments: &Arguments) -> ExitCode {
                     virtual_ms.fetch_add(report.virtual_ms, Ordering::Relaxed);
                     commits.fetch_add(report.commits, Ordering::Relaxed);
                     jobs.fetch_add(report.jobs, Ordering::Relaxed);
+                    if let Some(mark) = arguments
+                        .mark
+                        .as_deref()
+                        .filter(|mark| report.marks.contains(mark))
+                    {
+                        println!("seed {seed}: {mark}");
+                    }
                     if !report.passed() {
                         print!("{report}");
                         stop.fetch_or(arguments.stop, Ordering::Relaxed);

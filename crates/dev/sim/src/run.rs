@@ -1,5 +1,6 @@
 //! Runs one simulation, from setup to the final checks.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +19,7 @@ use crate::log::Log;
 use crate::mutation::Mutation;
 use crate::settings::Settings;
 use crate::sim::Sim;
-use crate::store_state::BEGIN_MS;
+use crate::store_state::{BEGIN_MS, GC_LIFE};
 use crate::table::{self, Change};
 use crate::world::World;
 use crate::{check, dml, jobs, nemesis, recover};
@@ -33,6 +34,8 @@ pub struct Report {
     pub commits: u64,
     pub jobs: u64,
     pub violations: Vec<String>,
+    /// The rare branches that the run reached. See [`ilmenite_base::mark`].
+    pub marks: BTreeSet<&'static str>,
     pub lines: Vec<String>,
 }
 
@@ -124,6 +127,7 @@ where
         commits: sim.commits.load(Ordering::Relaxed),
         jobs: sim.jobs.submitted.load(Ordering::Relaxed),
         violations: world.violations(),
+        marks: ilmenite_base::take_marks(),
         lines: world.log.lines(),
     }
 }
@@ -244,6 +248,6 @@ async fn collect_garbage(sim: Arc<Sim>) {
     loop {
         tokio::time::sleep(Duration::from_secs(4)).await;
         let mut core = sim.world.core.lock();
-        core.collect_garbage(sim.world.log.now_ms());
+        core.collect_garbage(sim.world.log.now_ms(), GC_LIFE);
     }
 }

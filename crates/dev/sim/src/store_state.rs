@@ -393,13 +393,13 @@ impl SimStoreState {
     /// Advances the GC safe point and removes obsolete MVCC versions. The safe point is limited by open
     /// transactions, by the snapshots that jobs have protected (GC holds), and by the minimum retention
     /// `GC_LIFE`.
-    pub fn collect_garbage(&mut self, now_ms: u64) {
+    pub fn collect_garbage(&mut self, now_ms: u64, life_time: Duration) {
         let now = self.timestamp(now_ms);
         let ago = |d: Duration| Timestamp::from_millis(now.millis().saturating_sub(d.as_millis() as u64));
         let oldest = ago(MAX_TXN_AGE);
         let open = self.txns.keys().find(|start| **start >= oldest).copied();
         let held = self.holds.values().map(|hold| hold.ts).min();
-        let bounds = [Some(ago(GC_LIFE)), open, held];
+        let bounds = [Some(ago(life_time)), open, held];
         let safe_point = bounds.into_iter().flatten().min().unwrap_or_default();
         // The GC safe point never moves backwards, even if a job asked to protect a snapshot that the safe
         // point had already passed.

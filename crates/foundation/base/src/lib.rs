@@ -1,6 +1,7 @@
 //! Process-level utilities that every crate shares. Nothing here is specific to a database.
 //!
-//! - [`clock`], [`rng`]: wall-clock time and randomness, which a simulation can replace.
+//! - [`clock`], [`rng`]: wall-clock time and randomness, which a simulation can replace. [`mark`] reports a
+//!   rare branch to the simulation.
 //! - [`Notifier`]: wakes tasks that wait for a change.
 //! - [`ErrorClass`], [`RetryPolicy`]: error classification, and retries with backoff.
 //! - [`background`], [`pacing`]: low-priority threads, and their throttling to a statement latency target.
@@ -37,4 +38,4 @@ pub use json::JsonCodec;
 pub use notifier::{Notifier, Subscription};
 pub use prefetch::prefetch;
 pub use retry::{RetryPolicy, RetryState};
-pub use simulated::{SimulatedEnvironment, simulate};
+pub use simulated::{SimulatedEnvironment, mark, simulate, take_marks};

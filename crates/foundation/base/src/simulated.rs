@@ -1,7 +1,8 @@
 //! Replaces the OS clock and random number generator for one thread, so that a simulation is fully determined
-//! by its seed.
+//! by its seed. Also records the *marks* that a simulation reaches.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
 
@@ -14,12 +15,27 @@ pub struct SimulatedEnvironment {
 
 thread_local! {
     static REPLACED: RefCell<Option<SimulatedEnvironment>> = const { RefCell::new(None) };
+    static MARKS: RefCell<BTreeSet<&'static str>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// Installs a simulated clock and random number generator for the calling thread. `None` restores the real
 /// ones.
 pub fn simulate(simulated: Option<SimulatedEnvironment>) {
     REPLACED.with(|replaced| *replaced.borrow_mut() = simulated);
+}
+
+/// Records that a simulation has reached a rare branch, so that a regression test can assert that it still
+/// covers the branch. Does nothing outside a simulation.
+#[cold]
+pub fn mark(branch: &'static str) {
+    if REPLACED.with_borrow(Option::is_some) {
+        MARKS.with_borrow_mut(|marks| marks.insert(branch));
+    }
+}
+
+/// Returns and clears the marks that the calling thread has reached.
+pub fn take_marks() -> BTreeSet<&'static str> {
+    MARKS.take()
 }
 
 pub(crate) fn with<T>(simulated: impl FnOnce(&mut SimulatedEnvironment) -> T, real: impl FnOnce() -> T) -> T {

@@ -412,6 +412,9 @@ impl From<DdlError> for Error {
 
 impl From<ilmenite_store::Error> for DdlError {
     fn from(error: ilmenite_store::Error) -> Self {
+        if matches!(error, ilmenite_store::Error::SnapshotTooOld { .. }) {
+            ilmenite_base::mark("job reads a snapshot that is too old");
+        }
         DdlError::Internal {
             class: error.class(),
             message: error.to_string(),

@@ -1,6 +1,7 @@
 //! Scripted regression tests for bugs that random seeds exposed. Each test fails without its fix.
 
 mod failover;
+mod rare_branches;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use ilmenite_sim::bucket_state::BucketFault;
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
 use ilmenite_sim::link::Target;
 use ilmenite_sim::node::Node;
-use ilmenite_sim::run::{self, Trace, run_course};
+use ilmenite_sim::run::{self, Report, Trace, run_course};
 use ilmenite_sim::settings::Settings;
 use ilmenite_sim::sim::Sim;
 use ilmenite_sim::table;
@@ -21,7 +22,7 @@ use ilmenite_sim::world::SimCommitFault;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-fn course<F: Future<Output = ()>>(settings: Settings, course: impl FnOnce(Arc<Sim>) -> F) {
+fn course<F: Future<Output = ()>>(settings: Settings, course: impl FnOnce(Arc<Sim>) -> F) -> Report {
     let report = run_course(settings, Trace::Keep, |sim| async move {
         run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
         course(sim.clone()).await;
@@ -32,6 +33,7 @@ fn course<F: Future<Output = ()>>(settings: Settings, course: impl FnOnce(Arc<Si
         "{report}{}",
         report.lines[report.lines.len().saturating_sub(60)..].join("\n")
     );
+    report
 }
 
 fn add_index(name: &str, unique: bool) -> ilmenite_alter::DdlStatement {

@@ -1,7 +1,6 @@
 //! Runs the simulation in the test suite with fixed and new seeds. Also checks that runs are deterministic
 //! and that deliberate bugs are detected.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -49,29 +48,13 @@ fn fixed_seeds_pass() {
 /// Guards against an insert that waits for a lock skipping its unique keys, because its hidden row id is in use.
 #[test]
 fn seed_with_a_reused_row_id_passes() {
-    run(83..84, Duration::from_secs(600));
-}
-
-/// Guards against a "snapshot too old" error rolling back a job instead of being retried. In this seed, a
-/// clock jump and a freeze delay the owner's scan until its snapshot has been garbage collected.
-#[test]
-fn seed_with_a_snapshot_too_old_error_passes() {
-    run(29_567..29_568, Duration::from_secs(600));
-}
-
-/// Guards against a node treating a table with an unparsable definition as having no indexes, which leaves a
-/// truncated partition's entries in a global index.
-#[test]
-fn seed_with_an_unreadable_partitioned_table_passes() {
-    run(710_639..710_640, Duration::from_secs(600));
-}
-
-/// Guards against running the final checks before the only node has reloaded a table definition that it could
-/// not read. In this seed, no job is left to wait for when the faults end, so the checks could start
-/// immediately.
-#[test]
-fn seed_whose_faults_end_with_an_unreadable_table_passes() {
-    run(869..870, Duration::from_secs(600));
+    const MARK: &str = "waiting insert finds its row id in use";
+    let report = run_seed(83, None, Trace::No);
+    assert!(report.passed(), "{report}");
+    assert!(
+        report.marks.contains(MARK),
+        "the seed is stale; find another with: ilmenite-sim --seeds 0..1000 --mark '{MARK}'"
+    );
 }
 
 /// The seeds that `fixed_seeds_pass` runs in the fast tier have no FULLTEXT indexes.
@@ -100,12 +83,12 @@ fn same_seed_produces_the_same_events() {
     }
 }
 
-/// Checks that the simulation detects each deliberate bug. It first tries a seed that is known to expose the
-/// bug. If a change to the simulation has invalidated that seed, it searches the first 600 seeds.
+/// Checks that the simulation detects each deliberate bug, with a seed that is known to expose it.
 #[test]
 fn deliberate_bugs_are_detected() {
+    let mut undetected = Vec::new();
     for mutation in Mutation::ALL {
-        let known = match mutation {
+        let seed = match mutation {
             Mutation::NoReconcile => 5,
             Mutation::NoLeaseCheck => 15,
             Mutation::ErrorIsEmpty => 11,
@@ -119,32 +102,13 @@ fn deliberate_bugs_are_detected() {
             Mutation::MovesForgotten => continue,
             Mutation::InputsDeletedEarly => 0,
         };
-        let found = first_to_fail(mutation, known..known + 1).or_else(|| first_to_fail(mutation, 0..600));
-        assert!(found.is_some(), "{mutation:?} was not found");
-        println!("{mutation:?}: {}", found.unwrap_or_default());
-    }
-}
-
-/// Returns a failing seed near the start of the range, with its first violation.
-fn first_to_fail(mutation: Mutation, seeds: std::ops::Range<u64>) -> Option<String> {
-    let next = AtomicU64::new(seeds.start);
-    let found = Mutex::new(None);
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                while found.lock().is_ok_and(|found| found.is_none()) {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end {
-                        return;
-                    }
-                    let report = run_seed(seed, Some(mutation), Trace::No);
-                    if let (Some(first), Ok(mut found)) = (report.violations.first(), found.lock()) {
-                        *found = Some(format!("seed {seed}: {first}"));
-                    }
-                }
-            });
+        if run_seed(seed, Some(mutation), Trace::No).passed() {
+            undetected.push(mutation);
         }
-    });
-    found.into_inner().ok().flatten()
+    }
+    assert!(
+        undetected.is_empty(),
+        "the seeds of {undetected:?} are stale, or a check has stopped working; find others with: \
+         ilmenite-sim --seeds 0..600 --stop --mutation NAME"
+    );
 }

@@ -59,7 +59,8 @@ impl Worker {
         let view = self.catalog.view();
         let table = view.table_by_id(job.table_id).cloned().ok_or_else(gone)?;
         // A table whose definition cannot be decoded would appear to have no indexes.
-        view.check_usable(&table)?;
+        view.check_usable(&table)
+            .inspect_err(|_| ilmenite_base::mark("global index cleanup finds its table unreadable"))?;
         let global = table.maintained_indexes().filter(|index| index.is_global());
         let indexes = global.map(|index| index.id).collect();
         let mut ranges = VecDeque::new();

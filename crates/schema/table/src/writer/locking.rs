@@ -285,6 +285,9 @@ async fn lock_in_order(
             txn.note_write_locks(exclusive.acquired.iter().filter(|_| value.is_none()));
             current.acquired.append(&mut exclusive.acquired);
         }
+        if usage == KeyUsage::Generated && value.is_some() {
+            ilmenite_base::mark("waiting insert finds its row id in use");
+        }
         let is_duplicate = usage == KeyUsage::Inserted && value.is_some();
         read.push((key, value));
         if is_duplicate {
