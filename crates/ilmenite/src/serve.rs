@@ -94,7 +94,7 @@ impl StatementRuntimes {
                 .enable_all()
                 .thread_name(name)
                 .thread_stack_size(STATEMENT_STACK_BYTES)
-                .on_thread_start(move || priority.take())
+                .on_thread_start(move || priority.apply())
                 .on_thread_park(crate::allocator::at_rest)
                 .build()
         };

@@ -23,14 +23,14 @@ struct CpuTicks {
 }
 
 impl CpuUsage {
-    pub fn from_now() -> CpuUsage {
+    pub fn start() -> CpuUsage {
         let stat = std::fs::read_to_string("/proc/stat");
-        CpuUsage(stat.ok().and_then(|stat| CpuTicks::of(&stat)))
+        CpuUsage(stat.ok().and_then(|stat| CpuTicks::parse(&stat)))
     }
 
     /// Returns the CPU utilization, from 0 to 1, and starts a new measurement period.
-    pub fn share(&mut self) -> Option<f64> {
-        let before = std::mem::replace(self, CpuUsage::from_now()).0?;
+    pub fn utilization(&mut self) -> Option<f64> {
+        let before = std::mem::replace(self, CpuUsage::start()).0?;
         let now = self.0?;
         let all = now.all.checked_sub(before.all).filter(|all| *all > 0)?;
         Some(1.0 - (now.idle.saturating_sub(before.idle) as f64 / all as f64).min(1.0))
@@ -39,7 +39,7 @@ impl CpuUsage {
 
 impl CpuTicks {
     /// Parses the first line of `proc_stat(5)`: user, nice, system, idle, iowait, irq, softirq, steal.
-    fn of(stat: &str) -> Option<CpuTicks> {
+    fn parse(stat: &str) -> Option<CpuTicks> {
         let fields = stat.strip_prefix("cpu ")?.split_whitespace().take(8);
         let ticks: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
         Some(CpuTicks {
@@ -53,7 +53,7 @@ impl CpuTicks {
 #[test]
 fn iowait_counts_as_idle_time() {
     let stat = "cpu  10 20 30 400 50 1 2 3 7 7\ncpu0 1 2 3 4 5 6 7 8 9 9\n";
-    assert_eq!(CpuTicks::of(stat), Some(CpuTicks { all: 516, idle: 450 }));
-    assert_eq!(CpuTicks::of("cpu  1 2"), None);
-    assert_eq!(CpuUsage(None).share(), None);
+    assert_eq!(CpuTicks::parse(stat), Some(CpuTicks { all: 516, idle: 450 }));
+    assert_eq!(CpuTicks::parse("cpu  1 2"), None);
+    assert_eq!(CpuUsage(None).utilization(), None);
 }

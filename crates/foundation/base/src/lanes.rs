@@ -22,7 +22,7 @@ pub enum Lane {
 thread_local! {
     /// The lane (the runtime for short or for long tasks) to which the task running on this thread has asked
     /// to move during its current poll.
-    static WANTED: Cell<Option<Lane>> = const { Cell::new(None) };
+    static REQUESTED_LANE: Cell<Option<Lane>> = const { Cell::new(None) };
     /// Whether this thread is polling a task in the short lane.
     static IN_SHORT_LANE: Cell<bool> = const { Cell::new(false) };
 }
@@ -33,11 +33,11 @@ thread_local! {
 /// the short lane, such as a server's only connection, has no tasks to hand over, so it blocks its own
 /// thread. Another thread of the runtime takes any task that is spawned meanwhile.
 pub fn block_briefly<T>(work: impl FnOnce() -> T) -> T {
-    let is_alone = |runtime: Handle| {
+    let is_only_task = |runtime: Handle| {
         let metrics = runtime.metrics();
         metrics.num_alive_tasks() == 1 && metrics.num_workers() > 1
     };
-    match IN_SHORT_LANE.get() && Handle::try_current().is_ok_and(is_alone) {
+    match IN_SHORT_LANE.get() && Handle::try_current().is_ok_and(is_only_task) {
         true => work(),
         false => off_the_runtime(work),
     }
@@ -46,7 +46,7 @@ pub fn block_briefly<T>(work: impl FnOnce() -> T) -> T {
 /// Moves the calling task to `lane`, the runtime for short or for long tasks, when the task next yields. This
 /// has no effect unless the task runs under [`Lanes::run`].
 pub fn change_to(lane: Lane) {
-    WANTED.set(Some(lane));
+    REQUESTED_LANE.set(Some(lane));
 }
 
 /// The runtimes for short and long tasks. Both handles may refer to the same runtime.
@@ -64,11 +64,11 @@ impl Lanes {
         loop {
             work = match LaneFuture(Some(work), Lane::Short).await {
                 LanePollResult::Done(value) => return value,
-                LanePollResult::Leaves(work) => work,
+                LanePollResult::SwitchLane(work) => work,
             };
             work = match self.long.spawn(LaneFuture(Some(work), Lane::Long)).await {
                 Ok(LanePollResult::Done(value)) => return value,
-                Ok(LanePollResult::Leaves(work)) => work,
+                Ok(LanePollResult::SwitchLane(work)) => work,
                 Err(e) if e.is_panic() => resume_unwind(e.into_panic()),
                 // The runtime for long tasks is shutting down. The shutdown also drops this task, so waiting
                 // forever is safe.
@@ -84,7 +84,7 @@ enum LanePollResult<T> {
     Done(T),
     /// The future has yielded and asked to continue on the other of the two runtimes for short and long
     /// tasks.
-    Leaves(Work<T>),
+    SwitchLane(Work<T>),
 }
 
 /// A future that polls the work until it completes or asks to move from the given lane (the runtime for short
@@ -99,18 +99,18 @@ impl<T> Future for LaneFuture<T> {
         let Some(work) = &mut self.0 else {
             return Poll::Pending;
         };
-        WANTED.set(None);
+        REQUESTED_LANE.set(None);
         IN_SHORT_LANE.set(lane == Lane::Short);
         let polled = work.as_mut().poll(cx);
         IN_SHORT_LANE.set(false);
         match polled {
             Poll::Ready(value) => Poll::Ready(LanePollResult::Done(value)),
-            Poll::Pending if WANTED.take().is_some_and(|wanted| wanted != lane) => {
+            Poll::Pending if REQUESTED_LANE.take().is_some_and(|requested| requested != lane) => {
                 // Moving the future to the other runtime makes the waker that it registered stale. That is
                 // safe, because the other runtime polls the future immediately.
-                self.0
-                    .take()
-                    .map_or(Poll::Pending, |work| Poll::Ready(LanePollResult::Leaves(work)))
+                self.0.take().map_or(Poll::Pending, |work| {
+                    Poll::Ready(LanePollResult::SwitchLane(work))
+                })
             }
             Poll::Pending => Poll::Pending,
         }

@@ -2,8 +2,8 @@
 //! size ([`resident_bytes`]), and one [`MemoryTracker`] per client.
 //!
 //! Code that allocates a lot first reserves the amount as a [`MemoryReservation`] on its client's tracker. A
-//! large value that is passed around carries its own reservation ([`MemoryReservation::with`]) until its last
-//! reference is dropped. Small values are counted by the code that accumulates many of them.
+//! large value that is passed around carries its own reservation ([`MemoryReservation::attach_to`]) until its
+//! last reference is dropped. Small values are counted by the code that accumulates many of them.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -25,18 +25,18 @@ const CHECK_INTERVAL_BYTES: u64 = 4 << 20;
 /// A client that holds less than this may continue even when the process is at its memory limit, because
 /// aborting it would free almost nothing.
 pub const SMALL_HOLDER_BYTES: u64 = 16 << 20;
-/// Operators that can spill to disk leave `1 / LEFT_SHARE` of the client's memory quota for operators that
-/// cannot.
-const LEFT_SHARE: u64 = 4;
+/// Operators that can spill to disk leave `1 / UNSPILLABLE_QUOTA_DIVISOR` of the client's memory quota for
+/// operators that cannot.
+const UNSPILLABLE_QUOTA_DIVISOR: u64 = 4;
 /// The process's resident size, as a percentage of its memory limit, at which operators start to spill. This
 /// is well before any statement has to be aborted.
-const CROWDED_PERCENT: u64 = 70;
-/// One client may hold at most `1 / CLIENT_SHARE` of the process limit.
-const CLIENT_SHARE: u64 = 2;
+const SPILL_THRESHOLD_PERCENT: u64 = 70;
+/// One client may hold at most `1 / CLIENT_LIMIT_DIVISOR` of the process limit.
+const CLIENT_LIMIT_DIVISOR: u64 = 2;
 /// The maximum memory that all clients together may hold, in quarters of the process limit.
-const CLIENTS_QUARTERS: u64 = 3;
+const ALL_CLIENTS_LIMIT_QUARTERS: u64 = 3;
 /// The memory that all clients hold, in units of [`CHECK_INTERVAL_BYTES`], rounded down per client.
-static HELD_LOOKS: AtomicU64 = AtomicU64::new(0);
+static RESERVED_INTERVALS: AtomicU64 = AtomicU64::new(0);
 
 /// Sets the process's memory limit. `purge_allocator` must make the allocator return its cached free memory
 /// to the OS.
@@ -76,12 +76,12 @@ pub fn machine_bytes() -> Option<u64> {
     let line = meminfo.lines().find_map(|l| l.strip_prefix("MemTotal:"))?;
     let total = line.split_whitespace().next()?.parse::<u64>().ok()? * 1024;
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    Some(group_limit(Path::new("/sys/fs/cgroup"), &groups).map_or(total, |limit| limit.min(total)))
+    Some(cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).map_or(total, |limit| limit.min(total)))
 }
 
 /// Returns the lowest memory limit among a process's cgroups and their ancestors, for both cgroup v1 and v2.
 /// `groups` is the content of `/proc/self/cgroup`, with lines of the form `number:controllers:path`.
-fn group_limit(root: &Path, groups: &str) -> Option<u64> {
+fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, path) = (parts.next()?, parts.next()?);
@@ -95,8 +95,8 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
         // Also read the limits of the cgroup's ancestors. Inside a container, the cgroup path may be the
         // host's path, and only the root of the hierarchy is visible.
         let own = root.join(path.trim_start_matches('/'));
-        let around = own.ancestors().take_while(|dir| dir.starts_with(&root));
-        around
+        let ancestors = own.ancestors().take_while(|dir| dir.starts_with(&root));
+        ancestors
             .filter_map(|dir| {
                 std::fs::read_to_string(dir.join(file))
                     .ok()?
@@ -113,7 +113,7 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryExhausted {
     pub owner: u64,
-    pub what: MemoryLimitKind,
+    pub kind: MemoryLimitKind,
 }
 
 /// The memory limit that a reservation exceeded.
@@ -150,7 +150,7 @@ impl MemoryTracker {
 
     /// Sets the client's quota, capped at the share of the process limit that one client may hold.
     pub fn set_quota(&self, bytes: u64) {
-        let share = limit().map_or(u64::MAX, |limit| limit / CLIENT_SHARE);
+        let share = limit().map_or(u64::MAX, |limit| limit / CLIENT_LIMIT_DIVISOR);
         self.quota.store(bytes.min(share), Ordering::Relaxed);
     }
 
@@ -173,7 +173,7 @@ impl MemoryTracker {
     }
 
     /// Returns an empty reservation that can grow later.
-    pub fn holder(self: &Arc<Self>) -> MemoryReservation {
+    pub fn empty_reservation(self: &Arc<Self>) -> MemoryReservation {
         MemoryReservation {
             tracker: self.clone(),
             bytes: 0,
@@ -181,35 +181,37 @@ impl MemoryTracker {
     }
 
     pub fn hold(self: &Arc<Self>, bytes: u64) -> Result<MemoryReservation, MemoryExhausted> {
-        let mut held = self.holder();
+        let mut held = self.empty_reservation();
         held.grow(bytes)?;
         Ok(held)
     }
 
     /// Attaches a memory reservation to `value` if it is large. The reservation lasts until every clone and
     /// slice of the value is dropped.
-    pub fn counted(self: &Arc<Self>, value: Bytes) -> Result<Bytes, MemoryExhausted> {
+    pub fn track_if_large(self: &Arc<Self>, value: Bytes) -> Result<Bytes, MemoryExhausted> {
         if value.len() < LARGE_VALUE_BYTES {
             return Ok(value);
         }
-        Ok(self.hold(value.len() as u64)?.with(value))
+        Ok(self.hold(value.len() as u64)?.attach_to(value))
     }
 
-    fn take(&self, bytes: u64) -> Result<(), MemoryExhausted> {
+    fn reserve(&self, bytes: u64) -> Result<(), MemoryExhausted> {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let used = before + bytes;
-        let looks = used / CHECK_INTERVAL_BYTES - before / CHECK_INTERVAL_BYTES;
-        if looks > 0 {
-            HELD_LOOKS.fetch_add(looks, Ordering::Relaxed);
+        let intervals = used / CHECK_INTERVAL_BYTES - before / CHECK_INTERVAL_BYTES;
+        if intervals > 0 {
+            RESERVED_INTERVALS.fetch_add(intervals, Ordering::Relaxed);
         }
         let quota = self.quota_bytes();
-        let what = if used > quota {
+        let kind = if used > quota {
             if quota == 0 {
                 MemoryLimitKind::Process
             } else {
                 MemoryLimitKind::Quota
             }
-        } else if looks > 0 && (used > SMALL_HOLDER_BYTES || bytes >= CHECK_INTERVAL_BYTES) && is_full(bytes)
+        } else if intervals > 0
+            && (used > SMALL_HOLDER_BYTES || bytes >= CHECK_INTERVAL_BYTES)
+            && exceeds_process_limit(bytes)
         {
             MemoryLimitKind::Process
         } else {
@@ -218,23 +220,23 @@ impl MemoryTracker {
         self.release(bytes);
         Err(MemoryExhausted {
             owner: self.owner,
-            what,
+            kind,
         })
     }
 
     fn release(&self, bytes: u64) {
         let before = self.used.fetch_sub(bytes, Ordering::Relaxed);
-        let looks = before / CHECK_INTERVAL_BYTES - (before - bytes) / CHECK_INTERVAL_BYTES;
-        if looks > 0 {
-            HELD_LOOKS.fetch_sub(looks, Ordering::Relaxed);
+        let intervals = before / CHECK_INTERVAL_BYTES - (before - bytes) / CHECK_INTERVAL_BYTES;
+        if intervals > 0 {
+            RESERVED_INTERVALS.fetch_sub(intervals, Ordering::Relaxed);
         }
     }
 }
 
-/// Returns the resident size if it still exceeds `most` bytes after the allocator has returned its free
+/// Returns the resident size if it still exceeds `max_bytes` bytes after the allocator has returned its free
 /// memory to the OS.
-pub fn resident_over(most: u64) -> Option<u64> {
-    let over = || resident_bytes().filter(|resident| *resident > most);
+pub fn resident_over(max_bytes: u64) -> Option<u64> {
+    let over = || resident_bytes().filter(|resident| *resident > max_bytes);
     over()?;
     PURGE_ALLOCATOR.get()?();
     over()
@@ -243,18 +245,20 @@ pub fn resident_over(most: u64) -> Option<u64> {
 /// Returns whether `bytes` more would exceed the process limit. Reservations count too, because reserved
 /// memory becomes resident only when it is written.
 #[cold]
-fn is_full(bytes: u64) -> bool {
-    let held = HELD_LOOKS.load(Ordering::Relaxed) * CHECK_INTERVAL_BYTES;
+fn exceeds_process_limit(bytes: u64) -> bool {
+    let held = RESERVED_INTERVALS.load(Ordering::Relaxed) * CHECK_INTERVAL_BYTES;
     limit().is_some_and(|limit| {
-        held > limit / 4 * CLIENTS_QUARTERS || resident_over(limit.saturating_sub(bytes)).is_some()
+        held > limit / 4 * ALL_CLIENTS_LIMIT_QUARTERS || resident_over(limit.saturating_sub(bytes)).is_some()
     })
 }
 
 /// Returns whether a client that holds `held` bytes should spill. The check leaves space for `held` more
 /// bytes, because the client's hash tables may double between two checks.
 #[cold]
-fn is_crowded(held: u64) -> bool {
-    limit().is_some_and(|limit| resident_over((limit / 100 * CROWDED_PERCENT).saturating_sub(held)).is_some())
+fn should_spill(held: u64) -> bool {
+    limit().is_some_and(|limit| {
+        resident_over((limit / 100 * SPILL_THRESHOLD_PERCENT).saturating_sub(held)).is_some()
+    })
 }
 
 /// A memory reservation against a client's quota. Dropping it releases the reservation.
@@ -267,7 +271,7 @@ pub struct MemoryReservation {
 impl MemoryReservation {
     /// Reserves `bytes` more. On error, the reservation is unchanged.
     pub fn grow(&mut self, bytes: u64) -> Result<(), MemoryExhausted> {
-        self.tracker.take(bytes)?;
+        self.tracker.reserve(bytes)?;
         self.bytes += bytes;
         Ok(())
     }
@@ -280,10 +284,10 @@ impl MemoryReservation {
         // Start checking for memory pressure at half of `SMALL_HOLDER_BYTES`, so that the client spills
         // before it reaches that size. Clients below that size are not aborted, even if the storage engine
         // has used up the process's memory.
-        let looks =
+        let should_check =
             used > SMALL_HOLDER_BYTES / 2 && used / CHECK_INTERVAL_BYTES > before / CHECK_INTERVAL_BYTES;
-        quota.saturating_sub(used) >= quota / LEFT_SHARE
-            && !(looks && is_crowded(used))
+        quota.saturating_sub(used) >= quota / UNSPILLABLE_QUOTA_DIVISOR
+            && !(should_check && should_spill(used))
             && self.grow(bytes).is_ok()
     }
 
@@ -297,14 +301,14 @@ impl MemoryReservation {
     }
 
     pub fn shrink_to(&mut self, bytes: u64) {
-        let most = self.bytes.min(bytes);
-        self.tracker.release(self.bytes - most);
-        self.bytes = most;
+        let max_bytes = self.bytes.min(bytes);
+        self.tracker.release(self.bytes - max_bytes);
+        self.bytes = max_bytes;
     }
 
     /// Attaches this reservation to `value`. The reservation is released when the last clone or slice of the
     /// value is dropped.
-    pub fn with(self, value: Bytes) -> Bytes {
+    pub fn attach_to(self, value: Bytes) -> Bytes {
         struct Counted(Bytes, #[allow(dead_code)] MemoryReservation);
         impl AsRef<[u8]> for Counted {
             fn as_ref(&self) -> &[u8] {
@@ -333,7 +337,7 @@ mod tests {
         assert!(!held.try_grow(151) && held.try_grow(150));
         assert!(held.grow(251).is_err() && held.grow(250).is_ok());
         let refused = tracker.hold(1).unwrap_err();
-        assert_eq!((refused.owner, refused.what), (7, MemoryLimitKind::Quota));
+        assert_eq!((refused.owner, refused.kind), (7, MemoryLimitKind::Quota));
         assert_eq!(tracker.used_bytes(), 1000);
         held.reset();
         assert_eq!(tracker.used_bytes(), 0);
@@ -344,9 +348,9 @@ mod tests {
     #[test]
     fn a_large_value_is_counted_once_until_its_last_slice_is_dropped() {
         let tracker = Arc::new(MemoryTracker::default());
-        let small = tracker.counted(Bytes::from_static(b"x")).unwrap();
+        let small = tracker.track_if_large(Bytes::from_static(b"x")).unwrap();
         assert_eq!((&small[..], tracker.used_bytes()), (&b"x"[..], 0));
-        let value = tracker.counted(vec![1; LARGE_VALUE_BYTES].into()).unwrap();
+        let value = tracker.track_if_large(vec![1; LARGE_VALUE_BYTES].into()).unwrap();
         let part = value.slice(5..6);
         let _same = value.clone();
         assert_eq!(tracker.used_bytes(), LARGE_VALUE_BYTES as u64);
@@ -385,7 +389,7 @@ mod tests {
         write("a/b/memory.max", "max\n");
         write("memory/c/memory.limit_in_bytes", "2000\n");
         write("cpu/memory.limit_in_bytes", "1\n");
-        let limit = |groups| group_limit(&dir, groups);
+        let limit = |groups| cgroup_limit(&dir, groups);
         assert_eq!(limit("0::/a/b\n"), Some(3000));
         assert_eq!(limit("0::/elsewhere\n"), None);
         assert_eq!(limit("5:cpu:/\n4:pids,memory:/c/d\n0::/a/b\n"), Some(2000));

@@ -43,8 +43,11 @@ pub fn exponential_buckets(start: f64, factor: f64, count: usize) -> Vec<f64> {
     bounds.take(count).collect()
 }
 
-fn register<C: prometheus::core::Collector + Clone + 'static>(name: &str, made: prometheus::Result<C>) -> C {
-    let collector = made.unwrap_or_else(|e| unreachable!("metric {name}: {e}"));
+fn register<C: prometheus::core::Collector + Clone + 'static>(
+    name: &str,
+    created: prometheus::Result<C>,
+) -> C {
+    let collector = created.unwrap_or_else(|e| unreachable!("metric {name}: {e}"));
     if let Err(e) = prometheus::default_registry().register(Box::new(collector.clone())) {
         tracing::warn!(metric = name, error = %e, "metric not registered");
     }

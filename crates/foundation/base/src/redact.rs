@@ -59,10 +59,10 @@ pub fn redact_uri(uri: &str) -> String {
         Some((base, query)) => (base, Some(query)),
         None => (uri, None),
     };
-    let mut out = without_user(base).unwrap_or_else(|| base.to_string());
+    let mut out = redact_user_info(base).unwrap_or_else(|| base.to_string());
     // A secret parameter before the URI's query string means that the `?` was mistyped.
-    if names_secret(&out) {
-        return without_values(&out);
+    if assigns_secret(&out) {
+        return redact_values(&out);
     }
     if let Some(query) = query {
         let pairs: Vec<String> = query.split('&').map(redact_pair).collect();
@@ -85,8 +85,8 @@ pub fn redact_text(text: &str) -> String {
     };
     let is_start = |at: &usize| has_storage_scheme(&text.as_bytes()[*at..]);
     let (before, uri) = text.split_at((0..text.len()).find(is_start).unwrap_or(text.len()));
-    match names_secret(before) {
-        true => without_values(before),
+    match assigns_secret(before) {
+        true => redact_values(before),
         false => format!("{before}{}", redact_uri(uri)),
     }
 }
@@ -100,7 +100,7 @@ pub fn has_storage_scheme(text: &[u8]) -> bool {
 }
 
 /// Redacts everything after the first `=`, for text in which it is unclear where a secret ends.
-fn without_values(text: &str) -> String {
+fn redact_values(text: &str) -> String {
     format!("{}={REDACTED}", text.split('=').next().unwrap_or_default())
 }
 
@@ -109,20 +109,20 @@ fn redact_pair(pair: &str) -> String {
         Some((name, value)) if is_public_name(name) => {
             // A value such as an endpoint URL may contain a password, or the next parameter if the `&` was
             // mistyped.
-            let value = without_user(&decoded(value)).unwrap_or_else(|| value.to_string());
-            match decoded(&value).contains('=') {
-                true => format!("{name}={}", without_values(&decoded(&value))),
+            let value = redact_user_info(&percent_decode(value)).unwrap_or_else(|| value.to_string());
+            match percent_decode(&value).contains('=') {
+                true => format!("{name}={}", redact_values(&percent_decode(&value))),
                 false => format!("{name}={value}"),
             }
         }
-        Some(_) => format!("{}={REDACTED}", shown_name(pair)),
-        None => shown_name(pair).to_owned(),
+        Some(_) => format!("{}={REDACTED}", displayable_name(pair)),
+        None => displayable_name(pair).to_owned(),
     }
 }
 
 /// Returns the name of the parameter in `pair`, or the placeholder if the text may be a secret instead. That
 /// happens if a `=` was mistyped, or if a secret contains an unescaped `&`.
-pub fn shown_name(pair: &str) -> &str {
+pub fn displayable_name(pair: &str) -> &str {
     let name = pair.split('=').next().unwrap_or_default();
     let is_word =
         name.len() <= MAX_NAME_BYTES && name.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
@@ -133,14 +133,14 @@ pub fn shown_name(pair: &str) -> &str {
 }
 
 /// Returns `url` with its user name and password redacted, or `None` if it has neither.
-fn without_user(url: &str) -> Option<String> {
+fn redact_user_info(url: &str) -> Option<String> {
     let scheme_end = url.find("://")?;
     let at = url.rfind('@').filter(|at| *at > scheme_end)?;
     Some(format!("{}://{REDACTED}{}", &url[..scheme_end], &url[at..]))
 }
 
 /// Percent-decodes part of a URI.
-fn decoded(part: &str) -> String {
+fn percent_decode(part: &str) -> String {
     let decode = |text: &str| {
         let mut pairs = form_urlencoded::parse(text.as_bytes());
         pairs.next().map_or(String::new(), |(text, _)| text.into_owned())
@@ -151,15 +151,15 @@ fn decoded(part: &str) -> String {
 /// Returns whether the value of the parameter `name` may be shown. `name` is spelled as in the URI.
 pub fn is_public_name(name: &str) -> bool {
     // Decode first, because a name may spell `-` as `%2D`.
-    PUBLIC_PARAMETERS.contains(&parameter_name(&decoded(name)).as_str())
+    PUBLIC_PARAMETERS.contains(&parameter_name(&percent_decode(name)).as_str())
 }
 
 fn is_secret_name(name: &str) -> bool {
-    SECRET_PARAMETERS.contains(&parameter_name(&decoded(name)).as_str())
+    SECRET_PARAMETERS.contains(&parameter_name(&percent_decode(name)).as_str())
 }
 
 /// Returns whether `text`, a URI or a fragment of one, assigns a secret parameter or a misspelling of one.
-pub fn names_secret(text: &str) -> bool {
+pub fn assigns_secret(text: &str) -> bool {
     let mut parts = text.split('=');
     // The text after the last `=` is a value, not a parameter name.
     parts.next_back();
@@ -167,7 +167,7 @@ pub fn names_secret(text: &str) -> bool {
         let name = part
             .rsplit(|c: char| !c.is_ascii_alphanumeric() && !"-_%".contains(c))
             .next();
-        let name = parameter_name(&decoded(name.unwrap_or_default()));
+        let name = parameter_name(&percent_decode(name.unwrap_or_default()));
         // Ordinary data and partition directories have names such as `key`, `token` and `external_id`, so a
         // single word is not enough.
         let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
@@ -255,7 +255,7 @@ mod tests {
             ("ä=ß=€secret-access-key=", true),
             ("", false),
         ] {
-            assert_eq!(names_secret(text), found, "{text}");
+            assert_eq!(assigns_secret(text), found, "{text}");
         }
     }
 }

@@ -48,7 +48,7 @@ impl RetryPolicy {
         RetryState {
             policy: self,
             began: Instant::now(),
-            failed: 0,
+            failures: 0,
         }
     }
 }
@@ -58,13 +58,13 @@ impl RetryPolicy {
 pub struct RetryState {
     policy: RetryPolicy,
     began: Instant,
-    failed: u32,
+    failures: u32,
 }
 
 impl RetryState {
     /// Returns the number of the current attempt, counted from 1.
     pub fn number(&self) -> u32 {
-        self.failed + 1
+        self.failures + 1
     }
 
     /// Returns the time since the first attempt started.
@@ -74,17 +74,17 @@ impl RetryState {
 
     /// Records a failed attempt. Returns the delay before the next attempt, or `None` if the policy allows no
     /// more.
-    pub fn failed(&mut self) -> Option<Duration> {
-        self.failed = self.failed.saturating_add(1);
-        let delay = self.policy.delay(self.failed);
-        let begins = self.began.elapsed().saturating_add(delay);
-        self.policy.allows(self.failed, begins).then_some(delay)
+    pub fn record_failure(&mut self) -> Option<Duration> {
+        self.failures = self.failures.saturating_add(1);
+        let delay = self.policy.delay(self.failures);
+        let next_start = self.began.elapsed().saturating_add(delay);
+        self.policy.allows(self.failures, next_start).then_some(delay)
     }
 
     /// Records a failed attempt and sleeps until the next one is due. Returns `false` if the policy allows no
     /// more.
-    pub async fn again(&mut self) -> bool {
-        match self.failed() {
+    pub async fn wait_for_retry(&mut self) -> bool {
+        match self.record_failure() {
             Some(delay) => {
                 tokio::time::sleep(delay).await;
                 true
@@ -133,11 +133,11 @@ mod tests {
     async fn attempts_are_numbered_from_one_and_stop_at_the_limit() {
         let mut attempts = POLICY.begin();
         assert_eq!(attempts.number(), 1);
-        assert!(attempts.again().await);
+        assert!(attempts.wait_for_retry().await);
         assert!(attempts.elapsed() >= POLICY.base_delay / 2);
         assert_eq!(attempts.number(), 2);
-        assert!(attempts.again().await);
-        assert!(!attempts.again().await, "three in all");
+        assert!(attempts.wait_for_retry().await);
+        assert!(!attempts.wait_for_retry().await, "three in all");
     }
 
     #[tokio::test(start_paused = true)]
@@ -147,7 +147,7 @@ mod tests {
             ..POLICY
         };
         let mut attempts = patient.begin();
-        while attempts.again().await {
+        while attempts.wait_for_retry().await {
             assert!(attempts.elapsed() < POLICY.max_elapsed);
         }
         let last = POLICY.max_elapsed - POLICY.max_delay;
@@ -155,7 +155,7 @@ mod tests {
         let endless = RetryPolicy::endless(POLICY.base_delay, POLICY.max_delay);
         let mut attempts = endless.begin();
         for _ in 0..1000 {
-            assert!(attempts.again().await);
+            assert!(attempts.wait_for_retry().await);
         }
     }
 }

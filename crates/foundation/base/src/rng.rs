@@ -13,12 +13,12 @@ pub fn fraction() -> f64 {
 
 /// Returns random bytes for unique ids and secrets. The bytes are unpredictable except in simulations.
 pub fn bytes<const N: usize>() -> [u8; N] {
-    fn drawn<const N: usize>(mut rng: impl RngCore) -> [u8; N] {
+    fn generate<const N: usize>(mut rng: impl RngCore) -> [u8; N] {
         let mut bytes = [0; N];
         rng.fill_bytes(&mut bytes);
         bytes
     }
-    simulated::with(|s| drawn(&mut s.rng), || drawn(rand::rng()))
+    simulated::with(|s| generate(&mut s.rng), || generate(rand::rng()))
 }
 
 /// Returns a random unique id of 32 hexadecimal digits.

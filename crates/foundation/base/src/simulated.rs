@@ -14,21 +14,21 @@ pub struct SimulatedEnvironment {
 }
 
 thread_local! {
-    static REPLACED: RefCell<Option<SimulatedEnvironment>> = const { RefCell::new(None) };
+    static SIMULATION: RefCell<Option<SimulatedEnvironment>> = const { RefCell::new(None) };
     static MARKS: RefCell<BTreeSet<&'static str>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// Installs a simulated clock and random number generator for the calling thread. `None` restores the real
 /// ones.
 pub fn simulate(simulated: Option<SimulatedEnvironment>) {
-    REPLACED.with(|replaced| *replaced.borrow_mut() = simulated);
+    SIMULATION.with(|simulation| *simulation.borrow_mut() = simulated);
 }
 
 /// Records that a simulation has reached a rare branch, so that a regression test can assert that it still
 /// covers the branch. Does nothing outside a simulation.
 #[cold]
 pub fn mark(branch: &'static str) {
-    if REPLACED.with_borrow(Option::is_some) {
+    if SIMULATION.with_borrow(Option::is_some) {
         MARKS.with_borrow_mut(|marks| marks.insert(branch));
     }
 }
@@ -39,7 +39,7 @@ pub fn take_marks() -> BTreeSet<&'static str> {
 }
 
 pub(crate) fn with<T>(simulated: impl FnOnce(&mut SimulatedEnvironment) -> T, real: impl FnOnce() -> T) -> T {
-    REPLACED.with(|replaced| match &mut *replaced.borrow_mut() {
+    SIMULATION.with(|simulation| match &mut *simulation.borrow_mut() {
         Some(replacement) => simulated(replacement),
         None => real(),
     })

@@ -11,7 +11,7 @@ fn spillable_reservations_are_refused_before_the_process_limit() {
     let uncounted = black_box(vec![1u8; 192 << 20]);
     let resident = resident_bytes().expect("/proc");
     let tracker = Arc::new(MemoryTracker::default());
-    let mut held = tracker.holder();
+    let mut held = tracker.empty_reservation();
     set_limit(resident / 3 * 4, || {});
     assert!(held.try_grow(SMALL_HOLDER_BYTES / 2), "who holds little goes on");
     assert!(!held.try_grow(4 << 20), "it stays a small holder");

@@ -139,7 +139,7 @@ impl From<ilmenite_store::Error> for Error {
 }
 
 impl From<MemoryExhausted> for Error {
-    fn from(MemoryExhausted { owner, what }: MemoryExhausted) -> Self {
+    fn from(MemoryExhausted { owner, kind: what }: MemoryExhausted) -> Self {
         match what {
             MemoryLimitKind::Quota => Error::query_memory_exceeded(owner),
             MemoryLimitKind::Process => Error::server_memory_exceeded(owner),

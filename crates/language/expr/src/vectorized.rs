@@ -242,7 +242,7 @@ impl Expr {
             }
             first = Some(value);
         }
-        let (mut memory, mut unreserved) = (ctx.memory.holder(), 0);
+        let (mut memory, mut unreserved) = (ctx.memory.empty_reservation(), 0);
         let datums = self.by_row(batch, rows, |row| {
             let value = first.take().map_or_else(|| self.eval_exact(row, ctx), Ok)?;
             if let Datum::Bytes(text) = &value {

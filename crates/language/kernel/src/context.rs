@@ -494,10 +494,10 @@ impl StatementFacts {
     pub fn made(&self, value: Datum) -> Result<Datum> {
         Ok(match value {
             Datum::Bytes(bytes) if bytes.len() >= LARGE_VALUE_BYTES => {
-                Datum::Bytes(self.memory.counted(bytes)?)
+                Datum::Bytes(self.memory.track_if_large(bytes)?)
             }
             Datum::Json(json) if json.as_slice().len() >= LARGE_VALUE_BYTES => {
-                Datum::Json(json.try_keep(|bytes| self.memory.counted(bytes))?)
+                Datum::Json(json.try_keep(|bytes| self.memory.track_if_large(bytes))?)
             }
             other => other,
         })

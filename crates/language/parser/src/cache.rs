@@ -76,7 +76,11 @@ impl ParseCache {
             }
         }
         let parsed = Arc::new(Statements {
-            all: parse_within(text, mode, &mut Arc::<MemoryTracker>::default().holder())?,
+            all: parse_within(
+                text,
+                mode,
+                &mut Arc::<MemoryTracker>::default().empty_reservation(),
+            )?,
             _held: None,
         });
         if let [

@@ -112,7 +112,11 @@ const TOKEN_BYTES: u64 = 400;
 /// statement fails with error 1065. If a statement after the first fails to parse, the earlier ones are still
 /// returned, followed by an `Unreadable` statement.
 pub fn parse(text: &[u8], mode: LexMode) -> Result<Vec<ParsedStatement>> {
-    parse_within(text, mode, &mut Arc::<MemoryTracker>::default().holder())
+    parse_within(
+        text,
+        mode,
+        &mut Arc::<MemoryTracker>::default().empty_reservation(),
+    )
 }
 
 /// Works like `parse`, but charges the memory for a long text to `held`.

@@ -1,6 +1,6 @@
 //! Masks passwords and storage credentials in the statement text that process lists and logs display.
 
-use ilmenite_base::redact::{has_storage_scheme, names_secret, redact_uri};
+use ilmenite_base::redact::{assigns_secret, has_storage_scheme, redact_uri};
 
 use crate::ast::{Account, Admin, Ddl, ExplainTarget, ReplicaStatement, SetItem, Statement};
 use crate::lexer::lossy;
@@ -70,7 +70,7 @@ pub(crate) fn has_secrets(statement: &Statement, text: &[u8], tokens: &[Lexeme])
             let literal = lossy(literal);
             let inner = literal.trim_matches(['\'', '"', ' ']);
             let may_be_uri = has_storage_scheme(inner.as_bytes()) || names_files(statement);
-            names_secret(inner) || (may_be_uri && redact_uri(inner) != inner)
+            assigns_secret(inner) || (may_be_uri && redact_uri(inner) != inner)
         })
 }
 

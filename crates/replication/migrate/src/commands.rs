@@ -145,7 +145,7 @@ async fn write(
         }
         .await;
         match written {
-            Err(error) if error.class() == ErrorClass::Transient && attempts.again().await => {}
+            Err(error) if error.class() == ErrorClass::Transient && attempts.wait_for_retry().await => {}
             written => return written,
         }
     }

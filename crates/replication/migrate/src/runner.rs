@@ -55,7 +55,7 @@ pub(crate) fn run(
                 Ok(()) => return,
                 Err(error) => tracing::warn!(migration = job.id, %error, "cannot update a migration job"),
             }
-            attempts.again().await;
+            attempts.wait_for_retry().await;
         }
     })
 }
@@ -84,7 +84,9 @@ async fn drive(run: &Run) -> Result<()> {
             attempts = SOURCE_OUTAGE.begin();
         }
         let may_pass = matches!(error.class(), ErrorClass::Transient | ErrorClass::Cancelled);
-        let delay = attempts.failed().filter(|_| may_pass && failures < MAX_FAILURES);
+        let delay = attempts
+            .record_failure()
+            .filter(|_| may_pass && failures < MAX_FAILURES);
         tracing::warn!(migration = job.id, %error, retries = delay.is_some(), "a migration phase failed");
         match delay {
             Some(delay) => {

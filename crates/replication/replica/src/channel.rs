@@ -195,7 +195,7 @@ impl Channel {
         Box::pin(async move {
             let mut attempts = UPDATE_RETRIES.begin();
             while let Err(error) = self.try_update(term, change).await {
-                if error.class() != ErrorClass::Transient || !attempts.again().await {
+                if error.class() != ErrorClass::Transient || !attempts.wait_for_retry().await {
                     return Err(error);
                 }
             }

@@ -79,7 +79,7 @@ impl Receiver {
             METRICS.connection_failures.inc();
             tracing::warn!(%error, attempt = attempts.number(), "the replica is not connected to its source");
             self.show(ReceiverState::Connecting, Some(ChannelError::new(&error)));
-            if !attempts.again().await {
+            if !attempts.wait_for_retry().await {
                 error.message += "; stopped retrying (SOURCE_RETRY_COUNT)";
                 return error;
             }
@@ -218,7 +218,7 @@ impl Receiver {
             if lost.is_empty() {
                 return Ok(());
             }
-            if !attempts.again().await {
+            if !attempts.wait_for_retry().await {
                 let message = format!(
                     "the replica has transactions that the source lacks ({lost}), because the source was \
                      restored, lost them in a crash, or was replaced by a server that lags"

@@ -125,7 +125,11 @@ impl Replay {
                     "Retrying after a temporary error: {}",
                     error.message
                 )));
-                if retries.get_or_insert_with(|| RETRIES.begin()).again().await {
+                if retries
+                    .get_or_insert_with(|| RETRIES.begin())
+                    .wait_for_retry()
+                    .await
+                {
                     continue;
                 }
                 error.message += "; stopped after retrying for an hour";

@@ -361,6 +361,6 @@ async fn record_stop(
     };
     while let Err(error) = channel.update(Some(term), &change).await {
         tracing::warn!(%error, "cannot record that the replica has stopped; will retry");
-        attempts.again().await;
+        attempts.wait_for_retry().await;
     }
 }

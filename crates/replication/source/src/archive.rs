@@ -61,7 +61,7 @@ pub(crate) async fn run(resources: &Resources, term: &OwnerTerm, log: Option<Tim
             Ok(()) => attempts = RETRY.begin(),
             Err(error) => {
                 tracing::warn!(%error, "cannot supervise the archive of the binary log; retrying");
-                attempts.again().await;
+                attempts.wait_for_retry().await;
             }
         }
     }

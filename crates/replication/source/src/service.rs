@@ -232,7 +232,7 @@ impl Service {
             if started.elapsed() > HEALTHY_RUN {
                 attempts = RETRY.begin();
             }
-            attempts.again().await;
+            attempts.wait_for_retry().await;
         }
     }
 
@@ -295,6 +295,6 @@ async fn until_done<F: Future<Output = Result<()>>>(what: &str, work: impl Fn() 
     let mut attempts = RETRY.begin();
     while let Err(error) = work().await {
         tracing::warn!(%error, "cannot {what}; retrying");
-        attempts.again().await;
+        attempts.wait_for_retry().await;
     }
 }

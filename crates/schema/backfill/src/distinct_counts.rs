@@ -81,7 +81,7 @@ impl DistinctCounts {
         let (mut sharing, mut inverse) = (vec![0; columns.0.len() + 1], Vec::new());
         let mut last = &self.last[..];
         for at in 0..entries.len() {
-            background::at(at);
+            background::yield_periodically(at);
             let key = key_at(at);
             sharing[columns.shared(last, key, &mut inverse)] += 1;
             last = key;

@@ -95,7 +95,7 @@ impl NumberPart {
         // The snapshot contains the rows that an earlier attempt ingested. They get the same numbers again.
         let is_own = |number: u64| number > self.last && number - self.last <= self.count;
         for (at, (key, row)) in batch.iter().enumerate() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             if let Some(number) = column.read(row)?.filter(|number| !is_own(*number)) {
                 counts.greatest = counts.greatest.max(number);
                 continue;

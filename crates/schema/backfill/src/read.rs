@@ -432,7 +432,7 @@ impl<'a> ReadPass<'a> {
             .flat_map(|layout| self.ids.iter().map(|id| layout.of_index(*id)));
         let ranges: Vec<_> = ranges.collect();
         for (index, (key, row)) in rows.iter().enumerate() {
-            background::at(index);
+            background::yield_periodically(index);
             let handle = try_row!(decode_record_handle(key));
             let row = try_row!(self.extension.extend(row, handle, &mut extended));
             for (at, encoder) in self.encoders.iter_mut().enumerate() {

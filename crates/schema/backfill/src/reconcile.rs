@@ -106,7 +106,7 @@ impl<'a> Reconciler<'a> {
         options: CommitOptions,
     ) -> Result<Vec<Conflict>> {
         // Raise this work's priority, because other transactions may be waiting for these locks.
-        let _urgent = background::urgent();
+        let _urgent = background::exempt_from_throttling();
         let mut txn = Transaction::begin(self.store, TxnMode::Pessimistic).await?;
         let for_update_ts = self.store.timestamp().await?;
         let current = txn.lock(keys.to_vec(), for_update_ts, wait).await?;
@@ -362,7 +362,7 @@ async fn one_key(
             Err(error) => error,
         };
         let attempt = attempts.number();
-        let Some(pause) = attempts.failed().filter(|_| passes(&error)) else {
+        let Some(pause) = attempts.record_failure().filter(|_| passes(&error)) else {
             return Err(error.into());
         };
         let now_ms = clock::wall_ms();

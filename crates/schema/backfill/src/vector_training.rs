@@ -103,7 +103,7 @@ impl Backfill {
             background::enter();
             let steps = Cell::new(0);
             let model = ilmenite_vector::train(sample, &|| {
-                background::at(steps.replace(steps.get() + 1));
+                background::yield_periodically(steps.replace(steps.get() + 1));
                 !sender.is_closed()
             });
             drop((sender.send(model.map(ModelRef::new)), memory));

@@ -173,7 +173,7 @@ impl CopySubtask<'_> {
                 self.begin_batch().await?;
                 self.run_bytes += self.batch.bytes() as u64;
                 for at in 0..self.batch.len() {
-                    background::at(at);
+                    background::yield_periodically(at);
                     if self.writer.push(self.batch.key(at), self.batch.value(at))? {
                         self.writer.flush().await?;
                         if self.writer.is_between_runs() {

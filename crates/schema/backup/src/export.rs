@@ -233,7 +233,7 @@ impl ExportKind {
             pace.throttle(batch.bytes()).await?;
             let (data, entries) = batch.into_parts();
             for (at, &(start, middle, end)) in entries.iter().enumerate() {
-                background::at(at);
+                background::yield_periodically(at);
                 let (key, stored) = (
                     &data[start as usize..middle as usize],
                     data.slice(middle as usize..end as usize),

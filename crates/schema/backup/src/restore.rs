@@ -197,7 +197,7 @@ struct SectionIngest<'a> {
 impl<'a> RunIngester<'a> {
     async fn write(&mut self, batch: &KvBatch) -> Result<()> {
         for (at, (key, value)) in batch.iter().enumerate() {
-            background::at(at);
+            background::yield_periodically(at);
             if self.prefix.is_empty() || !key.starts_with(&self.prefix) {
                 self.close().await?;
                 self.begin(key).await?;

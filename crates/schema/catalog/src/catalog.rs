@@ -224,7 +224,7 @@ impl Catalog {
             });
             let mut attempts = JOIN.begin();
             while let Err(e) = catalog.join().await {
-                if e.class() != ErrorClass::Transient || !attempts.again().await {
+                if e.class() != ErrorClass::Transient || !attempts.wait_for_retry().await {
                     return Err(e);
                 }
                 tracing::warn!(error = %e, "failed to join the cluster; retrying");

@@ -86,7 +86,7 @@ impl Catalog {
             let next_round = async {
                 if let Err(error) = outcome {
                     tracing::warn!(service = name, %error, "a service of the DDL owner failed; retrying");
-                    attempts.again().await;
+                    attempts.wait_for_retry().await;
                 } else {
                     attempts = RETRY.begin();
                     service.wait().await;
@@ -108,7 +108,7 @@ async fn run_between_terms(name: &str, service: &mut dyn OwnerService) {
     let mut attempts = RETRY.begin();
     while let Err(error) = service.between_terms().await {
         tracing::warn!(service = name, %error, "cannot clean up after a term as the DDL owner; retrying");
-        attempts.again().await;
+        attempts.wait_for_retry().await;
     }
     pending().await
 }

@@ -206,7 +206,11 @@ impl Ddl {
                     // The job keeps running while the store is unavailable. Returning this transient error
                     // would falsely tell the client that the job failed, so the wait is retried.
                     Err(error) if error.class() == ErrorClass::Transient => {
-                        if attempts.get_or_insert_with(|| OUTAGE.begin()).failed().is_none() {
+                        if attempts
+                            .get_or_insert_with(|| OUTAGE.begin())
+                            .record_failure()
+                            .is_none()
+                        {
                             return Err(DdlError::Detached { id });
                         }
                     }
@@ -432,7 +436,7 @@ impl Ddl {
                 Err(error) if error.class() == ErrorClass::Transient => failure = Some(error),
                 Err(error) => return Err(error),
             }
-            if !attempts.again().await {
+            if !attempts.wait_for_retry().await {
                 return Err(failure.unwrap_or_else(|| DdlError::Internal {
                     class: ErrorClass::Transient,
                     message: format!(

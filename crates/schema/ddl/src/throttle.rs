@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use ilmenite_alter::Result;
 use ilmenite_base::cpu::{self, CpuUsage};
-use ilmenite_base::pacing::{ALL, BackgroundActivity, LatencyHistogram, StatementLoad, ThrottleController};
+use ilmenite_base::pacing::{
+    BackgroundActivity, FULL_SHARE, LatencyHistogram, StatementLoad, ThrottleController,
+};
 use ilmenite_base::{background, memory};
 use ilmenite_catalog::{Catalog, NodeHealth, NodeThrottling};
 use ilmenite_sort::MemoryBudget;
@@ -30,7 +32,7 @@ const FEW_STATEMENTS: u64 = 6;
 const PATIENCE: Duration = Duration::from_millis(500);
 /// If the fraction of time for which builds may run changes by more than this threshold, the new value is
 /// published to the other nodes immediately.
-const NEWS: u32 = ALL / 5;
+const NEWS: u32 = FULL_SHARE / 5;
 /// The number of recent measurement rounds from which the CPU cost per statement is estimated.
 const COSTED_ROUNDS: usize = 5;
 /// When the CPU cost per statement is estimated, a measurement round is ignored if its statement rate was
@@ -85,7 +87,7 @@ impl BuildThrottler {
     /// Returns the number of CPUs to which build threads are restricted, or 0 for no restriction. See
     /// `BuildCost::processors`.
     pub(crate) fn processors(&self) -> u32 {
-        match background::leaves_a_processor(self.demand.lock().per_second) {
+        match background::leaves_one_cpu_free(self.demand.lock().per_second) {
             true => cpu::count() as u32 - 1,
             false => 0,
         }
@@ -95,10 +97,10 @@ impl BuildThrottler {
     pub(crate) fn share(&self) -> f64 {
         let pace = *self.pace.lock();
         let borne = match (pace.target_p99, self.catalog.node_info().pace.share) {
-            (None, _) | (_, 0) => ALL,
+            (None, _) | (_, 0) => FULL_SHARE,
             (_, shown) => shown,
         };
-        f64::from((pace.max_percent * ALL / 100).clamp(1, borne)) / f64::from(ALL)
+        f64::from((pace.max_percent * FULL_SHARE / 100).clamp(1, borne)) / f64::from(FULL_SHARE)
     }
 
     /// Runs the throttling control loop until `stop` fires. Statement latency is measured even without a
@@ -107,10 +109,10 @@ impl BuildThrottler {
         let (mut meter, mut governor, mut busy) = (
             LatencyMeter::default(),
             ThrottleController::default(),
-            CpuUsage::from_now(),
+            CpuUsage::start(),
         );
         let (mut own, mut has_worked, mut affects_latency, mut held_to) =
-            (StatementLoad::Idle, false, false, ALL);
+            (StatementLoad::Idle, false, false, FULL_SHARE);
         let mut round_start = Instant::now();
         loop {
             let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
@@ -122,7 +124,7 @@ impl BuildThrottler {
             let (pace, has_just_worked) = (*self.pace.lock(), background::has_worked());
             has_worked |= has_just_worked;
             let (statements, judged) = meter.round(round);
-            let busy_share = busy.share();
+            let busy_share = busy.utilization();
             let elapsed = std::mem::replace(&mut round_start, Instant::now()).elapsed();
             self.note_health(busy_share, statements as f64 / elapsed.max(round).as_secs_f64());
             let without_builds = busy_share.filter(|_| !has_just_worked);
@@ -133,23 +135,23 @@ impl BuildThrottler {
                     Some(target) => {
                         let others = self.of_others().await;
                         let work = BackgroundActivity {
-                            is_here: has_worked,
+                            is_local: has_worked,
                             affects_latency_elsewhere: others
                                 .iter()
                                 .flatten()
                                 .any(|pace| pace.affects_latency),
                         };
-                        governor.judge(worst(own, others.as_deref()), target, work);
+                        governor.update(worst(own, others.as_deref()), target, work);
                     }
                     None => governor = ThrottleController::default(),
                 }
                 affects_latency = has_worked && governor.affects_latency() && pace.target_p99.is_some();
                 has_worked = false;
             }
-            let borne = pace.target_p99.map_or(ALL, |_| governor.share());
-            let share = borne.min(pace.max_percent * ALL / 100);
+            let borne = pace.target_p99.map_or(FULL_SHARE, |_| governor.share());
+            let share = borne.min(pace.max_percent * FULL_SHARE / 100);
             if std::mem::replace(&mut held_to, share) != share {
-                background::hold_to(share);
+                background::throttle_to(share);
             }
             let micros = |time: Duration| time.as_micros() as u64;
             let shown = NodeThrottling {
@@ -240,7 +242,7 @@ impl BuildThrottler {
         let paces = self.paces().await.ok()?;
         let shares = paces.iter().map(|pace| pace.share).filter(|share| *share > 0);
         let (share, p99_micros) = shares.min().zip(paces.iter().map(|pace| pace.p99_micros).max())?;
-        if share >= pace.max_percent * ALL / 100 {
+        if share >= pace.max_percent * FULL_SHARE / 100 {
             return by_hand;
         }
         let anyway = match paces.iter().map(|pace| pace.baseline_p99_micros).max()? {
@@ -249,7 +251,7 @@ impl BuildThrottler {
         };
         Some(format!(
             "throttled to {} %: p99 statement latency is {:.2} ms{anyway}, target {} ms",
-            share * 100 / ALL,
+            share * 100 / FULL_SHARE,
             p99_micros as f64 / 1000.0,
             target.as_micros() as f64 / 1000.0
         ))

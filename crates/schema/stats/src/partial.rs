@@ -211,7 +211,7 @@ impl PartialStatistics {
     /// Adds a batch of encoded rows with their record keys.
     pub fn add(&mut self, rows: &KvBatch) -> Result<()> {
         for (at, (key, row)) in rows.iter().enumerate() {
-            background::at(at);
+            background::yield_periodically(at);
             self.add_row(key, row)?;
         }
         Ok(())
@@ -414,7 +414,7 @@ fn sorted<'v>(values: impl Iterator<Item = &'v [u8]>) -> Vec<&'v [u8]> {
     values.sort_unstable_by(|a, b| {
         compared += 1;
         if compared % COMPARED_AT_ONCE == 0 {
-            background::let_others_run();
+            background::yield_if_due();
         }
         a.cmp(b)
     });

@@ -60,7 +60,7 @@ impl RangeDigest<'_> {
         self.batches(projection, |batch| {
             seen(batch)?;
             for (index, (record_key, row)) in batch.iter().enumerate() {
-                background::at(index);
+                background::yield_periodically(index);
                 let handle = decode_record_handle(record_key)?;
                 let row = extension.extend(row, handle, &mut extended)?;
                 for (at, (encoder, digest)) in encoders.iter_mut().zip(&mut digests).enumerate() {

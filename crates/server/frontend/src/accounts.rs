@@ -58,7 +58,7 @@ async fn change(
         if done {
             return ctx.spread_settings().await;
         }
-        if !attempts.again().await {
+        if !attempts.wait_for_retry().await {
             return Err(Error::lock_wait_timeout());
         }
         ctx.warnings.clear();

@@ -233,7 +233,7 @@ impl Session {
         // transaction statements count towards that latency. Otherwise a long DDL statement would throttle
         // its own index build.
         if is_query || matches!(parsed.statement, Statement::Transaction(_)) {
-            pacing::note_took(took);
+            pacing::record_latency(took);
         }
         let nanos = took.as_nanos() as u64;
         let execution = Execution {

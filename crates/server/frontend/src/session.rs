@@ -449,7 +449,7 @@ impl Session {
             return engine.parses.parse(text, mode, &self.ctx.memory);
         }
         let memory = self.ctx.memory.clone();
-        let copy = memory.hold(text.len() as u64)?.with(text.to_vec().into());
+        let copy = memory.hold(text.len() as u64)?.attach_to(text.to_vec().into());
         let reading = compute_detached(move || engine.parses.parse(&copy, mode, &memory));
         tokio::select! {
             parsed = reading => parsed,

@@ -522,7 +522,7 @@ impl Connection {
         let mut params = Vec::with_capacity(n);
         for i in 0..n {
             let datum = if let Some(data) = prepared.long_data.remove(&(i as u16)) {
-                Datum::Bytes(data.held.with(data.bytes.into()))
+                Datum::Bytes(data.held.attach_to(data.bytes.into()))
             } else if nulls[i / 8] & (1 << (i % 8)) != 0 {
                 Datum::Null
             } else {
@@ -565,7 +565,7 @@ impl Connection {
         }
         let data = prepared.long_data.entry(param).or_insert_with(|| LongData {
             bytes: Vec::new(),
-            held: self.session.memory().holder(),
+            held: self.session.memory().empty_reservation(),
         });
         if data.bytes.len() + r.rest.len() > bytes_max {
             return prepared.fail(Error::long_data_too_long());

@@ -154,7 +154,7 @@ impl PacketIo {
                 return Err(ReadError::TooLarge);
             }
             if length >= LARGE_VALUE_BYTES {
-                let held = held.get_or_insert_with(|| self.memory.holder());
+                let held = held.get_or_insert_with(|| self.memory.empty_reservation());
                 // A payload that spans several packets is in memory twice while it is reassembled.
                 let copies = 1 + u64::from(length == PAYLOAD_MAX || whole.is_some());
                 if let Err(why) = held.grow(length as u64 * copies) {
@@ -186,7 +186,7 @@ impl PacketIo {
             return Ok(match held {
                 Some(mut held) => {
                     held.shrink_to(payload.len() as u64);
-                    held.with(payload)
+                    held.attach_to(payload)
                 }
                 None => payload,
             });

@@ -101,7 +101,7 @@ async fn deliver_oldest(engine: &NodeServices) -> Result<bool> {
                 ));
             }
             match post(&to, &body).await {
-                Err(error) if error.class() == ErrorClass::Transient && attempts.again().await => {}
+                Err(error) if error.class() == ErrorClass::Transient && attempts.wait_for_retry().await => {}
                 sent => break sent,
             }
         };

@@ -52,7 +52,7 @@ impl Spool {
         Spool {
             dir: dir.clone(),
             files: files.clone(),
-            held: memory.holder(),
+            held: memory.empty_reservation(),
             rows: VecDeque::new(),
             writer: None,
             reader: None,

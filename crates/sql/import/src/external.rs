@@ -58,7 +58,7 @@ impl RecordSources {
             if let Some(source) = source {
                 return Ok(source);
             }
-            if !attempts.again().await {
+            if !attempts.wait_for_retry().await {
                 let message =
                     "the migration that supplies the rows of this import is not running on this node";
                 return Err(Error::other(ErrorClass::Permanent, message));

@@ -242,7 +242,7 @@ pub(crate) async fn parquet_columns(text: &ImportFileReader) -> Result<(Vec<Stri
 fn read_parquet(text: &ImportFileReader, zone: TimeZone) -> Result<Reader> {
     let file = parquet_file(text)?;
     let (sender, batches) = mpsc::channel(1);
-    let (read, part, in_background) = (file.clone(), text.part(), background::entered());
+    let (read, part, in_background) = (file.clone(), text.part(), background::is_background_thread());
     let thread = std::thread::Builder::new()
         .name("import-parquet".into())
         .spawn(move || {

@@ -214,7 +214,7 @@ impl EmbeddedIngest {
             let (core, ts, encoded) = (self.core.clone(), self.ts, self.encoded);
             let keeps = self.keeps.clone();
             let (failed, pool) = (failed.clone(), pool.clone());
-            let in_background = background::entered();
+            let in_background = background::is_background_thread();
             move || {
                 if in_background {
                     background::enter();
@@ -287,11 +287,11 @@ impl Ingest for EmbeddedIngest {
         copy.copy_from(batch);
         // Background work is throttled according to the time that it spends working. Count the time up to
         // here, but not the following wait for channel capacity.
-        background::let_others_run();
+        background::yield_if_due();
         if writer.messages.send(Message::Batch(copy)).await.is_err() {
             return Err(writer.failure());
         }
-        background::has_waited();
+        background::restart_time_slice();
         self.writer = Some(writer);
         self.broken = false;
         Ok(())
@@ -327,7 +327,7 @@ impl EmbeddedIngest {
             Ok(outcome) => outcome?,
             Err(_) => return Err(writer.failure()),
         }
-        background::has_waited();
+        background::restart_time_slice();
         METRICS.ingest_entries.inc_by(self.summary.entries);
         METRICS.ingest_bytes.inc_by(self.summary.bytes);
         drop(self.gc_hold);
@@ -365,7 +365,7 @@ impl EntryEncoder {
     ) -> Result<()> {
         let mut record = logged.map(|logged| logged.record(&keyspace.name));
         for (index, (key, value)) in batch.iter().enumerate() {
-            background::at(index);
+            background::yield_periodically(index);
             self.entry.clear();
             keyspace.encode_key(key, &mut self.entry);
             self.entry.extend_from_slice(&self.suffix);
@@ -403,7 +403,7 @@ fn write_all(
         match messages.blocking_recv() {
             None => return Ok(()),
             Some(Message::Finish(mode, done)) => {
-                background::has_waited();
+                background::restart_time_slice();
                 // The caller may have stopped waiting, which does not change the outcome.
                 let _ = done.send(write_batch(core, &keyspace, &mut encoder, &buffered, size, mode));
                 return Ok(());
@@ -469,7 +469,7 @@ fn write_ssts(
     let (mut ssts, mut sync) = (SstWriter::new(&keyspace.inner), IncrementalSstSync::new());
     let logged = core.log.as_ref().map(|log| log.ingest());
     for message in messages {
-        background::has_waited();
+        background::restart_time_slice();
         match message {
             Message::Batch(batch) => {
                 encoder.write(keyspace, &batch, logged.as_ref(), |entry, kind, value| {

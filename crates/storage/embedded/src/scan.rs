@@ -300,7 +300,7 @@ impl EmbeddedScan {
                 }
                 continue;
             }
-            background::at(walked);
+            background::yield_periodically(walked);
             walked += 1;
             #[cfg(test)]
             count_step();
@@ -366,7 +366,7 @@ impl EmbeddedScan {
             } else if rows_may_follow {
                 let copied = self.copy_rows(batch);
                 if walked % 64 + copied >= 64 {
-                    background::let_others_run();
+                    background::yield_if_due();
                 }
                 walked += copied;
             }

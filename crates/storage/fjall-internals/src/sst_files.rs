@@ -82,7 +82,7 @@ fn checksum(path: &Path) -> io::Result<u128> {
             0 => return Ok(hasher.digest128()),
             read => hasher.update(&buffer[..read]),
         }
-        background::let_others_run();
+        background::yield_if_due();
     }
 }
 

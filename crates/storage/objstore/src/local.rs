@@ -139,8 +139,8 @@ fn create(path: &Path) -> io::Result<File> {
 /// Yields the CPU from a file I/O thread without the sleep that throttles background work, because the task
 /// that waits for the I/O is already throttled.
 fn let_others_run() {
-    let _urgent = background::urgent();
-    background::let_others_run();
+    let _urgent = background::exempt_from_throttling();
+    background::yield_if_due();
 }
 
 fn sync_name(file: &Path, sync: bool) -> io::Result<()> {

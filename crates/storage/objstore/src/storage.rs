@@ -455,7 +455,7 @@ impl ObjectStorage {
                 .unwrap_or_default()
                 .min(self.limits.hedge_after.unwrap_or(self.retry.max_elapsed));
             let Some(delay) = attempts
-                .failed()
+                .record_failure()
                 .filter(|_| may_pass)
                 .map(|delay| delay.max(requested))
             else {

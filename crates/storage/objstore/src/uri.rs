@@ -15,7 +15,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ilmenite_base::redact::{REDACTED, is_public_name, names_secret, parameter_name, redact_uri, shown_name};
+use ilmenite_base::redact::{
+    REDACTED, assigns_secret, displayable_name, is_public_name, parameter_name, redact_uri,
+};
 use object_store::path::Path;
 use url::{Url, form_urlencoded};
 
@@ -107,7 +109,7 @@ impl StorageUri {
         let invalid = |detail: String| Error::InvalidUri(format!("{detail}: '{redacted}'"));
         // Reject a secret that appears before the `?`. It would become part of the object names, and requests
         // would use any ambient credentials instead.
-        if uri.split('?').next().is_some_and(names_secret) {
+        if uri.split('?').next().is_some_and(assigns_secret) {
             return Err(invalid("parameters must follow a '?'".into()));
         }
         // Object stores have no URL fragments, so treat '#' as an ordinary character.
@@ -269,7 +271,7 @@ fn parse_parameters(scheme: Scheme, query: &str) -> std::result::Result<BTreeMap
         if name != ENCRYPTION_KEY && !scheme.parameters().contains(&name.as_str()) {
             return Err(format!(
                 "unknown parameter '{}' for {} (known: {})",
-                shown_name(pair),
+                displayable_name(pair),
                 scheme.as_str(),
                 [scheme.parameters(), &[ENCRYPTION_KEY]].concat().join(", ")
             ));
@@ -279,7 +281,7 @@ fn parse_parameters(scheme: Scheme, query: &str) -> std::result::Result<BTreeMap
         }
         // Requests and their errors repeat a public value, so it must not include the next parameter.
         let has_next = match name.as_str() {
-            "credentials-file" | "profile" | "role-arn" => names_secret(&value),
+            "credentials-file" | "profile" | "role-arn" => assigns_secret(&value),
             _ => value.rsplit('@').next().is_some_and(|rest| rest.contains('=')),
         };
         if has_next && is_public_name(&name) {

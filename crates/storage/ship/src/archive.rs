@@ -175,7 +175,7 @@ impl Archive {
         let mut attempts = PROBING.begin();
         loop {
             match self.probe_once().await {
-                Err(error) if error.class() == ErrorClass::Transient && attempts.again().await => {}
+                Err(error) if error.class() == ErrorClass::Transient && attempts.wait_for_retry().await => {}
                 probed => return probed,
             }
         }

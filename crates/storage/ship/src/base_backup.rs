@@ -68,7 +68,7 @@ pub(crate) async fn keep(
         };
         tracing::warn!(%error, "cannot write a base backup or delete old ones; retrying");
         keeper.log.show(|shown| shown.error = Some(error.to_string()));
-        attempts.again().await;
+        attempts.wait_for_retry().await;
     }
 }
 

@@ -301,7 +301,7 @@ impl Standby {
                 Err(error) => {
                     tracing::warn!(%error, "standby: cannot follow the archived log; retrying");
                     watch.reviewed = None;
-                    attempts.failed().unwrap_or_default()
+                    attempts.record_failure().unwrap_or_default()
                 }
             };
             watch.is_told |= tokio::time::timeout(pause, self.told.notified()).await.is_ok();

@@ -271,7 +271,7 @@ impl Shipper {
                 Err(error) if self.began.is_none() => return Err(error),
                 Err(error) => {
                     self.show(&error);
-                    attempts.again().await;
+                    attempts.wait_for_retry().await;
                 }
             }
         };

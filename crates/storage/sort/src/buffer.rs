@@ -160,7 +160,7 @@ impl SortBuffer {
         let (mut slots, mut order, mut last) = (Vec::with_capacity(entries), KeyOrderStats::OF_NONE, None);
         for (bytes, chunk) in chunks.iter().zip(0..) {
             for (offset, key, _) in records(bytes) {
-                background::at(slots.len());
+                background::yield_periodically(slots.len());
                 if let Some(last) = last.replace(key) {
                     order = order.with(last, key);
                 }
@@ -233,7 +233,7 @@ impl SortBuffer {
                 // fresh pages causes many page faults.
                 let mut grown = Vec::with_capacity(wanted);
                 for piece in self.slots.chunks(PIECE) {
-                    background::let_others_run();
+                    background::yield_if_due();
                     grown.extend_from_slice(piece);
                 }
                 self.slots = grown;
@@ -352,7 +352,7 @@ impl SortBuffer {
         let (first, mut differing) = (words(&slots[0]), [0; WINDOW_WORDS]);
         let are_all_used = |word: u64| !word.to_be_bytes().contains(&0);
         for piece in slots.chunks(PIECE_KEYS) {
-            background::let_others_run();
+            background::yield_if_due();
             for words in piece.iter().map(words) {
                 differing = std::array::from_fn(|nth| differing[nth] | words[nth] ^ first[nth]);
             }
@@ -392,7 +392,7 @@ impl SortBuffer {
             if shared.is_empty() {
                 break;
             }
-            background::at(index);
+            background::yield_periodically(index);
             self.prefetch_slot(slots.get(index + PREFETCH_DISTANCE));
             shared = &shared[..common_prefix_len(shared, rest(slot))];
         }
@@ -404,7 +404,7 @@ impl SortBuffer {
     fn sort_by(&self, slots: &mut [Slot], word: impl Fn(&[u8]) -> u64, end: usize, depth: usize) {
         for index in 0..slots.len() {
             if index.is_multiple_of(PIECE_KEYS) {
-                background::let_others_run();
+                background::yield_if_due();
             }
             self.prefetch_slot(slots.get(index + PREFETCH_DISTANCE));
             slots[index].word = word(self.key(&slots[index]));
@@ -507,7 +507,7 @@ fn sort_by_word(mut slots: &mut [Slot]) {
         sort_by_word(shorter);
         slots = longer;
     }
-    background::let_others_run();
+    background::yield_if_due();
     slots.sort_unstable_by_key(|slot| slot.word);
 }
 
@@ -528,7 +528,7 @@ fn partition(slots: &mut [Slot], left: impl Fn(u64) -> bool) -> usize {
     let mut at = 0;
     for index in 0..slots.len() {
         if index.is_multiple_of(PIECE) {
-            background::let_others_run();
+            background::yield_if_due();
         }
         let goes = left(slots[index].word);
         slots.swap(index, at);

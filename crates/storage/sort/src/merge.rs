@@ -163,7 +163,7 @@ impl Merge {
             if steps.is_multiple_of(CANCEL_CHECK_ENTRIES) && self.cancel.is_cancelled() {
                 return Err(Error::Cancelled);
             }
-            background::at(steps);
+            background::yield_periodically(steps);
             steps += 1;
             let winner = self.tree.winner();
             let Some(reader) = &self.readers[winner] else {

@@ -184,7 +184,7 @@ impl RunSorter {
             if index % CANCEL_CHECK_ENTRIES == 0 && self.cancel.is_cancelled() {
                 return Err(Error::Cancelled);
             }
-            background::at(index);
+            background::yield_periodically(index);
             self.buffer.prefetch_after(index);
             if !passes(&mut self.filter, &self.buffer, kept, index) {
                 continue;
@@ -283,7 +283,7 @@ impl SortedEntries {
         if filter.detects() {
             let mut kept = 0usize;
             for index in 0..buffer.len() {
-                background::at(index);
+                background::yield_periodically(index);
                 if passes(filter, &buffer, kept.checked_sub(1), index) {
                     buffer.move_entry(index, kept);
                     kept += 1;
@@ -338,7 +338,7 @@ impl SortedEntries {
     pub fn next_batch(&mut self, batch: &mut KvBatch, batch_bytes: usize) -> bool {
         batch.clear();
         while self.next < self.len() && (batch.is_empty() || batch.bytes() < batch_bytes) {
-            background::at(self.next);
+            background::yield_periodically(self.next);
             self.buffer.prefetch_after(self.next);
             let (key, value) = self.buffer.get(self.next);
             self.digest.add(key, value);

@@ -521,7 +521,7 @@ where
         match txn.commit(options).await {
             Ok(_) => return Ok(value),
             Err(conflict @ Error::WriteConflict { .. }) => {
-                if !attempts.again().await {
+                if !attempts.wait_for_retry().await {
                     return Err(conflict.into());
                 }
             }

@@ -40,7 +40,7 @@ pub(crate) trait Command {
     /// and tasks, which are stored outside tables, must not count: an index build causes hundreds of them per
     /// second and would throttle itself.
     fn is_of_statement(&self) -> bool {
-        !background::entered() && self.key().is_some_and(|key| decode_table_id(key).is_some())
+        !background::is_background_thread() && self.key().is_some_and(|key| decode_table_id(key).is_some())
     }
 }
 

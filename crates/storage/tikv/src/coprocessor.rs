@@ -94,7 +94,7 @@ impl TikvCoprocessorStream {
     async fn next_reply(&mut self) -> Result<Option<CoprocessorReply>> {
         let request = &self.shared.request;
         // A throttled index build does not prefetch, because reading is most of its work.
-        let prefetch = match request.bypass_cache && background::is_held() {
+        let prefetch = match request.bypass_cache && background::is_throttled() {
             true => 0,
             false => request.prefetch,
         };

@@ -116,7 +116,7 @@ impl TikvScan {
             }
         };
         self.answers += 1;
-        self.state = if cursor.ended || self.answers < 2 || background::is_held() {
+        self.state = if cursor.ended || self.answers < 2 || background::is_throttled() {
             State::Idle(cursor)
         } else {
             State::Ahead(AbortOnDropHandle::new(tokio::spawn(cursor.fetch())))
@@ -156,7 +156,7 @@ impl Cursor {
 
     fn wanted_bytes(&self) -> usize {
         let batch_bytes = self.options.batch_bytes.min(MAX_BATCH_BYTES);
-        match self.options.bypass_cache && background::entered() && !background::is_held() {
+        match self.options.bypass_cache && background::is_background_thread() && !background::is_throttled() {
             true => batch_bytes.max(BUILD_ANSWER_BYTES.min(batch_bytes * BUILD_BATCHES)),
             false => batch_bytes,
         }

@@ -65,7 +65,7 @@ impl StoreConnection {
     /// the request belongs to an index build (`is_of_build`) and the caller is a background thread, because
     /// no statement then waits for the response. Lock and commit requests never set `is_of_build`.
     pub(crate) fn tikv(&self, is_of_build: bool) -> TikvClient<Channel> {
-        let channel = match is_of_build && background::entered() {
+        let channel = match is_of_build && background::is_background_thread() {
             true => self.background.clone(),
             false => self.channel(),
         };
@@ -79,7 +79,7 @@ impl StoreConnection {
     }
 
     pub(crate) fn import(&self) -> ImportSstClient<Channel> {
-        let channel = match background::entered() {
+        let channel = match background::is_background_thread() {
             true => &self.background_import,
             false => &self.import,
         };

@@ -38,7 +38,7 @@ impl BackgroundRuntime {
             .thread_keep_alive(IDLE_THREAD_TIME)
             .on_thread_start(move || {
                 super::enter();
-                priority.take();
+                priority.apply();
             })
             .enable_all()
             .build()?;
@@ -59,10 +59,10 @@ impl BackgroundRuntime {
     /// spawns.
     pub fn start<T: Send + 'static>(&self, body: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         let handle = self.handle();
-        let of_body = handle.clone();
+        let body_handle = handle.clone();
         handle.spawn_blocking(move || {
-            super::has_waited();
-            of_body.block_on(body)
+            super::restart_time_slice();
+            body_handle.block_on(body)
         })
     }
 }

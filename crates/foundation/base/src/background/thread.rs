@@ -37,8 +37,8 @@ impl Thread {
         }
     }
 
-    pub(super) fn run_on(self, processors: &CpuSet) -> io::Result<()> {
-        Ok(sched_setaffinity(Some(self.0), processors)?)
+    pub(super) fn set_affinity(self, cpus: &CpuSet) -> io::Result<()> {
+        Ok(sched_setaffinity(Some(self.0), cpus)?)
     }
 
     /// Returns the thread's total CPU time, or `None` if the thread has exited.
@@ -46,7 +46,7 @@ impl Thread {
         unsafe_code,
         reason = "no dependency can read another thread's clock; the output buffer outlives the call"
     )]
-    pub(super) fn processor_time(self) -> Option<Duration> {
+    pub(super) fn cpu_time(self) -> Option<Duration> {
         // This is the kernel's encoding of a thread's CPU clock id. `pthread_getcpuclockid(3)` returns the
         // same value.
         let clock = (!self.0.as_raw_pid() << 3) | 6;
@@ -61,17 +61,17 @@ impl Thread {
 
     /// Returns whether the thread is running or waiting for a CPU.
     pub(super) fn is_runnable(self) -> bool {
-        self.field(3).is_some_and(|state| state == "R")
+        self.stat_field(3).is_some_and(|state| state == "R")
     }
 
-    pub(super) fn is_of_usual_class(self) -> bool {
-        self.field(41)
+    pub(super) fn is_in_normal_class(self) -> bool {
+        self.stat_field(41)
             .is_some_and(|policy| policy.parse() == Ok(libc::SCHED_OTHER))
     }
 
     /// Returns field `number` of the thread's `stat` file, as numbered in `proc_pid_stat(5)`. Parsing starts
     /// after field 2, the thread name, because the name may contain any character.
-    fn field(self, number: usize) -> Option<String> {
+    fn stat_field(self, number: usize) -> Option<String> {
         let stat = std::fs::read_to_string(format!("/proc/self/task/{}/stat", self.0.as_raw_pid())).ok()?;
         stat.rsplit_once(") ")?
             .1
@@ -82,10 +82,10 @@ impl Thread {
 }
 
 /// Returns the CPUs that the process may use, which is the main thread's affinity as set by `taskset`. With
-/// `but_one`, omits the first CPU unless it is the only one.
-pub(super) fn processors(but_one: bool) -> io::Result<CpuSet> {
+/// `exclude_first`, omits the first CPU unless it is the only one.
+pub(super) fn allowed_cpus(exclude_first: bool) -> io::Result<CpuSet> {
     let mut set = sched_getaffinity(Some(rustix::process::getpid()))?;
-    if but_one
+    if exclude_first
         && set.count() > 1
         && let Some(first) = (0..CpuSet::MAX_CPU).find(|&at| set.is_set(at))
     {
@@ -114,14 +114,14 @@ mod tests {
             !other.is_runnable()
         });
         assert!(sleeps);
-        let before = own.processor_time().unwrap();
-        while own.processor_time().unwrap() < before + Duration::from_millis(20) {}
-        assert!(other.processor_time().unwrap() < Duration::from_millis(20));
+        let before = own.cpu_time().unwrap();
+        while own.cpu_time().unwrap() < before + Duration::from_millis(20) {}
+        assert!(other.cpu_time().unwrap() < Duration::from_millis(20));
     }
 
     #[test]
     fn one_cpu_is_reserved_unless_it_is_the_only_one() {
-        let (all, fewer) = (processors(false).unwrap(), processors(true).unwrap());
+        let (all, fewer) = (allowed_cpus(false).unwrap(), allowed_cpus(true).unwrap());
         assert_eq!(fewer.count(), (all.count() - 1).max(1));
     }
 }

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use super::statements;
-use super::thread::{Thread, processors};
+use super::thread::{Thread, allowed_cpus};
 
 /// The polling intervals of the watchdog that schedules background threads: `POLL_INTERVAL` while those
 /// threads are working, and `IDLE_POLL_INTERVAL` while they are idle and the watchdog only measures the
@@ -26,50 +26,50 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum window for measuring the statement rate, and the lowest statement rate at which background
 /// threads are kept off one CPU.
-const COUNTED: Duration = Duration::from_millis(200);
-const MANY_PER_SECOND: f64 = 250.0;
+const RATE_WINDOW: Duration = Duration::from_millis(200);
+const BUSY_STATEMENTS_PER_SECOND: f64 = 250.0;
 /// The starvation threshold, as a fraction of one CPU. Background threads are starving if together they get
 /// less than this while one of them is runnable.
-const LEAST_SHARE: f64 = 0.15;
+const STARVATION_CPU_SHARE: f64 = 0.15;
 /// The number of watchdog polls for which starved background threads are moved from the idle scheduling class
-/// to the normal class. The number doubles, up to `LONGEST_RESPITE`, whenever they starve again within
-/// `FIRST_RESPITE` polls of returning to the idle class.
-const FIRST_RESPITE: u32 = 4;
-const LONGEST_RESPITE: u32 = 256;
+/// to the normal class. The number doubles, up to `MAX_BOOST_POLLS`, whenever they starve again within
+/// `MIN_BOOST_POLLS` polls of returning to the idle class.
+const MIN_BOOST_POLLS: u32 = 4;
+const MAX_BOOST_POLLS: u32 = 256;
 
 /// A handle for registering threads with the watchdog and waking it. The watchdog never blocks on the
 /// channel, because that takes a lock that a starving thread may hold.
 struct WatchdogHandle {
-    enrolled: Sender<Weak<Thread>>,
-    watchdog: std::thread::Thread,
+    registrations: Sender<Weak<Thread>>,
+    thread: std::thread::Thread,
 }
 
 /// The handle of the watchdog that schedules background threads. It is `None` if the watchdog thread failed
 /// to start, in which case their scheduling is left to the OS.
-static DOOR: OnceLock<Option<WatchdogHandle>> = OnceLock::new();
+static WATCHDOG: OnceLock<Option<WatchdogHandle>> = OnceLock::new();
 static HAS_WORKED: AtomicBool = AtomicBool::new(false);
-static IS_RESTING: AtomicBool = AtomicBool::new(true);
-static ARE_OF_IDLE_CLASS: AtomicBool = AtomicBool::new(false);
+static IS_WATCHDOG_IDLE: AtomicBool = AtomicBool::new(true);
+static ARE_IN_IDLE_CLASS: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// This thread's registration. The watchdog holds a weak reference, so it forgets the thread when the
     /// thread exits.
-    static ENROLLED: OnceCell<Arc<Thread>> = const { OnceCell::new() };
+    static REGISTRATION: OnceCell<Arc<Thread>> = const { OnceCell::new() };
 }
 
 /// Starts the watchdog thread, which manages the CPU affinity and scheduling class of background threads.
 /// Call this function once, from a normal-priority thread, in a process that serves statements. Without the
 /// watchdog, the scheduling of background threads is left to the OS.
 pub fn start_watchdog() {
-    DOOR.get_or_init(|| {
+    WATCHDOG.get_or_init(|| {
         // Cache the CPU count before any thread's affinity is restricted.
         crate::cpu::count();
-        let (enrolled, heard) = mpsc::channel();
+        let (registrations, new_threads) = mpsc::channel();
         let thread = std::thread::Builder::new().name("steward".into());
-        match thread.spawn(move || StarvationWatchdog::new().run(&heard)) {
+        match thread.spawn(move || StarvationWatchdog::new().run(&new_threads)) {
             Ok(started) => Some(WatchdogHandle {
-                enrolled,
-                watchdog: started.thread().clone(),
+                registrations,
+                thread: started.thread().clone(),
             }),
             Err(error) => {
                 tracing::warn!(%error, "cannot start the watchdog thread for background work; index builds may increase \
@@ -82,26 +82,26 @@ pub fn start_watchdog() {
 
 /// Wakes the watchdog. `Some` registers a new background thread. `None` reports that background work has
 /// resumed after an idle period.
-fn wake_watchdog(news: Option<Weak<Thread>>) {
-    if let Some(Some(door)) = DOOR.get() {
-        if let Some(thread) = news {
+fn wake_watchdog(new_thread: Option<Weak<Thread>>) {
+    if let Some(Some(handle)) = WATCHDOG.get() {
+        if let Some(thread) = new_thread {
             // Sending fails only if the watchdog has exited. The thread's scheduling is then left to the OS.
-            let _ = door.enrolled.send(thread);
+            let _ = handle.registrations.send(thread);
         }
-        door.watchdog.unpark();
+        handle.thread.unpark();
     }
 }
 
 /// Returns whether background threads leave one CPU free at a rate of `per_second` statements per second.
 /// This has no effect on a single-CPU machine.
-pub fn leaves_a_processor(per_second: f64) -> bool {
-    per_second >= MANY_PER_SECOND
+pub fn leaves_one_cpu_free(per_second: f64) -> bool {
+    per_second >= BUSY_STATEMENTS_PER_SECOND
 }
 
 /// Registers the calling thread with the watchdog, which then manages its CPU affinity and scheduling class.
-pub(super) fn enrol() {
-    ENROLLED.with(|enrolled| {
-        let thread = enrolled.get_or_init(|| Arc::new(Thread::current()));
+pub(super) fn register_thread() {
+    REGISTRATION.with(|registration| {
+        let thread = registration.get_or_init(|| Arc::new(Thread::current()));
         if Arc::weak_count(thread) == 0 {
             wake_watchdog(Some(Arc::downgrade(thread)));
         }
@@ -110,26 +110,26 @@ pub(super) fn enrol() {
 
 /// Records that a background thread has completed a time slice. Returns whether background threads are
 /// currently in the idle scheduling class.
-pub(super) fn at_work() -> bool {
+pub(super) fn record_activity() -> bool {
     HAS_WORKED.store(true, Ordering::Relaxed);
-    if IS_RESTING.swap(false, Ordering::Relaxed) {
+    if IS_WATCHDOG_IDLE.swap(false, Ordering::Relaxed) {
         wake_watchdog(None);
     }
-    ARE_OF_IDLE_CLASS.load(Ordering::Relaxed)
+    ARE_IN_IDLE_CLASS.load(Ordering::Relaxed)
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct ThreadPlacement {
-    leaves_a_processor: bool,
-    is_of_idle_class: bool,
+    leaves_one_cpu_free: bool,
+    is_in_idle_class: bool,
 }
 
 struct WatchedThread {
     thread: Weak<Thread>,
     /// The CPU affinity and scheduling class last applied to the thread, or `None` if it still has those
     /// inherited from its parent.
-    place: Option<ThreadPlacement>,
-    processor_time: Duration,
+    placement: Option<ThreadPlacement>,
+    cpu_time: Duration,
     /// Whether the thread had run, or was runnable, when the watchdog last polled it.
     is_awake: bool,
 }
@@ -138,31 +138,31 @@ impl WatchedThread {
     fn new(thread: Weak<Thread>) -> WatchedThread {
         WatchedThread {
             thread,
-            place: None,
-            processor_time: Duration::ZERO,
+            placement: None,
+            cpu_time: Duration::ZERO,
             is_awake: true,
         }
     }
 
     /// Returns the CPU time that the thread has used since the previous call.
-    fn gain(&mut self) -> Duration {
-        let now = self.thread.upgrade().and_then(|thread| thread.processor_time());
+    fn cpu_time_delta(&mut self) -> Duration {
+        let now = self.thread.upgrade().and_then(|thread| thread.cpu_time());
         now.map_or(Duration::ZERO, |now| {
-            now.saturating_sub(std::mem::replace(&mut self.processor_time, now))
+            now.saturating_sub(std::mem::replace(&mut self.cpu_time, now))
         })
     }
 }
 
 struct StarvationWatchdog {
-    wards: Vec<WatchedThread>,
+    threads: Vec<WatchedThread>,
     may_use_idle_class: bool,
-    hunger: StarvationTracker,
+    starvation: StarvationTracker,
     /// The start of the current window for measuring the statement rate, and the statement count at that
     /// time.
-    counted: (Instant, u64),
-    are_many: bool,
-    looked: Instant,
-    worked: Option<Instant>,
+    rate_window: (Instant, u64),
+    is_busy: bool,
+    last_poll: Instant,
+    last_activity: Option<Instant>,
 }
 
 impl StarvationWatchdog {
@@ -175,94 +175,107 @@ impl StarvationWatchdog {
             );
         }
         StarvationWatchdog {
-            wards: Vec::new(),
+            threads: Vec::new(),
             may_use_idle_class,
-            hunger: StarvationTracker::default(),
-            counted: (Instant::now(), statements()),
-            are_many: false,
-            looked: Instant::now(),
-            worked: None,
+            starvation: StarvationTracker::default(),
+            rate_window: (Instant::now(), statements()),
+            is_busy: false,
+            last_poll: Instant::now(),
+            last_activity: None,
         }
     }
 
-    fn run(mut self, heard: &Receiver<Weak<Thread>>) {
+    fn run(mut self, new_threads: &Receiver<Weak<Thread>>) {
         // Keep the watchdog itself off the CPU that is reserved for statements. If that fails, the watchdog
         // merely delays a statement occasionally.
-        let _ = processors(true).and_then(|others| Thread::current().run_on(&others));
-        let mut place = ThreadPlacement::default();
+        let _ = allowed_cpus(true).and_then(|others| Thread::current().set_affinity(&others));
+        let mut placement = ThreadPlacement::default();
         loop {
-            self.wards.extend(heard.try_iter().map(WatchedThread::new));
-            if self.worked.is_none() || self.looked.elapsed() >= POLL_INTERVAL {
-                place = self.poll(place);
+            self.threads
+                .extend(new_threads.try_iter().map(WatchedThread::new));
+            if self.last_activity.is_none() || self.last_poll.elapsed() >= POLL_INTERVAL {
+                placement = self.poll(placement);
             }
-            ARE_OF_IDLE_CLASS.store(place.is_of_idle_class, Ordering::Relaxed);
-            self.put(place);
-            let pause = if self.worked.is_some() {
+            ARE_IN_IDLE_CLASS.store(placement.is_in_idle_class, Ordering::Relaxed);
+            self.apply_placement(placement);
+            let pause = if self.last_activity.is_some() {
                 POLL_INTERVAL
             } else {
                 IDLE_POLL_INTERVAL
             };
-            std::thread::park_timeout(pause.saturating_sub(self.looked.elapsed()));
+            std::thread::park_timeout(pause.saturating_sub(self.last_poll.elapsed()));
         }
     }
 
     /// Samples the statement rate and checks whether background threads are starving. Returns the CPU
     /// affinity and scheduling class that they should now have.
-    fn poll(&mut self, so_far: ThreadPlacement) -> ThreadPlacement {
+    fn poll(&mut self, current: ThreadPlacement) -> ThreadPlacement {
         let now = Instant::now();
-        let passed = now - std::mem::replace(&mut self.looked, now);
-        let (since, before) = self.counted;
-        if now - since >= COUNTED {
-            self.counted = (now, statements());
-            self.are_many =
-                leaves_a_processor((self.counted.1 - before) as f64 / (now - since).as_secs_f64());
+        let elapsed = now - std::mem::replace(&mut self.last_poll, now);
+        let (since, before) = self.rate_window;
+        if now - since >= RATE_WINDOW {
+            self.rate_window = (now, statements());
+            self.is_busy =
+                leaves_one_cpu_free((self.rate_window.1 - before) as f64 / (now - since).as_secs_f64());
         }
         if HAS_WORKED.swap(false, Ordering::Relaxed) {
-            self.worked = Some(now);
+            self.last_activity = Some(now);
         }
-        self.worked = self.worked.filter(|worked| now - *worked < IDLE_POLL_INTERVAL);
-        IS_RESTING.store(self.worked.is_none(), Ordering::Relaxed);
-        let is_wanting = so_far.is_of_idle_class && self.is_wanting(passed);
-        let are_fed = self.hunger.poll(is_wanting);
+        self.last_activity = self
+            .last_activity
+            .filter(|worked| now - *worked < IDLE_POLL_INTERVAL);
+        IS_WATCHDOG_IDLE.store(self.last_activity.is_none(), Ordering::Relaxed);
+        let is_starving = current.is_in_idle_class && self.is_starving(elapsed);
+        let allows_idle_class = self.starvation.poll(is_starving);
         // When background work stops, the watchdog polls too rarely to detect starvation, so no thread may
         // stay in the idle scheduling class.
-        let step_aside = self.are_many && self.worked.is_some();
+        let should_yield = self.is_busy && self.last_activity.is_some();
         ThreadPlacement {
-            leaves_a_processor: step_aside,
-            is_of_idle_class: step_aside && self.may_use_idle_class && are_fed,
+            leaves_one_cpu_free: should_yield,
+            is_in_idle_class: should_yield && self.may_use_idle_class && allows_idle_class,
         }
     }
 
     /// Returns whether background threads are starving: a runnable thread got no CPU time since the last
     /// poll, or all threads together got too little while one is runnable.
-    fn is_wanting(&mut self, passed: Duration) -> bool {
-        let gains: Vec<Duration> = self.wards.iter_mut().map(WatchedThread::gain).collect();
-        let is_little = gains.iter().sum::<Duration>() < passed.mul_f64(LEAST_SHARE);
-        let mut is_wanting = false;
-        for (ward, gain) in self.wards.iter_mut().zip(gains) {
+    fn is_starving(&mut self, elapsed: Duration) -> bool {
+        let cpu_deltas: Vec<Duration> = self
+            .threads
+            .iter_mut()
+            .map(WatchedThread::cpu_time_delta)
+            .collect();
+        let is_below_threshold = cpu_deltas.iter().sum::<Duration>() < elapsed.mul_f64(STARVATION_CPU_SHARE);
+        let mut is_starving = false;
+        for (watched, cpu_delta) in self.threads.iter_mut().zip(cpu_deltas) {
             // Reading a thread's state from `/proc` is slow, so skip threads that have been asleep for a
             // while. They hold no lock.
-            let is_doubted = is_little || (gain.is_zero() && ward.is_awake);
-            let wants = is_doubted && ward.thread.upgrade().is_some_and(|thread| thread.is_runnable());
-            ward.is_awake = wants || !gain.is_zero();
-            is_wanting |= wants;
+            let is_suspect = is_below_threshold || (cpu_delta.is_zero() && watched.is_awake);
+            let is_starved = is_suspect
+                && watched
+                    .thread
+                    .upgrade()
+                    .is_some_and(|thread| thread.is_runnable());
+            watched.is_awake = is_starved || !cpu_delta.is_zero();
+            is_starving |= is_starved;
         }
-        is_wanting
+        is_starving
     }
 
-    fn put(&mut self, place: ThreadPlacement) {
-        self.wards.retain(|ward| ward.thread.strong_count() > 0);
-        for ward in &mut self.wards {
-            let (Some(thread), true) = (ward.thread.upgrade(), ward.place != Some(place)) else {
+    fn apply_placement(&mut self, placement: ThreadPlacement) {
+        self.threads.retain(|watched| watched.thread.strong_count() > 0);
+        for watched in &mut self.threads {
+            let (Some(thread), true) = (watched.thread.upgrade(), watched.placement != Some(placement))
+            else {
                 continue;
             };
-            ward.place = Some(place);
-            let mut placed = processors(place.leaves_a_processor).and_then(|set| thread.run_on(&set));
+            watched.placement = Some(placement);
+            let mut placed =
+                allowed_cpus(placement.leaves_one_cpu_free).and_then(|set| thread.set_affinity(&set));
             if self.may_use_idle_class {
-                placed = placed.and(thread.set_idle_class(place.is_of_idle_class));
+                placed = placed.and(thread.set_idle_class(placement.is_in_idle_class));
             }
             if let Err(error) = placed {
-                tracing::debug!(%error, ?place, "cannot set the CPU affinity or scheduling class of a background thread");
+                tracing::debug!(%error, place = ?placement, "cannot set the CPU affinity or scheduling class of a background thread");
             }
         }
     }
@@ -272,49 +285,49 @@ impl StarvationWatchdog {
 /// throwaway thread, because the move back may fail. A process that was started in a class other than the
 /// normal one stays in that class.
 fn may_use_idle_class() -> bool {
-    let (tell, told) = mpsc::channel();
-    let (_end, ends) = mpsc::channel::<()>();
+    let (sender, receiver) = mpsc::channel();
+    let (_exit_sender, exit_receiver) = mpsc::channel::<()>();
     let started = std::thread::Builder::new().spawn(move || {
-        let _ = tell.send(Thread::current());
-        let _ = ends.recv();
+        let _ = sender.send(Thread::current());
+        let _ = exit_receiver.recv();
     });
-    let tried = |thread: Thread| {
-        thread.is_of_usual_class()
-            && thread.processor_time().is_some()
+    let can_switch_class = |thread: Thread| {
+        thread.is_in_normal_class()
+            && thread.cpu_time().is_some()
             && thread.set_idle_class(true).is_ok()
             && thread.set_idle_class(false).is_ok()
     };
-    started.is_ok() && told.recv().is_ok_and(tried)
+    started.is_ok() && receiver.recv().is_ok_and(can_switch_class)
 }
 
 /// Tracks starvation across polls, and decides when background threads may use the idle scheduling class.
 #[derive(Debug, Default)]
 struct StarvationTracker {
-    was_wanting: bool,
+    was_starving: bool,
     /// The number of watchdog polls until starved threads return from the normal scheduling class to the idle
-    /// class. `respite` is the full length of their stay in the normal class, and `fed` counts the polls
-    /// since that stay ended.
-    respite_left: u32,
-    respite: u32,
-    fed: u32,
+    /// class. `boost_polls` is the full length of their stay in the normal class, and `polls_since_boost`
+    /// counts the polls since that stay ended.
+    boost_polls_left: u32,
+    boost_polls: u32,
+    polls_since_boost: u32,
 }
 
 impl StarvationTracker {
     /// Records one poll and returns whether threads may use the idle class. Starvation counts only if two
     /// consecutive polls see it, because a single poll may catch a thread that has just woken up.
-    fn poll(&mut self, is_wanting: bool) -> bool {
-        if std::mem::replace(&mut self.was_wanting, is_wanting) && is_wanting {
-            self.respite = match self.fed <= FIRST_RESPITE {
-                true => (self.respite * 2).clamp(FIRST_RESPITE, LONGEST_RESPITE),
-                false => FIRST_RESPITE,
+    fn poll(&mut self, is_starving: bool) -> bool {
+        if std::mem::replace(&mut self.was_starving, is_starving) && is_starving {
+            self.boost_polls = match self.polls_since_boost <= MIN_BOOST_POLLS {
+                true => (self.boost_polls * 2).clamp(MIN_BOOST_POLLS, MAX_BOOST_POLLS),
+                false => MIN_BOOST_POLLS,
             };
-            (self.respite_left, self.fed) = (self.respite, 0);
+            (self.boost_polls_left, self.polls_since_boost) = (self.boost_polls, 0);
         }
-        if self.respite_left > 0 {
-            self.respite_left -= 1;
+        if self.boost_polls_left > 0 {
+            self.boost_polls_left -= 1;
             return false;
         }
-        self.fed = self.fed.saturating_add(1);
+        self.polls_since_boost = self.polls_since_boost.saturating_add(1);
         true
     }
 }
@@ -348,19 +361,19 @@ mod tests {
     fn background_threads_leave_one_cpu_free_only_under_heavy_load() {
         std::thread::spawn(|| {
             let (mut watchdog, thread) = (StarvationWatchdog::new(), Arc::new(Thread::current()));
-            watchdog.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
+            watchdog.threads.push(WatchedThread::new(Arc::downgrade(&thread)));
             let mut after = |statements: u32, ago: Duration| {
-                watchdog.counted = (Instant::now() - ago, super::statements());
+                watchdog.rate_window = (Instant::now() - ago, super::statements());
                 (0..statements).for_each(|_| crate::background::note_statement());
-                watchdog.worked = Some(Instant::now());
+                watchdog.last_activity = Some(Instant::now());
                 let place = watchdog.poll(ThreadPlacement::default());
-                watchdog.put(place);
+                watchdog.apply_placement(place);
                 let processors = rustix::thread::sched_getaffinity(None).unwrap();
-                (processors, thread.is_of_usual_class())
+                (processors, thread.is_in_normal_class())
             };
-            let (all, fewer) = (processors(false).unwrap(), processors(true).unwrap());
-            let is_usual = thread.is_of_usual_class();
-            let (may, beside) = (may_use_idle_class(), after(100_000, COUNTED));
+            let (all, fewer) = (allowed_cpus(false).unwrap(), allowed_cpus(true).unwrap());
+            let is_usual = thread.is_in_normal_class();
+            let (may, beside) = (may_use_idle_class(), after(100_000, RATE_WINDOW));
             assert_eq!(after(1, 5 * IDLE_POLL_INTERVAL), (all, is_usual));
             assert_eq!(beside, (fewer, is_usual && !may));
         })
@@ -370,10 +383,10 @@ mod tests {
 
     #[test]
     fn a_starving_thread_returns_to_the_normal_class() {
-        let all = processors(false).unwrap();
+        let all = allowed_cpus(false).unwrap();
         let (ends, (tell, told)) = (AtomicBool::new(false), mpsc::channel());
         let spin = || {
-            Thread::current().run_on(&all).unwrap();
+            Thread::current().set_affinity(&all).unwrap();
             while !ends.load(Ordering::Relaxed) {
                 std::hint::spin_loop();
             }
@@ -387,17 +400,17 @@ mod tests {
                 spin();
             });
             let (mut watchdog, thread) = (StarvationWatchdog::new(), Arc::new(told.recv().unwrap()));
-            watchdog.wards.push(WatchedThread::new(Arc::downgrade(&thread)));
+            watchdog.threads.push(WatchedThread::new(Arc::downgrade(&thread)));
             // Entering the idle class needs no privilege, so the decision to leave it is tested for any user.
             watchdog.may_use_idle_class = true;
             let mut place = ThreadPlacement::default();
             let is_taken_back = (0..200).any(|_| {
-                (watchdog.counted.0, watchdog.worked) = (Instant::now(), Some(Instant::now()));
-                watchdog.are_many = true;
+                (watchdog.rate_window.0, watchdog.last_activity) = (Instant::now(), Some(Instant::now()));
+                watchdog.is_busy = true;
                 place = watchdog.poll(place);
-                watchdog.put(place);
+                watchdog.apply_placement(place);
                 std::thread::sleep(POLL_INTERVAL);
-                !place.is_of_idle_class
+                !place.is_in_idle_class
             });
             ends.store(true, Ordering::Relaxed);
             is_taken_back

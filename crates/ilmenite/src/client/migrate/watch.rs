@@ -97,7 +97,7 @@ impl JobWatcher {
                 }
                 Err(error) => text(error),
             };
-            if !attempts.again().await {
+            if !attempts.wait_for_retry().await {
                 return Err(format!(
                     "lost the connection to the server ({error}); the migration continues when it is back"
                 ));

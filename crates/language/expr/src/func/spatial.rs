@@ -349,7 +349,7 @@ fn distance_sphere(a: &Args<'_>) -> Result<Datum> {
 
 /// Runs a computation within the statement's memory quota, until the statement is cancelled.
 fn with_reserve<T>(a: &Args<'_>, compute: impl FnOnce(Reserve<'_>) -> Result<T>) -> Result<T> {
-    let mut memory = a.ctx.memory.holder();
+    let mut memory = a.ctx.memory.empty_reservation();
     compute(&mut |bytes: u64| {
         a.ctx.check_cancelled()?;
         if bytes > memory.bytes() + LARGE_VALUE_BYTES as u64 {

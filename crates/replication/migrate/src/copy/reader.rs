@@ -148,7 +148,7 @@ impl TableReader {
                 attempts = SOURCE_OUTAGE.begin();
             }
             *self.error.lock() = Some(error.message.clone());
-            if !attempts.again().await {
+            if !attempts.wait_for_retry().await {
                 return Err(refused(error.message));
             }
         }

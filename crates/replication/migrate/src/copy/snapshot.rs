@@ -183,7 +183,7 @@ pub(crate) async fn lock(conn: &mut Conn, tables: &[ObjectName]) -> Result<()> {
         let Err(mut error) = execute(conn, &sql).await else {
             return Ok(());
         };
-        if error.code != code::lock_wait_timeout || !attempts.again().await {
+        if error.code != code::lock_wait_timeout || !attempts.wait_for_retry().await {
             let first = tables.first().map_or(String::new(), ToString::to_string);
             error.message = format!("cannot run LOCK TABLES for {first}: {}", error.message);
             return Err(error);

@@ -97,7 +97,7 @@ impl<'a> EventBatches<'a> {
             if self.is_committed().await.unwrap_or(false) {
                 break;
             }
-            if error.class() != ErrorClass::Transient || !attempts.again().await {
+            if error.class() != ErrorClass::Transient || !attempts.wait_for_retry().await {
                 return Err(error);
             }
         }

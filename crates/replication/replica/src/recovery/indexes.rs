@@ -48,7 +48,7 @@ async fn build(catalog: &Catalog, table: &TableInfo, index: &IndexInfo, partitio
         match build_page(catalog, table, index, partition, rest.clone()).await {
             Ok(Some(next)) => (rest.start, attempts) = (next, RETRY.begin()),
             Ok(None) => return Ok(()),
-            Err(error) if error.class() == ErrorClass::Transient && attempts.again().await => {}
+            Err(error) if error.class() == ErrorClass::Transient && attempts.wait_for_retry().await => {}
             Err(error) => return Err(error),
         }
     }

@@ -62,7 +62,7 @@ impl StagedBatch {
     ) -> Result<(), TaskError> {
         let (mut rows, mut origins) = (KvBatch::new(), Vec::with_capacity(self.rows.len()));
         for at in 0..self.rows.len() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             convert(self, at, &mut rows)?;
             origins.resize(rows.len(), self.origins[at]);
         }

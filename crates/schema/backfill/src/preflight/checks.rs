@@ -80,7 +80,7 @@ impl PlacementStage {
 impl RowStage for PlacementStage {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         for at in 0..batch.rows.len() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             let (handle, row) = (batch.rows.handle(at)?, batch.rows.row(at));
             let error = match self.partitioner.place(&row, handle) {
                 Ok(partition) if partition == Some(batch.table_id(at)) => continue,

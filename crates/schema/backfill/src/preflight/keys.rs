@@ -208,7 +208,7 @@ impl RowStage for KeyStage {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         let mut entries = std::mem::take(&mut batch.sort_entries);
         for at in 0..batch.rows.len() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             if let Err(error) = self.encode(batch, at, &mut entries) {
                 let cause = self.index_name.clone().map(|name| (name, String::new()));
                 batch.report(Phase::Scan, Violation::of_expression(at, error, cause)?);

@@ -89,7 +89,7 @@ impl<'a> RowCopyState<'a> {
     async fn copy(&mut self, rows: &KvBatch, sorter: &mut RunSorter) -> Result<(), TaskError> {
         self.rows.clear();
         for (index, (key, row)) in rows.iter().enumerate() {
-            background::at(index);
+            background::yield_periodically(index);
             self.make(key, row)?;
             for (at, (key, value)) in self.pairs.iter().enumerate() {
                 match at == 0 && self.in_order.is_some() {
@@ -115,7 +115,7 @@ impl<'a> RowCopyState<'a> {
         as_read: &mut RunSorter,
     ) -> Result<(), TaskError> {
         for (index, (key, row)) in rows.iter().enumerate() {
-            background::at(index);
+            background::yield_periodically(index);
             self.make(key, row)?;
             let place = place(self.ordinal, self.taken);
             self.taken += 1;

@@ -37,7 +37,7 @@ impl ExchangeCheck {
 impl RowCheck for ExchangeCheck {
     async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             let found = self.partitioner.place(&rows.row(at), rows.handle(at)?);
             if found.map_err(DdlError::from)? != Some(self.partition) {
                 let mut partitions = self.table.partition.iter().flat_map(|of| &of.definitions);

@@ -25,7 +25,7 @@ impl IndexPartsCheck {
 impl RowCheck for IndexPartsCheck {
     async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             self.extension.at_row(first + at as u64);
             if let Err(error) =
                 self.extension

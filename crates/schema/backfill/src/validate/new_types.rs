@@ -26,7 +26,7 @@ impl NewTypesCheck {
 impl RowCheck for NewTypesCheck {
     async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             let misfit = self
                 .types
                 .check_stored(

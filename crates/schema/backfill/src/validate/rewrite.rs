@@ -58,7 +58,7 @@ impl RowCheck for RowRewriter {
     async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
         self.written.clear();
         for at in 0..rows.len() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             self.extension.at_row(first + at as u64);
             let row = rows.row(at);
             match self

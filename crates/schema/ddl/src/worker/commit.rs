@@ -41,7 +41,7 @@ impl Worker {
         loop {
             match self.try_write(stored, next.clone(), term, action).await {
                 Err(StepError::Failed(error)) if error.class() == ErrorClass::Transient => {
-                    if !attempts.again().await {
+                    if !attempts.wait_for_retry().await {
                         return Err(StepError::Failed(error));
                     }
                 }

@@ -154,7 +154,9 @@ impl Worker {
             let goes_on = || !interrupt.is_cancelled() && !self.stop.is_cancelled();
             match self.try_clear(entries, codecs, gone).await {
                 Err(error)
-                    if error.class() == ErrorClass::Transient && goes_on() && attempts.again().await => {}
+                    if error.class() == ErrorClass::Transient
+                        && goes_on()
+                        && attempts.wait_for_retry().await => {}
                 result => return result,
             }
         }

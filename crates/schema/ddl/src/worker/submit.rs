@@ -41,7 +41,7 @@ impl Worker {
                     return Ok(id);
                 }
                 Err(error) if error.class() != ErrorClass::Transient => return Err(error),
-                Err(error) if !attempts.again().await => return Err(error),
+                Err(error) if !attempts.wait_for_retry().await => return Err(error),
                 Err(_) => {}
             }
         }
@@ -120,7 +120,7 @@ impl Worker {
                     return Err(DdlError::Internal { class, message });
                 }
                 Err(error) if error.class() != ErrorClass::Transient => return Err(error),
-                Err(_) if attempts.again().await => {}
+                Err(_) if attempts.wait_for_retry().await => {}
                 Err(_) => {
                     let message = format!(
                         "cannot determine whether job {id} was submitted; check ADMIN SHOW DDL JOBS before \

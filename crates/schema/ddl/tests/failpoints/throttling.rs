@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ilmenite_alter::JobSettings;
 use ilmenite_base::background;
-use ilmenite_base::pacing::ALL;
+use ilmenite_base::pacing::FULL_SHARE;
 
 use crate::TURN;
 use crate::common::*;
@@ -28,7 +28,7 @@ async fn throttled_build_reports_monotonic_progress() {
         .map(|i| row(i, Some(i), "some text to be read"))
         .collect();
     node.insert("t", &rows).await;
-    background::hold_to(ALL / 100);
+    background::throttle_to(FULL_SHARE / 100);
     let statement = alter("t", vec![add(unique("u", &["a"])), add(key("k", &["b", "a"]))]);
     let id = node.submit(statement, JobSettings::default()).await;
     let mut shown: Vec<(&str, f64)> = Vec::new();
@@ -41,7 +41,7 @@ async fn throttled_build_reports_monotonic_progress() {
             shown.push((progress.phase, progress.percent));
             // Stop throttling as soon as possible, because it also multiplies the delays of a busy machine.
             if reading(&shown).len() > 2 || (shown.len() > 1 && progress.phase != "read-index") {
-                background::hold_to(ALL);
+                background::throttle_to(FULL_SHARE);
             }
         }
         if row.end_time.is_some() {
@@ -50,7 +50,7 @@ async fn throttled_build_reports_monotonic_progress() {
         assert!(Instant::now() < deadline, "it does not get on: {row:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    background::hold_to(ALL);
+    background::throttle_to(FULL_SHARE);
     node.wait(id).await.unwrap();
     let reading = reading(&shown);
     assert!(

@@ -102,7 +102,7 @@ impl<'t> ValueCheck<'t> {
             return Ok(());
         }
         for (at, (key, row)) in rows.iter().enumerate() {
-            ilmenite_base::background::at(at);
+            ilmenite_base::background::yield_periodically(at);
             let handle = decode_record_handle(key)?;
             if let Some(problem) = self.problem(row, handle)? {
                 let handle = handle_text(self.table, &handle.to_owned());

@@ -178,7 +178,7 @@ impl Attempt {
             // same output, so record a failure instead.
             if result.is_ok() && error.is_lasting() {
                 result = Err(error.into());
-            } else if !attempts.again().await {
+            } else if !attempts.wait_for_retry().await {
                 return;
             }
         }

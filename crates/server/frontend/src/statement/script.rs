@@ -72,7 +72,7 @@ pub(super) async fn explain_script(
     format: ExplainFormat,
 ) -> Result<(Vec<ResultColumn>, Vec<Row>)> {
     let mut simulator = ScriptSimulator::begin(ctx, validates).await?;
-    let (first, mut reports, mut held) = (simulator.ctx.schema(), Vec::new(), ctx.memory.holder());
+    let (first, mut reports, mut held) = (simulator.ctx.schema(), Vec::new(), ctx.memory.empty_reservation());
     for (script, text) in (1..).zip(texts) {
         let Datum::Bytes(text) = evaluate(ctx, text, params).await? else {
             return Err(Error::wrong_arguments("EXPLAIN FOR SCRIPT"));

@@ -21,7 +21,7 @@ pub(super) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
     let table = target.table.clone();
     let (mut input, mut rows) = (Input::new(cx, &plan.rows, InputMode::Buffered)?, Vec::new());
     let (mut moved, mut freed) = (RowQueue::new(cx.env()), Vec::new());
-    let (mut memory, mut count) = (target.write.eval.memory.holder(), 0);
+    let (mut memory, mut count) = (target.write.eval.memory.empty_reservation(), 0);
     while input.next(cx, &mut rows).await? {
         let first = cx
             .env()

@@ -20,7 +20,7 @@ impl MemoryGuard {
     pub(crate) fn of(statement: &StatementContext) -> Self {
         let memory = &statement.memory;
         MemoryGuard {
-            held: memory.holder(),
+            held: memory.empty_reservation(),
             first_bytes: memory.quota_bytes() / FIRST_SHARE,
         }
     }

@@ -124,7 +124,7 @@ impl LookupStep {
     ) -> Result<LookupMatches> {
         let began = Instant::now();
         let wanted = self.wanted(lefts, reading)?;
-        let mut memory = statement.memory.holder();
+        let mut memory = statement.memory.empty_reservation();
         memory.grow((wanted.len() * RANGE_BYTES) as u64)?;
         statement.turn().await?;
         // Left rows with the same key range share one lookup.

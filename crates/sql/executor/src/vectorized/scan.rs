@@ -296,7 +296,7 @@ impl TableSource {
         let mut keys = keys.into_iter();
         let mut places = vec![NO_ROW; entries];
         let mut pieces = Vec::new();
-        let mut memory = statement.memory.holder();
+        let mut memory = statement.memory.empty_reservation();
         while !ranges.is_empty() {
             let stored = self
                 .read_ranges(&mut ranges, true, false, reading, statement)

@@ -288,7 +288,7 @@ impl SharedPipelineState {
     ) -> Result<()> {
         let mut out = MorselSink {
             groups: self.grouping.as_ref().map(Groups::new),
-            memory: statement.memory.holder(),
+            memory: statement.memory.empty_reservation(),
             may_give_up: is_first,
             statement,
             parts,

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use ilmenite_auth::quote::{identifier, quoted};
-use ilmenite_base::redact::{names_secret, redact_text};
+use ilmenite_base::redact::{assigns_secret, redact_text};
 use ilmenite_parser::{LexMode, ParsedStatement, SourceTokenKind, Statement, source_tokens};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
@@ -104,7 +104,7 @@ fn statement_text(parsed: &ParsedStatement, params: &[Datum], mode: LexMode) -> 
 fn is_secret(text: &str) -> bool {
     let upper = text.to_ascii_uppercase();
     let clauses = ["IDENTIFIED BY", "IDENTIFIED WITH", "SET PASSWORD"];
-    names_secret(text) || redact_text(text) != text || clauses.iter().any(|clause| upper.contains(clause))
+    assigns_secret(text) || redact_text(text) != text || clauses.iter().any(|clause| upper.contains(clause))
 }
 
 fn literal(value: &Datum) -> String {

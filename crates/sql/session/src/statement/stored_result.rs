@@ -46,7 +46,7 @@ impl<'a> StoredResult<'a> {
             types: Vec::new(),
             rows: VecDeque::new(),
             failure: None,
-            memory: ctx.memory.holder(),
+            memory: ctx.memory.empty_reservation(),
         };
         StoredResult {
             buffer,

@@ -122,7 +122,11 @@ impl Queue {
         if state.closed {
             return Err(closed());
         }
-        if !state.writing && !state.busy && state.requests.is_empty() && !may_stall && !background::entered()
+        if !state.writing
+            && !state.busy
+            && state.requests.is_empty()
+            && !may_stall
+            && !background::is_background_thread()
         {
             state.writing = true;
             return Ok(PushOutcome::Yours(queued, outcome));

@@ -126,7 +126,7 @@ impl Filter {
 
 impl CompactionFilter for Filter {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
-        background::at(self.seen);
+        background::yield_periodically(self.seen);
         self.seen = self.seen.wrapping_add(1);
         if !self.is_live(item.key()) {
             return Ok(Verdict::Destroy);
@@ -172,9 +172,9 @@ mod tests {
     fn filter_discards_only_the_entries_of_retired_slots() {
         let (dir, slots) = (tempfile::tempdir().unwrap(), Arc::<LiveSlots>::default());
         let (db, keyspace) = filled(&dir, Some(slots.clone()));
-        assert!(!background::entered());
+        assert!(!background::is_background_thread());
         merges::merge_all(&db, &keyspace).unwrap();
-        assert!(background::entered(), "a compaction on this thread");
+        assert!(background::is_background_thread(), "a compaction on this thread");
         assert_eq!(keyspace.len().unwrap(), 9, "the slots are not loaded yet");
         slots.load(vec![0, 2]);
         merges::merge_all(&db, &keyspace).unwrap();

@@ -121,7 +121,7 @@ impl<'s> Search<'s> {
                 break;
             };
             (since, keys, passed) = (since.max(deleted_at), keys + 1, 0);
-            background::at(keys as usize);
+            background::yield_periodically(keys as usize);
             first.get_or_insert_with(|| UserKey::from(key));
             key.clone_into(&mut last);
         }

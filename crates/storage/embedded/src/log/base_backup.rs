@@ -79,7 +79,7 @@ impl BaseBackupReader {
             });
             let mut ended = true;
             for (at, entry) in entries.enumerate() {
-                background::at(at);
+                background::yield_periodically(at);
                 let (key, value) = entry.map_err(|e| match source {
                     Source::Versioned(keyspace) => keyspace.read_error(e),
                     Source::Plain(_) => self.keyspaces.map_error(e),

@@ -126,7 +126,7 @@ impl EmbeddedReadBack {
         );
         let (mut of_key, mut passed) = (KeyVersionState::default(), 0);
         while let Some((entry, raw)) = entries.entry() {
-            background::at(passed);
+            background::yield_periodically(passed);
             passed += 1;
             let Some((key, place)) = format::split(entry) else {
                 return Err(segment.keyspace.damaged("an entry is not a valid MVCC version"));
@@ -179,7 +179,7 @@ async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<
         locked.extend(super::first_staged(core, &view, &overlap.range, false, Some(ts))?);
     }
     for (at, key) in locked.into_iter().enumerate() {
-        background::at(at);
+        background::yield_periodically(at);
         // Either the key was not ingested, or it has a newer committed version, which the scan will report as
         // a conflict anyway.
         if read::staged_by(&core.keyspaces, &view, &key)?.is_none() {

@@ -83,7 +83,9 @@ impl Transaction {
     /// Charges the write buffer to a session's memory tracker. If the transaction can stage or spill, the
     /// tracker then replaces the transaction size limit.
     pub fn count_memory(&mut self, client: &Arc<MemoryTracker>) {
-        self.large.memory.get_or_insert_with(|| client.holder());
+        self.large
+            .memory
+            .get_or_insert_with(|| client.empty_reservation());
     }
 
     /// Marks the transaction as consisting of one statement or call. Any failure rolls back the whole

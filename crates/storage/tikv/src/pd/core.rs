@@ -159,7 +159,7 @@ impl PdCore {
                 }
                 Err(problems) => problems,
             };
-            if !attempts.again().await {
+            if !attempts.wait_for_retry().await {
                 return Err(Error::Unavailable(format!(
                     "no PD can be reached within {} ms: {problems}",
                     options.connect_timeout.as_millis(),

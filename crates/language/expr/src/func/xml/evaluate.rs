@@ -40,7 +40,7 @@ impl NodeSet {
     fn new(ctx: &EvalContext) -> NodeSet {
         NodeSet {
             members: Vec::new(),
-            memory: ctx.memory.holder(),
+            memory: ctx.memory.empty_reservation(),
         }
     }
 
