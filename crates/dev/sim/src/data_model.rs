@@ -277,7 +277,7 @@ impl DataModel {
     }
 
     fn layout(runs: &ModelledRuns) -> RunLayout {
-        RunLayout::of_sequences(
+        RunLayout::from_sequences(
             runs.overlap.max(1),
             runs.entries as u64 * ENTRY_BYTES,
             ENTRY_BYTES,
@@ -306,7 +306,7 @@ impl DataModel {
             shape: layout.shape,
         };
         // One more put writes the manifest.
-        (RunSet::of_summary(summary), objects + 1)
+        (RunSet::from_summary(summary), objects + 1)
     }
 
     /// Returns the part of the inputs' runs that is in `range`, and the work of reading it. `read_bytes`

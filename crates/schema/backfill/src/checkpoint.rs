@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_sort::after_key;
+use ilmenite_sort::key_successor;
 use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_task::{SubtaskContext, TaskError};
 use serde::de::DeserializeOwned;
@@ -81,7 +81,7 @@ impl ScanPosition {
     /// Moves past the keys of `batch`.
     pub(crate) fn pass(&mut self, batch: &KvBatch) {
         if let Some(last) = batch.len().checked_sub(1) {
-            self.next_key = after_key(batch.key(last));
+            self.next_key = key_successor(batch.key(last));
         }
     }
 

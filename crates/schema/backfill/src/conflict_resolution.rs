@@ -299,7 +299,11 @@ impl<'a> SurvivingRowReader<'a> {
         let cascade = Cascade {
             storage,
             prefix: format!("{}/cascade", engine.run_prefix(context)),
-            memory: MergeMemory::new(engine.slot_budget_bytes() as usize, storage, RunShape::of(&runs)),
+            memory: MergeMemory::new(
+                engine.slot_budget_bytes() as usize,
+                storage,
+                RunShape::from_runs(&runs),
+            ),
             range: places,
             cancel: &context.cancel,
         };

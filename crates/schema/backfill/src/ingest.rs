@@ -1,7 +1,7 @@
 //! Runs a write&ingest subtask, and ingests entries that were sorted in memory.
 
 use ilmenite_catalog::IndexId;
-use ilmenite_sort::{SortedEntries, after_key};
+use ilmenite_sort::{SortedEntries, key_successor};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use ilmenite_task::{SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
@@ -96,7 +96,7 @@ impl MemoryIngest {
         mut report: impl FnMut(u64, u64) + Send,
     ) -> Result<Option<(EntryDigest, DistinctCounts)>, TaskError> {
         let key = |at: usize| [prefix, entries.get(at).0].concat();
-        let range = KeyRange::new(key(0), after_key(&key(entries.len() - 1)));
+        let range = KeyRange::new(key(0), key_successor(&key(entries.len() - 1)));
         let ingesting = IngestWriter::begin(engine, context, meta, range).await?;
         let mut ingesting = ingesting.of_index(self.index_id, prefix, self.distinct.clone())?;
         let (mut batch, mut bytes, mut is_paused) = (KvBatch::new(), 0, false);

@@ -46,7 +46,7 @@ pub(crate) async fn run(
         if checkpoints.is_due()
             && let Some(position) = merge.position_before(&batch)
         {
-            written.add(writer.settle().await.map_err(sort_error)?);
+            written.add(writer.flush_runs().await.map_err(sort_error)?);
             let runs = written
                 .store(&storage, &prefix, seed, cancel)
                 .await

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ilmenite_base::clock;
 use ilmenite_objstore::{ObjectStorage, Op, RetryEvent, RetryObserver};
-use ilmenite_sort::{Cascade, MemoryGrant, Merge, MergeMemory, MergeOptions, RunShape, least_merge_bytes};
+use ilmenite_sort::{Cascade, MemoryGrant, Merge, MergeMemory, MergeOptions, RunShape, min_merge_bytes};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use ilmenite_task::{Bottleneck, Progress, RetryStatus, SubtaskContext, SubtaskHandle, TaskError};
 use serde::{Deserialize, Serialize};
@@ -125,7 +125,7 @@ impl<'a> RangeMerge<'a> {
             .await?;
 
         let slot_bytes = engine.slot_budget_bytes();
-        let memory = MergeMemory::new(slot_bytes as usize, storage, RunShape::of(&runs));
+        let memory = MergeMemory::new(slot_bytes as usize, storage, RunShape::from_runs(&runs));
         let sort_prefix = meta.key_prefix(part.index_id, part.partition);
         let (budget_bytes, batch_bytes, total_bytes, prefix) = match purpose {
             MergePurpose::Runs => (
@@ -138,7 +138,7 @@ impl<'a> RangeMerge<'a> {
                 read_bytes,
                 total_bytes,
             } => {
-                let writes_runs = least_merge_bytes(&runs) > read_bytes;
+                let writes_runs = min_merge_bytes(&runs) > read_bytes;
                 let total_bytes = total_bytes.max(u64::from(writes_runs) * memory.total_bytes() as u64);
                 (read_bytes, BATCH_BYTES, total_bytes, &sort_prefix[..])
             }

@@ -372,7 +372,7 @@ impl<'a> ReadPass<'a> {
             checkpoint.sent = outbox.flush().await?;
         }
         for at in 0..self.sorters.len() {
-            let runs = self.sorters[at].settle().await.map_err(sort_error)?;
+            let runs = self.sorters[at].flush_runs().await.map_err(sort_error)?;
             let sorter = &self.sorters[at];
             fail_on_duplicates(
                 self.of.meta,

@@ -7,7 +7,7 @@
 use ilmenite_alter::DdlError;
 use ilmenite_catalog::{IndexId, TableId};
 use ilmenite_codec::{index_range, record_range};
-use ilmenite_sort::after_key;
+use ilmenite_sort::key_successor;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_table::{SizedKeyRange, cut_range_by_size};
 use ilmenite_task::{GatherInput, PAGE_SUBTASKS, TaskError};
@@ -379,7 +379,7 @@ pub async fn occupied_range(
     }
     match &ends[..] {
         [] => Ok(None),
-        [first, last] => Ok(Some(KeyRange::new(first.clone(), after_key(last)))),
+        [first, last] => Ok(Some(KeyRange::new(first.clone(), key_successor(last)))),
         _ => Err(DdlError::bug("forward and reverse scans disagree on whether a key range is empty").into()),
     }
 }

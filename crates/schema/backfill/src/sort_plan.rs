@@ -330,7 +330,7 @@ impl Planner<'_> {
         let mut outputs = SubtaskPages::new(self.input.subtasks, level.clone());
         let mut layout = RunLayout::default();
         while !outputs.rest().ordinals.is_empty() {
-            let mut survey = RunSurvey::of_sizes(level.ordinals.len());
+            let mut survey = RunSurvey::without_sample(level.ordinals.len());
             self.survey_section(&mut outputs, index_id, &mut survey).await?;
             layout.append(survey.layout());
         }
@@ -373,7 +373,7 @@ impl Planner<'_> {
             .await?;
         index.sections = outputs.rest();
         self.sections = Some(outputs);
-        let Some(all) = survey.inputs_of(&KeyRange::default()) else {
+        let Some(all) = survey.inputs_in(&KeyRange::default()) else {
             return Ok(());
         };
         let (size, bytes) = (self.resources(index.bytes).size, survey.layout().bytes);
@@ -461,7 +461,7 @@ fn split(
         )?;
     }
     let grouped = |range: PlannedRange| {
-        let found = survey.inputs_of(&range.range())?;
+        let found = survey.inputs_in(&range.range())?;
         let groups = pass.map_or(1, |pass| pass.groups(found.inputs.len() as u64, found.overlap));
         Some(GroupedRange {
             range,

@@ -9,7 +9,7 @@ use ilmenite_base::background;
 use ilmenite_catalog::{IndexInfo, ModelRef, TableInfo, VectorInfo};
 use ilmenite_codec::key::{decode_record_handle, index_prefix, record_prefix};
 use ilmenite_codec::{RowView, row};
-use ilmenite_sort::after_key;
+use ilmenite_sort::key_successor;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef};
 use ilmenite_table::{RowExtender, live_scan_options, missing_value, term_number};
 use ilmenite_types::Datum;
@@ -51,7 +51,7 @@ async fn visit_pairs(
             batch.iter().try_for_each(|(key, value)| visit(key, value))?;
             count += batch.len();
             if let Some(last) = batch.len().checked_sub(1) {
-                rest.start = after_key(batch.key(last));
+                rest.start = key_successor(batch.key(last));
             }
             // Reads from the embedded store never yield.
             tokio::task::yield_now().await;

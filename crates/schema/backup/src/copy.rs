@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use ilmenite_base::{background, json_codec};
 use ilmenite_objstore::ObjectStorage;
-use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, after_key};
+use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, key_successor};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
 use ilmenite_task::{
     Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState,
@@ -177,7 +177,7 @@ impl CopySubtask<'_> {
                     if self.writer.push(self.batch.key(at), self.batch.value(at))? {
                         self.writer.flush().await?;
                         if self.writer.is_between_runs() {
-                            self.checkpoint_if_due(after_key(self.batch.key(at))).await?;
+                            self.checkpoint_if_due(key_successor(self.batch.key(at))).await?;
                         }
                     }
                 }
@@ -188,7 +188,7 @@ impl CopySubtask<'_> {
 
     /// Waits for the uploads, verifies the new runs if requested, and adds them to `runs`.
     async fn settle(&mut self) -> Result<()> {
-        for mut run in self.writer.settle().await? {
+        for mut run in self.writer.flush_runs().await? {
             run.histogram.clear();
             if let Some(bytes) = self.verify_bytes {
                 read_again(&self.storage, &run, bytes, &mut self.pace, &self.context.cancel).await?;
@@ -340,7 +340,7 @@ impl CopyKind {
             if run.min_key < rest.start {
                 continue;
             }
-            let range = KeyRange::new(run.min_key.clone(), after_key(&run.max_key));
+            let range = KeyRange::new(run.min_key.clone(), key_successor(&run.max_key));
             if copying.digest(backups, &range).await? == run.digest {
                 if meta.spec.checksum
                     && let Err(error) =

@@ -10,7 +10,7 @@ use ilmenite_catalog::{ColumnInfo, TableId, TableInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_formats::{Column, FileFormat, FileSchema};
-use ilmenite_sort::{PlannedRange, after_key};
+use ilmenite_sort::{PlannedRange, key_successor};
 use ilmenite_store::{KeyRange, KvBatch, Timestamp};
 use ilmenite_table::{RowExtender, handle_layout, row_column};
 use ilmenite_task::{
@@ -243,7 +243,7 @@ impl ExportKind {
                 progress.bytes += u64::from(end - start);
                 if let Some(files) = files.between_files().filter(|_| timer.is_due()) {
                     let checkpoint = json!(ExportCheckpoint {
-                        next: after_key(key),
+                        next: key_successor(key),
                         files: files.to_vec(),
                         progress,
                     });

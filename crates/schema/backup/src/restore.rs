@@ -12,7 +12,7 @@ use ilmenite_codec::key::{
 };
 use ilmenite_codec::memcomparable::read_i64;
 use ilmenite_coprocessor::{Checksum, ChecksumStream};
-use ilmenite_sort::{RunMeta, after_key};
+use ilmenite_sort::{RunMeta, key_successor};
 use ilmenite_store::{Ingest, KeyRange, KvBatch, Timestamp};
 use ilmenite_table::whole_tables;
 use ilmenite_task::{
@@ -251,7 +251,7 @@ impl<'a> RunIngester<'a> {
         // Limit the ingest range to the keys of this backup file, because other files may hold earlier or
         // later keys of the same table or index.
         let end = match self.run.max_key.starts_with(&self.prefix) && global.is_none() {
-            true => moved(&after_key(&self.run.max_key)),
+            true => moved(&key_successor(&self.run.max_key)),
             false => prefix_next(&prefix),
         };
         let start = if global.is_none() {

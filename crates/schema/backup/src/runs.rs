@@ -1,7 +1,7 @@
 //! Writes and reads the sorted runs at a backup destination.
 
 use ilmenite_objstore::ObjectStorage;
-use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, RunSetWriter, least_merge_bytes};
+use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, RunSetWriter, min_merge_bytes};
 use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +27,7 @@ impl RunEntries {
         let options = MergeOptions {
             // Exceed the memory budget if necessary, because a row is read whole and every row that was
             // backed up must be restorable.
-            budget_bytes: (budget_bytes as usize / 2).max(least_merge_bytes(runs)),
+            budget_bytes: (budget_bytes as usize / 2).max(min_merge_bytes(runs)),
             batch_bytes: BATCH_BYTES,
             duplicates: DuplicatePolicy::Allow,
         };

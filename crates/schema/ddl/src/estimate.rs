@@ -487,7 +487,7 @@ impl Estimator<'_> {
                     merging: merge_resources(all_bytes, workers.slots, slot_bytes, through_storage),
                     stored_share: index.stored_share,
                 };
-                let forecast = unsorted.forecast(&storage);
+                let forecast = unsorted.estimate_cost(&storage);
                 sorted += forecast;
                 ranges += forecast.ranges.max(1);
             }

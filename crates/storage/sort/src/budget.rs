@@ -89,7 +89,11 @@ impl MemoryBudget {
         let waiting = std::mem::take(&mut state.waiting);
         for waiter in waiting {
             if waiter.bytes > limit_bytes {
-                drop(waiter.granted.send(Err(too_much(waiter.bytes, limit_bytes))));
+                drop(
+                    waiter
+                        .granted
+                        .send(Err(budget_too_small(waiter.bytes, limit_bytes))),
+                );
             } else {
                 state.waiting.push_back(waiter);
             }
@@ -106,7 +110,7 @@ impl MemoryBudget {
                 return Err(Error::Cancelled);
             }
             if bytes > state.limit {
-                return Err(too_much(bytes, state.limit));
+                return Err(budget_too_small(bytes, state.limit));
             }
             let (sender, receiver) = oneshot::channel();
             let id = state.next_id;
@@ -121,19 +125,19 @@ impl MemoryBudget {
         };
         // If this future is dropped or cancelled, the guard removes the request from the queue or releases a
         // grant that was never received.
-        let mut place = BudgetQueueGuard {
+        let mut queue_guard = BudgetQueueGuard {
             budget: self,
             id,
             bytes,
             granted,
-            taken: false,
+            is_resolved: false,
         };
         let outcome = tokio::select! {
             biased;
-            outcome = &mut place.granted => outcome,
+            outcome = &mut queue_guard.granted => outcome,
             () = cancel.cancelled() => return Err(Error::Cancelled),
         };
-        place.taken = true;
+        queue_guard.is_resolved = true;
         match outcome {
             Ok(Ok(())) => Ok(MemoryGrant {
                 budget: self.clone(),
@@ -198,7 +202,7 @@ impl State {
     }
 }
 
-fn too_much(bytes: u64, limit: u64) -> Error {
+fn budget_too_small(bytes: u64, limit: u64) -> Error {
     Error::BudgetTooSmall {
         what: "one subtask",
         needed: bytes,
@@ -211,12 +215,12 @@ struct BudgetQueueGuard<'a> {
     id: u64,
     bytes: u64,
     granted: oneshot::Receiver<Result<()>>,
-    taken: bool,
+    is_resolved: bool,
 }
 
 impl Drop for BudgetQueueGuard<'_> {
     fn drop(&mut self) {
-        if self.taken {
+        if self.is_resolved {
             return;
         }
         let mut state = self.budget.inner.state.lock();

@@ -24,7 +24,7 @@ struct Slot {
 }
 
 /// The initial capacity of the sort buffer's slot array, which has one slot per entry.
-const FIRST_SLOTS: usize = 64;
+const INITIAL_SLOTS: usize = 64;
 
 pub(crate) const SLOT_BYTES: usize = size_of::<Slot>();
 
@@ -40,9 +40,9 @@ const WINDOW_WORDS: usize = 3;
 const SMALL_GROUP: usize = 12;
 
 /// The number of entries to sort or partition before yielding the CPU. This takes about 0.2 ms.
-const PIECE: usize = 8 << 10;
+const YIELD_INTERVAL_ENTRIES: usize = 8 << 10;
 /// The number of keys to read before yielding the CPU.
-const PIECE_KEYS: usize = 1 << 10;
+const YIELD_INTERVAL_KEYS: usize = 1 << 10;
 
 /// The number of entries by which prefetching runs ahead, and the maximum bytes prefetched of each.
 const PREFETCH_DISTANCE: usize = 24;
@@ -51,7 +51,7 @@ const MAX_PREFETCH_BYTES: usize = 256;
 pub(crate) struct SortBuffer {
     chunks: Vec<Vec<u8>>,
     /// The index of the arena chunk being filled. All earlier chunks are full.
-    filling: usize,
+    current_chunk: usize,
     chunk_bytes: usize,
     slots: Vec<Slot>,
     /// The total capacity of the arena's chunks, in bytes.
@@ -68,24 +68,24 @@ fn chunk_bytes_for(limit_bytes: usize) -> usize {
 
 /// Returns two candidate capacities for growing the slot array, the preferred one first. The caller uses the
 /// first that fits.
-fn more_slots(slots: usize) -> [usize; 2] {
-    [(slots * 2).max(FIRST_SLOTS), slots + slots / 4 + 16]
+fn grown_slot_capacities(slots: usize) -> [usize; 2] {
+    [(slots * 2).max(INITIAL_SLOTS), slots + slots / 4 + 16]
 }
 
 /// Predicts how many entries of `entry_bytes` bytes fit in a buffer limited to `limit_bytes`, before the
 /// chunks are full or the slot array cannot grow. The result is at least 1.
-pub(crate) fn entries_held(limit_bytes: usize, entry_bytes: usize) -> usize {
+pub(crate) fn entry_capacity(limit_bytes: usize, entry_bytes: usize) -> usize {
     let record = RECORD_HEADER + entry_bytes;
     let chunk = chunk_bytes_for(limit_bytes).max(record);
-    let (of_chunk, mut slots) = (chunk / record, FIRST_SLOTS);
+    let (entries_per_chunk, mut slots) = (chunk / record, INITIAL_SLOTS);
     loop {
-        let room = limit_bytes.saturating_sub(slots * SLOT_BYTES) / chunk * of_chunk;
-        if room <= slots {
-            return room.max(1);
+        let arena_entries = limit_bytes.saturating_sub(slots * SLOT_BYTES) / chunk * entries_per_chunk;
+        if arena_entries <= slots {
+            return arena_entries.max(1);
         }
-        let held = slots.div_ceil(of_chunk) * chunk + slots * SLOT_BYTES;
+        let held = slots.div_ceil(entries_per_chunk) * chunk + slots * SLOT_BYTES;
         let fits = |wanted: &usize| held + wanted * SLOT_BYTES <= limit_bytes;
-        match more_slots(slots).into_iter().find(fits) {
+        match grown_slot_capacities(slots).into_iter().find(fits) {
             Some(more) => slots = more,
             None => return slots,
         }
@@ -107,8 +107,8 @@ pub(crate) fn records(chunk: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8]
     std::iter::from_fn(move || {
         let offset = chunk.len() - rest.len();
         let (header, body) = rest.split_first_chunk::<RECORD_HEADER>()?;
-        let (key, body) = body.split_at_checked(length(header, 0))?;
-        let (value, after) = body.split_at_checked(length(header, 4))?;
+        let (key, body) = body.split_at_checked(read_length(header, 0))?;
+        let (value, after) = body.split_at_checked(read_length(header, 4))?;
         rest = after;
         Some((offset, key, value))
     })
@@ -120,21 +120,21 @@ struct KeyOrderStats {
     /// Whether the keys were pushed in non-decreasing order.
     ascending: bool,
     /// The length of the prefix that all keys share.
-    common: usize,
+    common_prefix_len: usize,
 }
 
 impl KeyOrderStats {
-    const OF_NONE: KeyOrderStats = KeyOrderStats {
+    const EMPTY: KeyOrderStats = KeyOrderStats {
         ascending: true,
-        common: usize::MAX,
+        common_prefix_len: usize::MAX,
     };
 
     #[inline]
-    fn with(self, last: &[u8], key: &[u8]) -> KeyOrderStats {
+    fn with_key(self, last: &[u8], key: &[u8]) -> KeyOrderStats {
         let common = common_prefix_len(last, key);
         KeyOrderStats {
             ascending: self.ascending && last.get(common) <= key.get(common),
-            common: self.common.min(common),
+            common_prefix_len: self.common_prefix_len.min(common),
         }
     }
 }
@@ -144,25 +144,25 @@ impl SortBuffer {
     pub(crate) fn new(limit_bytes: usize) -> SortBuffer {
         SortBuffer {
             chunks: Vec::new(),
-            filling: 0,
+            current_chunk: 0,
             chunk_bytes: chunk_bytes_for(limit_bytes),
             slots: Vec::new(),
             arena_bytes: 0,
             typical_bytes: 0,
             limit_bytes,
-            order: KeyOrderStats::OF_NONE,
+            order: KeyOrderStats::EMPTY,
         }
     }
 
     /// Creates a buffer over existing chunks that hold `entries` records, without copying them. No further
     /// entries can be pushed.
-    pub(crate) fn of_chunks(chunks: Vec<Vec<u8>>, entries: usize) -> SortBuffer {
-        let (mut slots, mut order, mut last) = (Vec::with_capacity(entries), KeyOrderStats::OF_NONE, None);
+    pub(crate) fn from_chunks(chunks: Vec<Vec<u8>>, entries: usize) -> SortBuffer {
+        let (mut slots, mut order, mut last) = (Vec::with_capacity(entries), KeyOrderStats::EMPTY, None);
         for (bytes, chunk) in chunks.iter().zip(0..) {
             for (offset, key, _) in records(bytes) {
                 background::yield_periodically(slots.len());
                 if let Some(last) = last.replace(key) {
-                    order = order.with(last, key);
+                    order = order.with_key(last, key);
                 }
                 let (word, offset) = (0, offset as u32);
                 slots.push(Slot { word, chunk, offset });
@@ -206,14 +206,14 @@ impl SortBuffer {
             return Ok(false);
         }
         if let Some(last) = self.slots.last() {
-            self.order = self.order.with(self.key(last), key);
+            self.order = self.order.with_key(self.key(last), key);
         }
-        let chunk = &mut self.chunks[self.filling];
+        let chunk = &mut self.chunks[self.current_chunk];
         let offset = chunk.len() as u32;
         put_record(chunk, key, value);
         self.slots.push(Slot {
             word: 0,
-            chunk: self.filling as u32,
+            chunk: self.current_chunk as u32,
             offset,
         });
         Ok(true)
@@ -227,12 +227,12 @@ impl SortBuffer {
             return true;
         }
         let held = self.arena_bytes + capacity * SLOT_BYTES;
-        for wanted in more_slots(capacity) {
+        for wanted in grown_slot_capacities(capacity) {
             if capacity == 0 || held + wanted * SLOT_BYTES <= self.limit_bytes {
                 // Copy the slot array in pieces and yield the CPU in between, because writing megabytes to
                 // fresh pages causes many page faults.
                 let mut grown = Vec::with_capacity(wanted);
-                for piece in self.slots.chunks(PIECE) {
+                for piece in self.slots.chunks(YIELD_INTERVAL_ENTRIES) {
                     background::yield_if_due();
                     grown.extend_from_slice(piece);
                 }
@@ -246,14 +246,14 @@ impl SortBuffer {
     /// Ensures that the arena chunk being filled has space for `len` more bytes. Returns `false` if that
     /// would exceed the buffer's memory limit.
     fn reserve_bytes(&mut self, len: usize) -> bool {
-        while let Some(chunk) = self.chunks.get(self.filling) {
+        while let Some(chunk) = self.chunks.get(self.current_chunk) {
             if chunk.capacity() - chunk.len() >= len {
                 return true;
             }
-            if self.filling + 1 >= self.chunks.len() {
+            if self.current_chunk + 1 >= self.chunks.len() {
                 break;
             }
-            self.filling += 1;
+            self.current_chunk += 1;
         }
         let wanted = len.max(self.chunk_bytes);
         if self.memory_bytes() + wanted > self.limit_bytes {
@@ -264,13 +264,13 @@ impl SortBuffer {
             // to make space for it.
             self.chunks = Vec::new();
             self.arena_bytes = 0;
-            self.slots = Vec::with_capacity(FIRST_SLOTS);
+            self.slots = Vec::with_capacity(INITIAL_SLOTS);
             if self.memory_bytes() + wanted > self.limit_bytes {
                 return false;
             }
         }
         self.chunks.push(Vec::with_capacity(wanted));
-        self.filling = self.chunks.len() - 1;
+        self.current_chunk = self.chunks.len() - 1;
         self.arena_bytes += wanted;
         true
     }
@@ -278,7 +278,7 @@ impl SortBuffer {
     #[inline(always)]
     fn entry(&self, slot: &Slot) -> (&[u8], &[u8]) {
         let record = &self.chunks[slot.chunk as usize][slot.offset as usize..];
-        let (key_len, value_len) = (length(record, 0), length(record, 4));
+        let (key_len, value_len) = (read_length(record, 0), read_length(record, 4));
         let body = &record[RECORD_HEADER..];
         (&body[..key_len], &body[key_len..key_len + value_len])
     }
@@ -344,32 +344,32 @@ impl SortBuffer {
     /// Encoded integers contain many bytes that are the same in all keys, and every further pass costs a
     /// cache miss per entry.
     fn sort_all(&self, slots: &mut [Slot]) {
-        let common = self.order.common;
+        let common = self.order.common_prefix_len;
         let words = |slot: &Slot| -> [u64; WINDOW_WORDS] {
             let key = self.key(slot);
             std::array::from_fn(|nth| key_word(key, common + 8 * nth))
         };
         let (first, mut differing) = (words(&slots[0]), [0; WINDOW_WORDS]);
-        let are_all_used = |word: u64| !word.to_be_bytes().contains(&0);
-        for piece in slots.chunks(PIECE_KEYS) {
+        let all_bytes_differ = |word: u64| !word.to_be_bytes().contains(&0);
+        for piece in slots.chunks(YIELD_INTERVAL_KEYS) {
             background::yield_if_due();
             for words in piece.iter().map(words) {
                 differing = std::array::from_fn(|nth| differing[nth] | words[nth] ^ first[nth]);
             }
-            if are_all_used(differing[0]) {
+            if all_bytes_differ(differing[0]) {
                 return self.sort_from(slots, common, 0);
             }
         }
         let differing = differing.map(u64::to_be_bytes);
         let differing = differing.as_flattened().iter().zip(common..);
-        let mut places = differing.filter(|(bits, _)| **bits != 0).map(|(_, at)| at);
+        let mut offsets = differing.filter(|(bits, _)| **bits != 0).map(|(_, at)| at);
         // If the keys differ at fewer than eight byte positions, fill the abbreviated key with the last
         // position that was examined. Any position at or after the last differing one would preserve the
         // order.
-        let places: [usize; 8] =
-            std::array::from_fn(|_| places.next().unwrap_or(common + 8 * WINDOW_WORDS - 1));
-        let word = |key: &[u8]| u64::from_be_bytes(places.map(|at| key.get(at).copied().unwrap_or(0)));
-        self.sort_by(slots, word, places[7] + 1, 0);
+        let offsets: [usize; 8] =
+            std::array::from_fn(|_| offsets.next().unwrap_or(common + 8 * WINDOW_WORDS - 1));
+        let word = |key: &[u8]| u64::from_be_bytes(offsets.map(|at| key.get(at).copied().unwrap_or(0)));
+        self.sort_by(slots, word, offsets[7] + 1, 0);
     }
 
     /// Sorts entries whose keys are equal up to offset `at`, by comparing the remaining key bytes eight at a
@@ -403,7 +403,7 @@ impl SortBuffer {
     /// `end` on. The abbreviated keys must sort like the key bytes before `end`.
     fn sort_by(&self, slots: &mut [Slot], word: impl Fn(&[u8]) -> u64, end: usize, depth: usize) {
         for index in 0..slots.len() {
-            if index.is_multiple_of(PIECE_KEYS) {
+            if index.is_multiple_of(YIELD_INTERVAL_KEYS) {
                 background::yield_if_due();
             }
             self.prefetch_slot(slots.get(index + PREFETCH_DISTANCE));
@@ -426,14 +426,14 @@ impl SortBuffer {
                 // These tied keys have no bytes left to compare. Keys of the same length are equal, and a
                 // shorter key tied only because its abbreviated key was zero-padded, so sort by key length
                 // and then value.
-                group.sort_unstable_by(|a, b| self.tail(a).cmp(&self.tail(b)));
+                group.sort_unstable_by(|a, b| self.tie_breaker(a).cmp(&self.tie_breaker(b)));
             } else {
                 self.sort_from(group, end, depth + 1);
             }
         }
     }
 
-    fn tail(&self, slot: &Slot) -> (usize, &[u8]) {
+    fn tie_breaker(&self, slot: &Slot) -> (usize, &[u8]) {
         let (key, value) = self.entry(slot);
         (key.len(), value)
     }
@@ -473,9 +473,9 @@ impl SortBuffer {
         let chunk_bytes = self.chunk_bytes;
         self.chunks.retain(|chunk| chunk.capacity() <= 2 * chunk_bytes);
         self.arena_bytes = self.chunks.iter().map(Vec::capacity).sum();
-        self.filling = 0;
+        self.current_chunk = 0;
         self.slots.clear();
-        self.order = KeyOrderStats::OF_NONE;
+        self.order = KeyOrderStats::EMPTY;
     }
 }
 
@@ -487,7 +487,7 @@ fn sort_by_word(mut slots: &mut [Slot]) {
     // Limit the number of rounds, because adversarial input can make every pivot bad. The standard library's
     // sort is O(n log n) in the worst case.
     let mut rounds = 2 * slots.len().max(2).ilog2();
-    while slots.len() > PIECE && rounds > 0 {
+    while slots.len() > YIELD_INTERVAL_ENTRIES && rounds > 0 {
         rounds -= 1;
         let pivot = median_word(slots);
         let mut at = partition(slots, |word| word < pivot);
@@ -523,22 +523,22 @@ fn median_word(slots: &[Slot]) -> u64 {
     words[words.len() / 2]
 }
 
-/// Moves the slots whose abbreviated key satisfies `left` to the front, and returns their number.
-fn partition(slots: &mut [Slot], left: impl Fn(u64) -> bool) -> usize {
+/// Moves the slots whose abbreviated key satisfies `belongs_left` to the front, and returns their number.
+fn partition(slots: &mut [Slot], belongs_left: impl Fn(u64) -> bool) -> usize {
     let mut at = 0;
     for index in 0..slots.len() {
-        if index.is_multiple_of(PIECE) {
+        if index.is_multiple_of(YIELD_INTERVAL_ENTRIES) {
             background::yield_if_due();
         }
-        let goes = left(slots[index].word);
+        let goes_left = belongs_left(slots[index].word);
         slots.swap(index, at);
-        at += usize::from(goes);
+        at += usize::from(goes_left);
     }
     at
 }
 
 #[inline]
-fn length(record: &[u8], at: usize) -> usize {
+fn read_length(record: &[u8], at: usize) -> usize {
     let bytes = &record[at..at + 4];
     u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize
 }
@@ -551,7 +551,7 @@ mod tests {
     /// partitioning.
     #[test]
     fn sort_by_word_handles_adversarial_patterns() {
-        let n = 5 * PIECE as u64 + 7;
+        let n = 5 * YIELD_INTERVAL_ENTRIES as u64 + 7;
         let patterns: [fn(u64, u64) -> u64; 7] = [
             |i, _| i.wrapping_mul(0x9e37_79b9_7f4a_7c15),
             |i, _| i,

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::duplicates::DuplicatePolicy;
 use crate::error::Result;
-use crate::memory_plan::{MergeMemory, RunShape, least_merge_bytes};
+use crate::memory_plan::{MergeMemory, RunShape, min_merge_bytes};
 use crate::merge::{Merge, MergeOptions};
 use crate::run::{RunMeta, overlap};
 use crate::writer::RunSetWriter;
@@ -42,8 +42,8 @@ impl Cascade<'_> {
     ) -> Result<Merge> {
         runs.retain(|run| run.intersects(&self.range.start, &self.range.end));
         let mut round = 0;
-        while overlap(&runs) > RunShape::of(&runs).fan_in(options.budget_bytes) {
-            let fan_in = RunShape::of(&runs).fan_in(self.memory.read_bytes).max(2);
+        while overlap(&runs) > RunShape::from_runs(&runs).fan_in(options.budget_bytes) {
+            let fan_in = RunShape::from_runs(&runs).fan_in(self.memory.read_bytes).max(2);
             let mut merged = Vec::new();
             for (number, group) in merge_groups(runs, fan_in).into_iter().enumerate() {
                 let prefix = format!("{}/{round}-{number}", self.prefix);
@@ -60,7 +60,7 @@ impl Cascade<'_> {
     }
 
     fn merge(&self, runs: &[RunMeta], mut options: MergeOptions) -> Result<Merge> {
-        options.budget_bytes = options.budget_bytes.max(least_merge_bytes(runs));
+        options.budget_bytes = options.budget_bytes.max(min_merge_bytes(runs));
         Merge::new(self.storage, runs, self.range.clone(), &options, self.cancel)
     }
 

@@ -66,19 +66,19 @@ pub fn stored_share<'e>(entries: impl IntoIterator<Item = (&'e [u8], &'e [u8])>)
 }
 
 impl SortWorkload {
-    pub fn forecast(&self, storage: &ObjectStorage) -> SortCostEstimate {
+    pub fn estimate_cost(&self, storage: &ObjectStorage) -> SortCostEstimate {
         if self.entries == 0 {
             return SortCostEstimate::default();
         }
         let (sorters, entry_bytes) = (self.sorters.max(1), self.bytes.div_ceil(self.entries));
-        let held = RunSorter::run_entries(storage, self.sorter_bytes, entry_bytes as usize);
+        let entries_per_run = RunSorter::run_entries(storage, self.sorter_bytes, entry_bytes as usize);
         // Each full buffer is spilled as one run.
-        let spills = self.entries.div_ceil(sorters).div_ceil(held);
+        let spills = self.entries.div_ceil(sorters).div_ceil(entries_per_run);
         if spills == 1 && sorters == 1 && self.in_memory_allowed {
             return SortCostEstimate::default();
         }
         let raw_bytes = self.bytes + self.entries * LENGTH_BYTES;
-        let runs = RunLayout::of_sequences(sorters * spills, raw_bytes, entry_bytes);
+        let runs = RunLayout::from_sequences(sorters * spills, raw_bytes, entry_bytes);
         // The subtask sizes refer to the keys and values, without their lengths.
         let mut merging = self.merging;
         for bytes in [&mut merging.size.preferred_bytes, &mut merging.size.max_bytes] {

@@ -61,11 +61,11 @@ impl Duplicates {
         self.conflicting.merge(&other.conflicting);
         self.collapsed.merge(&other.collapsed);
         for sample in other.samples {
-            self.keep(sample);
+            self.add_sample(sample);
         }
     }
 
-    fn keep(&mut self, sample: Duplicate) {
+    fn add_sample(&mut self, sample: Duplicate) {
         if self.samples.len() < MAX_DUPLICATE_SAMPLES {
             let held: usize = self.samples.iter().map(Duplicate::bytes).sum();
             // Always keep one sample, so that the error message can show the duplicate key.
@@ -99,13 +99,13 @@ impl DuplicateFilter {
 
     /// Returns whether the policy requires comparing adjacent keys.
     #[inline]
-    pub(crate) fn detects(&self) -> bool {
+    pub(crate) fn detects_duplicates(&self) -> bool {
         self.policy != DuplicatePolicy::Allow
     }
 
     /// Handles an entry whose key equals that of the last kept entry. Returns whether to keep this entry too.
     #[cold]
-    pub(crate) fn equal_keys(&mut self, key: &[u8], first: &[u8], second: &[u8]) -> bool {
+    pub(crate) fn keeps_duplicate(&mut self, key: &[u8], first: &[u8], second: &[u8]) -> bool {
         let DuplicatePolicy::Detect { collapse_equal } = self.policy else {
             return true;
         };
@@ -115,7 +115,7 @@ impl DuplicateFilter {
         }
         self.found.conflicting.add(key, second);
         if self.found.samples.len() < MAX_DUPLICATE_SAMPLES {
-            self.found.keep(Duplicate {
+            self.found.add_sample(Duplicate {
                 key: Bytes::copy_from_slice(key),
                 first: Bytes::copy_from_slice(first),
                 second: Bytes::copy_from_slice(second),

@@ -172,9 +172,9 @@ impl Footer {
         let ordered = blocks
             .windows(2)
             .all(|pair| pair[0].first_key <= pair[1].first_key);
-        let ends_fit = blocks.first().is_none_or(|first| first.first_key == min_key)
+        let bounds_match = blocks.first().is_none_or(|first| first.first_key == min_key)
             && blocks.last().is_none_or(|last| last.first_key <= max_key);
-        if entries != digest.entries || !ordered || !ends_fit {
+        if entries != digest.entries || !ordered || !bounds_match {
             return Err("the footer's entry count or key order is inconsistent".into());
         }
         Ok(Footer {
@@ -187,7 +187,7 @@ impl Footer {
 
     /// Returns the indexes of the blocks that may contain keys in `[start, end)`. An empty `end` means
     /// unbounded.
-    pub fn blocks_of(&self, start: &[u8], end: &[u8]) -> std::ops::Range<usize> {
+    pub fn blocks_in_range(&self, start: &[u8], end: &[u8]) -> std::ops::Range<usize> {
         // Start at the last block whose first key is less than `start`, because it may extend into the range.
         // No earlier block can, even with duplicate keys.
         let first = self

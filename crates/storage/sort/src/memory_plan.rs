@@ -25,7 +25,7 @@ pub struct RunShape {
 }
 
 impl RunShape {
-    pub fn of<'a>(runs: impl IntoIterator<Item = &'a RunMeta>) -> RunShape {
+    pub fn from_runs<'a>(runs: impl IntoIterator<Item = &'a RunMeta>) -> RunShape {
         let shapes = runs.into_iter().map(|run| RunShape {
             max_block_bytes: run.max_block_bytes as usize,
             footer_bytes: run.footer_bytes as usize,
@@ -36,7 +36,7 @@ impl RunShape {
 
     /// Predicts the shape of a run file. Compression cannot be assumed, because blocks are compressed only
     /// while uploads are slower than the writer.
-    pub fn of_file(file_bytes: u64, key_bytes: u64) -> RunShape {
+    pub fn for_file(file_bytes: u64, key_bytes: u64) -> RunShape {
         let blocks = file_bytes.div_ceil(BLOCK_RAW_BYTES as u64);
         RunShape {
             max_block_bytes: BLOCK_RAW_BYTES + key_bytes as usize,
@@ -64,8 +64,8 @@ impl RunShape {
     }
 
     /// Returns the minimum memory for reading `readers` runs concurrently.
-    pub(crate) fn least_bytes(&self, readers: usize) -> usize {
-        let responses = readers + least_ahead(readers);
+    pub(crate) fn min_read_bytes(&self, readers: usize) -> usize {
+        let responses = readers + min_read_ahead(readers);
         readers * self.reader_bytes() + responses * self.response_bytes(ReadOptions::MIN_REQUEST_BYTES)
     }
 
@@ -74,7 +74,7 @@ impl RunShape {
         let (mut fits, mut fails) = (1, budget_bytes / self.reader_bytes().max(1) + 1);
         while fits + 1 < fails {
             let middle = fits.midpoint(fails);
-            match self.least_bytes(middle) <= budget_bytes {
+            match self.min_read_bytes(middle) <= budget_bytes {
                 true => fits = middle,
                 false => fails = middle,
             }
@@ -85,7 +85,7 @@ impl RunShape {
 
 /// Returns the number of read-ahead requests that keeps a merge of `readers` runs busy. It grows with the
 /// number of runs, because their requests get smaller and so need more concurrency.
-fn least_ahead(readers: usize) -> usize {
+fn min_read_ahead(readers: usize) -> usize {
     readers.isqrt() + usize::from(readers > 1)
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct ReadOptions {
     pub request_bytes: usize,
     /// The number of requests that all readers together may have made ahead of the responses that they are
     /// consuming.
-    pub ahead: usize,
+    pub read_ahead: usize,
 }
 
 impl ReadOptions {
@@ -111,28 +111,28 @@ impl ReadOptions {
     /// read-ahead.
     pub(crate) fn for_budget(budget_bytes: usize, readers: usize, shape: RunShape) -> Option<ReadOptions> {
         let readers = readers.max(1);
-        if shape.least_bytes(readers) > budget_bytes {
+        if shape.min_read_bytes(readers) > budget_bytes {
             return None;
         }
         let responses_bytes = budget_bytes - readers * shape.reader_bytes();
         let whole_objects = responses_bytes / shape.response_bytes(MAX_PART_BYTES).max(1);
-        let ahead = least_ahead(readers);
+        let ahead = min_read_ahead(readers);
         Some(match whole_objects >= readers + ahead {
             true => ReadOptions {
                 request_bytes: MAX_PART_BYTES,
-                ahead: (whole_objects - readers).min(2 * readers),
+                read_ahead: (whole_objects - readers).min(2 * readers),
             },
             false => ReadOptions {
                 request_bytes: responses_bytes / (readers + ahead) - shape.max_block_bytes,
-                ahead,
+                read_ahead: ahead,
             },
         })
     }
 
-    pub(crate) fn of_scratch(self, readers: usize) -> ReadOptions {
+    pub(crate) fn for_scratch(self, readers: usize) -> ReadOptions {
         ReadOptions {
             request_bytes: self.request_bytes.min(Self::SCRATCH_REQUEST_BYTES),
-            ahead: self.ahead.min(readers),
+            read_ahead: self.read_ahead.min(readers),
         }
     }
 }
@@ -162,7 +162,7 @@ impl MergeMemory {
         MergeMemory {
             writer,
             batch_bytes,
-            read_bytes: read_bytes.max(shape.covering(written).least_bytes(2)),
+            read_bytes: read_bytes.max(shape.covering(written).min_read_bytes(2)),
         }
     }
 
@@ -172,6 +172,6 @@ impl MergeMemory {
 }
 
 /// Returns the smallest memory budget with which a [`crate::Merge`] can read these runs.
-pub fn least_merge_bytes(runs: &[RunMeta]) -> usize {
-    RunShape::of(runs).least_bytes(overlap(runs))
+pub fn min_merge_bytes(runs: &[RunMeta]) -> usize {
+    RunShape::from_runs(runs).min_read_bytes(overlap(runs))
 }

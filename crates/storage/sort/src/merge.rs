@@ -44,7 +44,7 @@ impl Drop for OpenRunTask {
 pub struct Merge {
     storage: ObjectStorage,
     range: KeyRange,
-    read: ReadOptions,
+    read_options: ReadOptions,
     batch_bytes: usize,
     cancel: CancellationToken,
     /// The runs that are not open yet, sorted by first key.
@@ -58,10 +58,10 @@ pub struct Merge {
     /// decide most comparisons. Eight bytes would tie too often when the runs hold entries of several
     /// indexes.
     words: Vec<u128>,
-    open: usize,
+    open_readers: usize,
     max_open: usize,
     tree: LoserTree,
-    common: usize,
+    common_prefix_len: usize,
     filter: DuplicateFilter,
     /// The prefix that is prepended to every output key.
     key_prefix: Vec<u8>,
@@ -87,16 +87,16 @@ impl Merge {
             .collect();
         runs.sort_by(|a, b| a.min_key.cmp(&b.min_key));
         let overlap = overlap_in(&runs, &range);
-        let needs = RunShape::of(&runs);
+        let shape = RunShape::from_runs(&runs);
         let budget = options.budget_bytes;
         // If the budget allows, reserve one extra reader so that the next run can be opened ahead of time.
         let spare = usize::from(runs.len() > overlap);
         let with_spare =
-            ReadOptions::for_budget(budget, overlap + spare, needs).map(|read| (read, overlap + spare));
+            ReadOptions::for_budget(budget, overlap + spare, shape).map(|read| (read, overlap + spare));
         let chosen = with_spare
-            .or_else(|| ReadOptions::for_budget(budget, overlap, needs).map(|read| (read, overlap)));
+            .or_else(|| ReadOptions::for_budget(budget, overlap, shape).map(|read| (read, overlap)));
         let Some((read, max_open)) = chosen else {
-            let needed = needs.least_bytes(overlap) as u64;
+            let needed = shape.min_read_bytes(overlap) as u64;
             return Err(Error::BudgetTooSmall {
                 what: "merging runs",
                 needed,
@@ -104,7 +104,7 @@ impl Merge {
             });
         };
         let read = if storage.is_scratch() {
-            read.of_scratch(max_open)
+            read.for_scratch(max_open)
         } else {
             read
         };
@@ -118,17 +118,17 @@ impl Merge {
         Ok(Merge {
             storage: storage.clone(),
             range,
-            read,
+            read_options: read,
             batch_bytes: options.batch_bytes.max(1),
             cancel: cancel.clone(),
             waiting: runs.into(),
             opening: VecDeque::new(),
             readers: Vec::with_capacity(max_open),
             words: Vec::with_capacity(max_open),
-            open: 0,
+            open_readers: 0,
             max_open,
             tree: LoserTree::default(),
-            common,
+            common_prefix_len: common,
             filter: DuplicateFilter::new(options.duplicates),
             key_prefix: Vec::new(),
             emitted: EntryDigest::default(),
@@ -151,13 +151,13 @@ impl Merge {
     /// blocking thread.
     pub async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();
-        let detects = self.filter.detects();
+        let detects = self.filter.detects_duplicates();
         let (mut steps, mut last_word) = (0usize, None);
         while batch.is_empty() || batch.bytes() < self.batch_bytes {
             if self.wants_opening() {
-                self.open_due().await?;
+                self.open_needed_runs().await?;
             }
-            if self.open == 0 {
+            if self.open_readers == 0 {
                 break;
             }
             if steps.is_multiple_of(CANCEL_CHECK_ENTRIES) && self.cancel.is_cancelled() {
@@ -170,7 +170,7 @@ impl Merge {
                 return Err(Error::Bug("the merge selected an exhausted run reader".into()));
             };
             let (key, value) = (reader.key(), reader.value());
-            let mut passes = true;
+            let mut should_emit = true;
             let word = self.words[winner];
             if detects && last_word.replace(word).is_none_or(|last| last == word) {
                 let before = match batch.len().checked_sub(1) {
@@ -180,10 +180,10 @@ impl Merge {
                 if let Some((last_key, first)) = before
                     && last_key == key
                 {
-                    passes = self.filter.equal_keys(key, first, value);
+                    should_emit = self.filter.keeps_duplicate(key, first, value);
                 }
             }
-            if passes {
+            if should_emit {
                 self.emitted.add(key, value);
                 batch.push_prefixed(&self.key_prefix, key, value);
             }
@@ -225,10 +225,10 @@ impl Merge {
         };
         let is_in_block = reader.advance_in_block()?;
         if is_in_block || reader.next_block().await? {
-            self.words[winner] = reader.key_words(self.common);
+            self.words[winner] = reader.key_words(self.common_prefix_len);
         } else {
             (self.readers[winner], self.words[winner]) = (None, u128::MAX);
-            self.open -= 1;
+            self.open_readers -= 1;
         }
         self.tree.replay(|a, b| less(&self.readers, &self.words, a, b));
         if !is_in_block {
@@ -241,7 +241,7 @@ impl Merge {
     /// because the merge needs those blocks first.
     fn read_ahead(&mut self) {
         let ahead: usize = self.readers.iter().flatten().map(RunReader::requests_ahead).sum();
-        for _ in ahead..self.read.ahead {
+        for _ in ahead..self.read_options.read_ahead {
             let readers = self.readers.iter_mut().flatten();
             let unfinished = readers.filter(|reader| reader.next_request_key().is_some());
             match unfinished.min_by(|a, b| a.next_request_key().cmp(&b.next_request_key())) {
@@ -253,12 +253,12 @@ impl Merge {
 
     /// Opens every unopened run that may contain a key less than or equal to the smallest current key of the
     /// open runs.
-    async fn open_due(&mut self) -> Result<()> {
+    async fn open_needed_runs(&mut self) -> Result<()> {
         loop {
             while self.may_open_ahead() {
                 self.begin_opening();
             }
-            if !self.is_due() {
+            if !self.must_open_next() {
                 self.read_ahead();
                 return Ok(());
             }
@@ -268,21 +268,21 @@ impl Merge {
 
     #[inline]
     fn wants_opening(&self) -> bool {
-        !self.waiting.is_empty() && (self.is_due() || self.may_open_ahead())
+        !self.waiting.is_empty() && (self.must_open_next() || self.may_open_ahead())
     }
 
     #[inline]
     fn may_open_ahead(&self) -> bool {
         let opening = self.opening.len();
-        opening < self.waiting.len().min(MAX_OPENING) && self.open + opening < self.max_open
+        opening < self.waiting.len().min(MAX_OPENING) && self.open_readers + opening < self.max_open
     }
 
     #[inline]
-    fn is_due(&self) -> bool {
+    fn must_open_next(&self) -> bool {
         let Some(next) = self.waiting.front() else {
             return false;
         };
-        if self.open == 0 {
+        if self.open_readers == 0 {
             return true;
         }
         match &self.readers[self.tree.winner()] {
@@ -294,7 +294,7 @@ impl Merge {
     fn begin_opening(&mut self) {
         if let Some(run) = self.waiting.get(self.opening.len()) {
             let (run, storage, range) = (run.clone(), self.storage.clone(), self.range.clone());
-            let (request_bytes, cancel) = (self.read.request_bytes, self.cancel.clone());
+            let (request_bytes, cancel) = (self.read_options.request_bytes, self.cancel.clone());
             self.opening.push_back(OpenRunTask(tokio::spawn(async move {
                 RunReader::open(&storage, &run, &range.start, &range.end, request_bytes, &cancel).await
             })));
@@ -317,7 +317,7 @@ impl Merge {
         let Some(reader) = opened else {
             return Ok(());
         };
-        let word = reader.key_words(self.common);
+        let word = reader.key_words(self.common_prefix_len);
         match self.readers.iter().position(Option::is_none) {
             Some(free) => (self.readers[free], self.words[free]) = (Some(reader), word),
             None => {
@@ -325,7 +325,7 @@ impl Merge {
                 self.words.push(word);
             }
         }
-        self.open += 1;
+        self.open_readers += 1;
         self.tree
             .rebuild(self.words.len(), |a, b| less(&self.readers, &self.words, a, b));
         Ok(())

@@ -91,7 +91,7 @@ pub(crate) struct RunReader {
     storage: ObjectStorage,
     run: RunMeta,
     /// The file offset at which each of the run's objects starts. See `RunMeta::object_starts`.
-    starts: Vec<u64>,
+    object_starts: Vec<u64>,
     /// The minimum uncompressed size that one request covers, unless the object ends first.
     request_bytes: usize,
     cancel: CancellationToken,
@@ -107,7 +107,7 @@ pub(crate) struct RunReader {
     /// The full size of the current range request's response, which stays allocated until the reader waits
     /// for the next one.
     #[cfg(test)]
-    answer_bytes: usize,
+    response_bytes: usize,
     block: Vec<u8>,
     entries_left: u32,
     entry: EntryPosition,
@@ -126,14 +126,14 @@ impl RunReader {
         cancel: &CancellationToken,
     ) -> Result<Option<RunReader>> {
         let mut footer = read_footer(storage, run, cancel).await?;
-        let starts = run.object_starts(&footer.blocks);
-        let range = footer.blocks_of(start, end);
+        let object_starts = run.object_starts(&footer.blocks);
+        let range = footer.blocks_in_range(start, end);
         footer.blocks.truncate(range.end);
         footer.blocks.drain(..range.start);
         let mut reader = RunReader {
             storage: storage.clone(),
             run: run.clone(),
-            starts,
+            object_starts,
             request_bytes,
             cancel: cancel.clone(),
             blocks: footer.blocks.into(),
@@ -142,7 +142,7 @@ impl RunReader {
             fetched: Bytes::new(),
             fetched_blocks: 0..0,
             #[cfg(test)]
-            answer_bytes: 0,
+            response_bytes: 0,
             block: Vec::new(),
             entries_left: 0,
             entry: EntryPosition::default(),
@@ -230,7 +230,7 @@ impl RunReader {
             self.fetched_blocks = fetch.blocks.clone();
             #[cfg(test)]
             {
-                self.answer_bytes = self.fetched.len();
+                self.response_bytes = self.fetched.len();
             }
         }
         let index = self.fetched_blocks.start;
@@ -270,8 +270,8 @@ impl RunReader {
             return;
         };
         let start = block.offset;
-        let object = self.starts.partition_point(|begin| *begin <= start) - 1;
-        let end = self.starts.get(object + 1).copied().unwrap_or(u64::MAX);
+        let object = self.object_starts.partition_point(|begin| *begin <= start) - 1;
+        let end = self.object_starts.get(object + 1).copied().unwrap_or(u64::MAX);
         let (mut last, mut raw_bytes) = (first, block.raw_len as usize);
         while let Some(next) = self.blocks.get(last + 1)
             && next.offset < end
@@ -279,7 +279,7 @@ impl RunReader {
         {
             (last, raw_bytes) = (last + 1, raw_bytes + next.raw_len as usize);
         }
-        let range = start - self.starts[object]..self.blocks[last].end() - self.starts[object];
+        let range = start - self.object_starts[object]..self.blocks[last].end() - self.object_starts[object];
         let (storage, cancel) = (self.storage.clone(), self.cancel.clone());
         let path = self.run.object(object as u32);
         let blocks = self.blocks.clone();
@@ -297,7 +297,7 @@ impl RunReader {
     /// Returns the allocated memory in bytes, counting requests in flight as if they had completed.
     #[cfg(test)]
     pub(crate) fn memory_bytes(&self) -> usize {
-        let under_way = self.fetches.iter().map(|fetch| {
+        let in_flight = self.fetches.iter().map(|fetch| {
             let blocks = &self.blocks[fetch.blocks.clone()];
             blocks
                 .iter()
@@ -307,8 +307,8 @@ impl RunReader {
         let keys: usize = self.blocks.iter().map(|block| block.first_key.len()).sum();
         self.blocks.len() * size_of::<BlockInfo>()
             + keys
-            + under_way.sum::<usize>()
-            + self.answer_bytes
+            + in_flight.sum::<usize>()
+            + self.response_bytes
             + self.block.capacity()
     }
 

@@ -229,13 +229,13 @@ pub(crate) fn overlap_in(runs: &[RunMeta], range: &KeyRange) -> usize {
     let mut ends: Vec<&[u8]> = runs.iter().map(|run| &run.max_key[..]).collect();
     starts.sort_unstable();
     ends.sort_unstable();
-    let (mut ended, mut most) = (0, 0);
+    let (mut ended, mut max_overlap) = (0, 0);
     for (begun, start) in starts.iter().enumerate() {
         // End keys are inclusive, so a run that ends at `start` still covers it.
         while ends.get(ended).is_some_and(|end| end < start) {
             ended += 1;
         }
-        most = most.max(begun + 1 - ended.min(begun + 1));
+        max_overlap = max_overlap.max(begun + 1 - ended.min(begun + 1));
     }
-    most
+    max_overlap
 }

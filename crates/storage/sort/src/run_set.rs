@@ -84,7 +84,7 @@ pub struct RunSet(RunSetFields);
 
 impl RunSet {
     /// Creates a set that can be planned but not read, for a simulation that writes no runs.
-    pub fn of_summary(summary: RunSummary) -> RunSet {
+    pub fn from_summary(summary: RunSummary) -> RunSet {
         RunSet(RunSetFields {
             summary,
             ..RunSetFields::default()
@@ -213,7 +213,7 @@ impl RunSetBuilder {
         seed: u64,
         cancel: &CancellationToken,
     ) -> Result<RunSet> {
-        let mut set = RunSet::of_summary(self.summary(seed));
+        let mut set = RunSet::from_summary(self.summary(seed));
         if self.runs.len() <= INLINE_RUNS {
             set.0.runs.clone_from(&self.runs);
         } else if self.manifest.is_none() {
@@ -246,7 +246,7 @@ impl RunSetBuilder {
             min_key: runs().map(|run| &run.min_key).min().cloned().unwrap_or_default(),
             max_key: runs().map(|run| &run.max_key).max().cloned().unwrap_or_default(),
             keys,
-            shape: RunShape::of(runs()),
+            shape: RunShape::from_runs(runs()),
         }
     }
 }

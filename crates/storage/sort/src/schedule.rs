@@ -32,13 +32,13 @@ pub struct RunLayout {
 
 impl RunLayout {
     /// Predicts the layout of `overlap` sorted sequences of equal size that each span all keys.
-    pub fn of_sequences(overlap: u64, bytes: u64, key_bytes: u64) -> RunLayout {
+    pub fn from_sequences(overlap: u64, bytes: u64, key_bytes: u64) -> RunLayout {
         let runs = overlap * bytes.div_ceil(overlap).div_ceil(TARGET_RUN_BYTES).max(1);
         RunLayout {
             bytes,
             runs,
             overlap,
-            shape: RunShape::of_file(bytes.div_ceil(runs), key_bytes),
+            shape: RunShape::for_file(bytes.div_ceil(runs), key_bytes),
         }
     }
 
@@ -52,7 +52,7 @@ impl RunLayout {
 
     /// Returns the layout after `groups` groups were each merged in `ranges` key ranges.
     fn merged(&self, groups: u64, ranges: u64) -> RunLayout {
-        let mut layout = RunLayout::of_sequences(groups * ranges, self.bytes, 0);
+        let mut layout = RunLayout::from_sequences(groups * ranges, self.bytes, 0);
         let growth = layout.shape.stored_bytes as f64 * self.runs as f64 / self.bytes.max(1) as f64;
         layout.shape.max_block_bytes = layout.shape.max_block_bytes.max(self.shape.max_block_bytes);
         layout.shape.footer_bytes = (self.shape.footer_bytes as f64 * growth) as usize;
@@ -63,7 +63,7 @@ impl RunLayout {
     }
 
     /// Returns the size of a run file's objects, the number of its full objects, and the size of the rest.
-    fn objects_of_file(&self, part_bytes: u64) -> (u64, u64, u64) {
+    fn objects_per_file(&self, part_bytes: u64) -> (u64, u64, u64) {
         // A run file is split into objects only at block boundaries.
         let part_bytes = part_bytes.next_multiple_of(BLOCK_RAW_BYTES as u64);
         let file_bytes = self.bytes / self.runs.max(1);
@@ -72,7 +72,7 @@ impl RunLayout {
 
     /// Returns the number of put requests that write the runs, which is also their number of objects.
     pub fn puts(&self, part_bytes: u64) -> u64 {
-        self.runs * (self.objects_of_file(part_bytes).1 + 1)
+        self.runs * (self.objects_per_file(part_bytes).1 + 1)
     }
 
     /// Returns the number of get requests that read the runs in `ranges` key ranges, if each reader has
@@ -81,12 +81,12 @@ impl RunLayout {
         let options = ReadOptions::for_budget(read_bytes, fan_in as usize, self.shape);
         let request = options.map_or(ReadOptions::MIN_REQUEST_BYTES, |options| options.request_bytes);
         let request = request.max(1).next_multiple_of(BLOCK_RAW_BYTES) as u64;
-        let (part_bytes, parts, rest) = self.objects_of_file(part_bytes);
+        let (part_bytes, parts, rest) = self.objects_per_file(part_bytes);
         // Add one request for the footer.
-        let of_file = parts * part_bytes.div_ceil(request) + rest.div_ceil(request) + 1;
+        let gets_per_file = parts * part_bytes.div_ceil(request) + rest.div_ceil(request) + 1;
         // At each boundary between key ranges, one footer and one object of each run are requested a second
         // time.
-        self.runs * of_file + 2 * self.overlap * (ranges - 1)
+        self.runs * gets_per_file + 2 * self.overlap * (ranges - 1)
     }
 }
 
@@ -149,8 +149,8 @@ impl MergeResources {
             moved + u128::from(schedule.gets + schedule.puts) * u128::from(request_bytes)
         };
         // Even the smallest fan-in halves the overlap, so this many passes always leave one sequence.
-        let most = input.overlap.max(1).next_power_of_two().ilog2();
-        let schedules = (0..=most).filter_map(|passes| self.with_passes(storage, input, passes));
+        let max_passes = input.overlap.max(1).next_power_of_two().ilog2();
+        let schedules = (0..=max_passes).filter_map(|passes| self.with_passes(storage, input, passes));
         schedules.min_by_key(cost).unwrap_or_default()
     }
 
@@ -164,23 +164,24 @@ impl MergeResources {
     ) -> Option<MergeSchedule> {
         let memory = MergeMemory::new(self.merger_bytes, storage, layout.shape);
         let part_bytes = memory.writer.part_bytes as u64;
-        let fitting = |layout: &RunLayout, bytes| (layout.shape.fan_in(bytes) as u64).min(self.max_fan_in);
+        let fan_in_within =
+            |layout: &RunLayout, bytes| (layout.shape.fan_in(bytes) as u64).min(self.max_fan_in);
         let mut schedule = MergeSchedule {
             passes,
             ..MergeSchedule::default()
         };
-        for left in (1..=passes).rev() {
-            let even = (layout.overlap as f64).powf(1.0 / f64::from(left + 1));
+        for passes_left in (1..=passes).rev() {
+            let balanced_fan_in = (layout.overlap as f64).powf(1.0 / f64::from(passes_left + 1));
             // What the final read cannot take must be merged by the passes.
-            let last = fitting(&layout, self.reader_bytes) as f64;
-            let needed = (layout.overlap as f64 / last).powf(1.0 / f64::from(left));
-            let possible = fitting(&layout, memory.read_bytes);
-            let fan_in = (even.max(needed).ceil() as u64).min(possible).max(2);
+            let last = fan_in_within(&layout, self.reader_bytes) as f64;
+            let needed = (layout.overlap as f64 / last).powf(1.0 / f64::from(passes_left));
+            let possible = fan_in_within(&layout, memory.read_bytes);
+            let fan_in = (balanced_fan_in.max(needed).ceil() as u64).min(possible).max(2);
             let groups = layout.overlap.div_ceil(fan_in);
             let ranges = (layout.bytes / groups)
                 .div_ceil(self.size.for_fan_in(fan_in))
                 .max(1);
-            if left == passes {
+            if passes_left == passes {
                 (schedule.fan_in, schedule.max_fan_in) = (fan_in, possible.max(2));
             }
             schedule.merges += groups * ranges;
@@ -190,6 +191,6 @@ impl MergeResources {
         }
         schedule.ranges = layout.bytes.div_ceil(self.size.for_fan_in(layout.overlap)).max(1);
         schedule.gets += layout.gets(part_bytes, self.reader_bytes, layout.overlap, schedule.ranges);
-        (layout.overlap <= fitting(&layout, self.reader_bytes)).then_some(schedule)
+        (layout.overlap <= fan_in_within(&layout, self.reader_bytes)).then_some(schedule)
     }
 }

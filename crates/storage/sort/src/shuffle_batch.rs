@@ -45,7 +45,7 @@ impl ShuffleBatch {
 
     /// Returns whether the batch would stay within `limit_bytes` after adding this entry.
     #[inline]
-    pub fn has_room(&self, key: &[u8], value: &[u8], limit_bytes: usize) -> bool {
+    pub fn has_capacity_for(&self, key: &[u8], value: &[u8], limit_bytes: usize) -> bool {
         self.bytes.len() + RECORD_HEADER + key.len() + value.len() <= limit_bytes
     }
 
@@ -61,21 +61,21 @@ impl ShuffleBatch {
 
     /// Prepares the batch for being retained by freeing spare capacity beyond 1/16 of its length. Returns the
     /// memory that the batch needs during sorting.
-    pub fn settle(&mut self) -> usize {
+    pub fn shrink(&mut self) -> usize {
         self.bytes.shrink_to(self.bytes.len() + self.bytes.len() / 16);
         self.bytes.capacity() + self.entries * SLOT_BYTES
     }
 }
 
 /// Sorts the entries of all batches, and returns them with the duplicates that were removed. Uses no more
-/// memory than [`ShuffleBatch::settle`] reported.
+/// memory than [`ShuffleBatch::shrink`] reported.
 pub fn sort_shuffle_batches(
-    parcels: Vec<ShuffleBatch>,
+    batches: Vec<ShuffleBatch>,
     policy: DuplicatePolicy,
 ) -> (SortedEntries, Duplicates) {
-    let entries = parcels.iter().map(ShuffleBatch::entries).sum();
-    let mut buffer = SortBuffer::of_chunks(
-        parcels.into_iter().map(ShuffleBatch::into_bytes).collect(),
+    let entries = batches.iter().map(ShuffleBatch::entries).sum();
+    let mut buffer = SortBuffer::from_chunks(
+        batches.into_iter().map(ShuffleBatch::into_bytes).collect(),
         entries,
     );
     buffer.sort();

@@ -6,7 +6,7 @@ use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::{EntryDigest, KvBatch};
 use tokio_util::sync::CancellationToken;
 
-use crate::buffer::{SortBuffer, entries_held};
+use crate::buffer::{SortBuffer, entry_capacity};
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
 use crate::run::RunMeta;
@@ -73,7 +73,7 @@ impl RunSorter {
     /// Predicts how many entries of `entry_bytes` a sorter buffers before it spills them as one run.
     pub fn run_entries(storage: &ObjectStorage, budget_bytes: usize, entry_bytes: usize) -> u64 {
         let writer = WriterOptions::for_budget(budget_bytes, storage);
-        entries_held(budget_bytes.saturating_sub(writer.memory_bytes()), entry_bytes) as u64
+        entry_capacity(budget_bytes.saturating_sub(writer.memory_bytes()), entry_bytes) as u64
     }
 
     pub fn new(
@@ -81,9 +81,9 @@ impl RunSorter {
         options: SorterOptions,
         cancel: &CancellationToken,
     ) -> Result<RunSorter> {
-        let least = Self::min_budget_bytes(storage);
-        if options.budget_bytes < least {
-            let (needed, budget) = (least as u64, options.budget_bytes as u64);
+        let min_bytes = Self::min_budget_bytes(storage);
+        if options.budget_bytes < min_bytes {
+            let (needed, budget) = (min_bytes as u64, options.budget_bytes as u64);
             return Err(Error::BudgetTooSmall {
                 what: "sorting",
                 needed,
@@ -142,8 +142,8 @@ impl RunSorter {
     /// spilling it now costs no additional run.
     pub fn is_nearly_full(&self, entries: usize) -> bool {
         let entry_bytes = self.pushed.bytes.div_ceil(self.pushed.entries.max(1)) as usize;
-        let held = Self::run_entries(&self.storage, self.options.budget_bytes, entry_bytes) as usize;
-        !self.buffer.is_empty() && self.buffer.len() + entries + held / 32 >= held
+        let capacity = Self::run_entries(&self.storage, self.options.budget_bytes, entry_bytes) as usize;
+        !self.buffer.is_empty() && self.buffer.len() + entries + capacity / 32 >= capacity
     }
 
     /// Returns whether the result can still be returned in memory.
@@ -179,17 +179,17 @@ impl RunSorter {
             let prefix = self.options.prefix.clone();
             RunSetWriter::new(&self.storage, prefix, 0, self.writer_options, &self.cancel)
         });
-        let mut kept: Option<usize> = None;
+        let mut last_kept: Option<usize> = None;
         for index in 0..self.buffer.len() {
             if index % CANCEL_CHECK_ENTRIES == 0 && self.cancel.is_cancelled() {
                 return Err(Error::Cancelled);
             }
             background::yield_periodically(index);
             self.buffer.prefetch_after(index);
-            if !passes(&mut self.filter, &self.buffer, kept, index) {
+            if !should_keep(&mut self.filter, &self.buffer, last_kept, index) {
                 continue;
             }
-            kept = Some(index);
+            last_kept = Some(index);
             let (key, value) = self.buffer.get(index);
             if writer.push(key, value)? {
                 writer.flush().await?;
@@ -213,10 +213,10 @@ impl RunSorter {
     /// Spills the buffer and waits until all runs are uploaded, so that a checkpoint can refer to them.
     /// Returns the runs written since the last call, which `finish` then omits. Once a run has been written,
     /// the result can no longer be returned in memory.
-    pub async fn settle(&mut self) -> Result<Vec<RunMeta>> {
+    pub async fn flush_runs(&mut self) -> Result<Vec<RunMeta>> {
         self.spill().await?;
         match &mut self.writer {
-            Some(writer) => writer.settle().await,
+            Some(writer) => writer.flush_runs().await,
             None => Ok(Vec::new()),
         }
     }
@@ -253,14 +253,21 @@ impl RunSorter {
     }
 }
 
-/// Returns whether to keep the entry at `index`, given that `kept` is the index of the last entry kept.
-fn passes(filter: &mut DuplicateFilter, buffer: &SortBuffer, kept: Option<usize>, index: usize) -> bool {
-    let Some(kept) = kept.filter(|kept| filter.detects() && buffer.may_be_equal(*kept, index)) else {
+/// Returns whether to keep the entry at `index`, given that `last_kept` is the index of the last entry kept.
+fn should_keep(
+    filter: &mut DuplicateFilter,
+    buffer: &SortBuffer,
+    last_kept: Option<usize>,
+    index: usize,
+) -> bool {
+    let Some(last_kept) =
+        last_kept.filter(|last_kept| filter.detects_duplicates() && buffer.may_be_equal(*last_kept, index))
+    else {
         return true;
     };
-    let (first_key, first) = buffer.get(kept);
+    let (first_key, first) = buffer.get(last_kept);
     let (key, value) = buffer.get(index);
-    first_key != key || filter.equal_keys(key, first, value)
+    first_key != key || filter.keeps_duplicate(key, first, value)
 }
 
 /// Sorted entries in memory, with duplicates removed according to the policy.
@@ -280,11 +287,11 @@ impl std::fmt::Debug for SortedEntries {
 
 impl SortedEntries {
     pub(crate) fn new(mut buffer: SortBuffer, filter: &mut DuplicateFilter) -> SortedEntries {
-        if filter.detects() {
+        if filter.detects_duplicates() {
             let mut kept = 0usize;
             for index in 0..buffer.len() {
                 background::yield_periodically(index);
-                if passes(filter, &buffer, kept.checked_sub(1), index) {
+                if should_keep(filter, &buffer, kept.checked_sub(1), index) {
                     buffer.move_entry(index, kept);
                     kept += 1;
                 }

@@ -106,12 +106,12 @@ impl RunSurvey {
         RunSurvey {
             range,
             sample: Some(KeySample::new(SURVEY_KEYS)),
-            ..RunSurvey::of_sizes(inputs)
+            ..RunSurvey::without_sample(inputs)
         }
     }
 
     /// Creates a survey of all keys that is faster because it takes no sample. It cannot split its keys.
-    pub fn of_sizes(inputs: usize) -> RunSurvey {
+    pub fn without_sample(inputs: usize) -> RunSurvey {
         RunSurvey {
             range: KeyRange::default(),
             totals: RunLayout::default(),
@@ -154,7 +154,7 @@ impl RunSurvey {
         }
     }
 
-    fn span_of(&self, range: &KeyRange) -> Option<InputSpan> {
+    fn span_in(&self, range: &KeyRange) -> Option<InputSpan> {
         let intersects = |span: &&InputSpan| {
             span.max_key >= range.start && (range.end.is_empty() || span.min_key < range.end)
         };
@@ -162,8 +162,8 @@ impl RunSurvey {
     }
 
     /// Returns the inputs that may have keys in `range`, or `None` if there are none.
-    pub fn inputs_of(&self, range: &KeyRange) -> Option<RangeInputs> {
-        self.span_of(range).map(|span| RangeInputs {
+    pub fn inputs_in(&self, range: &KeyRange) -> Option<RangeInputs> {
+        self.span_in(range).map(|span| RangeInputs {
             inputs: span.inputs,
             overlap: span.overlap,
         })
@@ -172,15 +172,15 @@ impl RunSurvey {
     /// Returns the totals of all inputs that intersect the survey's range.
     pub fn layout(&self) -> RunLayout {
         RunLayout {
-            overlap: self.span_of(&self.range).map_or(0, |span| span.overlap),
+            overlap: self.span_in(&self.range).map_or(0, |span| span.overlap),
             ..self.totals
         }
     }
 
     /// Returns the range from the first key to just after the last, or `None` if there are no keys.
     pub fn occupied_range(&self) -> Option<KeyRange> {
-        let span = self.span_of(&self.range)?;
-        let end = after_key(&span.max_key);
+        let span = self.span_in(&self.range)?;
+        let end = key_successor(&span.max_key);
         Some(KeyRange {
             start: span.min_key.max(self.range.start.clone()),
             end: match self.range.end.is_empty() {
@@ -207,9 +207,9 @@ impl RunSurvey {
         let total = before[points.len()];
         let bytes_before = |key: &Bytes| before[points.partition_point(|(point, _)| point < key)];
         let key_bytes = points.iter().map(|(key, _)| key.len()).sum::<usize>() / points.len().max(1);
-        let most = (BOUNDARY_BYTES / key_bytes.max(1)).clamp(2, MAX_RANGES);
+        let max_ranges = (BOUNDARY_BYTES / key_bytes.max(1)).clamp(2, MAX_RANGES);
         let count = (total.round() as u64).div_ceil(target_bytes.max(1));
-        let count = count.clamp(1, most as u64);
+        let count = count.clamp(1, max_ranges as u64);
         let step = total / count as f64;
 
         let mut starts = vec![(whole.start.clone(), 0.0)];
@@ -240,7 +240,7 @@ impl RunSurvey {
 }
 
 /// Returns the smallest key that is greater than `key`.
-pub fn after_key(key: &[u8]) -> Bytes {
+pub fn key_successor(key: &[u8]) -> Bytes {
     let mut after = Vec::with_capacity(key.len() + 1);
     after.extend_from_slice(key);
     after.push(0);

@@ -43,10 +43,10 @@ impl WriterOptions {
     /// Returns options with which a writer uses about a third of `budget_bytes`, or less if the budget is
     /// large.
     pub fn for_budget(budget_bytes: usize, storage: &ObjectStorage) -> WriterOptions {
-        let least = storage.min_part_bytes().max(64 << 10);
-        let most = MAX_PART_BYTES.max(least);
+        let min_part_bytes = storage.min_part_bytes().max(64 << 10);
+        let max_part_bytes = MAX_PART_BYTES.max(min_part_bytes);
         WriterOptions {
-            part_bytes: (budget_bytes / 12).clamp(least, most),
+            part_bytes: (budget_bytes / 12).clamp(min_part_bytes, max_part_bytes),
             max_in_flight: 2,
             target_run_bytes: TARGET_RUN_BYTES,
             // Writing to a local scratch disk is faster than compressing.
@@ -292,7 +292,7 @@ struct RunWriter {
     in_flight: JoinSet<Result<()>>,
 }
 
-fn outcome<T>(joined: std::result::Result<Result<T>, JoinError>) -> Result<T> {
+fn upload_result<T>(joined: std::result::Result<Result<T>, JoinError>) -> Result<T> {
     joined.map_err(|error| Error::Bug(format!("a background upload of a run failed: {error}")))?
 }
 
@@ -333,24 +333,24 @@ impl RunWriter {
     /// still in flight.
     fn storage_is_behind(&mut self) -> Result<bool> {
         while let Some(joined) = self.in_flight.try_join_next() {
-            outcome(joined)?;
+            upload_result(joined)?;
         }
         Ok(self.in_flight.len() >= self.options.max_in_flight)
     }
 
     /// Waits until at most `parts` uploads are in flight.
-    async fn wait_for(&mut self, parts: usize) -> Result<()> {
+    async fn wait_for_uploads(&mut self, parts: usize) -> Result<()> {
         while self.in_flight.len() > parts
             && let Some(joined) = self.in_flight.join_next().await
         {
-            outcome(joined)?;
+            upload_result(joined)?;
         }
         Ok(())
     }
 
     /// Waits for a free upload slot, then starts uploading the finished part.
     async fn flush(&mut self) -> Result<()> {
-        self.wait_for(self.options.max_in_flight - 1).await?;
+        self.wait_for_uploads(self.options.max_in_flight - 1).await?;
         let (number, data) = self.encoder.take_part();
         let (storage, cancel) = (self.storage.clone(), self.cancel.clone());
         let path = part_path(&self.path, number);
@@ -368,7 +368,7 @@ impl RunWriter {
         let encoder = std::mem::replace(&mut self.encoder, RunEncoder::new(0, None)?);
         let (rest, meta) = encoder.finish(self.path.clone())?;
         self.storage.put(&self.path, rest.into(), &self.cancel).await?;
-        self.wait_for(0).await?;
+        self.wait_for_uploads(0).await?;
         Ok(Some(meta))
     }
 }
@@ -387,7 +387,7 @@ pub struct RunSetWriter {
     compressing: bool,
     /// The previous file, whose last parts are still being uploaded.
     finishing: Option<FinishRunTask>,
-    done: Vec<RunMeta>,
+    finished_runs: Vec<RunMeta>,
 }
 
 /// The background task that finishes a file. It is aborted on drop, so that no object appears after the
@@ -417,7 +417,7 @@ impl RunSetWriter {
             current: None,
             compressing: true,
             finishing: None,
-            done: Vec::new(),
+            finished_runs: Vec::new(),
         }
     }
 
@@ -481,7 +481,7 @@ impl RunSetWriter {
         if let Some(mut writer) = self.current.take() {
             // The last part of the file counts toward the limit on concurrent uploads too, so wait until it
             // can start.
-            writer.wait_for(self.options.max_in_flight - 1).await?;
+            writer.wait_for_uploads(self.options.max_in_flight - 1).await?;
             self.finishing = Some(FinishRunTask(tokio::spawn(writer.finish())));
         }
         Ok(())
@@ -495,21 +495,22 @@ impl RunSetWriter {
 
     async fn join_finishing(&mut self) -> Result<()> {
         if let Some(mut finishing) = self.finishing.take() {
-            self.done.extend(outcome((&mut finishing.0).await)?);
+            self.finished_runs
+                .extend(upload_result((&mut finishing.0).await)?);
         }
         Ok(())
     }
 
     /// Ends the current run, waits until it is uploaded, and returns the runs written since the last call.
-    pub async fn settle(&mut self) -> Result<Vec<RunMeta>> {
+    pub async fn flush_runs(&mut self) -> Result<Vec<RunMeta>> {
         self.end_run().await?;
         self.join_finishing().await?;
-        Ok(std::mem::take(&mut self.done))
+        Ok(std::mem::take(&mut self.finished_runs))
     }
 
-    /// Waits for all uploads and returns the runs that `settle` has not returned.
+    /// Waits for all uploads and returns the runs that `flush_runs` has not returned.
     pub async fn finish(mut self) -> Result<Vec<RunMeta>> {
-        self.settle().await
+        self.flush_runs().await
     }
 }
 

@@ -47,7 +47,11 @@ pub(super) async fn run(
                 .filter(|run| run.intersects(&range.start, &range.end)),
         );
     }
-    let memory = MergeMemory::new(engine.slot_budget_bytes() as usize, &storage, RunShape::of(&runs));
+    let memory = MergeMemory::new(
+        engine.slot_budget_bytes() as usize,
+        &storage,
+        RunShape::from_runs(&runs),
+    );
     let _memory = engine.take_memory(memory.total_bytes() as u64, context).await?;
     let options = MergeOptions {
         budget_bytes: memory.read_bytes,

@@ -96,7 +96,7 @@ impl PreflightKind {
             .range_bytes
             .unwrap_or(scan_bytes(bytes, input.slots));
         for range in survey.split(range_bytes, &[]) {
-            if let Some(found) = survey.inputs_of(&range.range()) {
+            if let Some(found) = survey.inputs_in(&range.range()) {
                 let inputs = SubtaskRange {
                     step: SCAN_STEP,
                     ordinals: found.inputs,

@@ -128,7 +128,7 @@ impl Inboxes {
     }
 
     pub(super) fn add(&self, label: &ShuffleBatchLabel, mut parcel: ShuffleBatch) -> Result<(), String> {
-        let memory = self.memory.try_acquire(parcel.settle() as u64);
+        let memory = self.memory.try_acquire(parcel.shrink() as u64);
         self.filled.notify_one();
         let mut all = self.all.lock();
         let inbox = all.entry((label.task_id, label.range));

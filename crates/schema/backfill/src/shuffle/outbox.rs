@@ -96,7 +96,11 @@ impl<'a> Outbox<'a> {
         let range = self.layout.find(of_index, key);
         let filling = &mut self.ranges[range];
         filling.entries += 1;
-        if filling.parcel.entries() == 0 || !filling.parcel.has_room(key, value, self.shuffle_batch_bytes) {
+        if filling.parcel.entries() == 0
+            || !filling
+                .parcel
+                .has_capacity_for(key, value, self.shuffle_batch_bytes)
+        {
             return Some(range);
         }
         filling.parcel.push(key, value);

@@ -5,7 +5,7 @@ use ilmenite_alter::{DdlError, Result};
 use ilmenite_backfill::occupied_range;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
-use ilmenite_sort::after_key;
+use ilmenite_sort::key_successor;
 use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp};
 use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender};
 
@@ -121,7 +121,7 @@ impl Estimator<'_> {
                     break;
                 }
                 let (_, last) = self.read(sample, rest.clone(), ts, PLACE_ROWS).await?;
-                rest.start = last.map_or(rest.end.clone(), |last| after_key(&last));
+                rest.start = last.map_or(rest.end.clone(), |last| key_successor(&last));
             }
         }
         Ok(false)
@@ -343,7 +343,7 @@ mod tests {
                 "{place:?} for {id}"
             );
         }
-        let one = KeyRange::new(key(5), after_key(&key(5)));
+        let one = KeyRange::new(key(5), key_successor(&key(5)));
         assert!(spread(&one, 3).iter().all(|place| *place >= one.start));
     }
 }

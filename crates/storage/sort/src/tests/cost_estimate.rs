@@ -1,7 +1,7 @@
 //! Compares the estimated cost of a sort with the actual cost.
 
 use super::*;
-use crate::buffer::{SortBuffer, entries_held};
+use crate::buffer::{SortBuffer, entry_capacity};
 use crate::cascade::merge_groups;
 use crate::cost_estimate::SortWorkload;
 
@@ -31,7 +31,7 @@ async fn compare(entries: u64, sorters: u64, sorter_bytes: usize, reader_bytes: 
         merging: resources(sorter_bytes, reader_bytes, bytes / RANGES + 1),
         stored_share: stored as f64 / bytes as f64,
     };
-    let expected = unsorted.forecast(&storage);
+    let expected = unsorted.estimate_cost(&storage);
     let mut objects = objects_of(&runs) as u64;
     for pass in 0..expected.passes {
         let schedule = unsorted.merging.schedule(&storage, survey_of(&runs).layout());
@@ -85,7 +85,11 @@ fn buffer_capacity_estimate_is_exact() {
         for bytes in [19, 28, 146, 5000] {
             let (mut buffer, key) = (SortBuffer::new(limit), vec![7; bytes]);
             while buffer.push(&key, b"").unwrap() {}
-            assert_eq!(entries_held(limit, bytes), buffer.len(), "of {bytes} in {limit}");
+            assert_eq!(
+                entry_capacity(limit, bytes),
+                buffer.len(),
+                "of {bytes} in {limit}"
+            );
         }
     }
 }
@@ -102,18 +106,18 @@ fn in_memory_sort_is_estimated_to_use_no_storage() {
         merging: resources(64 << 20, 64 << 20, 64 << 20),
         stored_share: 1.0,
     };
-    assert_eq!(unsorted.forecast(&storage), Default::default());
+    assert_eq!(unsorted.estimate_cost(&storage), Default::default());
     let several = SortWorkload {
         sorters: 2,
         ..unsorted
     };
-    assert_eq!(several.forecast(&storage).objects, 2);
+    assert_eq!(several.estimate_cost(&storage).objects, 2);
     let nothing = SortWorkload {
         entries: 0,
         bytes: 0,
         ..several
     };
-    assert_eq!(nothing.forecast(&storage), Default::default());
+    assert_eq!(nothing.estimate_cost(&storage), Default::default());
 }
 
 /// Guards against I/O amplification: sorting 2.5 times the memory budget and reading it in planned ranges

@@ -65,10 +65,11 @@ fn merge_pass_is_chosen_when_it_saves_enough_requests() {
     let (dir, storage) = directory();
     let budget = 64 << 20;
     let resources = resources(budget, budget, 320 * MIB);
-    let schedule = |storage, runs| resources.schedule(storage, RunLayout::of_sequences(runs, 1280 * MIB, 20));
+    let schedule =
+        |storage, runs| resources.schedule(storage, RunLayout::from_sequences(runs, 1280 * MIB, 20));
     assert_eq!(schedule(&storage, 10).passes, 0);
     // 100 runs fit in memory, but only with requests of a few hundred KiB.
-    let many = RunLayout::of_sequences(100, 1280 * MIB, 20);
+    let many = RunLayout::from_sequences(100, 1280 * MIB, 20);
     assert!(many.shape.fan_in(budget) >= 100);
     let merged = schedule(&storage, 100);
     assert_eq!((merged.passes, merged.fan_in), (1, 10));
@@ -87,14 +88,14 @@ fn any_number_of_runs_has_a_schedule_within_any_budget() {
     for budget in [0, 4 << 20, 64 << 20, 1 << 30] {
         for runs in [2, 3, 1000, 400_000] {
             let resources = resources(budget, budget, 8 << 30);
-            let mut layout = RunLayout::of_sequences(runs, runs * 512 * MIB, 20);
+            let mut layout = RunLayout::from_sequences(runs, runs * 512 * MIB, 20);
             // Following the schedule pass by pass ends with runs that can be read together.
             let mut passes = 0;
             while let MergeSchedule {
                 passes: 1.., fan_in, ..
             } = resources.schedule(&storage, layout)
             {
-                layout = RunLayout::of_sequences(layout.overlap.div_ceil(fan_in), layout.bytes, 20);
+                layout = RunLayout::from_sequences(layout.overlap.div_ceil(fan_in), layout.bytes, 20);
                 passes += 1;
             }
             assert!(

@@ -81,14 +81,14 @@ proptest! {
         };
         prop_assert_eq!(Some(&first.start), runs.iter().map(|run| &run.min_key).min());
         let max = runs.iter().map(|run| &run.max_key).max().unwrap();
-        prop_assert_eq!(&last.end, &after_key(max));
+        prop_assert_eq!(&last.end, &key_successor(max));
         prop_assert!(ranges.iter().all(|range| range.start < range.end));
         prop_assert!(ranges.windows(2).all(|pair| pair[0].end == pair[1].start));
         prop_assert_eq!(ranges.iter().map(|r| r.bytes).sum::<u64>(), runs.iter().map(RunMeta::raw_bytes).sum::<u64>());
         prop_assert_eq!(survey.layout().overlap, overlap(&runs) as u64);
         // The inputs of a range include every run that intersects it.
         for range in &ranges {
-            let inputs = survey.inputs_of(&range.range()).map_or(0..0, |found| found.inputs);
+            let inputs = survey.inputs_in(&range.range()).map_or(0..0, |found| found.inputs);
             for (number, run) in (0..).zip(&runs) {
                 prop_assert!(inputs.contains(&number) || !run.intersects(&range.start, &range.end));
             }
@@ -124,14 +124,14 @@ fn empty_input_plans_nothing() {
 
 #[test]
 fn fan_in_grows_with_the_budget() {
-    let shape = RunShape::of_file(TARGET_RUN_BYTES, 20);
+    let shape = RunShape::for_file(TARGET_RUN_BYTES, 20);
     assert_eq!(shape.fan_in(0), 1);
     let (small, large) = (shape.fan_in(64 << 20), shape.fan_in(1 << 30));
     assert!(
         small >= 64 && (15..=17).contains(&(large / small)),
         "{small} {large}"
     );
-    assert!(shape.least_bytes(small) <= 64 << 20 && shape.least_bytes(small + 1) > 64 << 20);
+    assert!(shape.min_read_bytes(small) <= 64 << 20 && shape.min_read_bytes(small + 1) > 64 << 20);
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn inputs_in_key_order_have_a_low_overlap_and_few_inputs_per_range() {
     }
     assert!(survey.layout().overlap <= 12);
     for range in survey.split(10 << 30, &[]) {
-        let found = survey.inputs_of(&range.range()).unwrap();
+        let found = survey.inputs_in(&range.range()).unwrap();
         assert!(found.inputs.len() <= 30, "{found:?}");
     }
 }

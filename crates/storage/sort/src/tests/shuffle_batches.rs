@@ -13,7 +13,7 @@ fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicat
         .collect();
     for (key, value) in entries {
         let parcels = &mut ranges[points.partition_point(|point| point[..] <= key[..])];
-        if !parcels.last().unwrap().has_room(key, value, 4096) {
+        if !parcels.last().unwrap().has_capacity_for(key, value, 4096) {
             parcels.push(ShuffleBatch::default());
         }
         parcels.last_mut().unwrap().push(key, value);
@@ -22,7 +22,7 @@ fn shuffled(entries: &[Entry], policy: DuplicatePolicy) -> (Vec<Entry>, Duplicat
     for parcels in ranges {
         let sent = |parcel: ShuffleBatch| ShuffleBatch::from_bytes(parcel.into_bytes()).unwrap();
         let mut parcels: Vec<ShuffleBatch> = parcels.into_iter().map(sent).collect();
-        let memory_bytes: usize = parcels.iter_mut().map(ShuffleBatch::settle).sum();
+        let memory_bytes: usize = parcels.iter_mut().map(ShuffleBatch::shrink).sum();
         let (mut sorted, duplicates) = sort_shuffle_batches(parcels, policy);
         assert!(sorted.memory_bytes() <= memory_bytes);
         while sorted.next_batch(&mut batch, 10_000) {

@@ -445,8 +445,8 @@ async fn sorter_accepts_more_entries_after_a_checkpoint() {
     let mut sorter = RunSorter::new(&storage, options(16 * MIB, DETECT, true), &token()).unwrap();
     let (first, second) = (entries[..20_000].to_vec(), entries[20_000..].to_vec());
     push_all(&mut sorter, &first).await.unwrap();
-    let settled = sorter.settle().await.unwrap();
-    assert_eq!(sorter.settle().await.unwrap(), []);
+    let settled = sorter.flush_runs().await.unwrap();
+    assert_eq!(sorter.flush_runs().await.unwrap(), []);
     push_all(&mut sorter, &second).await.unwrap();
     let output = sorter.finish().await.unwrap();
     let SortedRun::Stored(runs) = output.run else {
